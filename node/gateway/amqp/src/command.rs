@@ -1,4 +1,4 @@
-//! What a connection hands to one of its channels.
+//! Commands that a connection sends to its channel tasks.
 
 use std::sync::Arc;
 
@@ -10,13 +10,13 @@ use tokio::sync::watch;
 use crate::gauge::Charge;
 use crate::wire::method::Fault;
 
-/// What a command takes in memory beside its bytes.
+/// Estimated memory of a command, excluding its payload.
 pub(crate) const COMMAND_BYTES: usize = 512;
 
-/// A published message that is complete.
+/// A fully received published message.
 #[derive(Debug)]
 pub(crate) struct Content {
-    /// Shared by neighbours that are published in the same way.
+    /// Shared by consecutive messages with an identical `basic.publish`.
     pub(crate) publish: Arc<basic::Publish>,
     pub(crate) properties: Bytes,
     pub(crate) body: Bytes,
@@ -26,9 +26,10 @@ pub(crate) struct Content {
 pub(crate) enum Request {
     Method(AMQPClass),
     Publish(Content),
-    /// A message that was not read: the channel fails when it comes to it.
+    /// A message that was discarded unread. The channel closes with this error when it reaches the
+    /// command.
     Refused(Fault),
-    /// Dropped when the channel's earlier settlements are stored.
+    /// A marker that is dropped once the channel's earlier settlements are stored.
     Flush {
         _done: watch::Receiver<()>,
     },
@@ -36,7 +37,7 @@ pub(crate) enum Request {
     AwaitFlushes(watch::Sender<()>),
 }
 
-/// What a request takes of the node's memory and of the connection's backlog.
+/// A request's reservations of node memory and connection backlog.
 #[derive(Debug)]
 pub(crate) struct Cost {
     pub(crate) memory: Share,

@@ -1,11 +1,12 @@
-//! A count with a limit that can be waited for.
+//! A counter with a soft limit that tasks can wait on.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
-/// See the module. Adding never fails: callers look or wait before they produce more.
+/// A counter with a soft limit. Adding never fails: callers check or await capacity before
+/// producing more.
 #[derive(Debug)]
 pub(crate) struct Gauge {
     used: AtomicUsize,
@@ -13,7 +14,7 @@ pub(crate) struct Gauge {
     freed: Notify,
 }
 
-/// A part of the count, until it is dropped.
+/// An amount added to a gauge; subtracted on drop.
 #[derive(Debug)]
 pub(crate) struct Charge {
     gauge: Arc<Gauge>,
@@ -38,7 +39,7 @@ impl Gauge {
         self.used() >= self.limit
     }
 
-    /// Resolves when the count is below the limit.
+    /// Waits until the count is below the limit.
     pub(crate) async fn room(&self) {
         loop {
             let freed = self.freed.notified();

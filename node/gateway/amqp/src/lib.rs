@@ -1,17 +1,17 @@
-//! The gateway for clients of AMQP 0-9-1, with RabbitMQ's extensions.
+//! The AMQP 0-9-1 gateway, with RabbitMQ's extensions.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | `wire` | frames, methods, tables and properties as bytes |
-//! | `connection` | handshake and login; frames become `command`s of channels |
-//! | `channel` | publishing, consuming, and every other method |
-//! | `link`, `output`, `gauge` | what the channels of a connection share, and its limits |
-//! | [`message`] | AMQP messages as ours, and back |
-//! | [`topology`] | virtual hosts, and what clients declare in them |
-//! | [`registry`] | who is connected |
-//! | [`options`] | every limit |
+//! | `wire` | encoding of frames, methods, tables and properties |
+//! | `connection` | handshake and login; turns frames into channel `command`s |
+//! | `channel` | publishing, consuming, and all other channel methods |
+//! | `context`, `output`, `gauge` | state and limits shared by the channels of a connection |
+//! | [`message`] | conversion between AMQP and native messages |
+//! | [`topology`] | virtual hosts, queues, exchanges, bindings and policies |
+//! | [`registry`] | open connections, for the management API |
+//! | [`options`] | settings and limits |
 
-// The futures of the broker's use cases are deep.
+// The broker's futures are deeply nested.
 #![recursion_limit = "256"]
 
 mod channel;
@@ -42,7 +42,7 @@ pub use self::connection::serve_connection;
 pub use self::options::Options;
 pub use self::registry::Registry;
 
-/// What all connections of a listener share.
+/// State shared by all connections of a listener.
 pub struct Gateway {
     broker: Broker,
     listener: Listener,
@@ -52,7 +52,8 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// For a listener with a name, or the node's own.
+    /// Creates the gateway for a named listener, or for the default listener if `listener` is
+    /// `None`.
     #[must_use]
     pub fn new(
         broker: Broker,
@@ -71,8 +72,8 @@ impl Gateway {
     }
 }
 
-/// Serves the clients of a listener with a name, or of the node's own, until `stop` is true, and
-/// then until every connection has ended.
+/// Accepts and serves connections until `stop` is true, then waits for the open ones to close.
+/// `listener` is `None` for the default listener.
 pub fn serve<'a>(
     broker: Broker,
     options: &'a Options,
@@ -98,7 +99,7 @@ pub fn serve<'a>(
                 // Finished connections stay in the set until they are joined.
                 Some(_) = connections.join_next() => {}
                 () = &mut upkeep => break,
-                // Without a sender there is nobody left to serve for.
+                // A dropped sender also means stop.
                 _ = stop.wait_for(|stop| *stop) => break,
             }
         }

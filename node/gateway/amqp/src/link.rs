@@ -1,4 +1,4 @@
-//! What a connection shares with its channels.
+//! State shared between a connection and its channels.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -14,16 +14,16 @@ use crate::registry::{ChannelInfo, Registered};
 use crate::topology::VirtualHost;
 use crate::wire::encode::{method, short};
 
-/// Which side ends a connection.
+/// The side that closed a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EndedBy {
-    /// Unacknowledged deliveries count as failed.
+    /// The client: unacknowledged deliveries count as failed attempts.
     Client,
-    /// They don't: a restart uses up no attempts.
+    /// The node: they do not count as failed, so a restart uses up no delivery attempts.
     Node,
 }
 
-/// See the module.
+/// State shared between a connection and its channel tasks.
 pub(crate) struct Link {
     pub(crate) options: Arc<Options>,
     pub(crate) memory: Arc<Memory>,
@@ -31,16 +31,16 @@ pub(crate) struct Link {
     pub(crate) registered: Registered,
     pub(crate) user: String,
     pub(crate) frame_max: usize,
-    /// Bytes that have been read and not dealt with.
+    /// Bytes that have been read but not yet processed.
     pub(crate) backlog: Arc<Gauge>,
     pub(crate) consumers: Arc<Gauge>,
     pub(crate) ended: OnceLock<EndedBy>,
-    /// Replaced when the client's rights change.
+    /// Replaced when the client's permissions change.
     host: watch::Sender<Arc<VirtualHost>>,
     blocks: AtomicUsize,
 }
 
-/// The connection is blocked until this is dropped.
+/// Guard that keeps the connection blocked until it is dropped.
 pub(crate) struct Blocked<'a>(&'a Link);
 
 impl Link {
@@ -67,7 +67,7 @@ impl Link {
         Arc::clone(&self.host.borrow())
     }
 
-    /// Tells when the client's rights have changed.
+    /// Returns a receiver that is notified when the client's permissions change.
     pub(crate) fn watch_host(&self) -> watch::Receiver<Arc<VirtualHost>> {
         self.host.subscribe()
     }
@@ -76,19 +76,19 @@ impl Link {
         self.host.send_replace(Arc::new(host));
     }
 
-    /// Changes what the registry shows of a channel.
+    /// Updates a channel's entry in the registry.
     pub(crate) fn show(&self, channel: u16, change: impl FnOnce(&mut ChannelInfo)) {
         if let Some(info) = self.registered.info().channels.get_mut(&channel) {
             change(info);
         }
     }
 
-    /// Whether the client has announced a capability.
+    /// Whether the client has advertised a capability.
     pub(crate) fn understands(&self, capability: &str) -> bool {
         has_capability(&self.registered.info().client_properties, capability)
     }
 
-    /// Tells the client that its publishing waits.
+    /// Marks the connection as blocked, and sends `connection.blocked` if the client supports it.
     pub(crate) fn block(&self, reason: &str) -> Blocked<'_> {
         self.blocks.fetch_add(1, Ordering::SeqCst);
         self.announce(reason);
@@ -96,7 +96,7 @@ impl Link {
     }
 
     fn announce(&self, reason: &str) {
-        // The lock keeps the announcements of several channels in order.
+        // The lock orders the notifications from different channels.
         let mut info = self.registered.info();
         let blocked = self.blocks.load(Ordering::SeqCst) > 0;
         let changed = std::mem::replace(&mut info.blocked, blocked) != blocked;

@@ -1,41 +1,43 @@
-//! Every limit of the listeners for AMQP clients.
+//! Settings and limits of the AMQP listeners.
 
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
-/// Settings of the listeners for AMQP clients. Milliseconds and bytes.
+/// Settings of the AMQP listeners. Times are in milliseconds, sizes in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// Channels of one connection. 1 ..= 65,535; default 2,047.
+    /// Maximum channels per connection. 1 ..= 65,535; default 2,047.
     pub channels_max: u16,
-    /// Consumers of one connection. 1 ..= 1,000,000; default 10,000.
+    /// Maximum consumers per connection. 1 ..= 1,000,000; default 10,000.
     pub consumers_max: usize,
-    /// The largest frame. The properties of a message have to fit into one.
-    /// 4 KiB ..= 1 MiB; default 128 KiB.
+    /// Maximum frame size. The properties of a message must fit in one frame. 4 KiB ..= 1 MiB;
+    /// default 128 KiB.
     pub frame_bytes_max: u32,
-    /// The largest body of a message; a queue has its own limit too. 1 KiB ..= 64 MiB; default
-    /// 16 MiB.
+    /// Maximum size of a message body. The queue's own limit also applies. 1 KiB ..= 64 MiB;
+    /// default 16 MiB.
     pub message_bytes_max: usize,
-    /// The heartbeat that clients are offered, in whole seconds; 0: none. 0 ..= 3,600,000; default
-    /// 60,000.
+    /// Heartbeat timeout proposed to clients, rounded up to whole seconds; 0: disabled. 0 ..=
+    /// 3,600,000; default 60,000.
     pub heartbeat_ms: u64,
-    /// Bytes that one connection has published and that aren't stored yet; with that many, the node
-    /// stops reading it. Also the largest transaction. 1 MiB ..= 1 GiB; default 32 MiB.
+    /// Maximum bytes per connection that are published but not yet stored. At this limit the node
+    /// stops reading from the connection. Also the maximum size of a transaction. 1 MiB ..= 1 GiB;
+    /// default 32 MiB.
     pub unconfirmed_bytes_max: usize,
-    /// For about this long, the messages of a connection are gathered into one write, while it
-    /// publishes many thousands a second and doesn't wait for them; 0: never. 0 ..= 100; default 5.
+    /// Approximate time for which a connection's messages are batched into one write. Applies only
+    /// while the client publishes thousands of messages per second without waiting for confirms; 0:
+    /// disabled. 0 ..= 100; default 5.
     pub linger_ms: u64,
-    /// A channel that holds a message for this long without acknowledging it is closed, unless
-    /// `x-consumer-timeout` says otherwise. 1,000 ..= 604,800,000; default 1,800,000.
+    /// A channel is closed if a delivery stays unacknowledged for this long. `x-consumer-timeout`
+    /// overrides this setting. 1,000 ..= 604,800,000; default 1,800,000.
     pub consumer_timeout_ms: u64,
-    /// The lease of a delivered message. The node renews it while the channel is open, so this is
-    /// how long messages stay away after the node has died. 3,000 ..= 3,600,000; default 30,000.
+    /// Lease duration of a delivered message. The node renews the lease while the channel is open,
+    /// so this is the redelivery delay after a node failure. 3,000 ..= 3,600,000; default 30,000.
     pub lease_ms: u32,
-    /// Offer the login mechanism AMQPLAIN. Default false.
+    /// Offer the AMQPLAIN login mechanism. Default false.
     pub amqplain: bool,
-    /// Tell clients that the product is RabbitMQ 4: some enable features by name and version.
-    /// Default true.
+    /// Report the product to clients as RabbitMQ 4, because some enable features by product name
+    /// and version. Default true.
     pub announce_rabbitmq: bool,
 }
 
@@ -61,7 +63,7 @@ impl Options {
     /// Checks every setting against its documented range.
     ///
     /// # Errors
-    /// The first one that is out of it.
+    /// Returns the first setting that is out of range.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         const KIB: u64 = 1 << 10;
         const MIB: u64 = 1 << 20;

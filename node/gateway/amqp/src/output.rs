@@ -1,5 +1,5 @@
-//! Frames that wait to be written. Channels add to them without waiting; one writer sends all that
-//! is there at once, and heartbeats when there is nothing.
+//! The output buffer of a connection. Channels append frames without blocking. A single writer
+//! sends all buffered frames at once, and heartbeats when idle.
 
 use std::io::{self, IoSlice};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,15 +15,16 @@ use crate::gauge::{Charge, Gauge};
 use crate::wire::encode::Frames;
 use crate::wire::frame::Kind;
 
-/// With so many bytes of deliveries unwritten, consumers get no more.
+/// Deliveries pause while this many bytes of deliveries are unwritten.
 const DELIVERY_BYTES_MAX: usize = 512 << 10;
-/// With so many bytes of answers unwritten, the client's methods wait.
+/// Method processing pauses while this many bytes of responses are unwritten.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
-/// Heartbeats are sent at multiples of this, which divides the shortest silence.
+/// Heartbeats are aligned to multiples of this period, which divides the shortest heartbeat
+/// interval.
 const BEAT_GRID_MS: u32 = 250;
 
-/// See the module. Deliveries and answers are counted apart, so that a client that doesn't read
-/// its deliveries can still publish and acknowledge.
+/// Frames waiting to be written. Deliveries and responses have separate limits, so that a client
+/// that does not read its deliveries can still publish and acknowledge.
 pub(crate) struct Output {
     pub(crate) deliveries: Arc<Gauge>,
     pub(crate) answers: Arc<Gauge>,
@@ -33,18 +34,18 @@ pub(crate) struct Output {
     given_up: Notify,
 }
 
-/// When heartbeats are sent.
+/// Heartbeat schedule of a connection.
 #[derive(Clone, Copy)]
 pub(crate) struct Beats {
-    /// The longest silence.
+    /// Maximum idle time before a heartbeat is sent.
     pub(crate) every: Duration,
-    /// The same for all connections.
+    /// Reference time for alignment, shared by all connections.
     pub(crate) epoch: Instant,
 }
 
 impl Beats {
-    /// How long to be silent from now on: a little less than is permitted, so that the heartbeats
-    /// of many connections wake the node once.
+    /// Returns the idle time until the next heartbeat. It is rounded down to the grid, so that the
+    /// heartbeats of many connections share one wakeup.
     fn silence(self) -> Duration {
         let late_ms = self.epoch.elapsed().subsec_millis() % BEAT_GRID_MS;
         self.every.saturating_sub(Duration::from_millis(late_ms.into()))
@@ -54,9 +55,9 @@ impl Beats {
 #[derive(Default)]
 struct State {
     chunks: Vec<Chunk>,
-    /// Nothing more is taken.
+    /// Whether the buffer is closed. Further frames are dropped.
     closed: bool,
-    /// When the write that is under way began.
+    /// Start time of the write in progress.
     writing: Option<Instant>,
 }
 
@@ -80,7 +81,7 @@ impl Output {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
+        self.state.lock().expect("lock is never poisoned")
     }
 
     pub(crate) fn method(&self, channel: u16, method: &AMQPClass) {
@@ -110,13 +111,13 @@ impl Output {
         self.added.notify_one();
     }
 
-    /// The writer ends when it has written what is there.
+    /// Closes the buffer. The writer exits after writing the remaining frames.
     pub(crate) fn close(&self) {
         self.state().closed = true;
         self.added.notify_one();
     }
 
-    /// Writes until it is closed, with heartbeats.
+    /// Writes frames and heartbeats until the buffer is closed.
     pub(crate) async fn run(
         &self,
         writer: &mut (impl AsyncWrite + Unpin),
@@ -126,7 +127,7 @@ impl Output {
             biased;
             ended = self.write_all(writer, beats) => ended,
             () = self.given_up.notified() => {
-                Err(io::Error::other("the client doesn't read, and memory is short"))
+                Err(io::Error::other("client is not reading and the node is low on memory"))
             }
         };
         *self.state() = State { closed: true, ..State::default() };

@@ -1,4 +1,4 @@
-//! The connections of a node, with their channels and consumers: for the management API.
+//! Registry of a node's connections, channels and consumers, used by the management API.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -10,62 +10,62 @@ use tokio::sync::watch;
 use crate::topology::{Hosts, Refusal};
 use crate::wire::method::Fault;
 
-/// A connection that has opened a virtual host.
+/// An open connection.
 #[derive(Debug, Clone, Default)]
 pub struct ConnectionInfo {
-    /// Unique in the cluster.
+    /// Connection name, unique in the cluster.
     pub name: String,
-    /// Where it comes from.
+    /// The client's address.
     pub from: Option<SocketAddr>,
-    /// Who has logged in.
+    /// The authenticated user.
     pub user: String,
     /// The login mechanism.
     pub mechanism: String,
     /// The virtual host.
     pub vhost: String,
-    /// When it was opened, in milliseconds since 1970.
+    /// Time at which the connection was opened, in milliseconds since the Unix epoch.
     pub connected_ms: i64,
-    /// The agreed heartbeat in seconds; 0: none.
+    /// Negotiated heartbeat timeout in seconds; 0: disabled.
     pub heartbeat_s: u16,
-    /// The agreed size of frames.
+    /// Negotiated maximum frame size.
     pub frame_max: u32,
-    /// The agreed number of channels.
+    /// Negotiated maximum number of channels.
     pub channel_max: u16,
-    /// What the client has said about itself.
+    /// Properties that the client sent in the handshake.
     pub client_properties: FieldTable,
-    /// Its publishing waits for memory or disk space.
+    /// Whether publishing is blocked, waiting for memory or disk space.
     pub blocked: bool,
-    /// Its channels, by number.
+    /// Open channels, by number.
     pub channels: BTreeMap<u16, ChannelInfo>,
 }
 
 /// An open channel.
 #[derive(Debug, Clone, Default)]
 pub struct ChannelInfo {
-    /// It is in confirm mode.
+    /// Whether the channel is in confirm mode.
     pub confirm: bool,
-    /// It is in transaction mode.
+    /// Whether the channel is in transaction mode.
     pub transactional: bool,
-    /// The limit of each consumer; 0: none.
+    /// Prefetch limit per consumer; 0: unlimited.
     pub prefetch: u16,
-    /// The limit of all consumers together; 0: none.
+    /// Prefetch limit shared by all consumers; 0: unlimited.
     pub global_prefetch: u16,
-    /// Messages that are delivered and not acknowledged.
+    /// Number of delivered messages that are not acknowledged yet.
     pub unacknowledged: usize,
-    /// Messages that are published and not stored yet.
+    /// Number of published messages that are not stored yet.
     pub unconfirmed: usize,
-    /// Its consumers, by tag.
+    /// Consumers, by tag.
     pub consumers: BTreeMap<String, ConsumerInfo>,
 }
 
-/// A consumer, as its client has asked for it.
+/// A consumer, with its `basic.consume` parameters.
 #[derive(Debug, Clone, Default)]
 pub struct ConsumerInfo {
     /// The queue's name in the virtual host.
     pub queue: String,
-    /// The client acknowledges messages.
+    /// Whether the client must acknowledge messages.
     pub ack_required: bool,
-    /// No other consumer may use the queue.
+    /// Whether the consumer has exclusive access to the queue.
     pub exclusive: bool,
     /// The arguments of `basic.consume`.
     pub arguments: FieldTable,
@@ -75,7 +75,7 @@ pub struct ConsumerInfo {
 /// The number of consumers by virtual host, queue and connection name.
 type Index = Arc<Mutex<BTreeMap<(String, String, String), usize>>>;
 
-/// Keeps a consumer in the index until it is dropped.
+/// Guard that keeps a consumer in the index until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Indexed {
     index: Index,
@@ -93,7 +93,7 @@ impl Drop for Indexed {
     }
 }
 
-/// See the module. Cheap to clone; all listeners of a node share one.
+/// The open connections of a node. Cheap to clone; all listeners of a node share one.
 #[derive(Clone, Default)]
 pub struct Registry {
     /// The virtual hosts that these connections have open.
@@ -106,18 +106,18 @@ type Entries = Arc<Mutex<BTreeMap<String, Arc<Entry>>>>;
 
 struct Entry {
     info: Mutex<ConnectionInfo>,
-    /// Why an operator or one of its channels has closed it.
+    /// The close reason, set when an operator or a channel closes the connection.
     closed: watch::Sender<Option<Fault>>,
 }
 
 impl Entry {
-    /// The first reason counts.
+    /// Requests a close. If called more than once, the first reason wins.
     fn close(&self, fault: Fault) {
         self.closed.send_modify(|closed| *closed = closed.take().or(Some(fault)));
     }
 }
 
-/// A connection is listed until this is dropped.
+/// Guard that keeps a connection in the registry until it is dropped.
 pub(crate) struct Registered {
     entries: Entries,
     index: Index,
@@ -125,14 +125,14 @@ pub(crate) struct Registered {
 }
 
 impl Registry {
-    /// All connections, by name.
+    /// Returns all connections, sorted by name.
     #[must_use]
     pub fn connections(&self) -> Vec<ConnectionInfo> {
         let entries: Vec<_> = lock(&self.entries).values().cloned().collect();
         entries.iter().map(|entry| lock(&entry.info).clone()).collect()
     }
 
-    /// The connections that consume from a queue, by name.
+    /// Returns the connections that consume from a queue, sorted by name.
     #[must_use]
     pub fn consuming(&self, vhost: &str, queue: &str) -> Vec<ConnectionInfo> {
         let names: BTreeSet<String> = lock(&self.index)
@@ -144,7 +144,7 @@ impl Registry {
         entries.map(|entry| lock(&entry.info).clone()).collect()
     }
 
-    /// Closes a connection with 320 CONNECTION_FORCED. False: there is none of this name.
+    /// Closes a connection with 320 CONNECTION_FORCED. Returns false if it does not exist.
     pub fn close(&self, name: &str, reason: &str) -> bool {
         let entry = lock(&self.entries).get(name).cloned();
         entry.map(|entry| entry.close(Fault::new(Refusal::CONNECTION_FORCED, reason))).is_some()
@@ -152,7 +152,7 @@ impl Registry {
 
     pub(crate) fn add(&self, mut info: ConnectionInfo) -> Registered {
         let mut entries = lock(&self.entries);
-        // An earlier connection from the same port may still be winding down.
+        // An earlier connection from the same address and port may still be closing.
         while entries.contains_key(&info.name) {
             info.name.push('+');
         }
@@ -164,7 +164,7 @@ impl Registry {
 }
 
 impl Registered {
-    /// Lists this connection as a consumer of a queue.
+    /// Adds this connection to the index of a queue's consumers.
     pub(crate) fn index(&self, queue: &str) -> Arc<Indexed> {
         let info = self.info();
         let key = (info.vhost.clone(), queue.to_owned(), info.name.clone());
@@ -180,15 +180,15 @@ impl Registered {
         self.entry.close(fault);
     }
 
-    /// Why the connection has to be closed, if it has to.
+    /// Returns the close reason, if a close has been requested.
     pub(crate) fn fault(&self) -> Option<Fault> {
         self.entry.closed.borrow().clone()
     }
 
-    /// Waits for that.
+    /// Waits until a close is requested, and returns the reason.
     pub(crate) async fn closed(&self) -> Fault {
         drop(self.entry.closed.subscribe().wait_for(Option::is_some).await);
-        self.fault().expect("the sender is here, so the wait ends with a fault only")
+        self.fault().expect("the entry owns the sender, so the wait ends only with a fault")
     }
 }
 
@@ -199,7 +199,7 @@ impl Drop for Registered {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("nothing panics under this lock")
+    mutex.lock().expect("lock is never poisoned")
 }
 
 #[cfg(test)]

@@ -1,23 +1,23 @@
-// The script of all pages of the console. Every two seconds it asks the node for the view of the page,
-// and puts what the view says into the elements that name it:
+// The script shared by all console pages. Every two seconds it fetches the page's view (JSON) from
+// the node and binds it to the elements with these attributes:
 //
-//   data-field="a.b"      the value a.b; data-as says how it is written, data-link where it leads
-//   data-rows="a"         the first template in it, once for each row of the list a
-//   data-if, data-unless  shown if there is a value, or if there is none
-//   data-sort, data-turn  links to the same list, sorted by a column or turned to another page
-//   data-history="a"      a line: how the value a has changed while the page was open
+//   data-field="a.b"      shows the value a.b; data-as sets the format, data-link the URL prefix
+//   data-rows="a"         repeats the element's first template for each row of the list a
+//   data-if, data-unless  shows the element only if the value is present, or absent
+//   data-sort, data-turn  links that sort the list by a column, or go to another page of it
+//   data-history="a"      draws a sparkline of the value a while the page is open
 //
-// What users have written becomes text, never HTML.
+// User-supplied strings are always inserted as text, never as HTML.
 
-/** @typedef {{ [field: string]: any }} Said */
+/** @typedef {{ [field: string]: any }} ViewData */
 /** @typedef {{ level: string, text: string }} Note */
 
-const EVERY_MS = 2_000;
-const PATIENCE_MS = 5_000;
-const TYPING_MS = 200;
+const POLL_INTERVAL_MS = 2_000;
+const REQUEST_TIMEOUT_MS = 5_000;
+const DEBOUNCE_MS = 200;
 const HISTORY_MS = 180_000;
 
-const whole = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
+const integer = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const short = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
 const clock = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium' });
 
@@ -28,7 +28,7 @@ function scaled(value, units, steps) {
     value /= steps[at];
     at += 1;
   }
-  return `${value < 1_000 ? short.format(value) : whole.format(value)} ${units[at]}`;
+  return `${value < 1_000 ? short.format(value) : integer.format(value)} ${units[at]}`;
 }
 
 /** @param {number} value */
@@ -39,40 +39,40 @@ const bytes = (value) =>
 const formats = {
   text: String,
   bytes,
-  count: whole.format,
+  count: integer.format,
   list: (values) => values.join(', '),
-  rate: (value) => (value < 100 ? short.format(value) : whole.format(value)),
+  rate: (value) => (value < 100 ? short.format(value) : integer.format(value)),
   age: (seconds) => {
-    // A minute says less than its seconds.
+    // Use the smaller unit below 2 min, 2 h or 2 days, to keep precision.
     if (seconds < 120) return `${seconds} s`;
     if (seconds < 7_200) return `${Math.floor(seconds / 60)} min`;
     if (seconds < 172_800) return `${Math.floor(seconds / 3_600)} h`;
-    return `${whole.format(Math.floor(seconds / 86_400))} days`;
+    return `${integer.format(Math.floor(seconds / 86_400))} days`;
   },
 };
 
 /** @param {string} name @param {string} text */
 function element(name, text) {
-  const made = document.createElement(name);
-  made.textContent = text;
-  return made;
+  const created = document.createElement(name);
+  created.textContent = text;
+  return created;
 }
 
 /** @param {Note} note */
 function badge({ level, text }) {
-  const made = element('span', text);
-  made.className = `note ${level}`;
-  return made;
+  const created = element('span', text);
+  created.className = `note ${level}`;
+  return created;
 }
 
 /**
- * Values that are more than a text.
+ * Formats that produce elements instead of plain text.
  * @type {{ [as: string]: (value: any) => (Node | string)[] }}
  */
-const shapes = {
+const renderers = {
   note: (note) => [badge(note)],
   notes: (notes) => notes.map(badge),
-  // Commands stand between backticks.
+  // Text between backticks is rendered as code.
   prose: (text) =>
     text
       .split('`')
@@ -90,44 +90,45 @@ const shapes = {
   },
 };
 
-/** @param {Said} said @param {string | undefined} field @returns {any} */
-const find = (said, field = '') => field.split('.').reduce((part, name) => part?.[name], said);
+/** @param {ViewData} data @param {string | undefined} field @returns {any} */
+const find = (data, field = '') => field.split('.').reduce((part, name) => part?.[name], data);
 
 /** @param {any} value */
-const isThere = (value) => (Array.isArray(value) ? value.length > 0 : Boolean(value));
+const isPresent = (value) => (Array.isArray(value) ? value.length > 0 : Boolean(value));
 
 /**
- * What each element shows: nothing is touched that stays the same, so that a selection stays too.
+ * Last value of each element. Unchanged elements are skipped, which preserves text selections.
  * @type {WeakMap<Element, string>}
  */
-const shown = new WeakMap();
+const rendered = new WeakMap();
 
-/** @param {HTMLElement} place @param {Said} said */
-function show(place, said) {
-  const { field, as = 'text', link, level, rows } = place.dataset;
-  const { if: wanted, unless } = place.dataset;
-  if (wanted || unless) {
-    const isHidden = (wanted && !isThere(find(said, wanted))) || isThere(find(said, unless));
-    place.hidden = Boolean(isHidden);
+/** @param {HTMLElement} target @param {ViewData} data */
+function bind(target, data) {
+  const { field, as = 'text', link, level, rows } = target.dataset;
+  const { if: condition, unless } = target.dataset;
+  if (condition || unless) {
+    const isHidden =
+      (condition && !isPresent(find(data, condition))) || isPresent(find(data, unless));
+    target.hidden = Boolean(isHidden);
   }
-  if (level) place.className = find(said, level);
-  if (rows) repeat(place, find(said, rows) ?? []);
+  if (level) target.className = find(data, level);
+  if (rows) renderRows(target, find(data, rows) ?? []);
   if (!field) return;
-  const value = find(said, field) ?? null;
+  const value = find(data, field) ?? null;
   const now = JSON.stringify(value);
-  if (shown.get(place) === now) return;
-  shown.set(place, now);
-  place.classList.toggle('nothing', value === null || value === 0);
-  if (value === null) place.textContent = '–';
-  else if (shapes[as]) place.replaceChildren(...shapes[as](value));
-  else place.textContent = formats[as](value);
-  if (link) place.setAttribute('href', link + encodeURIComponent(value));
+  if (rendered.get(target) === now) return;
+  rendered.set(target, now);
+  target.classList.toggle('muted', value === null || value === 0);
+  if (value === null) target.textContent = '–';
+  else if (renderers[as]) target.replaceChildren(...renderers[as](value));
+  else target.textContent = formats[as](value);
+  if (link) target.setAttribute('href', link + encodeURIComponent(value));
 }
 
-const PLACES = '[data-field], [data-rows], [data-if], [data-unless], [data-level]';
+const BOUND_SELECTOR = '[data-field], [data-rows], [data-if], [data-unless], [data-level]';
 
-/** @param {HTMLElement} list @param {Said[]} rows */
-function repeat(list, rows) {
+/** @param {HTMLElement} list @param {ViewData[]} rows */
+function renderRows(list, rows) {
   const template = /** @type {HTMLTemplateElement} */ (list.querySelector('template'));
   const lines = [...list.children].filter((line) => line !== template);
   lines.splice(rows.length).forEach((line) => line.remove());
@@ -137,17 +138,17 @@ function repeat(list, rows) {
       line = /** @type {Element} */ (template.content.firstElementChild?.cloneNode(true));
       list.append(line);
     }
-    for (const place of [line, ...line.querySelectorAll(PLACES)]) {
-      show(/** @type {HTMLElement} */ (place), row);
+    for (const target of [line, ...line.querySelectorAll(BOUND_SELECTOR)]) {
+      bind(/** @type {HTMLElement} */ (target), row);
     }
   });
 }
 
 /**
- * The address of the same page with other parameters; those that are null are left out.
+ * Returns the current URL with changed query parameters. A null value removes the parameter.
  * @param {{ [name: string]: string | null }} changes
  */
-function address(changes) {
+function urlWith(changes) {
   const query = new URLSearchParams(location.search);
   for (const [name, value] of Object.entries(changes)) {
     if (value) query.set(name, value);
@@ -160,29 +161,29 @@ function address(changes) {
 /** @param {string} selector */
 const all = (selector) => /** @type {HTMLElement[]} */ ([...document.querySelectorAll(selector)]);
 
-/** Links of a list, as the address of the page says. @param {Said} said */
-function arrange(said) {
+/** Updates the sort links, page links and search box from the URL. @param {ViewData} data */
+function updateControls(data) {
   const query = new URLSearchParams(location.search);
   const now = query.get('sort') ?? 'name';
   const column = now.replace('-', '');
   for (const head of all('[data-sort]')) {
     const first = head.dataset.sort ?? '';
-    const isNow = first.replace('-', '') === column;
+    const isSorted = first.replace('-', '') === column;
     const other = now === column ? `-${column}` : column;
     head.firstElementChild?.setAttribute(
       'href',
-      address({ sort: isNow ? other : first, page: null }),
+      urlWith({ sort: isSorted ? other : first, page: null }),
     );
-    if (isNow) head.setAttribute('aria-sort', now === column ? 'ascending' : 'descending');
+    if (isSorted) head.setAttribute('aria-sort', now === column ? 'ascending' : 'descending');
     else head.removeAttribute('aria-sort');
   }
   for (const link of all('[data-turn]')) {
-    const page = said.page + Number(link.dataset.turn);
-    if (page >= 1 && page <= said.pages) link.setAttribute('href', address({ page: String(page) }));
+    const page = data.page + Number(link.dataset.turn);
+    if (page >= 1 && page <= data.pages) link.setAttribute('href', urlWith({ page: String(page) }));
     else link.removeAttribute('href');
     link.setAttribute('aria-disabled', String(!link.hasAttribute('href')));
   }
-  for (const turn of all('.turn')) turn.hidden = said.pages < 2;
+  for (const pager of all('.turn')) pager.hidden = data.pages < 2;
   const input = search();
   if (input && input !== document.activeElement) input.value = query.get('search') ?? '';
 }
@@ -190,21 +191,21 @@ function arrange(said) {
 const search = () =>
   /** @type {HTMLInputElement | null} */ (document.querySelector('[type=search]'));
 
-/** How values have changed, as long as this tab knows. @param {Said} said */
-function draw(said) {
+/** Draws the sparklines from this tab's recent samples. @param {ViewData} data */
+function drawSparklines(data) {
   const charts = all('[data-history]');
-  const values = charts.map((chart) => find(said, chart.dataset.history));
+  const values = charts.map((chart) => find(data, chart.dataset.history));
   if (values.length === 0 || values.includes(undefined)) return;
   const now = Date.now();
   /** @type {number[][]} */
-  const known = JSON.parse(sessionStorage.getItem('history') ?? '[]');
-  const history = [...known.filter(([at]) => at > now - HISTORY_MS), [now, ...values]];
+  const samples = JSON.parse(sessionStorage.getItem('history') ?? '[]');
+  const history = [...samples.filter(([at]) => at > now - HISTORY_MS), [now, ...values]];
   sessionStorage.setItem('history', JSON.stringify(history));
   charts.forEach((chart, at) => {
-    const most = Math.max(1, ...history.map((values) => values[at + 1]));
+    const peak = Math.max(1, ...history.map((values) => values[at + 1]));
     const points = history.map((values) => {
       const x = 100 - ((now - values[0]) / HISTORY_MS) * 100;
-      return `${x.toFixed(1)},${(19 - (values[at + 1] / most) * 18).toFixed(1)}`;
+      return `${x.toFixed(1)},${(19 - (values[at + 1] / peak) * 18).toFixed(1)}`;
     });
     chart.firstElementChild?.setAttribute('points', points.join(' '));
   });
@@ -212,68 +213,70 @@ function draw(said) {
 
 const { view, node } = document.body.dataset;
 const title = document.title;
-const trouble = /** @type {HTMLElement} */ (document.getElementById('trouble'));
+const errorBanner = /** @type {HTMLElement} */ (document.getElementById('error'));
 
-/** Elements outside of lists: they are there for as long as the page is. */
-const places = all(PLACES).filter((place) => !place.parentElement?.closest('[data-rows]'));
+/** Bound elements outside of lists. They exist for the lifetime of the page. */
+const boundElements = all(BOUND_SELECTOR).filter(
+  (target) => !target.parentElement?.closest('[data-rows]'),
+);
 
-/** When the node answered last. */
-let answered = 0;
-/** Of questions under way only the last one counts. */
-let turn = 0;
+/** Time of the last successful response. */
+let lastSuccessMs = 0;
+/** Id of the latest request. Responses to earlier requests are ignored. */
+let latestRequest = 0;
 let timer = 0;
 
-/** @param {Said} said */
-function fill(said) {
-  places.forEach((place) => show(place, said));
-  arrange(said);
-  draw(said);
-  const isWell = !said.health || ['good', 'notice'].includes(said.health.level);
-  document.title = isWell ? title : `${said.health.text} - ${title}`;
+/** @param {ViewData} data */
+function render(data) {
+  boundElements.forEach((target) => bind(target, data));
+  updateControls(data);
+  drawSparklines(data);
+  const isHealthy = !data.health || ['good', 'notice'].includes(data.health.level);
+  document.title = isHealthy ? title : `${data.health.text} - ${title}`;
 }
 
-/** Says what is wrong, once, and that everything else on the page is old. @param {string} why */
-function complain(why) {
-  const old =
-    answered > 0 && why !== '' ? ` You see what was so at ${clock.format(answered)}.` : '';
-  const text = why + old;
-  if (trouble.textContent !== text) trouble.textContent = text;
-  trouble.hidden = why === '';
-  document.body.classList.toggle('old', why !== '');
-  if (why !== '') document.title = `Out of date - ${title}`;
+/** Shows an error and marks the page as stale; an empty string clears it. @param {string} message */
+function showError(message) {
+  const staleNote =
+    lastSuccessMs > 0 && message !== '' ? ` Showing data from ${clock.format(lastSuccessMs)}.` : '';
+  const text = message + staleNote;
+  if (errorBanner.textContent !== text) errorBanner.textContent = text;
+  errorBanner.hidden = message === '';
+  document.body.classList.toggle('stale', message !== '');
+  if (message !== '') document.title = `Out of date - ${title}`;
 }
 
-async function look() {
+async function refresh() {
   clearTimeout(timer);
-  turn += 1;
-  const mine = turn;
-  let goesOn = true;
+  latestRequest += 1;
+  const request = latestRequest;
+  let keepPolling = true;
   try {
-    const signal = AbortSignal.timeout(PATIENCE_MS);
-    const answer = await fetch(`/api/${view}${location.search}`, { signal });
-    const said = answer.ok ? await answer.json() : await answer.text();
-    if (mine !== turn) return;
-    if (answer.ok) {
-      answered = Date.now();
-      fill(said);
-      complain('');
+    const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
+    const response = await fetch(`/api/${view}${location.search}`, { signal });
+    const data = response.ok ? await response.json() : await response.text();
+    if (request !== latestRequest) return;
+    if (response.ok) {
+      lastSuccessMs = Date.now();
+      render(data);
+      showError('');
     } else {
-      // Who may not see it, may not in two seconds either.
-      goesOn = answer.status !== 401 && answer.status !== 403;
-      complain(goesOn ? said.trim() : `${said.trim()} Reload the page to log in.`);
+      // Stop polling after 401 or 403: a retry would be denied too.
+      keepPolling = response.status !== 401 && response.status !== 403;
+      showError(keepPolling ? data.trim() : `${data.trim()} Reload the page to log in.`);
     }
   } catch {
-    if (mine !== turn) return;
-    complain(`Node ${node} doesn't answer.`);
+    if (request !== latestRequest) return;
+    showError(`Node ${node} is not responding.`);
   }
-  if (goesOn && !document.hidden) timer = setTimeout(look, EVERY_MS);
+  if (keepPolling && !document.hidden) timer = setTimeout(refresh, POLL_INTERVAL_MS);
 }
 
-/** Goes to another address of the same page. @param {string} to @param {boolean} isNew */
-function go(to, isNew) {
+/** Navigates within the page, without a reload. @param {string} to @param {boolean} isNew */
+function navigate(to, isNew) {
   if (isNew) history.pushState(null, '', to);
   else history.replaceState(null, '', to);
-  look();
+  refresh();
 }
 
 document.addEventListener('click', (event) => {
@@ -281,18 +284,18 @@ document.addEventListener('click', (event) => {
   const isPlain = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
   if (!target?.closest('[data-sort], .turn') || !target.href || !isPlain) return;
   event.preventDefault();
-  go(target.href, true);
+  navigate(target.href, true);
 });
 document.addEventListener('input', () => {
   clearTimeout(timer);
   timer = setTimeout(
-    () => go(address({ search: search()?.value ?? '', page: null }), false),
-    TYPING_MS,
+    () => navigate(urlWith({ search: search()?.value ?? '', page: null }), false),
+    DEBOUNCE_MS,
   );
 });
 document.addEventListener('submit', (event) => {
   event.preventDefault();
-  go(address({ search: search()?.value ?? '', page: null }), false);
+  navigate(urlWith({ search: search()?.value ?? '', page: null }), false);
 });
 document.addEventListener('keydown', (event) => {
   const isTyping = event.target instanceof HTMLInputElement;
@@ -301,7 +304,7 @@ document.addEventListener('keydown', (event) => {
   search()?.focus();
 });
 document.addEventListener('visibilitychange', () => {
-  if (!document.hidden) look();
+  if (!document.hidden) refresh();
 });
-addEventListener('popstate', look);
-look();
+addEventListener('popstate', refresh);
+refresh();

@@ -1,20 +1,20 @@
-//! The pages for operators: HTTP/1.1 on a port of its own, so that they answer when clients have
-//! used up theirs.
+//! The HTTP/1.1 endpoint for operators. It has its own port, so that it stays reachable when
+//! clients have exhausted their connection limits.
 //!
-//! `/metrics`, `/livez` and `/readyz` are for machines, and need no login. Everything else is the
-//! console, for people: pages that show the cluster live.
+//! `/metrics`, `/livez` and `/readyz` are for monitoring systems and need no authentication. All
+//! other paths belong to the console, a live web view of the cluster.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | `serve` | connections |
-//! | `pages` | which path answers what, and for whom |
-//! | `refusal` | from the broker's kinds of errors to status codes |
-//! | `shell` | the files that are sent to browsers: a frame with one page in it |
-//! | `views` | what the pages show, as JSON at `/api/NAME`: one view for each page |
-//! | `list` | lists are searched, sorted and cut into pages here, however long they are |
+//! | `serve` | the HTTP server |
+//! | `endpoint` | routing and authentication |
+//! | `errors` | mapping of broker errors to status codes |
+//! | `assets` | static files: the HTML layout, pages, style and script |
+//! | `views` | the data of each page, as JSON at `/api/NAME` |
+//! | `list` | server-side search, sorting and pagination |
 //!
-//! A page of the console is a file in `files/pages`, a line in `shell::PAGES` and a view. The
-//! script is the same for all: it puts what the view says into the elements that name it.
+//! A console page consists of a file in `files/pages`, an entry in `shell::PAGES` and a view. All
+//! pages share one script, which binds the view's fields to the elements that name them.
 
 mod list;
 mod pages;

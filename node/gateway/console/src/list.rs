@@ -1,28 +1,27 @@
-//! Lists are searched, sorted and cut into pages here, however long they are: what a browser gets
-//! is always small.
+//! Server-side search, sorting and pagination, which keep responses small for lists of any length.
 
 use std::cmp::Ordering;
 
 use kontiki_broker::Error;
 use serde::Serialize;
 
-/// Bytes of a query; a browser sends more only where somebody has written it.
+/// Maximum length of a query string. The console itself never sends a longer one.
 const QUERY_BYTES_MAX: usize = 4_096;
-/// Bytes that the name of a queue can have.
+/// Maximum length of a search term, equal to that of a queue name.
 const SEARCH_BYTES_MAX: usize = 1_024;
-/// Rows of a page.
+/// Default and maximum rows per page.
 const SIZE_DEFAULT: usize = 50;
 const SIZE_MAX: usize = 200;
 
-/// What a page wants to see of a list.
+/// Search, sort and pagination parameters of a list request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Query {
-    /// Part of a name, in small letters.
+    /// Substring to search for in names, in lowercase.
     search: String,
-    /// A column; the first one is that of the names.
+    /// The column to sort by; `None` sorts by name.
     sort: Option<String>,
     falling: bool,
-    /// From 1.
+    /// Page number, starting at 1.
     page: usize,
     size: usize,
 }
@@ -31,26 +30,26 @@ pub(crate) struct Query {
 #[derive(Debug, Serialize)]
 pub(crate) struct List<T> {
     pub(crate) rows: Vec<T>,
-    /// How many there are in all, and how many were found.
+    /// Number of rows before searching; `found` is the number that match.
     pub(crate) total: usize,
     pub(crate) found: usize,
-    /// Which page this is, of how many.
+    /// The current page number; `pages` is the page count.
     pub(crate) page: usize,
     pub(crate) pages: usize,
 }
 
-/// A column that can be sorted by.
+/// A sortable column: its name and its sort key.
 pub(crate) type Column<T> = (&'static str, fn(&T) -> f64);
 
 impl Query {
-    /// Reads what stands behind the question mark. What isn't known there means nothing.
+    /// Parses a query string. Unknown parameters are ignored.
     ///
     /// # Errors
-    /// The first field that can't be.
+    /// Returns the first invalid parameter.
     pub(crate) fn read(text: &str) -> Result<Self, Error> {
         if text.len() > QUERY_BYTES_MAX {
             let expected = format!("at most {QUERY_BYTES_MAX}");
-            return Err(Error::invalid("the length of the query", text.len(), &expected));
+            return Err(Error::invalid("query length", text.len(), &expected));
         }
         let mut query =
             Self { search: String::new(), sort: None, falling: false, page: 1, size: SIZE_DEFAULT };
@@ -74,11 +73,11 @@ impl Query {
         Ok(query)
     }
 
-    /// One page of these rows, which come in the order of their names. Of a page behind the last
-    /// one, the last.
+    /// Filters, sorts and paginates `rows`, which must be sorted by name. A page number past the
+    /// end returns the last page.
     ///
     /// # Errors
-    /// There is no such column.
+    /// The sort column does not exist.
     pub(crate) fn select<'a, T: 'a, R>(
         &self,
         rows: impl Iterator<Item = &'a T>,
@@ -99,7 +98,7 @@ impl Query {
                     let order = value(one).total_cmp(&value(other));
                     if self.falling { order.reverse() } else { order }
                 };
-                // Equal ones stay in the order of their names.
+                // The sort is stable, so ties stay ordered by name.
                 found.sort_by(order);
             }
         }
@@ -120,11 +119,11 @@ fn number(field: &str, text: &str, max: usize) -> Result<usize, Error> {
 
 fn no_column<T>(sort: &str, columns: &[Column<T>]) -> Error {
     let names: Vec<&str> = columns.iter().map(|(name, _)| *name).collect();
-    let expected = format!("name, {}, or one of them behind a minus", names.join(", "));
+    let expected = format!("one of name, {}, optionally prefixed with -", names.join(", "));
     Error::invalid("sort", format!("{sort:?}"), &expected)
 }
 
-/// Whether a text has a part, in capitals or not.
+/// Whether `text` contains `part`, ignoring case.
 fn contains(text: &str, part: &str) -> bool {
     if !text.is_ascii() {
         return text.to_lowercase().contains(part);

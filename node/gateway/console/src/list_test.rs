@@ -1,4 +1,4 @@
-//! What is found, and what is refused.
+//! Tests of search, sorting, pagination and invalid queries.
 
 use super::*;
 
@@ -22,16 +22,19 @@ fn lists_are_searched_sorted_and_cut() {
     assert_eq!(names("search=x"), [""; 0]);
     assert_eq!(names("sort=-name&size=2"), ["dora", "carla"]);
     assert_eq!(names("sort=size&size=2&page=2"), ["Anna", "anton"]);
-    assert_eq!(names("sort=-size&search=an"), ["Anna", "anton"], "by name where they are equal");
-    let list = select("search=a&size=3&page=2").expect("it is in order");
+    assert_eq!(names("sort=-size&search=an"), ["Anna", "anton"], "ties are ordered by name");
+    let list = select("search=a&size=3&page=2").expect("the query is valid");
     assert_eq!((list.total, list.found, list.page, list.pages), (5, 4, 2, 2));
     assert_eq!(list.rows, ["dora"]);
 }
 
 #[test]
 fn whatever_a_query_says_the_answer_is_small() {
-    assert_eq!(select("page=18446744073709551615&size=2").expect("the last one").rows, ["dora"]);
-    assert_eq!(select("search=%FF%00<script>").expect("nothing is found").found, 0);
+    assert_eq!(
+        select("page=18446744073709551615&size=2").expect("the last page is returned").rows,
+        ["dora"]
+    );
+    assert_eq!(select("search=%FF%00<script>").expect("the query is valid").found, 0);
     assert_eq!(names("a=b&&=&%&search"), names(""));
     let long = format!("search={}", "a".repeat(1_025));
     let longer = "a=b&".repeat(1_100);
@@ -45,7 +48,7 @@ fn whatever_a_query_says_the_answer_is_small() {
         ("sort=password", "sort"),
         ("sort=--size", "sort"),
         (long.as_str(), "search"),
-        (longer.as_str(), "the length of the query"),
+        (longer.as_str(), "query length"),
     ] {
         let error = select(query).expect_err(query);
         assert!(error.detail.starts_with(field), "{query}: {error}");

@@ -1,4 +1,4 @@
-//! Which path answers what, and for whom.
+//! Routes and authenticates requests to the HTTP endpoint.
 
 use std::sync::Arc;
 
@@ -9,37 +9,37 @@ use kontiki_gateway::line::Line;
 
 use crate::{refusal, shell, views};
 
-/// Whether the node serves clients: with a warning for operators, if there is one, or with the
-/// reason why it doesn't.
+/// Readiness check. Returns an optional warning for operators if the node is ready, or the reason
+/// why it is not.
 pub type Ready = Arc<dyn Fn() -> Result<Option<String>, String> + Send + Sync>;
 
-/// What the pages are made of. Cheap to clone.
+/// The data sources of the HTTP endpoint. Cheap to clone.
 #[derive(Clone)]
 pub struct Pages {
-    /// The node's number.
+    /// The node id.
     pub node: u32,
-    /// For `/metrics`, in the text format of Prometheus.
+    /// Renders `/metrics` in the Prometheus text format.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
-    /// For `/readyz`.
+    /// The check behind `/readyz`.
     pub ready: Ready,
-    /// For the console, once there is one.
+    /// Returns the broker for the console; `None` while the node is starting.
     pub broker: Arc<dyn Fn() -> Option<Broker> + Send + Sync>,
 }
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
 
-/// What a page of the console may do: show itself, and ask the node that it comes from.
+/// Content Security Policy of the console: a page may load from and connect to only its own node.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'self'; \
                       frame-ancestors 'none'";
 
 impl Pages {
-    /// The answer to a request that came over this connection.
+    /// Handles one request.
     pub async fn answer<B>(&self, request: &Request<B>, line: &Line) -> Response<String> {
         let method = request.method();
         if method != Method::GET && method != Method::HEAD {
-            let text = format!("{method} is not offered here, only GET\n");
+            let text = format!("method {method} is not allowed, use GET\n");
             let mut answer = page(StatusCode::METHOD_NOT_ALLOWED, TEXT, text);
             answer.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, HEAD"));
             return answer;
@@ -92,7 +92,7 @@ impl Pages {
         answer
     }
 
-    /// A browser looks again by itself.
+    /// Returns the 503 response of a starting node. The `Refresh` header makes browsers retry.
     fn starting(&self) -> Response<String> {
         let why = (self.ready)().err().unwrap_or_default();
         let text = format!("Node {} is starting: {why}\n", self.node);
@@ -111,14 +111,15 @@ impl Pages {
             Some(Ok(view)) => page(StatusCode::OK, JSON, view),
             Some(Err(error)) => refusal::answer(&error),
             None => {
-                let text = "no such page; there are /, /metrics, /livez and /readyz\n".to_owned();
+                let text =
+                    "page not found; available: /, /metrics, /livez and /readyz\n".to_owned();
                 page(StatusCode::NOT_FOUND, TEXT, text)
             }
         }
     }
 }
 
-/// Lets somebody in, or not: as every other protocol does.
+/// Authenticates a request, with the same rules as the other protocols.
 async fn enter(broker: &Broker, headers: &http::HeaderMap, line: &Line) -> Result<Session, Error> {
     let client = if broker.door().is_closed() {
         let said = Authorization::of(headers)?;

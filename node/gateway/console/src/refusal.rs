@@ -1,11 +1,11 @@
-//! What the broker refuses, as an answer to a browser: a status code, and the text for people.
+//! Converts broker errors to HTTP responses: a status code and a plain-text message.
 
 use http::{HeaderValue, Response, StatusCode, header};
 use kontiki_broker::{Code, Error, Kind};
 
 use crate::pages::{TEXT, page};
 
-/// A browser asks for a name and password when it sees this.
+/// Authentication challenge that makes a browser prompt for a user name and password.
 const CHALLENGE: &str = "Basic realm=\"Kontiki\", charset=\"UTF-8\"";
 
 pub(crate) fn answer(error: &Error) -> Response<String> {

@@ -1,4 +1,4 @@
-//! Connections to the pages.
+//! The HTTP server of the operator endpoint.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +10,16 @@ use tokio::sync::watch;
 
 use crate::pages::Pages;
 
-/// What a request may take.
+/// Limits of one request.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Time to send its headers, also of the next one on the same connection.
+    /// Time limit for receiving the request headers; also the idle timeout between requests.
     pub header_timeout: Duration,
-    /// Bytes of its headers; at least 8,192.
+    /// Maximum size of the request headers in bytes; at least 8,192.
     pub header_bytes_max: usize,
 }
 
-/// Answers until `stop` is true or its sender is gone.
+/// Serves requests until `stop` is true or its sender is dropped.
 pub async fn serve(acceptor: Acceptor, pages: Pages, limits: Limits, stop: watch::Receiver<bool>) {
     let limits = kontiki_gateway::http::Limits {
         header_bytes_max: limits.header_bytes_max,

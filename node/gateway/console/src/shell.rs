@@ -1,5 +1,5 @@
-//! The files that are sent to browsers: a frame with one page in it, its style and its script. Data
-//! comes later, by the views: no text of users is put into HTML here.
+//! Static files of the console: the HTML layout and pages, the style sheet and the script. Data is
+//! loaded separately from the views, so no user-supplied text is put into HTML here.
 
 use std::fmt::Write as _;
 
@@ -7,11 +7,11 @@ const HTML: &str = "text/html; charset=utf-8";
 
 /// A page of the console.
 pub(crate) struct Page {
-    /// Where it is.
+    /// URL path.
     pub(crate) path: &'static str,
-    /// What it is called.
+    /// Page title.
     pub(crate) title: &'static str,
-    /// What it shows: the last part of the view's path.
+    /// Name of the page's view, served at `/api/NAME`.
     pub(crate) view: &'static str,
     pub(crate) content: &'static str,
 }
@@ -27,7 +27,7 @@ macro_rules! page {
     };
 }
 
-/// All pages, in the order of the navigation.
+/// All pages, in navigation order.
 pub(crate) const PAGES: &[Page] = &[
     page!("/", "Overview", "overview"),
     page!("/queues", "Queues", "queues"),
@@ -38,13 +38,13 @@ pub(crate) const PAGES: &[Page] = &[
 
 const FRAME: &str = include_str!("../files/frame.html");
 
-/// What several pages have in common, by the name that stands for it.
+/// HTML fragments shared by several pages, by placeholder.
 const PARTS: [(&str, &str); 2] = [
     ("{{search}}", include_str!("../files/search.html")),
     ("{{turn}}", include_str!("../files/turn.html")),
 ];
 
-/// Type and text of a file.
+/// Returns the content type and content of the file at `path`.
 pub(crate) fn file(path: &str, node: u32) -> Option<(&'static str, String)> {
     let (kind, text) = match path {
         "/console.css" => ("text/css; charset=utf-8", include_str!("../files/console.css")),
@@ -63,7 +63,7 @@ fn framed(page: &Page, node: u32) -> String {
     for Page { path, title, .. } in PAGES {
         let current = if *path == page.path { " aria-current=\"page\"" } else { "" };
         let link = format!("<li><a href=\"{path}\"{current}>{title}</a></li>");
-        write!(links, "\n          {link}").expect("a string takes everything");
+        write!(links, "\n          {link}").expect("writing to a String cannot fail");
     }
     let mut text = FRAME.replace("{{content}}", page.content.trim_end());
     for (name, part) in PARTS {

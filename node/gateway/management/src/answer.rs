@@ -1,4 +1,4 @@
-//! Answers and failures, in the form that RabbitMQ's tools expect.
+//! Responses and errors, in the format that RabbitMQ's tools expect.
 
 use std::fmt::Display;
 
@@ -13,13 +13,13 @@ pub(crate) type Result<T = Answer> = std::result::Result<T, Failure>;
 pub(crate) enum Answer {
     Json(Value),
     Created,
-    /// With the path of the new thing.
+    /// 201, with the path of the new resource.
     CreatedAt(String),
     Done,
 }
 
 impl Answer {
-    /// The answer to a `PUT`.
+    /// Returns the response to a `PUT`: 204 if the resource existed, otherwise 201.
     pub(crate) fn put(existed: bool) -> Self {
         if existed { Self::Done } else { Self::Created }
     }

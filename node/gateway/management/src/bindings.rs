@@ -1,4 +1,4 @@
-//! Bindings. Lists include those of the default exchange, one for each queue.
+//! Binding endpoints. Lists include the implicit binding of each queue to the default exchange.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -14,7 +14,7 @@ use crate::fields::{self, merged};
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
 
-/// An exchange and a destination, between which there may be several bindings.
+/// A source exchange and a destination. Several bindings can connect the same pair.
 pub(crate) struct Ends {
     source: String,
     destination: Destination,
@@ -53,7 +53,8 @@ impl Ends {
         Ok(host.unbind(self.find(host, key)?).await?)
     }
 
-    /// Tools that know a binding without arguments name it by its plain routing key.
+    /// Finds a binding by its properties key. Tools also identify a binding without arguments by
+    /// its unescaped routing key.
     fn find(&self, host: &VirtualHost, key: &str) -> Result<Binding> {
         let all = between(host, Some(&self.source), Some(&self.destination))?;
         let plain = || all.iter().find(|one| one.key == key && one.arguments.is_empty());
@@ -98,7 +99,7 @@ pub(crate) fn definition(host: &VirtualHost, binding: &Binding) -> Value {
     })
 }
 
-/// The bindings with these ends; `None` is any.
+/// Returns the bindings with this source and destination; `None` matches any.
 fn between(
     host: &VirtualHost,
     source: Option<&str>,
@@ -107,7 +108,7 @@ fn between(
     let queues = match (source.unwrap_or_default(), destination) {
         ("", None) => host.queues()?,
         ("", Some(Destination::Queue(name))) => {
-            // As in the list of all queues, which has no topics that were not declared as streams.
+            // Like the queue list, omit topics that were not declared as streams.
             let is_listed = |queue: &Queue| queue.kind != QueueType::Stream || queue.is_declared();
             host.inspect_queue(name).into_iter().filter(is_listed).collect()
         }
@@ -134,7 +135,7 @@ fn shown(host: &VirtualHost, binding: &Binding) -> Value {
     merged(definition(host, binding), json!({ "properties_key": properties_key(binding) }))
 }
 
-/// Tells a binding from the others between the same ends.
+/// Returns the key that distinguishes a binding from others with the same source and destination.
 fn properties_key(binding: &Binding) -> String {
     let key = escaped(&binding.key);
     if binding.arguments.is_empty() {

@@ -1,5 +1,5 @@
-//! One request: who makes it, and what their tags let them see. Every change is made in their own
-//! session, which checks their rights.
+//! The context of one request: the user, and what their tags allow them to see. All changes go
+//! through the user's own session, which checks permissions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::answer::{Failure, Result};
 
 pub(crate) type Query = BTreeMap<String, String>;
 
-/// The tags of RabbitMQ's users are roles here.
+/// RabbitMQ user tags, which map to roles.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Tag {
     Management,
@@ -24,7 +24,7 @@ pub(crate) enum Tag {
 }
 
 impl Tag {
-    /// Its name in refusals, and the roles that include it.
+    /// Returns the tag's name in error texts, and the roles that grant it.
     fn roles(self) -> (&'static str, &'static [&'static str]) {
         match self {
             Self::Management => ("management", &["management", "policymaker", "monitoring"]),
@@ -40,10 +40,10 @@ pub(crate) struct Call {
     pub(crate) session: Session,
     pub(crate) ports: Arc<[Port]>,
     pub(crate) query: Query,
-    /// For the audit log.
+    /// HTTP method and URI, for the audit log.
     pub(crate) method: Method,
     pub(crate) uri: Uri,
-    /// The header `X-Reason`.
+    /// Value of the `X-Reason` header.
     pub(crate) reason: Option<String>,
 }
 
@@ -57,12 +57,12 @@ impl Call {
         client.may_do_everything() || client.roles().iter().any(|it| roles.contains(&&**it))
     }
 
-    /// Refuses a user without the tag.
+    /// Fails with 401 unless the user has the tag.
     pub(crate) fn needs(&self, tag: Tag) -> Result<()> {
         if self.has(tag) {
             return Ok(());
         }
-        // The route `auth/hash_password` has a password in its path.
+        // Keep the password in the path of `auth/hash_password` out of the audit log.
         let path = self.uri.path();
         let is_secret = percent_decode_str(path).decode_utf8_lossy().contains("hash_password");
         let path = if is_secret { "/api/auth/hash_password" } else { path };
@@ -70,12 +70,12 @@ impl Call {
         Err(Failure::new(StatusCode::UNAUTHORIZED, format!("Not {} user", tag.roles().0)))
     }
 
-    /// Refuses if this node's catalog may be out of date: an answer could omit something.
+    /// Fails if this node's catalog may be stale, because a response could then be incomplete.
     pub(crate) fn require_current(&self) -> Result<()> {
         Ok(self.session.require_current_catalog()?)
     }
 
-    /// Whether a parameter of the query is `true`.
+    /// Whether a query parameter is `true`.
     pub(crate) fn asks(&self, name: &str) -> bool {
         self.query.get(name).is_some_and(|value| value == "true")
     }
@@ -84,12 +84,12 @@ impl Call {
         Ok(VirtualHost::open(&self.broker, self.session.clone(), name)?)
     }
 
-    /// A virtual host, only to show what is declared in it.
+    /// Opens a virtual host for reading only.
     pub(crate) fn viewed(&self, name: &str) -> Result<VirtualHost> {
         Ok(VirtualHost::open(&self.broker, self.viewer(), name)?)
     }
 
-    /// The same for the virtual host that is named, or for all that the user sees.
+    /// Opens the named virtual host for reading, or all that the user can see.
     pub(crate) fn all_viewed(&self, name: Option<&str>) -> Result<Vec<VirtualHost>> {
         if let Some(name) = name {
             return Ok(vec![self.viewed(name)?]);
@@ -102,12 +102,13 @@ impl Call {
         names.into_iter().map(|name| self.viewed(name)).collect()
     }
 
-    /// A session that sees everything. Nothing is changed in it.
+    /// Returns a session without access restrictions. Must be used only for reads.
     pub(crate) fn unrestricted(&self) -> Session {
         self.broker.session(Listener::own(Protocol::Amqp), Client::anonymous())
     }
 
-    /// Users with the tag `monitoring` see names and counts of every virtual host.
+    /// Returns the session for reads. Users with the `monitoring` tag see names and counts in every
+    /// virtual host.
     fn viewer(&self) -> Session {
         if self.has(Tag::Monitoring) { self.unrestricted() } else { self.session.clone() }
     }

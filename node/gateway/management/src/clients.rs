@@ -1,4 +1,5 @@
-//! Connections, channels and consumers. Each node knows its own, and is asked for them.
+//! Connection, channel and consumer endpoints. Each node tracks only its own clients, so all nodes
+//! are queried.
 
 use kontiki_amqp::Registry;
 use kontiki_amqp::registry::ConnectionInfo;
@@ -22,15 +23,15 @@ pub(crate) enum Rows {
     Counts,
 }
 
-/// Sent between nodes: fields are only ever added.
+/// A query for a node's clients. It is sent between nodes, so fields may only be added.
 #[derive(Serialize, Deserialize)]
 struct Question {
     rows: Rows,
-    /// Only connections of this user.
+    /// If set, only this user's connections match.
     user: Option<String>,
-    /// Only rows that have these texts at these JSON pointers.
+    /// Pairs of a JSON pointer and the string that a row must have there.
     filter: Vec<(String, String)>,
-    /// Close the connections of these rows, for this reason.
+    /// If set, the matching connections are closed with this reason.
     close: Option<String>,
 }
 
@@ -38,7 +39,7 @@ pub(crate) async fn list(call: &Call, rows: Rows, filter: &[(&str, &str)]) -> Ve
     ask(call, rows, filter, None).await
 }
 
-/// Closes connections, and returns them.
+/// Closes the matching connections and returns them.
 pub(crate) async fn close(call: &Call, filter: (&str, &str)) -> Vec<Value> {
     let reason = call.reason.as_deref().unwrap_or("Closed via management plugin");
     let closed = ask(call, Rows::Connections, &[filter], Some(reason.to_owned())).await;
@@ -65,7 +66,7 @@ async fn ask(
     all
 }
 
-/// Makes this node answer such questions.
+/// Registers this node's handler for client queries.
 pub(crate) fn answer_from(broker: &Broker, registry: Registry) {
     let node = node_name(broker.overview().answered_by.0);
     broker.answer_gateways(move |question| {
@@ -76,7 +77,7 @@ pub(crate) fn answer_from(broker: &Broker, registry: Registry) {
 }
 
 impl Question {
-    /// The rows, each as JSON.
+    /// Executes the query and returns each row as JSON.
     fn answer(&self, registry: &Registry, node: &str) -> Vec<String> {
         let mut all = Vec::new();
         let wanted = |pointer: &str| self.filter.iter().find(|(at, _)| at == pointer);

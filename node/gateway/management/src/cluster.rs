@@ -1,4 +1,4 @@
-//! The overview and the nodes.
+//! Overview and node endpoints.
 
 use kontiki_amqp::topology::DeclareExchange;
 use kontiki_broker::{Component, ParameterKey};
@@ -9,9 +9,9 @@ use crate::call::{Call, Tag};
 use crate::clients::{self, Rows, node_name};
 use crate::{exchanges, health, parameters, queues};
 
-/// The release of RabbitMQ whose API this is: tools choose their requests by it.
+/// The RabbitMQ version whose API is emulated. Tools choose their requests based on it.
 pub(crate) const RABBITMQ_VERSION: &str = "4.1.0";
-/// The global parameter with the cluster's name.
+/// The global parameter that stores the cluster name.
 pub(crate) const NAME: &str = "cluster_name";
 
 pub(crate) fn name(call: &Call) -> Result<Value> {

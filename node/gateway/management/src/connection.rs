@@ -1,4 +1,4 @@
-//! HTTP: the login, the body and its limits, and the answer.
+//! HTTP request handling: authentication, body limits and response encoding.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +21,9 @@ use crate::answer::{Answer, Failure, Result};
 use crate::call::{Call, Tag};
 use crate::{Gateway, health, listing, routes};
 
-/// Parsed JSON takes about so many times the memory of its text.
+/// Approximate ratio of the memory of parsed JSON to the size of its text.
 const PARSED_FACTOR: usize = 12;
-/// Free memory that a request needs to begin: unread answers hold up further ones.
+/// Memory reserved before a request is processed, so that unread responses apply backpressure.
 const ANSWER_BYTES: usize = 16 << 10;
 
 impl Handler for Gateway {
@@ -36,12 +36,14 @@ impl Gateway {
     async fn answer(&self, request: Request<Incoming>, line: &Line) -> Result {
         let (head, body) = request.into_parts();
         let path = head.uri.path().strip_prefix("/api/").ok_or_else(|| {
-            let reason = "this port has the management API under /api/, and no pages";
+            let reason = "this port has no web UI, only the management API under /api/";
             Failure::new(StatusCode::NOT_FOUND, reason)
         })?;
         let call = self.enter(&head, line).await?;
         let decoded = path.strip_suffix('/').unwrap_or(path).split('/').map(|part| {
-            percent_decode_str(part).decode_utf8().map_err(|_| Failure::bad("the path isn't UTF-8"))
+            percent_decode_str(part)
+                .decode_utf8()
+                .map_err(|_| Failure::bad("path is not valid UTF-8"))
         });
         let decoded = decoded.collect::<Result<Vec<_>>>()?;
         let path: Vec<&str> = decoded.iter().map(|part| &**part).collect();
@@ -49,7 +51,7 @@ impl Gateway {
             return health::check(&call, check).map(Answer::Json);
         }
         let (body, _share) = self.read(body).await?;
-        let _turn = self.turns.acquire().await.expect("nobody closes it");
+        let _turn = self.turns.acquire().await.expect("the semaphore is never closed");
         let _room = self.broker.memory().room(ANSWER_BYTES, Purpose::Read).await?;
         match head.method.as_str() {
             "GET" | "HEAD" => {
@@ -64,9 +66,13 @@ impl Gateway {
     }
 
     async fn enter(&self, head: &Parts, line: &Line) -> Result<Call> {
-        // This port has no pages, so it is a page of another site that uses somebody's browser.
+        // This port serves no web pages, so an `Origin` header means a cross-site request from a
+        // browser.
         if head.headers.contains_key(header::ORIGIN) {
-            return Err(Failure::new(StatusCode::FORBIDDEN, "requests from web pages are refused"));
+            return Err(Failure::new(
+                StatusCode::FORBIDDEN,
+                "cross-origin requests are not allowed",
+            ));
         }
         let (said, from) = (Authorization::of(&head.headers)?, line.from().map(|from| from.ip()));
         let door = self.broker.door().via(self.listener.protocol.name());
@@ -108,21 +114,21 @@ impl Gateway {
             read_body(body, &memory, limits).await.map_err(|error| match error {
                 BodyError::TooLarge => {
                     let reason = format!(
-                        "the body has more than {max} bytes: send it in parts, or raise \
-                     management.request_bytes_max"
+                        "request body exceeds the limit of {max} bytes: split it, or raise \
+                         management.request_bytes_max"
                     );
                     Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
                 }
                 BodyError::Timeout => {
-                    Failure::new(StatusCode::REQUEST_TIMEOUT, "the body didn't arrive in time")
+                    Failure::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body")
                 }
                 BodyError::Read(error) => Failure::bad(error),
                 BodyError::Memory(error) => Failure::from(error),
             })?;
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
         let fields = serde_json::from_slice(if text.is_empty() { b"{}" } else { text });
-        let fields =
-            fields.map_err(|why| Failure::bad(format!("the body is no JSON object: {why}")))?;
+        let fields = fields
+            .map_err(|why| Failure::bad(format!("request body is not a JSON object: {why}")))?;
         Ok((Value::Object(fields), share))
     }
 
@@ -147,7 +153,7 @@ impl Gateway {
             set(header::WWW_AUTHENTICATE, "Basic realm=\"RabbitMQ Management\"");
         }
         if let Ok(Answer::CreatedAt(path)) = answer {
-            headers.insert(header::LOCATION, path.try_into().expect("it is percent-encoded"));
+            headers.insert(header::LOCATION, path.try_into().expect("the path is percent-encoded"));
         }
         response
     }

@@ -1,4 +1,4 @@
-//! Exchanges.
+//! Exchange endpoints.
 
 use kontiki_amqp::topology::{DeclareExchange, Policies, VirtualHost};
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use crate::answer::{Answer, Result};
 use crate::call::Call;
 use crate::fields::{self, merged};
 
-/// The exchange that a path names.
+/// Maps an exchange name in a URL path to its AMQP name: `amq.default` is the default exchange.
 pub(crate) fn name(in_path: &str) -> &str {
     if in_path == "amq.default" { "" } else { in_path }
 }

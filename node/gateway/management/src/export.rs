@@ -1,4 +1,4 @@
-//! Writes the definitions of the cluster or of one virtual host, as RabbitMQ reads them.
+//! Exports the definitions of the cluster or of one virtual host, in RabbitMQ's format.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub(crate) fn export(call: &Call, only: Option<&str>) -> Result<Value> {
         let mut names = BTreeSet::new();
         for queue in host.queues()?.into_iter().filter(|queue| !queue.exclusive) {
             let mut definition = queues::definition(host, &queue);
-            // RabbitMQ reads the type only from there.
+            // RabbitMQ reads the queue type only from the arguments.
             definition["arguments"]["x-queue-type"] = queue.kind.name().into();
             all_queues.push(definition);
             names.insert(queue.name);

@@ -1,4 +1,5 @@
-//! Fields of a request's body. Tools send flags and numbers as texts, and `[]` for `{}`.
+//! Reads the fields of a request body. Tools may send booleans and numbers as strings, and `[]` for
+//! `{}`.
 
 use kontiki_amqp::topology::Arguments;
 use serde_json::Value;
@@ -43,7 +44,7 @@ pub(crate) fn list<'a>(body: &'a Value, name: &str) -> Result<&'a [Value]> {
     body[name].as_array().map(Vec::as_slice).ok_or_else(|| expected(name, "a list"))
 }
 
-/// The field `tags`: a list, or a text with commas.
+/// Reads the field `tags`: a list or a comma-separated string.
 pub(crate) fn tags(body: &Value) -> Result<Vec<String>> {
     let all: Option<Vec<&str>> = match body["tags"].as_str() {
         Some(text) => Some(text.split(',').map(str::trim).collect()),
@@ -53,7 +54,7 @@ pub(crate) fn tags(body: &Value) -> Result<Vec<String>> {
     Ok(all.into_iter().filter(|tag| !tag.is_empty()).map(str::to_owned).collect())
 }
 
-/// The fields of two objects together.
+/// Merges the fields of `more` into `object`.
 pub(crate) fn merged(mut object: Value, more: Value) -> Value {
     if let (Value::Object(fields), Value::Object(more)) = (&mut object, more) {
         fields.extend(more);

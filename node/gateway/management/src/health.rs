@@ -10,7 +10,7 @@ use crate::{messages, queues};
 
 const ALIVENESS_QUEUE: &str = "aliveness-test";
 
-/// Memory has no alarm: publishers are slowed down instead.
+/// Whether a node has a disk alarm. There is no memory alarm: publishers are throttled instead.
 pub(crate) fn has_alarm(node: &NodeDescription) -> bool {
     !node.is_removed() && node.disk.is_some_and(|disk| disk.low)
 }
@@ -18,7 +18,7 @@ pub(crate) fn has_alarm(node: &NodeDescription) -> bool {
 pub(crate) fn check(call: &Call, path: &[&str]) -> Result<Value> {
     let (cluster, here) = (call.broker.overview(), call.session.node());
     let mut alarms = cluster.nodes.iter().filter(|node| has_alarm(node));
-    let low = |node: &NodeDescription| format!("the disk of node {} is nearly full", node.node);
+    let low = |node: &NodeDescription| format!("node {} is low on disk space", node.node);
     let problem = match *path {
         ["alarms"] => alarms.next().map(low),
         ["local-alarms"] => alarms.find(|node| node.node == here).map(low),
@@ -28,10 +28,10 @@ pub(crate) fn check(call: &Call, path: &[&str]) -> Result<Value> {
             let mut own =
                 cluster.shards.iter().filter(|it| it.voters.len() > 1 && it.voters.contains(&here));
             let critical = own.find(|shard| shard.at_risk || !shard.has_quorum);
-            critical.map(|it| format!("shard {} has no quorum without this node", it.shard))
+            critical.map(|it| format!("shard {} would have no quorum without this node", it.shard))
         }
         ["port-listener", port] => {
-            let port: u16 = port.parse().map_err(|_| Failure::bad("the port is no number"))?;
+            let port: u16 = port.parse().map_err(|_| Failure::bad("invalid port number"))?;
             let found = call.ports.iter().any(|listener| listener.port == port);
             (!found).then(|| format!("no listener on port {port}"))
         }
@@ -57,13 +57,15 @@ fn listens(call: &Call, protocol: &str) -> bool {
 }
 
 fn expiring(call: &Call, count: &str, unit: &str) -> Result<Option<String>> {
-    let count: u16 = count.parse().map_err(|_| Failure::bad("the time is no small number"))?;
+    let count: u16 = count
+        .parse()
+        .map_err(|_| Failure::bad("invalid time span: expected an integer from 0 to 65535"))?;
     let days = match unit {
         "days" => 1,
         "weeks" => 7,
         "months" => 30,
         "years" => 365,
-        _ => return Err(Failure::bad("the unit is none of days, weeks, months and years")),
+        _ => return Err(Failure::bad("invalid unit: expected days, weeks, months or years")),
     };
     let until_s = call.session.wall_ms() / 1_000 + i64::from(count) * days * 86_400;
     let found = call.ports.iter().find(|it| it.expires_s().is_some_and(|end| end < until_s));
@@ -78,7 +80,7 @@ pub(crate) async fn aliveness(host: &VirtualHost) -> Result<Value> {
     messages::publish(host, "", &message).await?;
     let one = json!({ "count": 1, "ackmode": "ack_requeue_false", "encoding": "auto" });
     if messages::get(host, ALIVENESS_QUEUE, &one).await?.is_empty() {
-        return Err(Failure::unavailable("the test message didn't come back"));
+        return Err(Failure::unavailable("test message was not received"));
     }
     Ok(json!({ "status": "ok" }))
 }

@@ -1,4 +1,4 @@
-//! What is shown and kept of a virtual host.
+//! Virtual host endpoints and metadata.
 
 use kontiki_amqp::topology::{QueueType, VirtualHost};
 use kontiki_broker::{Component, Parameter, ParameterKey};
@@ -27,7 +27,8 @@ pub(crate) fn definition(host: &VirtualHost) -> Value {
     merged(json!({ "name": host.name(), "metadata": metadata }), metadata)
 }
 
-/// The document of a virtual host after a request; what that doesn't name stays.
+/// Returns a virtual host's metadata after an update. Fields that the request omits keep their
+/// values.
 pub(crate) fn metadata(before: Option<&Parameter>, body: &Value) -> Result<Value> {
     let body = &merged(body.clone(), body["metadata"].clone());
     let mut metadata = stored(before);

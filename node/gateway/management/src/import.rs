@@ -1,6 +1,6 @@
-//! Adds definitions that RabbitMQ or this API has exported. Queues and exchanges that exist stay
-//! as they are; users, permissions and policies are replaced. An import isn't atomic, and can be
-//! repeated.
+//! Imports definitions exported by RabbitMQ or by this API. Existing queues and exchanges are left
+//! unchanged; users, permissions and policies are replaced. An import is not atomic, but is safe to
+//! retry.
 
 use futures_util::future::try_join_all;
 use http::StatusCode;
@@ -14,7 +14,7 @@ use crate::call::{Call, Tag};
 use crate::fields::{self, text};
 use crate::{exchanges, parameters, queues, users};
 
-/// The lists, in the order in which they need each other; with how many items are added at a time.
+/// Definition lists in dependency order, each with the number of items imported concurrently.
 const OF_CLUSTER: [(&str, usize); 5] = [
     ("users", 4),
     ("vhosts", 32),
@@ -46,11 +46,11 @@ pub(crate) async fn import(call: &Call, only: Option<&str>, body: &Value) -> Res
     Ok(Answer::Done)
 }
 
-/// Refuses, before anything is changed, what RabbitMQ has and this cluster would not act on.
+/// Rejects RabbitMQ features that this cluster does not support. Runs before anything is changed.
 fn check(list: &str, item: &Value) -> Result<()> {
     match list {
         "users" => users::check_hash(fields::text_or(item, "password_hash", "")?),
-        "topic_permissions" => Err(Failure::bad("not offered: remove them from the definitions")),
+        "topic_permissions" => Err(Failure::bad("not supported: remove them from the definitions")),
         "parameters" => parameters::runtime_component(text(item, "component")?).map(drop),
         "policies" => parameters::policy(Component::Policy, item).map(drop),
         "permissions" => Ok(Permission::parse(&item.to_string()).map(drop)?),
@@ -100,12 +100,13 @@ async fn add(call: &Call, only: Option<&str>, list: &str, item: &Value) -> Resul
 
 async fn add_user(call: &Call, name: &str, mut user: Value) -> Result {
     let hash = fields::text_or(&user, "password_hash", "")?;
-    // RabbitMQ lets its default administrator in only from localhost. gRPC and Kafka wouldn't.
+    // RabbitMQ restricts its default administrator to localhost, but the gRPC and Kafka listeners
+    // would not.
     if name == "guest" && (is_rabbitmq_hash_of(hash, "guest") || user["password"] == "guest") {
-        tracing::warn!("user guest has the default password, and is not imported");
+        tracing::warn!("skipped import of user guest: it has the default password");
         return Ok(Answer::Done);
     }
-    // Our own exports have no hashes: the password stays.
+    // Kontiki's exports contain no password hashes: keep the existing password.
     if hash.is_empty() {
         user["password_hash"] = Value::Null;
     }

@@ -1,18 +1,18 @@
 //! The HTTP API that RabbitMQ's tools use: <https://www.rabbitmq.com/docs/http-api-reference>.
 //!
-//! What is declared here follows the same rules as over AMQP: see [`kontiki_amqp::topology`].
+//! Declarations follow the same rules as over AMQP: see [`kontiki_amqp::topology`].
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | `connection`, `routes` | HTTP and the login; the table of paths |
-//! | `call`, `fields`, `answer`, `listing` | who asks, what they send, what they get |
+//! | `connection`, `routes` | HTTP handling and authentication; routing |
+//! | `call`, `fields`, `response`, `listing` | request context, body fields, responses, lists |
 //! | `cluster`, `health`, `ports` | overview, nodes, health checks |
 //! | `hosts`, `users`, `parameters` | virtual hosts, users, permissions, policies, limits |
-//! | `queues`, `exchanges`, `bindings` | what is declared |
+//! | `queues`, `exchanges`, `bindings` | topology endpoints |
 //! | `messages`, `properties` | publishing and getting messages |
 //! | `clients` | connections, channels and consumers of all nodes |
 //! | `export`, `import` | definitions |
-//! | [`options`] | every limit |
+//! | [`options`] | settings and limits |
 
 #![recursion_limit = "256"]
 
@@ -52,7 +52,7 @@ use tokio::sync::{Semaphore, watch};
 pub use self::options::Options;
 pub use self::ports::Port;
 
-/// What all connections of a listener share.
+/// State shared by all connections of a listener.
 struct Gateway {
     broker: Broker,
     listener: Listener,
@@ -61,8 +61,8 @@ struct Gateway {
     turns: Semaphore,
 }
 
-/// Serves the clients of a listener with a name, or of the node's own, until `stop` is true, and
-/// then until every connection has ended.
+/// Accepts and serves connections until `stop` is true, then waits for the open ones to close.
+/// `listener` is `None` for the default listener.
 pub async fn serve(
     broker: Broker,
     options: &Options,

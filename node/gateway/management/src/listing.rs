@@ -1,4 +1,5 @@
-//! What the query of a `GET` asks of its answer: a filter, an order, a page, some columns.
+//! Applies the query parameters of a `GET` to its response: filtering, sorting, pagination and
+//! column selection.
 
 use std::cmp::Ordering;
 
@@ -41,7 +42,7 @@ pub(crate) fn shape(answer: Value, query: &Query) -> Result<Value> {
     let size = given("page_size").map_or(Ok(PAGE_SIZE), str::parse);
     let (Ok(page @ 1..), Ok(size @ 1..=PAGE_SIZE_MAX)) = (page.parse::<usize>(), size) else {
         return Err(Failure::bad(format!(
-            "page begins at 1, and page_size is 1 to {PAGE_SIZE_MAX}"
+            "page must be at least 1, and page_size from 1 to {PAGE_SIZE_MAX}"
         )));
     };
     let (filtered, pages) = (items.len(), items.len().div_ceil(size));
@@ -56,7 +57,7 @@ pub(crate) fn shape(answer: Value, query: &Query) -> Result<Value> {
     }))
 }
 
-/// A column such as `arguments.x-expires`.
+/// Returns the value at a dotted column path, such as `arguments.x-expires`.
 fn at<'a>(item: &'a Value, column: &str) -> &'a Value {
     column.split('.').fold(item, |value, name| &value[name])
 }

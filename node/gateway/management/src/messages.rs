@@ -1,4 +1,4 @@
-//! Publishes one message, or gets a few: for people and scripts.
+//! Endpoints that publish one message or get a few, for manual use and scripts.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::answer::{Failure, Result};
 use crate::{exchanges, fields, properties};
 
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
-/// With so many bytes of bodies, a `get` takes no further messages.
+/// A `get` stops receiving messages once their bodies reach this total size.
 const GET_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) async fn publish(host: &VirtualHost, exchange: &str, body: &Value) -> Result<Value> {
@@ -24,7 +24,9 @@ pub(crate) async fn publish(host: &VirtualHost, exchange: &str, body: &Value) ->
     let payload = fields::text(body, "payload")?;
     let payload = match fields::text(body, "payload_encoding")? {
         "string" => payload.as_bytes().to_vec(),
-        "base64" => STANDARD.decode(payload).map_err(|_| Failure::bad("payload is not Base64"))?,
+        "base64" => {
+            STANDARD.decode(payload).map_err(|_| Failure::bad("payload is not valid Base64"))?
+        }
         _ => return Err(Failure::bad("payload_encoding: expected string or base64")),
     };
     let properties = properties::read(body)?;
@@ -47,7 +49,7 @@ pub(crate) async fn publish(host: &VirtualHost, exchange: &str, body: &Value) ->
 pub(crate) async fn get(host: &VirtualHost, name: &str, body: &Value) -> Result<Vec<Value>> {
     let queue = host.queue(name)?;
     if queue.kind == QueueType::Stream {
-        return Err(Failure::bad("a stream can only be consumed"));
+        return Err(Failure::bad("get is not supported for streams: use a consumer"));
     }
     let action = match fields::text(body, "ackmode")? {
         "ack_requeue_true" | "reject_requeue_true" => {
@@ -70,7 +72,7 @@ pub(crate) async fn get(host: &VirtualHost, name: &str, body: &Value) -> Result<
     }
     let (left, _) = Box::pin(host.counts(&queue)).await?;
     let settle = |one: &Message| Settle { receipt: one.receipt.clone(), action, said: None };
-    // A message that can't be settled comes back when its lease ends.
+    // A message that cannot be settled is redelivered when its lease expires.
     Box::pin(host.session().settle(&queue.native, messages.iter().map(settle).collect())).await?;
     let shown = messages.iter().zip((0..messages.len()).rev()).map(|(message, behind)| {
         let delivery = message::delivery(message);

@@ -1,19 +1,20 @@
-//! Every limit of the listeners of the management API.
+//! Settings and limits of the management API listeners.
 
 use kontiki_gateway::options::{InvalidOption, check_ranges};
 use serde::{Deserialize, Serialize};
 
-/// Settings of the listeners of the management API. Milliseconds and bytes.
+/// Settings of the management API listeners. Times are in milliseconds, sizes in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// The largest body of a request, such as definitions. 64 KiB ..= 64 MiB; default 8 MiB.
+    /// Maximum size of a request body, such as imported definitions. 64 KiB ..= 64 MiB; default 8
+    /// MiB.
     pub request_bytes_max: usize,
-    /// Time to send the headers of a request, and again to send its body. An idle connection is
-    /// closed after it. 1,000 ..= 600,000; default 60,000.
+    /// Time limit for receiving the request headers, and separately the body. Also the timeout of
+    /// idle connections. 1,000 ..= 600,000; default 60,000.
     pub read_timeout_ms: u64,
-    /// Requests that are worked on at a time; others wait. Health checks never do.
-    /// 1 ..= 256; default 8.
+    /// Maximum requests processed concurrently; further requests wait. Health checks are exempt. 1
+    /// ..= 256; default 8.
     pub requests_max: usize,
 }
 
@@ -27,7 +28,7 @@ impl Options {
     /// Checks every setting against its documented range.
     ///
     /// # Errors
-    /// The first one that is out of it.
+    /// Returns the first setting that is out of range.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         let rows = [
             ("requests_max", self.requests_max as u64, 1, 256),

@@ -1,4 +1,5 @@
-//! Virtual hosts, permissions, policies, limits and global parameters: the catalog's documents.
+//! Endpoints for virtual hosts, permissions, policies, limits and global parameters, all stored as
+//! JSON parameters in the catalog.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +51,7 @@ pub(crate) fn get(call: &Call, component: Component, host: &str, name: &str) -> 
     row.map(|row| shown(&row)).ok_or_else(Failure::not_found)
 }
 
-/// The limits of each virtual host that has any.
+/// Lists the limits of each virtual host that has any.
 pub(crate) fn limits(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
     may_read(call, Component::Limit, host)?;
     let mut hosts: BTreeMap<String, Value> = BTreeMap::new();
@@ -60,10 +61,10 @@ pub(crate) fn limits(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
     Ok(hosts.into_iter().map(|(host, value)| json!({ "vhost": host, "value": value })).collect())
 }
 
-/// Limits and operator policies in the form of RabbitMQ's runtime parameters.
+/// Lists limits and operator policies in the format of RabbitMQ's runtime parameters.
 pub(crate) fn runtime(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
     call.needs(Tag::Policymaker)?;
-    // First, because it checks the virtual host and the lease.
+    // Called first, because it also checks the virtual host and that the catalog is current.
     let of_hosts = limits(call, host)?;
     let named = |one| merged(one, json!({ "component": "vhost-limits", "name": "limits" }));
     let policies =
@@ -79,7 +80,7 @@ pub(crate) fn runtime_component(name: &str) -> Result<Component> {
         "operator_policy" => Ok(Component::OperatorPolicy),
         "vhost-limits" => Ok(Component::Limit),
         _ => Err(Failure::bad(format!(
-            "component {name} is not offered, only operator_policy and vhost-limits"
+            "component {name} is not supported: expected operator_policy or vhost-limits"
         ))),
     }
 }
@@ -115,7 +116,8 @@ pub(crate) async fn put(
     body: &Value,
 ) -> Result {
     let key = ParameterKey::new(component, host, name);
-    // An old copy of a virtual host would overwrite the fields that the request omits.
+    // With a stale catalog, outdated values would overwrite the virtual host fields that the
+    // request omits.
     call.require_current()?;
     let before = call.session.parameter(&key);
     let value = match component {
@@ -154,7 +156,7 @@ pub(crate) async fn delete(
     apply(call, component, host).await
 }
 
-/// A checked policy.
+/// Parses and validates a policy.
 pub(crate) fn policy(component: Component, body: &Value) -> Result<Value> {
     let mut fields = body.as_object().cloned().unwrap_or_default();
     fields.retain(|_, value| !value.is_null());
@@ -164,11 +166,13 @@ pub(crate) fn policy(component: Component, body: &Value) -> Result<Value> {
     Ok(json!(policy))
 }
 
-/// A change of policies is in force when it is answered.
+/// Applies a policy change, so that it is in effect when the response is sent.
 async fn apply(call: &Call, component: Component, host: &str) -> Result<()> {
     if matches!(component, Component::Policy | Component::OperatorPolicy) {
         Box::pin(call.host(host)?.apply_policies()).await.map_err(|why| {
-            Failure::unavailable(format!("the change is stored, and is applied later: {why}"))
+            Failure::unavailable(format!(
+                "the change is stored but not applied yet, and will be retried: {why}"
+            ))
         })?;
     }
     Ok(())

@@ -1,11 +1,11 @@
-//! The node's listeners for clients, as health checks and the overview name them.
+//! The node's client listeners, as reported by health checks and the overview.
 
 use std::sync::Arc;
 
 use kontiki_gateway::accept::Acceptor;
 use kontiki_gateway::tls::Tls;
 
-/// One listener.
+/// The protocol, port and TLS configuration of one listener.
 #[derive(Clone)]
 pub struct Port {
     pub(crate) protocol: String,
@@ -14,7 +14,7 @@ pub struct Port {
 }
 
 impl Port {
-    /// The listener of a protocol, such as `amqp`; that of this API is `http`.
+    /// Describes the listener of a protocol, such as `amqp`. The management API itself is `http`.
     #[must_use]
     pub fn new(protocol: &str, acceptor: &Acceptor) -> Self {
         let tls = acceptor.tls();

@@ -1,4 +1,4 @@
-//! The properties of a message, as JSON and back.
+//! Converts message properties to and from JSON.
 
 use amq_protocol::protocol::BasicProperties;
 use amq_protocol::types::ShortString;
@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use crate::answer::{Failure, Result};
 use crate::fields;
 
-/// Reads the field `properties`. Unknown ones are ignored, as in RabbitMQ.
+/// Parses the field `properties`. Unknown properties are ignored, as in RabbitMQ.
 pub(crate) fn read(body: &Value) -> Result<BasicProperties> {
     let (given, mut all) = (&body["properties"], BasicProperties::default());
     for name in fields::object(body, "properties")?.keys().filter(|name| !given[*name].is_null()) {
         let short = || {
             ShortString::try_new(fields::text(given, name)?)
-                .map_err(|_| Failure::bad(format!("property {name} has more than 255 bytes")))
+                .map_err(|_| Failure::bad(format!("property {name} exceeds 255 bytes")))
         };
         all = match name.as_str() {
             "content_type" => all.with_content_type(short()?),

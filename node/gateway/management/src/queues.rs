@@ -1,4 +1,4 @@
-//! Queues and streams, with their counts.
+//! Queue and stream endpoints, with message counts.
 
 use std::collections::BTreeMap;
 
@@ -63,11 +63,11 @@ pub(crate) async fn get(call: &Call, host: &str, name: &str) -> Result<Value> {
 
 pub(crate) async fn put(host: &VirtualHost, name: &str, body: &Value) -> Result {
     if name.is_empty() {
-        return Err(Failure::bad("a queue needs a name"));
+        return Err(Failure::bad("queue name must not be empty"));
     }
     let existed = host.inspect_queue(name).is_ok();
     let mut arguments = fields::object(body, "arguments")?;
-    // Some releases of RabbitMQ export this for the default.
+    // Some RabbitMQ versions export the default queue type as `undefined`.
     arguments.retain(|name, value| name != "x-queue-type" || value != "undefined");
     if let Some(kind) = body["type"].as_str() {
         arguments.entry("x-queue-type").or_insert(kind.into());
@@ -90,7 +90,7 @@ pub(crate) fn definition(host: &VirtualHost, queue: &Queue) -> Value {
     })
 }
 
-/// The sums of the counts of queues.
+/// Sums the message counts of queues.
 pub(crate) fn totals(queues: &[Value]) -> Value {
     let sum = |name| (name, queues.iter().filter_map(|one| one[name].as_u64()).sum::<u64>());
     ["messages", "messages_ready", "messages_unacknowledged"].into_iter().map(sum).collect()
@@ -109,7 +109,7 @@ fn shown(host: &VirtualHost, queue: &Queue, policies: &Policies, counts: Option<
         "policy": policy, "operator_policy": operator_policy,
         "effective_policy_definition": in_force,
     });
-    // Unknown is not zero: an autoscaler would act on it.
+    // Omit unknown counts instead of reporting 0, which an autoscaler would act on.
     let counts = counts.map(|Counts { available, leased, scheduled, consumers, .. }| {
         json!({
             "state": "running", "consumers": consumers, "messages": available + leased,

@@ -1,4 +1,4 @@
-//! The paths below `/api/`, by method. Those of health checks are in `health`.
+//! Routes under `/api/`, by HTTP method. Health check routes are in `health`.
 
 use kontiki_broker::Component::{Global, Host, Limit, OperatorPolicy, Permission, Policy};
 use kontiki_broker::access::rabbitmq_hash;
@@ -99,7 +99,7 @@ fn get_setting(call: &Call, path: &[&str]) -> Result<Value> {
             let all = parameters::runtime(call, Some(host))?;
             return named(having(all, "component", component), name);
         }
-        // There are none, and tools ask for them.
+        // Unsupported features that tools query anyway: return empty lists.
         ["topic-permissions" | "feature-flags" | "extensions"] => Vec::new(),
         _ => return Err(Failure::not_found()),
     };

@@ -1,4 +1,4 @@
-//! Users. Their tags are roles. Hashes of passwords are taken, and never shown.
+//! User endpoints. Tags map to roles. Password hashes are accepted but never returned.
 
 use std::sync::Arc;
 
@@ -32,11 +32,11 @@ pub(crate) async fn put(call: &Call, name: &str, body: &Value) -> Result {
     let password = fields::text_or(body, "password", "")?.to_owned();
     let hash = fields::text_or(body, "password_hash", "")?;
     if !password.is_empty() && !hash.is_empty() {
-        return Err(Failure::bad("give either password or password_hash"));
+        return Err(Failure::bad("specify either password or password_hash, not both"));
     }
     check_hash(hash)?;
     if !hash.is_empty() {
-        // Otherwise the user would be stored before the hash is refused.
+        // Check first; otherwise the user would be stored before the hash is rejected.
         let permitted = call.session.client().may_create_credentials(name);
         permitted.inspect_err(|_| call.session.audit_refusal("alter_user", "user", name))?;
     }
@@ -44,7 +44,9 @@ pub(crate) async fn put(call: &Call, name: &str, body: &Value) -> Result {
         && hash.is_empty()
         && (body["password"] == "" || body["password_hash"] == "");
     if removes && known.as_ref().is_some_and(|user| user.password.is_some()) {
-        return Err(Failure::bad("a password can't be removed: set another, or delete the user"));
+        return Err(Failure::bad(
+            "a password cannot be removed: set a new one, or delete the user",
+        ));
     }
     let (name, roles, session) = (name.to_owned(), fields::tags(body)?, &call.session);
     for role in &roles {
@@ -70,11 +72,11 @@ pub(crate) async fn put(call: &Call, name: &str, body: &Value) -> Result {
 }
 
 pub(crate) fn check_hash(hash: &str) -> Result<()> {
-    // A salt of 4 bytes, and the hash.
+    // A 4-byte salt followed by a SHA-256 or SHA-512 digest.
     if STANDARD.decode(hash).is_ok_and(|bytes| [0, 4 + 32, 4 + 64].contains(&bytes.len())) {
         return Ok(());
     }
-    Err(Failure::bad("password_hash: expected one of RabbitMQ's, with SHA-256 or SHA-512"))
+    Err(Failure::bad("password_hash: expected a RabbitMQ SHA-256 or SHA-512 password hash"))
 }
 
 fn find(call: &Call, name: &str) -> Result<Option<Arc<User>>> {

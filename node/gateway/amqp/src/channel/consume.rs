@@ -1,4 +1,4 @@
-//! The methods by which a client asks for messages: qos, consume, get and recover.
+//! Handlers for `basic.qos`, `basic.consume`, `basic.get` and `basic.recover`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::topology::{Queue, QueueType, Refusal};
 use crate::wire::encode::{Frames, method, short};
 use crate::wire::fields::{integer, weight};
 
-/// What a consumer takes in memory, beside its arguments.
+/// Estimated memory of a consumer, excluding its arguments.
 const CONSUMER_BYTES: usize = 8 << 10;
 
 fn number<T: TryFrom<i64>>(consume: &Consume, name: &str) -> Result<Option<T>, Refusal> {
@@ -87,11 +87,13 @@ impl Channel {
         Ok((!nowait).then_some(method!(Basic, basic::ConsumeOk { consumer_tag })))
     }
 
-    /// Memory for another consumer.
+    /// Reserves memory for a new consumer. Fails at `consumers_max` or if memory is exhausted.
     fn room(&self, consume: &Consume) -> Result<Share, Refusal> {
         if self.link.consumers.is_full() {
             let max = self.link.options.consumers_max;
-            let text = format!("reached amqp.consumers_max = {max}: use another connection");
+            let text = format!(
+                "consumer limit reached (amqp.consumers_max = {max}): use another connection"
+            );
             return Err(Refusal::new(Refusal::NOT_ALLOWED, text));
         }
         let (memory, bytes) = (&self.link.memory, CONSUMER_BYTES + weight(&consume.arguments));
@@ -160,7 +162,7 @@ impl Channel {
         let origin = Arc::new(self.origin(&queue, get.no_ack, None));
         let mut message = stored(&origin, message);
         let delivery_tag = self.unacked.add(&origin, message.receipt.take(), Instant::now());
-        // The count is a hint, and not worth the message.
+        // The message count is only a hint: failing to read it must not fail the delivery.
         let left = session.describe_queue(&queue.native).await.map_or(0, |queue| queue.available);
         let (view, mut frames) = (message.view(), Frames::new(self.number));
         frames.method(&method!(

@@ -1,8 +1,9 @@
-//! The consumers of a channel: how much each may get, and its deliveries.
+//! The consumers of a channel: prefetch accounting and delivery.
 //!
-//! A consumer asks its feed for as much as its prefetch permits. By the time that arrives there may
-//! be less room, for a shared or lowered limit or a client that doesn't read. The surplus waits
-//! here briefly, and then goes back as if it had never been taken.
+//! Each consumer requests as many messages from its feed (a fetch task) as its prefetch allows.
+//! When they arrive, its credit may have shrunk because of a shared or lowered limit, or the client
+//! may have stopped reading. The surplus is buffered briefly, then returned to the queue without
+//! counting as a delivery.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -23,20 +24,20 @@ use crate::message::outbound::Stored;
 use crate::topology::Refusal;
 use crate::wire::encode::{Frames, method, short};
 
-/// The prefetch of a consumer that has none.
+/// Prefetch limit used when the client has not set one.
 const PREFETCH_MAX: usize = u16::MAX as usize;
-/// Deliveries are handed to the writer in pieces of about this size.
+/// Deliveries are passed to the writer in chunks of about this size.
 const PIECE_BYTES: usize = 120 << 10;
-/// How long a leased message waits for room.
+/// How long a leased message stays buffered for delivery before it is returned to its queue.
 const STALLED: Duration = Duration::from_millis(500);
 
-/// What `basic.qos` and `channel.flow` have set. 0 is no limit.
+/// Limits set by `basic.qos` and `channel.flow`. A prefetch of 0 means unlimited.
 #[derive(Debug, Default)]
 pub(super) struct Limits {
     pub(super) each: u16,
     pub(super) shared: u16,
     pub(super) paused: bool,
-    /// Unacknowledged deliveries of all consumers, cancelled ones included.
+    /// Unacknowledged deliveries of all consumers, including canceled ones.
     held: usize,
 }
 
@@ -45,7 +46,7 @@ impl Limits {
         self.credit_of(&consumer.origin, consumer.held)
     }
 
-    /// How many more messages a consumer may get that holds `held`.
+    /// Returns the remaining credit of a consumer that has `held` unacknowledged deliveries.
     pub(super) fn credit_of(&self, origin: &Origin, held: usize) -> usize {
         let or = |limit: u16, none| if limit == 0 { none } else { usize::from(limit) };
         match origin.timeout {
@@ -63,10 +64,10 @@ struct Consumer {
     tag: String,
     origin: Arc<Origin>,
     feed: Feed,
-    /// Its feed has been asked, and has not answered.
+    /// Whether a request to the feed is outstanding.
     has_asked: bool,
     undelivered: VecDeque<Stored>,
-    /// When those arrived.
+    /// Arrival time of the messages in `undelivered`.
     arrived: Instant,
     held: usize,
     _counted: (Charge, Share),
@@ -78,16 +79,16 @@ fn give_back(origin: &Origin, messages: impl IntoIterator<Item = Stored>, unacke
     }
 }
 
-/// See the module.
+/// The consumers of one channel, with their prefetch limits and undelivered messages.
 pub(super) struct Consumers {
     pub(super) limits: Limits,
     link: Arc<Link>,
     channel: u16,
     all: BTreeMap<u64, Consumer>,
     last_number: u64,
-    /// Those with undelivered messages, in the order of their turns.
+    /// Consumers with undelivered messages, in round-robin order.
     turns: VecDeque<u64>,
-    /// The consumer of direct replies, and the name under which it is reached.
+    /// The direct reply-to consumer and its reply queue name.
     replies: Option<(u64, Arc<str>)>,
     events: (mpsc::Sender<Event>, mpsc::Receiver<Event>),
 }
@@ -102,7 +103,7 @@ impl Consumers {
             last_number: 0,
             turns: VecDeque::new(),
             replies: None,
-            // A feed never waits: it has one answer and one failure here at most.
+            // Sized so that feeds never block: each has at most one batch and one error queued.
             events: mpsc::channel(link.options.consumers_max * 2),
         }
     }
@@ -147,7 +148,7 @@ impl Consumers {
         self.all.insert(number, consumer);
     }
 
-    /// A delivery of this consumer no longer counts against the limits.
+    /// Restores the prefetch credit of one delivery of this consumer.
     pub(super) fn settled(&mut self, number: u64) {
         self.limits.held -= 1;
         if let Some(consumer) = self.all.get_mut(&number) {
@@ -155,14 +156,15 @@ impl Consumers {
         }
     }
 
-    /// The client's rights have changed. A receive that is waiting was permitted by the old ones.
+    /// Rechecks read permissions after the client's permissions have changed. Pending receives were
+    /// authorized with the old ones.
     pub(super) fn check_rights(&self) -> Result<(), Refusal> {
         let (host, replies) = (self.link.host(), self.replies.as_ref().map(|(number, _)| number));
         let mut of_queues = self.all.iter().filter(|(number, _)| Some(*number) != replies);
         of_queues.try_for_each(|(_, consumer)| host.check_read(&consumer.origin.name))
     }
 
-    /// Asks the feeds of those that have room.
+    /// Requests messages from the feed of each consumer that has credit.
     pub(super) fn ask(&mut self) {
         for consumer in self.all.values_mut() {
             let credit = self.limits.credit(consumer);
@@ -174,13 +176,13 @@ impl Consumers {
     }
 
     pub(super) async fn event(&mut self) -> Event {
-        self.events.1.recv().await.expect("a sender is kept here")
+        self.events.1.recv().await.expect("`events` holds a sender")
     }
 
-    /// Takes what a feed has brought.
+    /// Handles a feed event: buffers its messages, or removes the consumer on an error.
     pub(super) fn take(&mut self, event: Event, unacked: &mut Unacked) -> Result<(), Refusal> {
         let Event { origin, outcome } = event;
-        let number = origin.consumer.expect("a feed has a consumer");
+        let number = origin.consumer.expect("feeds exist only for consumers");
         match (self.all.get_mut(&number), outcome) {
             (Some(consumer), Ok(messages)) => {
                 consumer.undelivered = messages.into();
@@ -205,14 +207,16 @@ impl Consumers {
         Ok(())
     }
 
-    /// Delivers what there is credit for, in turns. True: the client has to read first.
+    /// Delivers buffered messages round-robin while credit lasts. Returns true if the output buffer
+    /// is full.
     pub(super) fn deliver(&mut self, unacked: &mut Unacked) -> bool {
         let Link { output, frame_max, ended, .. } = &*self.link;
         let mut frames = Frames::new(self.channel);
         let (mut passed, mut congested) = (0, output.deliveries.is_full());
         while passed < self.turns.len() && !congested && ended.get().is_none() {
-            let number = self.turns.pop_front().expect("it is not empty");
-            let consumer = self.all.get_mut(&number).expect("a turn goes with its consumer");
+            let number =
+                self.turns.pop_front().expect("the loop condition implies a nonempty queue");
+            let consumer = self.all.get_mut(&number).expect("removing a consumer also dequeues it");
             let has_credit = self.limits.credit(consumer) > 0;
             passed = if has_credit { 0 } else { passed + 1 };
             if let Some(mut message) = consumer.undelivered.pop_front_if(|_| has_credit) {
@@ -238,11 +242,11 @@ impl Consumers {
         congested
     }
 
-    /// Gives back leased messages that have found no room.
+    /// Returns leased messages to their queues if they could not be delivered in time.
     pub(super) fn return_stalled(&mut self, unacked: &mut Unacked) {
         self.turns.retain(|number| {
             let Consumer { origin, undelivered, arrived, .. } =
-                self.all.get_mut(number).expect("a turn goes with its consumer");
+                self.all.get_mut(number).expect("removing a consumer also dequeues it");
             let is_leased = undelivered.front().is_some_and(|first| first.receipt.is_some());
             if is_leased && arrived.elapsed() >= STALLED {
                 give_back(origin, std::mem::take(undelivered), unacked);
@@ -252,7 +256,7 @@ impl Consumers {
     }
 
     fn remove(&mut self, number: u64, unacked: &mut Unacked) -> Consumer {
-        let mut consumer = self.all.remove(&number).expect("the caller has found it");
+        let mut consumer = self.all.remove(&number).expect("the caller has looked up the consumer");
         self.turns.retain(|other| *other != number);
         self.replies.take_if(|(other, _)| *other == number);
         self.link.show(self.channel, |info| drop(info.consumers.remove(&consumer.tag)));
@@ -260,20 +264,20 @@ impl Consumers {
         consumer
     }
 
-    /// Ends a consumer; what it has been delivered stays with the channel.
+    /// Cancels a consumer. Its unacknowledged deliveries stay with the channel.
     pub(super) async fn cancel(&mut self, tag: &str, unacked: &mut Unacked) -> Result<(), Refusal> {
         self.stop(Vec::from_iter(self.find(tag)), unacked).await
     }
 
     pub(super) async fn cancel_all(&mut self, unacked: &mut Unacked) {
         let stopped = self.stop(self.all.keys().copied().collect(), unacked).await;
-        stopped.expect("no consumer is left to fail");
+        stopped.expect("all consumers are removed, so none can fail");
     }
 
     async fn stop(&mut self, numbers: Vec<u64>, unacked: &mut Unacked) -> Result<(), Refusal> {
         let stop = |number| self.remove(number, unacked).feed.stop();
         for stopped in numbers.into_iter().map(stop).collect::<Vec<_>>() {
-            // After a panic its messages come back with their leases.
+            // If the feed panicked, its messages are redelivered when their leases expire.
             let _ = stopped.await;
         }
         while let Ok(event) = self.events.1.try_recv() {

@@ -1,4 +1,5 @@
-//! The methods of queues and exchanges. Their rules are in [`topology`](crate::topology).
+//! Handlers for `queue.*` and `exchange.*` methods. Their rules are in
+//! [`topology`](crate::topology).
 
 use amq_protocol::protocol::exchange::AMQPMethod as Exchange;
 use amq_protocol::protocol::queue::{self, AMQPMethod as Queue};
@@ -22,7 +23,7 @@ fn binding(
 }
 
 impl Channel {
-    /// An empty name stands for the queue that the channel has declared last.
+    /// Resolves a queue name. An empty name means the last queue declared on this channel.
     pub(super) fn queue_name(&self, name: &ShortString) -> Result<String, Refusal> {
         if !name.as_str().is_empty() {
             return Ok(name.to_string());
@@ -31,7 +32,8 @@ impl Channel {
         self.last_queue.clone().ok_or_else(none)
     }
 
-    /// Where name and key are both empty, the key is that queue's name too.
+    /// Resolves the destination and routing key of a binding. If the queue name and the key are
+    /// both empty, both default to the name of the last declared queue.
     fn bound(
         &self,
         queue: &ShortString,
@@ -93,7 +95,7 @@ impl Channel {
                 DeclareQueue { name, passive, durable, exclusive, auto_delete, arguments };
             return host.declare_queue(declare).await;
         }
-        // So a server finds out whether its caller is still there.
+        // RPC servers declare a reply queue to check whether the requester is still connected.
         let is_there = match reply_address(&name) {
             Some(address) => host.session().is_awaited(address).await,
             None => name == REPLY_QUEUE,

@@ -1,4 +1,4 @@
-//! Which method does what.
+//! Dispatches channel methods to their handlers.
 
 use amq_protocol::protocol::basic::{AMQPMethod as Basic, Ack, Nack, Reject};
 use amq_protocol::protocol::{AMQPClass, access, channel, confirm};
@@ -10,12 +10,12 @@ use super::{Channel, failed};
 use crate::topology::Refusal;
 use crate::wire::encode::method;
 
-/// The answer to a method, unless the client wants none.
+/// Result of a method handler: the response, or `None` if there is none to send (`nowait`).
 pub(super) type Answer = Result<Option<AMQPClass>, Refusal>;
 
-/// What `basic.ack`, `nack` or `reject` asks for.
+/// Parses `basic.ack`, `basic.nack` or `basic.reject`; returns `None` for other methods.
 pub(super) fn verdict(method: &AMQPClass) -> Option<Verdict> {
-    // As in RabbitMQ 4.3, a reject counts towards the delivery limit and a nack doesn't.
+    // As in RabbitMQ 4.3, a reject counts toward the delivery limit and a nack does not.
     let refusal = |again, failed| if again { requeue(failed) } else { Action::Reject };
     let AMQPClass::Basic(method) = method else { return None };
     let (tag, multiple, action) = if let Basic::Ack(Ack { delivery_tag, multiple }) = *method {
@@ -30,18 +30,19 @@ pub(super) fn verdict(method: &AMQPClass) -> Option<Verdict> {
     Some(Verdict { tag, multiple, action })
 }
 
-/// Whether a method waits until earlier publishes and acknowledgements are stored.
+/// Whether a method must wait until earlier publishes and acknowledgements are stored.
 pub(super) fn waits(method: &AMQPClass) -> bool {
-    // Celery changes its prefetch with every scheduled task.
+    // `basic.qos` is exempt because Celery changes its prefetch for every scheduled task.
     verdict(method).is_none() && !matches!(method, AMQPClass::Basic(Basic::Qos(_)))
 }
 
 pub(super) fn unexpected() -> Refusal {
-    Refusal::new(Refusal::COMMAND_INVALID, "a client may not send this method here")
+    Refusal::new(Refusal::COMMAND_INVALID, "unexpected method from client")
 }
 
 impl Channel {
-    /// Executes and answers any method but publishes, acknowledgements and `channel.close`.
+    /// Executes a method and sends its response. Not used for publishes, acknowledgements or
+    /// `channel.close`.
     pub(super) async fn call(&mut self, method: AMQPClass) -> Result<(), Refusal> {
         let answer = match method {
             AMQPClass::Basic(method) => Box::pin(self.basic(method)).await,
@@ -95,7 +96,7 @@ impl Channel {
                 self.recover(recover.requeue)?;
                 Ok(Some(method!(Basic, basic::RecoverOk {})))
             }
-            // Some clients answer a cancellation by the broker.
+            // Some clients respond to a `basic.cancel` from the broker.
             Basic::CancelOk(_) => Ok(None),
             Basic::QosOk(_)
             | Basic::ConsumeOk(_)

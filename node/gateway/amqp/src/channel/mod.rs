@@ -1,15 +1,15 @@
-//! One channel: a task that takes commands in order, and turns what queues answer into frames.
+//! An AMQP channel: a task that executes commands in order and encodes the results as frames.
 //!
-//! Publishes and acknowledgements go on without waiting. Any other method waits until those before
-//! it are stored, so a client sees its own writes.
+//! Publishes and acknowledgements are pipelined. Any other method waits until the earlier ones are
+//! stored, so a client reads its own writes.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | `methods` | which method does what |
-//! | `declare`, `consume`, `transaction` | the methods, by subject |
-//! | `publishing`, `round` | published messages: batches, retries, confirms and returns |
-//! | `consumers`, `feed` | prefetch, and where deliveries come from |
-//! | `unacked`, `settling` | delivery tags, and the leases behind them |
+//! | `methods` | method dispatch |
+//! | `declare`, `consume`, `transaction` | method handlers |
+//! | `publishing`, `publish_batch` | published messages: batches, retries, confirms and returns |
+//! | `consumers`, `feed` | prefetch accounting and fetch tasks |
+//! | `unacked`, `settler` | delivery tags and their leases |
 
 mod consume;
 mod consumers;
@@ -44,12 +44,12 @@ use crate::topology::Refusal;
 use crate::wire::encode::{method, short};
 use crate::wire::method::{Fault, PUBLISH, id_of};
 
-/// How often a channel that holds messages looks after them.
+/// Interval of lease renewal and timeout checks while a channel holds messages.
 const TICK: Duration = Duration::from_secs(1);
-/// How long the deletion of a queue waits for the rejections of other channels.
+/// How long a queue deletion waits for other channels to store their rejects and nacks.
 const FLUSH_WAIT: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// State of one open channel.
 pub(crate) struct Channel {
     link: Arc<Link>,
     number: u16,
@@ -59,16 +59,17 @@ pub(crate) struct Channel {
     consumers: Consumers,
     unacked: Unacked,
     transaction: Option<Transaction>,
-    /// The queue that an empty name stands for.
+    /// The last declared queue, used when a method has an empty queue name.
     last_queue: Option<String>,
     next_tick: Instant,
-    /// It ends for a slow consumer or a lost right, which is no failure of the messages.
+    /// Whether the channel is closing because of a consumer timeout or a revoked permission. Its
+    /// deliveries then do not count as failed.
     is_evicted: bool,
     _memory: Share,
 }
 
 impl Channel {
-    /// Answers `channel.open`.
+    /// Creates the channel and sends `channel.open-ok`.
     pub(crate) fn open(
         link: &Arc<Link>,
         number: u16,
@@ -93,7 +94,7 @@ impl Channel {
         })
     }
 
-    /// Runs until the channel is closed, or its connection ends.
+    /// Runs until the channel or its connection is closed.
     pub(crate) async fn run(mut self: Box<Self>) {
         let served = self.serve().await;
         let finished = Box::pin(self.wind_down()).await;
@@ -112,7 +113,8 @@ impl Channel {
         self.link.output.method(self.number, method);
     }
 
-    /// True: the client has closed the channel. False: the connection has ended.
+    /// Runs the event loop. Returns true if the client closed the channel, false if the connection
+    /// ended.
     async fn serve(&mut self) -> Result<bool, Fault> {
         let mut rights = self.link.watch_host();
         loop {
@@ -121,7 +123,8 @@ impl Channel {
             }
             let congested = self.advance();
             let output = &self.link.output;
-            // Read first: a deadline that passes between the two reads must still wake this task.
+            // Read the deadline before checking the next command, so that a deadline that passes in
+            // between still wakes this task.
             let requeue = self.unacked.settling.requeue_deadline();
             let may_go_on = self.waiting.front().is_some_and(|next| self.is_due(next));
             let holds = self.unacked.len() > 0 || self.consumers.has_undelivered();
@@ -155,13 +158,13 @@ impl Channel {
             Request::Flush { .. } | Request::AwaitFlushes(_) => true,
             Request::Publish(_) | Request::Refused(_) => false,
         };
-        // A requeued message counts for the limits of its queue before a later publish does.
+        // A publish waits for pending requeues, so that they count toward queue limits first.
         let overtakes = matches!(command.request, Request::Publish(_))
             && self.unacked.settling.requeue_deadline().is_some();
         !self.is_committing() && !overtakes && (!waits || self.is_idle())
     }
 
-    /// Executes the commands that are due. Breaks at `channel.close`.
+    /// Executes queued commands until one has to wait. Returns `Break` at `channel.close`.
     async fn execute(&mut self) -> Result<ControlFlow<()>, Fault> {
         loop {
             self.continue_commit()?;
@@ -180,7 +183,7 @@ impl Channel {
                 Request::Refused(fault) => return Err(fault),
                 Request::Flush { .. } => {}
                 Request::AwaitFlushes(flushes) => {
-                    // A channel that is stuck must not hold up the others for ever.
+                    // A stuck channel must not block the others indefinitely.
                     let _ = timeout(FLUSH_WAIT, flushes.closed()).await;
                 }
                 Request::Method(AMQPClass::Channel(Method::Close(_))) => {
@@ -193,7 +196,8 @@ impl Channel {
                         continue;
                     }
                     Box::pin(self.call(method)).await.map_err(fault)?;
-                    // That may have taken a while: leases and deliveries have their turn.
+                    // The method may have been slow: return so that lease renewal and deliveries
+                    // can run.
                     self.continue_commit()?;
                     return Ok(ControlFlow::Continue(()));
                 }
@@ -201,15 +205,17 @@ impl Channel {
         }
     }
 
-    /// Starts whatever can be started. True: deliveries wait for the client to read.
+    /// Starts pending publishes, deliveries, settlements and fetches. Returns true if the output
+    /// buffer is full.
     fn advance(&mut self) -> bool {
         self.publishing.start();
         let congested = self.consumers.deliver(&mut self.unacked);
         self.unacked.settling.start();
-        // New deliveries without acknowledgement could keep a method waiting for ever.
+        // Stop fetching while a method waits for settlements: a stream of `no-ack` deliveries could
+        // starve it.
         let has_waiter = !self.waiting.is_empty() || self.is_committing();
         let drains = has_waiter && self.publishing.len() == 0 && !self.is_idle();
-        // A requeued message has to be back in its place before the next one is taken.
+        // To preserve order, a requeue must complete before the next message is fetched.
         if !congested && !drains && self.unacked.settling.permits_receiving() {
             self.consumers.ask();
         }
@@ -232,13 +238,14 @@ impl Channel {
         })
     }
 
-    /// Gives back what the client holds, and stores what it has published.
+    /// Requeues unacknowledged deliveries and stores pending publishes.
     async fn wind_down(&mut self) -> Result<(), Fault> {
         self.transaction = None;
         let failed = !self.is_evicted && self.link.ended.get() != Some(&EndedBy::Node);
         let Self { consumers, unacked, publishing, .. } = self;
         let give_back = async {
-            // Rejected messages are dead-lettered before an auto-delete queue goes.
+            // Settle first, so that rejected messages are dead-lettered before an auto-delete queue
+            // is deleted.
             unacked.settling.finish().await;
             consumers.cancel_all(unacked).await;
             unacked.requeue_all(failed);
@@ -247,10 +254,10 @@ impl Channel {
         tokio::join!(give_back, publishing.finish()).1.map_err(Fault::of(PUBLISH))
     }
 
-    /// Closes the channel from this side, and ignores everything until the client agrees.
+    /// Sends `channel.close`, then discards commands until the client confirms the close.
     async fn fail(&mut self, fault: Fault) {
         let Fault { refusal, method: (class_id, method_id) } = fault;
-        tracing::debug!(channel = self.number, why = refusal.text, "a channel is closed");
+        tracing::debug!(channel = self.number, why = refusal.text, "closing channel");
         let (reply_code, reply_text) = (refusal.code, short(&refusal.text));
         self.send(&method!(
             Channel,
@@ -270,9 +277,11 @@ impl Channel {
 
 impl Drop for Channel {
     fn drop(&mut self) {
-        // The client would wait for ever.
+        // After a panic, close the connection; otherwise the client would wait forever.
         if std::thread::panicking() {
-            self.link.registered.close(Fault::new(Refusal::INTERNAL_ERROR, "a channel has failed"));
+            self.link
+                .registered
+                .close(Fault::new(Refusal::INTERNAL_ERROR, "channel task panicked"));
         }
     }
 }

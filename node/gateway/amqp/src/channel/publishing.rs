@@ -1,7 +1,7 @@
-//! The published messages of a channel, and their confirms and returns.
+//! The publish pipeline of a channel, with publisher confirms and returns.
 //!
-//! One round is stored at a time, and all that arrives meanwhile is the next. A lone message goes
-//! at once, and one `basic.ack` confirms a whole round.
+//! One batch is stored at a time; messages that arrive meanwhile form the next batch. A single
+//! message is sent without delay, and one `basic.ack` confirms a whole batch.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,21 +15,22 @@ use crate::link::Link;
 use crate::topology::Refusal;
 use crate::wire::encode::{Frames, method};
 
-/// The memory of the messages of one round, beside its last one.
+/// Memory limit of one batch; its last message may exceed it.
 const ROUND_BYTES_MAX: usize = 4 << 20;
 
-/// See the module.
+/// The queued and in-flight publishes of one channel.
 pub(super) struct Publishing {
     link: Arc<Link>,
     channel: u16,
     waiting: VecDeque<Entry>,
-    /// The round that is being stored, with its number of messages.
+    /// The in-flight batch: its message count and the future that stores it.
     round: Option<(usize, BoxFuture<'static, Vec<Entry>>)>,
-    /// The last publish of the next round: its exchange needs no second check.
+    /// The last authorized publish of the next batch. Further publishes to its exchange skip the
+    /// check.
     checked: Option<Arc<basic::Publish>>,
-    /// In confirm mode: the number of the last message that was answered.
+    /// Sequence number of the last confirmed or nacked message; `None` outside confirm mode.
     pub(super) confirmed: Option<u64>,
-    /// A message was not stored since this was reset.
+    /// Whether a publish has failed since this flag was last reset.
     pub(super) has_failed: bool,
 }
 
@@ -46,12 +47,12 @@ impl Publishing {
         }
     }
 
-    /// Messages that are not stored yet.
+    /// Returns the number of messages that are not stored yet.
     pub(super) fn len(&self) -> usize {
         self.waiting.len() + self.round.as_ref().map_or(0, |(count, _)| *count)
     }
 
-    /// Checks a message.
+    /// Validates and authorizes a published message.
     pub(super) fn accept(
         &mut self,
         content: Content,
@@ -73,7 +74,7 @@ impl Publishing {
         self.waiting.extend(entries);
     }
 
-    /// Begins the next round, if it is time.
+    /// Starts storing the next batch, unless one is in flight.
     pub(super) fn start(&mut self) {
         if self.round.is_some() || self.waiting.is_empty() {
             return;
@@ -92,7 +93,7 @@ impl Publishing {
         self.checked = None;
     }
 
-    /// Resolves when a round has been answered. Dropping this future loses nothing.
+    /// Waits for the in-flight batch, then sends its confirms and returns. Cancel safe.
     pub(super) async fn stored(&mut self) -> Result<(), Refusal> {
         let Some((_, round)) = &mut self.round else { return std::future::pending().await };
         let entries = round.await;
@@ -103,7 +104,7 @@ impl Publishing {
         answered.inspect_err(|_| self.waiting.clear())
     }
 
-    /// Stores everything that waits.
+    /// Stores all pending messages.
     pub(super) async fn finish(&mut self) -> Result<(), Refusal> {
         while self.len() > 0 {
             self.start();

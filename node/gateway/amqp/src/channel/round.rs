@@ -1,8 +1,8 @@
-//! Stores messages of one channel in their order, in as few calls as can be.
+//! Stores a batch of messages from one channel, in order and in as few requests as possible.
 //!
-//! AMQP has no "try again", so the gateway does that. A message that certainly is in no queue is
-//! repeated until it is stored, with the connection blocked. One that may be in a queue gets a
-//! `basic.nack`; without confirms it is repeated too, a few times.
+//! AMQP cannot ask a client to retry, so the gateway retries. A message that is known not to be
+//! stored is retried until it is, with the connection blocked. A message with an unknown outcome
+//! gets a `basic.nack`; without publisher confirms it is retried a few times instead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,37 +21,37 @@ use crate::message::inbound::{Sender, convert};
 use crate::message::reply_address;
 use crate::topology::{Refusal, VirtualHost};
 
-/// Repetitions of a message that may have been stored.
+/// Maximum retries of a message whose outcome is unknown. Each may create a duplicate.
 const DUPLICATES_MAX: u8 = 2;
-/// The least pause before a repetition.
+/// Minimum backoff before a retry.
 const PAUSE_MS_MIN: u32 = 100;
-/// A shorter hold-up is not worth a `connection.blocked`.
+/// `connection.blocked` is sent only if retries take at least this long.
 const UNANNOUNCED: Duration = Duration::from_secs(1);
 
-/// What has become of a message.
+/// Outcome of a publish.
 #[derive(Debug)]
 pub(super) enum Fate {
-    /// It is to be tried.
+    /// Not attempted yet, or to be retried.
     Open,
-    /// Every queue that it is routed to has it.
+    /// Stored in every queue that it was routed to.
     Stored,
-    /// It is mandatory, and routed to no queue.
+    /// Mandatory, but not routed to any queue.
     Returned,
-    /// A queue is full, or may not have it.
+    /// A queue is full, or the outcome is unknown.
     Rejected,
-    /// The channel has to be closed.
+    /// Failed with an error that closes the channel.
     Refused(Refusal),
 }
 
-/// A message that has been checked.
+/// A validated message that is ready to be stored.
 pub(super) struct Entry {
     pub(super) content: Content,
     pub(super) cost: Cost,
     pub(super) fate: Fate,
-    /// For the first attempt; later ones convert the content again.
+    /// The converted message for the first attempt; retries convert `content` again.
     converted: Option<Publication>,
     reply_name: Option<Arc<str>>,
-    /// It goes to one queue at most.
+    /// Whether the message is routed to at most one queue.
     is_single: bool,
     duplicates: u8,
 }
@@ -80,7 +80,7 @@ impl Entry {
     fn publication(&mut self) -> Publication {
         self.converted.take().unwrap_or_else(|| {
             let sender = Sender { user: None, reply_name: self.reply_name.as_deref() };
-            publication(&self.content, &sender).expect("it has been converted before")
+            publication(&self.content, &sender).expect("the same content was converted before")
         })
     }
 
@@ -93,7 +93,7 @@ impl Entry {
     }
 }
 
-/// Gives every message its fate.
+/// Stores the messages, with retries, and returns them with their final outcomes.
 pub(super) async fn store(link: Arc<Link>, mut entries: Vec<Entry>, confirms: bool) -> Vec<Entry> {
     let (began, mut blocked) = (Instant::now(), None);
     let mut call_max = MESSAGES_MAX;
@@ -111,7 +111,7 @@ pub(super) async fn store(link: Arc<Link>, mut entries: Vec<Entry>, confirms: bo
         if began.elapsed() + pause >= UNANNOUNCED {
             blocked.get_or_insert_with(|| link.block(&error.detail));
         }
-        // A call may have been too much for a limit of the node.
+        // Retry with smaller requests, in case the size exceeded a limit of the node.
         call_max = call_max.div_ceil(4);
         sleep(pause).await;
     }
@@ -120,7 +120,7 @@ pub(super) async fn store(link: Arc<Link>, mut entries: Vec<Entry>, confirms: bo
 struct Attempt {
     host: Arc<VirtualHost>,
     confirms: bool,
-    /// Why another one is needed.
+    /// The error that requires another attempt, if any.
     obstacle: Option<Error>,
 }
 
@@ -148,7 +148,7 @@ impl Attempt {
         }
     }
 
-    /// Direct replies are delivered at most once.
+    /// Sends a direct reply. Replies are delivered at most once.
     async fn reply(&self, entry: &mut Entry) {
         let reply_to = entry.reply_address().unwrap_or_default().to_owned();
         let Outgoing { body, headers, .. } = entry.publication().message;
@@ -160,7 +160,8 @@ impl Attempt {
         };
     }
 
-    /// `whole`: the call was refused before anything was sent to a queue.
+    /// Maps a publish error to an outcome. `whole` means that the entire request was rejected
+    /// before anything was sent to a queue.
     fn judge(&mut self, entry: &mut Entry, error: &Error, whole: bool) -> Fate {
         let is_nowhere = match error.kind {
             Kind::NotFound if error.code == Code::RETURNED => return Fate::Returned,
@@ -178,7 +179,7 @@ impl Attempt {
                 return Fate::Rejected;
             }
             if entry.duplicates == DUPLICATES_MAX {
-                let text = format_args!("a message may not be stored: {}", error.detail);
+                let text = format_args!("message may not have been stored: {}", error.detail);
                 return Fate::Refused(Refusal::new(Refusal::INTERNAL_ERROR, text));
             }
             entry.duplicates += 1;

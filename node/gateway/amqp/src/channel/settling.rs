@@ -1,5 +1,5 @@
-//! Settlements on their way to their queues. AMQP doesn't answer an acknowledgement, so one that
-//! fails is repeated here for as long as its lease may last.
+//! Sends settlements (acknowledge, release, reject) to their queues. AMQP has no response to an
+//! acknowledgement, so a failed one is retried here for up to one lease duration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,19 +13,20 @@ use tokio::time::{Instant, sleep};
 
 use crate::link::Link;
 
-/// With so many settlements under way, nothing more is received.
+/// Receiving pauses while this many settlements are in flight.
 const UNDER_WAY_MAX: usize = 8_192;
-/// The pause after a failure that may pass.
+/// Backoff after a transient failure.
 pub(super) const PAUSE: Duration = Duration::from_millis(250);
-/// How long publishes wait for a requeue. Its shard may be down while theirs are not.
+/// Maximum time that publishes wait for a requeue, whose shard may be down while theirs are up.
 const REQUEUE_WAIT: Duration = Duration::from_secs(1);
 
-/// Back to its place at once, marked as redelivered.
+/// Returns the action that requeues a message immediately, at its original position and marked as
+/// redelivered.
 pub(super) fn requeue(failed: bool) -> Action {
     Action::Release { delay_ms: Some(0), failed }
 }
 
-/// Settles, and repeats that if need be. False: it was given up.
+/// Sends settlements, retrying transient errors. Returns false if it gave up.
 pub(super) async fn settle(link: &Link, queue: &str, settlements: &[Settle]) -> bool {
     let until = Instant::now() + Duration::from_millis(link.options.lease_ms.into());
     let gives_back = settlements.iter().all(|settlement| goes_back(&settlement));
@@ -37,7 +38,8 @@ pub(super) async fn settle(link: &Link, queue: &str, settlements: &[Settle]) -> 
         };
         let Err(error) = settled else { return true };
         if !error.is_retryable() || error.code == Code::STOPPING || Instant::now() >= until {
-            tracing::debug!(%error, "messages come back after their lease");
+            tracing::debug!(%error, "settlement failed, messages will be redelivered when their \
+                                     leases expire");
             return error.kind == Kind::NotFound;
         }
         sleep(PAUSE).await;
@@ -48,7 +50,7 @@ fn goes_back(settlement: &&Settle) -> bool {
     matches!(settlement.action, Action::Release { .. } | Action::Return)
 }
 
-/// Settlements that put their message back, gathered or under way.
+/// Tracks buffered and in-flight settlements that return a message to its queue.
 #[derive(Default)]
 struct GoingBack {
     count: usize,
@@ -66,15 +68,15 @@ impl GoingBack {
     }
 }
 
-/// See the module.
+/// The buffered and in-flight settlements of one channel.
 pub(super) struct Settling {
     link: Arc<Link>,
-    /// By the native name of their queue.
+    /// Settlements not sent yet, by native queue name.
     gathered: BTreeMap<Arc<str>, Vec<Settle>>,
     calls: FuturesUnordered<BoxFuture<'static, (Vec<Settle>, bool)>>,
     under_way: usize,
     going_back: GoingBack,
-    /// A call was given up since this was reset.
+    /// Whether a request has failed permanently since this flag was last reset.
     pub(super) has_failed: bool,
 }
 
@@ -91,7 +93,7 @@ impl Settling {
         }
     }
 
-    /// Messages of streams and replies have no receipt, and need nothing.
+    /// Buffers a settlement. Stream messages and replies have no receipt and are ignored.
     pub(super) fn add(&mut self, queue: &Arc<str>, receipt: Option<String>, action: Action) {
         if let Some(receipt) = receipt {
             let settlements = self.gathered.entry(Arc::clone(queue)).or_default();
@@ -107,7 +109,8 @@ impl Settling {
         self.gathered.is_empty() && self.calls.is_empty()
     }
 
-    /// The latest end of the wait for pending requeues; `None`: publishes go on.
+    /// Returns the deadline until which publishes wait for pending requeues; `None` if they need
+    /// not wait.
     pub(super) fn requeue_deadline(&self) -> Option<Instant> {
         self.going_back.awaited_until()
     }
@@ -116,7 +119,7 @@ impl Settling {
         self.going_back.count == 0 && self.under_way < UNDER_WAY_MAX
     }
 
-    /// Sends what has been gathered.
+    /// Sends the buffered settlements.
     pub(super) fn start(&mut self) {
         for (queue, all) in std::mem::take(&mut self.gathered) {
             self.under_way += all.len();
@@ -132,7 +135,7 @@ impl Settling {
         }
     }
 
-    /// Resolves when a call has ended. Dropping this future loses nothing.
+    /// Waits for one in-flight request to complete. Cancel safe.
     pub(super) async fn progress(&mut self) {
         let Some((some, done)) = self.calls.next().await else {
             return std::future::pending().await;

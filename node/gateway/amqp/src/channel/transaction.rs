@@ -1,7 +1,8 @@
-//! Publishes and acknowledgements: at once, or held back until `tx.commit`.
+//! Transactions: publishes and acknowledgements are buffered until `tx.commit`. Outside a
+//! transaction they take effect immediately.
 //!
-//! A commit stores the publishes first and acknowledges afterwards, so a failure in between repeats
-//! a message and loses none. It is not atomic.
+//! A commit stores the publishes first, then the acknowledgements. It is not atomic: a failure in
+//! between can duplicate a message, but never loses one.
 
 use amq_protocol::protocol::tx::AMQPMethod as Tx;
 
@@ -24,7 +25,8 @@ enum Phase {
     Settling,
 }
 
-/// The publishes of a transaction. Its acknowledgements stay with their leases.
+/// The buffered publishes of a transaction. Its acknowledgements are buffered with the
+/// unacknowledged deliveries.
 #[derive(Default)]
 pub(super) struct Transaction {
     entries: Vec<Entry>,
@@ -39,14 +41,15 @@ impl Channel {
             self.publishing.add([entry]);
             return Ok(());
         };
-        // The connection has to be read on, or the commit never comes.
+        // Exclude the message from the backlog: if reading paused, `tx.commit` would never arrive.
         entry.cost.backlog = None;
         transaction.bytes += entry.cost.memory.bytes();
         transaction.entries.push(entry);
         let max = self.link.options.unconfirmed_bytes_max;
         if transaction.bytes > max {
             return Err(failed(format_args!(
-                "the transaction is larger than amqp.unconfirmed_bytes_max = {max}: commit sooner"
+                "transaction exceeds the limit of {max} bytes (amqp.unconfirmed_bytes_max): commit \
+                 more often"
             )));
         }
         Ok(())
@@ -90,13 +93,14 @@ impl Channel {
         self.transaction.as_ref().is_some_and(|transaction| transaction.phase != Phase::Open)
     }
 
-    /// Takes a commit as far as it can go now.
+    /// Advances a running commit as far as possible without waiting.
     pub(super) fn continue_commit(&mut self) -> Result<(), Fault> {
         while self.is_committing() && self.is_idle() {
             if self.publishing.has_failed || self.unacked.settling.has_failed {
                 return Err(Fault::of(COMMIT)(failed("partial tx completion")));
             }
-            let phase = &mut self.transaction.as_mut().expect("it is committing").phase;
+            let phase =
+                &mut self.transaction.as_mut().expect("a commit implies a transaction").phase;
             if *phase == Phase::Storing {
                 *phase = Phase::Settling;
                 self.unacked.commit(|consumer| self.consumers.settled(consumer));

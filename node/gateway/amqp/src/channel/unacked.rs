@@ -1,7 +1,7 @@
-//! Delivery tags, and the leases behind them.
+//! Unacknowledged deliveries: maps delivery tags to leases.
 //!
-//! To a client, a message is its own until the channel ends. Leases are short and renewed here, so
-//! that messages come back soon when this node dies.
+//! In AMQP, a client holds a message until it settles it or the channel closes. Leases are short
+//! and renewed here, so that messages are redelivered soon if this node fails.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,24 +16,24 @@ use super::settling::{Settling, requeue};
 use crate::link::Link;
 use crate::topology::Refusal;
 
-/// What an unacknowledged delivery takes in memory.
+/// Estimated memory of an unacknowledged delivery.
 const HELD_BYTES: usize = 160;
 
-/// What the deliveries of one consumer, or of one `basic.get`, have in common.
+/// Properties shared by all deliveries of one consumer or one `basic.get`.
 #[derive(Debug)]
 pub(super) struct Origin {
-    /// The consumer's number in its channel.
+    /// The consumer's number within its channel; `None` for `basic.get`.
     pub(super) consumer: Option<u64>,
-    /// The queue's name, as the client knows it.
+    /// The queue's AMQP name.
     pub(super) name: String,
     pub(super) native: Arc<str>,
-    /// How long the client has to acknowledge; `None`: it doesn't.
+    /// Acknowledgement timeout; `None` in `no-ack` mode.
     pub(super) timeout: Option<Duration>,
-    /// Redeliveries have the headers `x-delivery-count` and `x-acquired-count`.
+    /// Whether redeliveries carry the headers `x-delivery-count` and `x-acquired-count`.
     pub(super) counts_deliveries: bool,
 }
 
-/// What a client has decided about one delivery, or about all up to it.
+/// A client's ack, nack or reject of one delivery or, with `multiple`, of all up to `tag`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Verdict {
     pub(super) tag: u64,
@@ -44,17 +44,17 @@ pub(super) struct Verdict {
 struct Held {
     origin: Arc<Origin>,
     receipt: Option<String>,
-    /// When it was leased.
+    /// Time at which the message was leased.
     since: Instant,
 }
 
-/// See the module.
+/// The unacknowledged deliveries of one channel.
 pub(super) struct Unacked {
     pub(super) settling: Settling,
     link: Arc<Link>,
     last_tag: u64,
     held: BTreeMap<u64, Held>,
-    /// Decided, and not committed.
+    /// Deliveries that the client has settled, but that are not committed yet.
     decided: Vec<(u64, Held, Action)>,
     renewed: Instant,
     _memory: Option<Share>,
@@ -77,7 +77,7 @@ impl Unacked {
         self.held.len() + self.decided.len()
     }
 
-    /// The tag of a new delivery.
+    /// Records a delivery and returns its tag.
     pub(super) fn add(
         &mut self,
         origin: &Arc<Origin>,
@@ -108,7 +108,7 @@ impl Unacked {
         Ok(())
     }
 
-    /// Settles what has been decided; `settled` hears the consumer of each delivery.
+    /// Commits the staged settlements, and calls `settled` with the consumer of each delivery.
     pub(super) fn commit(&mut self, mut settled: impl FnMut(u64)) {
         for (_, Held { origin, receipt, .. }, action) in self.decided.drain(..) {
             self.settling.add(&origin.native, receipt, action);
@@ -126,7 +126,7 @@ impl Unacked {
         self.held.extend(self.decided.drain(..).map(|(tag, held, _)| (tag, held)));
     }
 
-    /// Requeues what has not been decided; `settled` as in [`commit`](Self::commit).
+    /// Requeues all unsettled deliveries. `settled` is called as in [`commit`](Self::commit).
     pub(super) fn recover(&mut self, failed: bool, settled: impl FnMut(u64)) {
         let all = std::mem::take(&mut self.held).into_iter();
         let all = all.map(|(tag, held)| (tag, held, requeue(failed))).collect();
@@ -135,13 +135,15 @@ impl Unacked {
         self.decided = uncommitted;
     }
 
-    /// The channel ends.
+    /// Requeues all deliveries, including those with uncommitted settlements. Called when the
+    /// channel closes.
     pub(super) fn requeue_all(&mut self, failed: bool) {
         self.roll_back();
         self.recover(failed, |_| {});
     }
 
-    /// Extends leases, three times in each. Fails with a timeout that a delivery has exceeded.
+    /// Renews leases, three times per lease duration. If a delivery has exceeded its
+    /// acknowledgement timeout, returns that timeout as the error.
     pub(super) fn renew(&mut self) -> Result<(), Duration> {
         self._memory = Some(self.link.memory.hold(self.len() * HELD_BYTES));
         let (now, lease_ms) = (Instant::now(), self.link.options.lease_ms);

@@ -1,6 +1,8 @@
-//! Puts the frames of one channel together: a publish is a method, a header, and a body in parts.
+//! Reassembles the frames of one channel: a publish is a method frame, a header frame and body
+//! frames.
 //!
-//! A message is copied once, into memory of its own, so that it keeps no read buffer alive.
+//! Each message is copied once into its own allocation, so that it does not keep the read buffer
+//! alive.
 
 use std::sync::Arc;
 
@@ -34,13 +36,13 @@ impl<'a> Announced<'a> {
         Ok(Self { size, properties: cursor.0 })
     }
 
-    /// What the message takes in memory.
+    /// Returns the estimated memory of the message.
     pub(super) fn cost(&self) -> usize {
         COMMAND_BYTES + self.properties.len() * DECODED + self.size
     }
 }
 
-/// A message whose body is on its way.
+/// A message whose body is incomplete.
 struct Partial {
     /// The properties, then the body.
     bytes: Vec<u8>,
@@ -49,21 +51,22 @@ struct Partial {
     _incomplete: Charge,
 }
 
-/// See the module.
+/// Frame reassembly state of one channel.
 #[derive(Default)]
 pub(super) struct Assembly {
-    /// The last publish and its bytes: the same one again needs no decoding.
+    /// The last `basic.publish` and its encoding, cached so that an identical one is not decoded
+    /// again.
     publish: Arc<basic::Publish>,
     encoded: Vec<u8>,
     expects_header: bool,
-    /// Bytes of the body that have yet to come.
+    /// Body bytes still to be received.
     missing: usize,
-    /// `None` while a body is skipped.
+    /// The message being received; `None` while a body is being discarded.
     partial: Option<Partial>,
 }
 
 impl Assembly {
-    /// Whether a frame of this kind may come now.
+    /// Checks that a frame of this kind is expected next.
     pub(super) fn admit(&self, kind: Kind) -> Result<(), Refusal> {
         let expected = match (self.expects_header, self.missing) {
             (true, _) => Kind::Header,
@@ -77,7 +80,7 @@ impl Assembly {
         Err(Refusal::new(Refusal::UNEXPECTED_FRAME, text.to_lowercase()))
     }
 
-    /// A method, unless it is a publish.
+    /// Decodes a method frame. Returns `None` for `basic.publish`, whose content follows.
     pub(super) fn method(&mut self, payload: &[u8]) -> Result<Option<AMQPClass>, Fault> {
         if payload.is_empty() || payload != self.encoded {
             let method = method::decode(payload)?;
@@ -91,7 +94,7 @@ impl Assembly {
         Ok(None)
     }
 
-    /// Begins a body. Without room it is skipped.
+    /// Starts receiving a body. Without a reservation, the body is discarded.
     pub(super) fn header(&mut self, announced: &Announced<'_>, room: Option<(Share, Charge)>) {
         let Announced { size, properties } = *announced;
         (self.expects_header, self.missing) = (false, size);
@@ -105,7 +108,7 @@ impl Assembly {
     pub(super) fn body(&mut self, part: &[u8]) -> Result<(), Refusal> {
         self.missing = self.missing.checked_sub(part.len()).ok_or_else(|| {
             let excess = part.len() - self.missing;
-            let text = format!("content is {excess} bytes larger than its header announced");
+            let text = format!("content is {excess} bytes larger than the size in its header");
             Refusal::new(Refusal::FRAME_ERROR, text)
         })?;
         if let Some(partial) = &mut self.partial {
@@ -114,7 +117,7 @@ impl Assembly {
         Ok(())
     }
 
-    /// The message, if it is complete.
+    /// Returns the message if it is complete.
     pub(super) fn finish(&mut self) -> Option<(Content, Share)> {
         let partial = self.partial.take_if(|_| self.missing == 0)?;
         let mut properties = Bytes::from(partial.bytes);

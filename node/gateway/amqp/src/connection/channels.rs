@@ -1,4 +1,5 @@
-//! The channels of a connection: opens them, and hands each its commands, a read at a time.
+//! The channels of a connection: opens them and dispatches their commands, one batch per socket
+//! read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,43 +24,43 @@ use crate::wire::fields::DECODED;
 use crate::wire::frame::{Frame, Kind};
 use crate::wire::method::{self, Fault, PUBLISH};
 
-/// What an open channel takes in memory.
+/// Estimated memory of an open channel.
 const CHANNEL_BYTES: usize = 8 << 10;
-/// Messages of the largest size that the channels of a connection may send interleaved.
+/// Number of maximum-size messages that the channels of a connection may interleave.
 const INTERLEAVED_MAX: usize = 8;
 
 struct Slot {
     assembly: Assembly,
-    /// Commands that have not been handed over.
+    /// Commands not yet sent to the channel task.
     batch: Vec<Command>,
     sender: mpsc::Sender<Vec<Command>>,
-    /// It may have rejected a message since its last [`Request::Flush`].
+    /// Whether the channel may have rejected a message since its last [`Request::Flush`].
     has_rejected: bool,
-    /// Open while that flush may be pending: a later delete must wait for it too.
+    /// Open while the last flush may be pending, so that a later queue deletion also waits for it.
     flush: Option<watch::Sender<()>>,
-    /// The end of one of its consumers may delete a queue.
+    /// Whether canceling one of the channel's consumers may auto-delete a queue.
     may_auto_delete: bool,
 }
 
 impl Slot {
-    /// Whether some of its rejections may not be stored yet.
+    /// Whether the channel may have rejects or nacks that are not stored yet.
     fn is_rejecting(&self) -> bool {
         self.has_rejected || self.flush.as_ref().is_some_and(|flush| !flush.is_closed())
     }
 }
 
-/// See the module.
+/// The open channels of one connection.
 pub(super) struct Channels {
-    /// What has been taken since this was reset.
+    /// Counts of the commands received since this field was last reset.
     pub(super) arrivals: Arrivals,
     link: Arc<Link>,
     channel_max: u16,
     slots: BTreeMap<u16, Slot>,
-    /// The flushes of closing channels, whose slots go before their rejections are stored.
+    /// Flushes of closing channels, whose slots are removed before their rejections are stored.
     closing: Vec<watch::Sender<()>>,
-    /// The channels that have a batch.
+    /// Channels with a nonempty batch.
     touched: Vec<u16>,
-    /// Bytes of the messages whose bodies are on their way.
+    /// Total size of the messages whose bodies are incomplete.
     incomplete: Arc<Gauge>,
     tasks: JoinSet<()>,
 }
@@ -78,7 +79,7 @@ impl Channels {
         }
     }
 
-    /// Takes a frame of a channel other than 0.
+    /// Handles a frame on any channel other than 0.
     pub(super) async fn take(&mut self, frame: Frame<'_>) -> Result<(), Fault> {
         let Frame { kind, channel, payload } = frame;
         let Some(Slot { assembly, .. }) = self.slots.get_mut(&channel) else {
@@ -112,7 +113,7 @@ impl Channels {
         let fault = |code, text: &str| Fault::of(id)(Refusal::new(code, text));
         match method {
             Some(AMQPClass::Channel(Method::Open(_))) => {}
-            // Both sides have closed the channel at the same time.
+            // Both sides closed the channel at the same time.
             Some(AMQPClass::Channel(Method::CloseOk(_))) => return Ok(()),
             Some(_) | None => return Err(fault(Refusal::CHANNEL_ERROR, "expected 'channel.open'")),
         }
@@ -125,7 +126,7 @@ impl Channels {
         let share = memory.take(CHANNEL_BYTES, Purpose::Open).ok_or_else(|| {
             fault(Refusal::RESOURCE_ERROR, &memory.refusal(CHANNEL_BYTES, Purpose::Open).detail)
         })?;
-        // The backlog is full before this is.
+        // Sized so that the connection's backlog limit is reached before this queue fills.
         let batches_max = self.link.options.unconfirmed_bytes_max / COMMAND_BYTES * 2;
         let (sender, commands) = mpsc::channel(batches_max);
         while self.tasks.try_join_next().is_some() {}
@@ -178,10 +179,10 @@ impl Channels {
         }
     }
 
-    /// Has channels wait for the rejections that came before on the others: once their queue is
-    /// deleted, they can't become dead letters.
+    /// Makes `channels` wait until the earlier rejections on other channels are stored. Rejected
+    /// messages cannot be dead-lettered once their queue is deleted.
     fn await_rejections(&mut self, channels: &[u16]) {
-        // A lone channel waits for its own rejections anyway.
+        // A single channel already waits for its own rejections.
         let others = self.slots.iter().filter_map(|(number, slot)| {
             (channels != [*number] && slot.is_rejecting()).then_some(*number)
         });
@@ -213,7 +214,7 @@ impl Channels {
         self.slot(channel).assembly.header(announced, room);
     }
 
-    /// Memory for a message. The connection is blocked while there is none.
+    /// Reserves memory for a message. Blocks the connection while memory is exhausted.
     async fn room(&mut self, announced: &Announced<'_>) -> Result<Share, String> {
         let (size, max) = (announced.size, self.link.options.message_bytes_max);
         if size > max {
@@ -221,13 +222,15 @@ impl Channels {
         }
         if self.incomplete.is_full() {
             let used = self.incomplete.used();
-            return Err(format!("other channels have begun {used} bytes: finish those first"));
+            return Err(format!(
+                "{used} bytes of incomplete messages on other channels: finish sending them first"
+            ));
         }
         let cost = announced.cost();
         if let Some(share) = self.link.memory.take(cost, Purpose::Write) {
             return Ok(share);
         }
-        // Waiting could be for ever: the memory of incomplete messages is freed by reading on.
+        // Waiting could deadlock: incomplete messages free their memory only if reading continues.
         if self.incomplete.used() > 0 {
             let share = self.link.memory.take(cost, Purpose::Open);
             return share.ok_or_else(|| self.link.memory.refusal(cost, Purpose::Open).detail);
@@ -262,17 +265,17 @@ impl Channels {
         }
     }
 
-    /// Hands over all batches.
+    /// Sends all batched commands to their channel tasks.
     pub(super) async fn flush(&mut self) {
         for channel in self.touched.drain(..) {
             let Some(slot) = self.slots.get_mut(&channel) else { continue };
-            // A channel that has ended has closed the connection.
+            // If the channel task has exited, it has already closed the connection.
             let _ =
                 tokio::task::unconstrained(slot.sender.send(std::mem::take(&mut slot.batch))).await;
         }
     }
 
-    /// Lets each channel finish its commands and give back its messages.
+    /// Waits for each channel to finish its commands and requeue its unacknowledged messages.
     pub(super) async fn close(mut self) {
         let deleting = self.slots.iter().filter(|(_, slot)| slot.may_auto_delete);
         let deleting: Vec<u16> = deleting.map(|(number, _)| *number).collect();

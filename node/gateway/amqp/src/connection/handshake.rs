@@ -1,4 +1,4 @@
-//! From the first bytes to an open virtual host: start, tune, open.
+//! The connection handshake: protocol header, `start`, `tune` and `open`.
 
 use amq_protocol::protocol::AMQPClass;
 use amq_protocol::protocol::connection::{AMQPMethod as Method, TuneOk};
@@ -16,7 +16,7 @@ use crate::wire::frame::{Kind, PROTOCOL_HEADER};
 use crate::wire::method::{self as methods, Fault, MethodId};
 use crate::{Gateway, Options};
 
-/// The smallest `frame_max` of the specification.
+/// Minimum `frame_max` allowed by the specification.
 const FRAME_BYTES_MIN: u32 = 4_096;
 const OPEN: MethodId = (10, 40);
 
@@ -32,11 +32,11 @@ const CAPABILITIES: [&str; 9] = [
     "direct_reply_to",
 ];
 
-/// A client that is let in. It has yet to be told so.
+/// Result of a successful handshake. `connection.open-ok` is not sent yet.
 pub(super) struct Opened {
     pub(super) host: VirtualHost,
     pub(super) info: ConnectionInfo,
-    /// When its login expires, in seconds since 1970.
+    /// Expiry of the credentials, in seconds since the Unix epoch.
     pub(super) until: Option<u64>,
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn run(
     let Gateway { broker, options, listener, registry, .. } = gateway;
     if input.protocol_header().await? != *PROTOCOL_HEADER {
         writer.write_all(PROTOCOL_HEADER).await?;
-        return Err(End::Lost("the client doesn't speak AMQP 0-9-1".to_owned()));
+        return Err(End::Lost("unsupported protocol header, expected AMQP 0-9-1".to_owned()));
     }
     let offered = login::mechanisms(options, line);
     send(writer, &start(options, &offered)).await?;
@@ -125,7 +125,8 @@ fn start(options: &Options, mechanisms: &[&str]) -> AMQPClass {
     )
 }
 
-/// The lower of both sides' limits, where 0 is none. The heartbeat is the client's choice.
+/// Negotiates the lower of both sides' limits (0 means unlimited). The client chooses the
+/// heartbeat.
 fn agree(options: &Options, client: &TuneOk) -> Result<TuneOk, Refusal> {
     fn lower<T: Ord + Default>(ours: T, theirs: T) -> T {
         if theirs == T::default() { ours } else { ours.min(theirs) }
@@ -163,7 +164,9 @@ async fn next(input: &mut Input) -> Result<Method, End> {
         {
             return if matches!(method, Method::Close(_)) { Err(End::Closed) } else { Ok(method) };
         }
-        return Err(Fault::new(Refusal::UNEXPECTED_FRAME, "the connection is not open yet").into());
+        return Err(
+            Fault::new(Refusal::UNEXPECTED_FRAME, "unexpected frame during handshake").into()
+        );
     }
 }
 

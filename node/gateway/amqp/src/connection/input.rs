@@ -1,4 +1,4 @@
-//! Reads frames, with a buffer that is small while the connection is quiet.
+//! Reads frames from the socket, with a buffer that shrinks while the connection is idle.
 
 use std::io;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use crate::wire::frame::{self, Frame, OVERHEAD};
 
 const READ_BYTES_MIN: usize = 512;
 const READ_BYTES_MAX: usize = 256 << 10;
-/// What is read at a time without waiting, beside the last read.
+/// Limit of one nonblocking read step; its last read may exceed it.
 const STEP_BYTES_MAX: usize = 1 << 20;
-/// The largest frame before a size is agreed on. A login may have a long token.
+/// Maximum frame size before `frame_max` is negotiated. A login may carry a long token.
 const HANDSHAKE_FRAME_MAX: usize = 16 << 10;
 
-/// See the module.
+/// Buffered frame reader of one connection.
 pub(super) struct Input {
     reader: Box<dyn AsyncRead + Send + Unpin>,
     pub(super) frame_max: usize,
     buffer: Vec<u8>,
-    /// The bytes before this have been handed out.
+    /// Position of the first unconsumed byte in `buffer`.
     start: usize,
-    /// Room for the next read.
+    /// Size of the next read.
     wanted: usize,
     memory: Arc<Memory>,
     share: Share,
@@ -36,27 +36,27 @@ impl Input {
         Self { reader, frame_max, buffer: Vec::new(), start: 0, wanted, memory, share }
     }
 
-    /// The first bytes of the connection.
+    /// Reads the protocol header, the first 8 bytes of the connection.
     pub(super) async fn protocol_header(&mut self) -> io::Result<[u8; 8]> {
         let mut header = [0; 8];
         self.reader.read_exact(&mut header).await?;
         Ok(header)
     }
 
-    /// The next frame that has been read completely.
+    /// Returns the next complete frame in the buffer.
     pub(super) fn frame(&mut self) -> Result<Option<Frame<'_>>, Refusal> {
         let frame = frame::parse(&self.buffer[self.start..], self.frame_max)?;
         self.start += frame.map_or(0, |frame| frame.payload.len() + OVERHEAD);
         Ok(frame)
     }
 
-    /// Forgets what has been read.
+    /// Discards the buffered bytes.
     pub(super) fn discard(&mut self) {
         self.start = self.buffer.len();
     }
 
-    /// Reads what has arrived, without waiting. The end of the connection is left to the next
-    /// [`fill`](Self::fill), so that the frames before it are taken.
+    /// Reads the available bytes without waiting. EOF is reported by the next [`fill`](Self::fill),
+    /// so that the frames before it are still processed.
     pub(super) fn fill_now(&mut self) {
         self.wanted = self.wanted.max(READ_BYTES_MAX / 4);
         while let Some(Ok(())) = self.fill().now_or_never()
@@ -64,7 +64,7 @@ impl Input {
         {}
     }
 
-    /// Reads more. Dropping this future loses nothing.
+    /// Waits for more bytes. Cancel safe.
     pub(super) async fn fill(&mut self) -> io::Result<()> {
         self.buffer.drain(..std::mem::take(&mut self.start));
         let needed = self.buffer.len() + self.wanted;

@@ -1,57 +1,58 @@
-//! Decides when a connection gathers publishes for a moment before it hands them on.
+//! Decides when a connection lingers: buffers publishes briefly to store them as one batch.
 //!
-//! AMQP has no batches: a busy client writes message after message. Storing whatever has arrived
-//! makes small commits, and most of the cost of a commit doesn't depend on its size. So while
-//! messages stream in, the connection reads in steps and hands them on together.
+//! AMQP has no batches, so a busy client writes one message after another. Storing each read
+//! immediately produces small commits, and most of a commit's cost is independent of its size.
+//! While messages stream in, the connection therefore reads at intervals and flushes them together.
 //!
-//! That would slow down a client that waits for its confirms. Such a client falls silent with as
-//! much unconfirmed as it ever has, or with nothing unconfirmed but what is held back here. That
-//! ends the wait, and each time the client is left alone for twice as long.
+//! Lingering would slow down a client that waits for confirms. Such a client is detected when it
+//! stops sending while its unconfirmed bytes are near their peak, or consist only of the bytes
+//! buffered here. Lingering then stops, and the time before the next attempt doubles.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The time between two reads while it lingers.
+/// Interval between reads while lingering.
 pub(super) const STEP: Duration = Duration::from_millis(1);
-/// Messages stream in if they are no further apart than this on average.
+/// Maximum average gap between messages for the client to count as streaming.
 const GAP_MAX: Duration = Duration::from_micros(250);
-/// So much makes a good commit without waiting for more.
+/// A batch of this size is flushed without waiting for more.
 const BYTES_MAX: usize = 1 << 20;
-/// How long a client is watched before the first wait, and at most after those that were in vain.
+/// Bounds of the observation period before lingering. The period grows after each unsuccessful
+/// attempt.
 const WATCH_MIN: Duration = Duration::from_millis(4);
 const WATCH_MAX: Duration = Duration::from_secs(1);
 
-/// What a read has brought.
+/// Counts of the commands received in one read.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Arrivals {
     pub(super) messages: u32,
     pub(super) bytes: usize,
-    /// Also a method other than a publish, for which the client may be waiting.
+    /// Whether a method other than a publish arrived. The client may be waiting for its response.
     pub(super) has_method: bool,
 }
 
-/// What a connection does after a read.
+/// The connection's next action after a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Next {
-    /// It hands on what it has, and reads as soon as there is more.
+    /// Flush, and read as soon as more data arrives.
     Read,
-    /// It keeps what it has, and reads after a [`STEP`].
+    /// Keep buffering, and read again after [`STEP`].
     Step,
-    /// It hands on what it has, and reads after a [`STEP`].
+    /// Flush, and read again after [`STEP`].
     FlushAndStep,
 }
 
-/// See the module.
+/// Linger state of one connection.
 pub(super) struct Linger {
     longest: Duration,
-    /// Otherwise it watches.
+    /// Whether the current phase is lingering; otherwise it is observing.
     is_lingering: bool,
-    /// When that began, and what has come since.
+    /// Start of the current phase; `seen` counts the arrivals since then.
     since: Instant,
     seen: Arrivals,
     watch: Duration,
-    /// Unconfirmed bytes after the last read, and the most of late.
+    /// Unconfirmed bytes after the last read; `peak` is their recent maximum.
     unconfirmed: usize,
     peak: usize,
 }
@@ -62,7 +63,8 @@ impl Linger {
         Self { longest, is_lingering: false, since: now, seen, watch, unconfirmed: 0, peak: 0 }
     }
 
-    /// `unconfirmed`: the bytes that aren't stored yet, those of this read included.
+    /// Returns the next action. `unconfirmed` is the number of bytes not stored yet, including this
+    /// read.
     pub(super) fn after_read(&mut self, now: Instant, read: Arrivals, unconfirmed: usize) -> Next {
         let before = std::mem::replace(&mut self.unconfirmed, unconfirmed);
         self.peak = self.peak.max(unconfirmed);
@@ -80,7 +82,8 @@ impl Linger {
             return Next::Step;
         }
         let pays = streams && !is_in_vain;
-        // A failure weighs more: a client that waits every other time is left alone.
+        // Back off faster than recovering, so that a client that waits every other time is not
+        // delayed.
         let watch = if pays { self.watch * 3 / 4 } else { self.watch * 2 };
         self.watch = watch.clamp(WATCH_MIN, WATCH_MAX);
         self.begin(now, pays)
@@ -99,8 +102,9 @@ mod tests {
 
     const MESSAGE_BYTES: usize = 1_000;
 
-    /// Ten seconds of a client that has up to `window` messages unconfirmed, and offers so many in
-    /// each millisecond. A commit takes two. Returns the number of messages and of commits.
+    /// Simulates ten seconds of a client that keeps up to `window` messages unconfirmed and offers
+    /// `offers(ms)` messages per millisecond. A commit takes 2 ms. Returns the number of messages
+    /// and of commits.
     fn run(linger_ms: u64, window: usize, offers: impl Fn(u32) -> usize) -> (usize, usize) {
         let began = Instant::now();
         let mut linger = Linger::new(Duration::from_millis(linger_ms), began);

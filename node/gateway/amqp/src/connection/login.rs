@@ -1,4 +1,4 @@
-//! The mechanisms by which clients log in.
+//! SASL login mechanisms: PLAIN, AMQPLAIN and EXTERNAL.
 
 use amq_protocol::protocol::connection::StartOk;
 use kontiki_broker::access::{Credentials, Door, Entry};
@@ -9,7 +9,7 @@ use crate::options::Options;
 use crate::topology::Refusal;
 use crate::wire::fields;
 
-/// Those that a connection is offered.
+/// Returns the mechanisms offered to a connection.
 pub(super) fn mechanisms(options: &Options, line: &Line) -> Vec<&'static str> {
     let mut offered = vec!["PLAIN"];
     offered.extend(options.amqplain.then_some("AMQPLAIN"));
@@ -17,7 +17,7 @@ pub(super) fn mechanisms(options: &Options, line: &Line) -> Vec<&'static str> {
     offered
 }
 
-/// Lets a client in: its entry and its name.
+/// Authenticates a client. Returns its identity and user name.
 pub(super) async fn enter(
     door: &Door,
     line: &Line,
@@ -30,7 +30,7 @@ pub(super) async fn enter(
         Refusal::new(Refusal::ACCESS_REFUSED, text)
     };
     if !offered.contains(&mechanism) {
-        return Err(refused(&format!("this listener offers {}", offered.join(", "))));
+        return Err(refused(&format!("supported mechanisms: {}", offered.join(", "))));
     }
     let with_secret = |(name, secret)| (name, credentials(door, name, secret));
     let said = match mechanism {
@@ -38,10 +38,10 @@ pub(super) async fn enter(
         "AMQPLAIN" => amqplain(response).map(with_secret),
         _ => plain(response).map(with_secret),
     };
-    let (name, credentials) = said.ok_or_else(|| refused("expected a name and a password"))?;
+    let (name, credentials) = said.ok_or_else(|| refused("expected a user name and a password"))?;
     let entry = door.enter(credentials, line.from().map(|from| from.ip())).await;
     let entry = entry.map_err(|error| {
-        // Clients reconnect after an outage, but not after a refused login.
+        // Report an outage as such: clients reconnect after one, but not after a rejected login.
         if error.kind == Kind::Unavailable { error.into() } else { refused(&error.detail) }
     })?;
     let user = match entry.client.principal() {
@@ -51,7 +51,8 @@ pub(super) async fn enter(
     Ok((entry, user))
 }
 
-/// As with RabbitMQ's OAuth 2 plugin, a JWT comes as the password, with any name.
+/// Interprets a secret as a token or a password. As with RabbitMQ's OAuth 2 plugin, a JWT is sent
+/// as the password, with any user name.
 pub(super) fn credentials<'a>(door: &Door, name: &'a str, secret: &'a str) -> Credentials<'a> {
     if door.takes_tokens() && secret.starts_with("eyJ") && secret.split('.').count() == 3 {
         return Credentials::Token(secret);
@@ -59,13 +60,13 @@ pub(super) fn credentials<'a>(door: &Door, name: &'a str, secret: &'a str) -> Cr
     Credentials::Password { name, password: secret }
 }
 
-/// RFC 4616. Nobody may act for somebody else.
+/// Parses a PLAIN response (RFC 4616). An authorization identity other than the user is rejected.
 fn plain(response: &[u8]) -> Option<(&str, &str)> {
     let (acts_for, rest) = str::from_utf8(response).ok()?.split_once('\0')?;
     rest.split_once('\0').filter(|(name, _)| acts_for.is_empty() || acts_for == *name)
 }
 
-/// A table without its length.
+/// Parses an AMQPLAIN response: a field table without its length prefix.
 fn amqplain(response: &[u8]) -> Option<(&str, &str)> {
     let field = |wanted| {
         let (_, value) = fields::entries(response).find(|(name, _)| *name == wanted)?;

@@ -1,5 +1,5 @@
-//! One connection, from its handshake to its end. Its task reads and writes; each channel has a
-//! task of its own, so none waits for another.
+//! An AMQP connection, from handshake to close. The connection's task reads and writes the socket;
+//! each channel runs in its own task, so that channels do not block each other.
 
 mod assembly;
 mod channels;
@@ -37,23 +37,23 @@ use crate::wire::fields::weight;
 use crate::wire::frame::Kind;
 use crate::wire::method::{self as methods, Fault};
 
-/// How long a handshake may take.
+/// Time limit of the handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// How long channels have to store what was published and to give back their messages.
+/// Time limit for channels to store pending publishes and requeue unacknowledged messages.
 const WIND_DOWN: Duration = Duration::from_secs(40);
-/// How long a client has to read the last frames, and to answer `connection.close`.
+/// Time limit for the client to read the last frames and respond to `connection.close`.
 const FAREWELL: Duration = Duration::from_secs(3);
 
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// How a connection ends.
+/// The reason why a connection ends.
 #[derive(Debug)]
 enum End {
-    /// The client has sent `connection.close`.
+    /// The client sent `connection.close`.
     Closed,
-    /// The node sends it.
+    /// The node sends `connection.close` with this error.
     Refused(Fault),
-    /// Nothing more is said.
+    /// The socket is closed without a close handshake.
     Lost(String),
 }
 
@@ -73,7 +73,7 @@ fn forced(reason: &str) -> End {
     Fault::new(Refusal::CONNECTION_FORCED, reason).into()
 }
 
-/// Serves one connection until either side ends it.
+/// Serves one connection until either side closes it.
 pub fn serve_connection(
     gateway: Arc<Gateway>,
     io: impl AsyncRead + AsyncWrite + Send + 'static,
@@ -84,7 +84,7 @@ pub fn serve_connection(
     start(gateway, line, input, Box::new(writer))
 }
 
-/// Neither generic nor async, so that callers don't compile a connection again.
+/// Neither generic nor async, so that the connection code is compiled once and not in every caller.
 #[inline(never)]
 fn start(
     gateway: Arc<Gateway>,
@@ -100,21 +100,21 @@ async fn serve(gateway: Arc<Gateway>, line: Line, mut input: Input, mut writer: 
     let end = match timeout(HANDSHAKE, handshake).await {
         Ok(Ok(opened)) => run(&gateway, opened, &mut input, &mut writer).await,
         Ok(Err(end)) => end,
-        Err(_) => End::Lost("the handshake took too long".to_owned()),
+        Err(_) => End::Lost("handshake timed out".to_owned()),
     };
     let from = line.from();
     match &end {
         End::Closed => {}
         End::Refused(Fault { refusal, .. }) => {
-            tracing::info!(?from, why = refusal.text, "a connection of an AMQP client is closed");
+            tracing::info!(?from, why = refusal.text, "closing AMQP connection");
         }
-        End::Lost(why) => tracing::debug!(?from, why, "a connection of an AMQP client is lost"),
+        End::Lost(why) => tracing::debug!(?from, why, "AMQP connection lost"),
     }
-    // The client may be gone.
+    // Errors are ignored: the client may have disconnected.
     let _ = timeout(FAREWELL, farewell(end, &mut input, &mut writer)).await;
 }
 
-/// Serves an open connection. Everything but the last method is written when this returns.
+/// Serves an open connection. On return, everything except the closing method has been written.
 async fn run(gateway: &Gateway, opened: Opened, input: &mut Input, writer: &mut Writer) -> End {
     let Opened { host, info, until } = opened;
     let in_order = host.session().open();
@@ -129,7 +129,7 @@ async fn run(gateway: &Gateway, opened: Opened, input: &mut Input, writer: &mut 
     let mut channels = Channels::new(&link);
     let beats = Beats { every: heartbeat / 2, epoch: gateway.began };
     let mut writing = pin!(link.output.run(writer, beats).fuse());
-    // This way it is polled only when it was woken, and not with every frame.
+    // `FuturesUnordered` polls the future only when it is woken, not for every frame.
     let mut interruption = FuturesUnordered::from_iter([interrupted(&rights)]);
     let (end, by) = tokio::select! {
         biased;
@@ -155,17 +155,18 @@ async fn run(gateway: &Gateway, opened: Opened, input: &mut Input, writer: &mut 
         return end;
     }
     if writing.is_terminated() || !matches!(timeout(FAREWELL, writing).await, Ok(Ok(()))) {
-        return End::Lost("the client doesn't read".to_owned());
+        return End::Lost("client is not reading".to_owned());
     }
-    // `close-ok` would tell a publisher that all is well.
+    // Do not send `close-ok` after a failure: a publisher would assume that its messages are
+    // stored.
     match (end, link.registered.fault()) {
         (End::Closed, Some(fault)) => fault.into(),
-        (End::Closed, None) if !finished => forced("published messages were not stored in time"),
+        (End::Closed, None) if !finished => forced("timed out storing published messages"),
         (end, _) => end,
     }
 }
 
-/// Resolves when something other than its socket ends a connection.
+/// Waits for a reason to close the connection other than a socket event.
 async fn interrupted(rights: &Rights<'_>) -> (End, EndedBy) {
     tokio::select! {
         biased;
@@ -215,18 +216,20 @@ async fn read(
         }
         link.backlog.room().await;
         link.output.answers.room().await;
-        // Only time in which the node reads counts as the client's silence.
+        // Time during which the node pauses reading does not count toward the heartbeat timeout.
         let filled = timeout(heartbeat.saturating_mul(2), input.fill()).await;
         filled.map_err(|_| End::Lost("missed heartbeats from client".to_owned()))??;
     }
 }
 
-/// A method on channel 0.
+/// Handles a method on channel 0.
 async fn control(payload: &[u8], rights: &Rights<'_>) -> Result<(), End> {
     let method = methods::decode(payload)?;
     let fault = Fault::of(methods::id_of(&method));
     let AMQPClass::Connection(method) = method else {
-        return Err(fault(Refusal::new(Refusal::CHANNEL_ERROR, "this needs a channel")).into());
+        return Err(
+            fault(Refusal::new(Refusal::CHANNEL_ERROR, "method not allowed on channel 0")).into()
+        );
     };
     match method {
         Method::Close(_) => Err(End::Closed),
@@ -246,7 +249,7 @@ async fn control(payload: &[u8], rights: &Rights<'_>) -> Result<(), End> {
         | Method::OpenOk(_)
         | Method::CloseOk(_)
         | Method::UpdateSecretOk(_) => {
-            Err(fault(Refusal::new(Refusal::COMMAND_INVALID, "the connection is open")).into())
+            Err(fault(Refusal::new(Refusal::COMMAND_INVALID, "connection is already open")).into())
         }
     }
 }
@@ -256,7 +259,8 @@ async fn farewell(end: End, input: &mut Input, writer: &mut Writer) -> std::io::
     match end {
         End::Closed => {
             handshake::send(writer, &close_ok).await?;
-            // The client hangs up: some still write what their channels had buffered.
+            // Wait for the client to disconnect: some clients still write frames that their
+            // channels had buffered.
             while input.fill().await.is_ok() {
                 input.discard();
             }
@@ -268,7 +272,8 @@ async fn farewell(end: End, input: &mut Input, writer: &mut Writer) -> std::io::
                 connection::Close { reply_code, reply_text, class_id, method_id }
             );
             handshake::send(writer, &close).await?;
-            // A socket that is closed with unread bytes is reset, and the client loses the reason.
+            // Keep reading: closing a socket with unread bytes resets it, and the client loses the
+            // close reason.
             loop {
                 match input.frame() {
                     Ok(Some(frame)) if frame.channel == 0 => match methods::decode(frame.payload) {

@@ -1,4 +1,5 @@
-//! Keeps the login of an open connection current: changed rights, expiry, a new secret.
+//! Keeps the authentication of an open connection current: permission changes, credential expiry
+//! and `connection.update-secret`.
 
 use std::time::Duration;
 
@@ -10,16 +11,16 @@ use crate::Gateway;
 use crate::link::Link;
 use crate::topology::Refusal;
 
-/// See the module.
+/// Authentication state of an open connection.
 pub(super) struct Rights<'a> {
     pub(super) gateway: &'a Gateway,
     pub(super) link: &'a Link,
-    /// When the login expires, in seconds since 1970.
+    /// Expiry of the credentials, in seconds since the Unix epoch.
     pub(super) until: watch::Sender<Option<u64>>,
 }
 
 impl Rights<'_> {
-    /// Resolves when the client may not stay, with the reason.
+    /// Applies permission changes until the client loses access, then returns the reason.
     pub(super) async fn withdrawn(&self) -> String {
         let mut until = self.until.subscribe();
         loop {
@@ -43,7 +44,7 @@ impl Rights<'_> {
         }
     }
 
-    /// `connection.update-secret`.
+    /// Handles `connection.update-secret`.
     pub(super) async fn update(&self, secret: &[u8]) -> Result<(), Refusal> {
         let refused = |why: &str| {
             Refusal::new(Refusal::NOT_ALLOWED, format_args!("New secret was refused: {why}"))
@@ -51,11 +52,11 @@ impl Rights<'_> {
         let door = &self.gateway.broker.door().via(self.gateway.listener.protocol.name());
         let host = self.link.host();
         let client = host.session().client();
-        let secret = str::from_utf8(secret).map_err(|_| refused("it is not UTF-8"))?;
+        let secret = str::from_utf8(secret).map_err(|_| refused("invalid UTF-8"))?;
         let entry = door.enter(login::credentials(door, &self.link.user, secret), client.from());
         let entry = entry.await.map_err(|error| refused(&error.detail))?;
         if entry.client.principal() != client.principal() {
-            return Err(refused("it is another user's"));
+            return Err(refused("it belongs to a different user"));
         }
         self.adopt(entry.client)?;
         self.until.send_replace(entry.until);

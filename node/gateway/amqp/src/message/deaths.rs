@@ -1,5 +1,4 @@
-//! The history of a dead letter as RabbitMQ tells it: `x-death`, `x-first-death-*` and
-//! `x-last-death-*`.
+//! Dead-letter history in RabbitMQ's format: `x-death`, `x-first-death-*` and `x-last-death-*`.
 
 use amq_protocol::types::{AMQPValue, FieldTable};
 use kontiki_broker::queues::{Death, deaths};
@@ -10,14 +9,15 @@ use crate::topology::local;
 const FIRST: [&str; 3] = ["x-first-death-queue", "x-first-death-reason", "x-first-death-exchange"];
 const LAST: [&str; 3] = ["x-last-death-queue", "x-last-death-reason", "x-last-death-exchange"];
 
-/// Entries for the header table. `expiration` is the property that the message was published with.
+/// Builds the dead-letter entries of the header table. `expiration` is the message's original
+/// `expiration` property.
 pub(super) fn entries(
     headers: &[Header],
     expiration: Option<&[u8]>,
 ) -> Vec<(&'static str, AMQPValue)> {
     let deaths = deaths(headers);
     let Some(last) = deaths.first() else { return Vec::new() };
-    // A retry loop moves the first death to the front again.
+    // A retry loop moves the first death to the front of the list, so look it up by queue name.
     let original = headers.iter().find(|header| header.name == "kontiki.dlq.original-queue");
     let original = original.and_then(|header| header.value.as_deref());
     let first = deaths.iter().rposition(|death| Some(death.queue.as_bytes()) == original);
@@ -25,7 +25,7 @@ pub(super) fn entries(
     let tables = deaths.iter().enumerate();
     let tables = tables.map(|(at, death)| table(death, expiration.filter(|_| at == first)));
     let mut entries = vec![("x-death", array(tables))];
-    // A client that publishes a dead letter again keeps its first death.
+    // Keep the `x-first-death-*` headers of a dead letter that a client has republished.
     if headers.iter().all(|header| header.name != FIRST[0]) {
         entries.extend(FIRST.into_iter().zip(summary(&deaths[first])));
     }

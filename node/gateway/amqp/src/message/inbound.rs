@@ -1,4 +1,4 @@
-//! A published message becomes one of ours.
+//! Converts a published AMQP message to a native message.
 
 use bytes::Bytes;
 use kontiki_broker::exchanges::Publication;
@@ -12,15 +12,15 @@ use crate::wire::properties::{
     self, DELIVERY_MODE, EXPIRATION, HEADERS, PRIORITY, REPLY_TO, TIMESTAMP, USER_ID,
 };
 
-/// Ten years, as in RabbitMQ.
+/// Maximum `expiration`: ten years, as in RabbitMQ.
 const EXPIRATION_MS_MAX: i64 = 315_360_000_000;
 
-/// Who publishes.
+/// The publisher of a message.
 #[derive(Debug, Default)]
 pub(crate) struct Sender<'a> {
-    /// What the property `user-id` has to be; `None`: the caller checks it.
+    /// Required value of the `user-id` property; `None` if the caller checks it.
     pub(crate) user: Option<&'a str>,
-    /// Where the channel takes direct replies.
+    /// The channel's direct reply-to queue name.
     pub(crate) reply_name: Option<&'a str>,
 }
 
@@ -28,7 +28,7 @@ fn failed(text: impl std::fmt::Display) -> Refusal {
     Refusal::new(Refusal::PRECONDITION_FAILED, text)
 }
 
-/// Strings share the memory of the `encoded` properties.
+/// Converts a message. Header strings reference the `encoded` properties without copying.
 pub(crate) fn convert(
     routing_key: &str,
     encoded: &Bytes,
@@ -81,7 +81,8 @@ fn expiration(text: &str) -> Result<i64, Refusal> {
     })
 }
 
-/// Adds the entries of a header table. Returns the typed ones, unless the headers say it all.
+/// Adds the entries of a header table to the message. Returns the encoded non-string entries, or
+/// `None` if the text headers are enough to restore the table.
 fn table(
     encoded: &Bytes,
     table: &[u8],
@@ -97,7 +98,7 @@ fn table(
             (GROUP, Some(group)) => message.group = text(group),
             (DEDUPLICATION_ID, Some(id)) => message.deduplication_id = text(id),
             _ if name.starts_with(RESERVED_PREFIX) => {
-                let advice = format!("use a name that doesn't begin with {RESERVED_PREFIX}");
+                let advice = format!("use a name that does not start with {RESERVED_PREFIX}");
                 return Err(failed(format_args!("header '{name}' is reserved: {advice}")));
             }
             (_, string) => {
@@ -116,7 +117,7 @@ fn table(
     Ok((!types.is_empty() || message.headers.len() == before).then(|| types.into()))
 }
 
-/// Further routing keys. As in RabbitMQ, elements that aren't strings are skipped.
+/// Parses the routing keys in `CC` or `BCC`. As in RabbitMQ, non-string elements are skipped.
 fn keys(name: &str, value: Value<'_>) -> Result<Vec<String>, Refusal> {
     let value = value.decode();
     let wrong = || failed(format_args!("invalid message: header '{name}' must be an array"));

@@ -1,8 +1,8 @@
-//! From AMQP messages to ours and back, without loss.
+//! Lossless conversion between AMQP and native messages.
 //!
-//! Each property becomes a header `kontiki.amqp.NAME`, and each entry of the header table an
-//! ordinary header, all as text that every protocol can read. Entries that aren't strings are kept
-//! a second time, encoded, in `kontiki.amqp.types`.
+//! Each property becomes a header `kontiki.amqp.NAME`, and each entry of the header table becomes
+//! an ordinary header. Values are text, so that every protocol can read them. Non-string entries
+//! are also stored in encoded form in `kontiki.amqp.types`.
 
 mod deaths;
 pub(crate) mod inbound;
@@ -22,7 +22,7 @@ pub use self::text::header_text;
 use crate::topology::Refusal;
 use crate::wire::properties;
 
-/// The header of each property, in the protocol's order. These names are stored.
+/// Header name of each property, in protocol order. These names are persisted and must not change.
 const PROPERTY_HEADERS: [&str; properties::COUNT] = [
     "kontiki.amqp.content-type",
     "kontiki.amqp.content-encoding",
@@ -40,7 +40,7 @@ const PROPERTY_HEADERS: [&str; properties::COUNT] = [
     "kontiki.amqp.cluster-id",
 ];
 
-/// Entries of the header table that stand for fields which AMQP lacks.
+/// Header table entries that map to native message fields with no AMQP equivalent.
 const KEY: &str = "kontiki.key";
 const GROUP: &str = "kontiki.group";
 const DEDUPLICATION_ID: &str = "kontiki.dedup-id";
@@ -48,36 +48,37 @@ const DEDUPLICATION_ID: &str = "kontiki.dedup-id";
 /// The pseudo-queue of direct reply-to.
 pub(crate) const REPLY_QUEUE: &str = "amq.rabbitmq.reply-to";
 
-/// The name under which AMQP clients reply to one of our addresses.
+/// Returns the queue name to which AMQP clients publish replies for a native reply address.
 pub(crate) fn reply_name(address: &str) -> String {
     format!("{REPLY_QUEUE}.{address}")
 }
 
-/// The address in such a name. Never that of a queue, which could be in another virtual host.
+/// Extracts the reply address from a direct reply-to queue name. Queue addresses are not accepted,
+/// because the queue could be in another virtual host.
 pub(crate) fn reply_address(name: &str) -> Option<&str> {
     let address = name.strip_prefix(REPLY_QUEUE)?.strip_prefix('.')?;
     address.starts_with("node:").then_some(address)
 }
 
-/// A message as an AMQP client would get it.
+/// A message in the form in which an AMQP client receives it.
 #[derive(Debug, Clone)]
 pub struct Delivery {
-    /// The exchange that it was published to.
+    /// The exchange that the message was published to.
     pub exchange: String,
-    /// Its routing key; `None`: it was sent straight to its queue.
+    /// The routing key; `None` if the message was sent directly to its queue.
     pub routing_key: Option<String>,
-    /// It has been delivered before.
+    /// Whether the message has been delivered before.
     pub redelivered: bool,
-    /// Its properties; none at all if one of them isn't UTF-8.
+    /// The properties; empty if any of them is not valid UTF-8.
     pub properties: BasicProperties,
-    /// Its body.
+    /// The message body.
     pub body: Bytes,
 }
 
-/// An AMQP message as one of ours.
+/// Converts an AMQP message to a native publication.
 ///
 /// # Errors
-/// An invalid expiration, a reserved header, or tables that are nested too deep.
+/// The expiration is invalid, a header is reserved, or tables are nested too deeply.
 pub fn publication(
     routing_key: &str,
     properties: &BasicProperties,
@@ -88,7 +89,7 @@ pub fn publication(
     inbound::convert(routing_key, &encoded, body, &inbound::Sender::default())
 }
 
-/// One of our messages as an AMQP message.
+/// Converts a native message to an AMQP delivery.
 #[must_use]
 pub fn delivery(message: &Message) -> Delivery {
     let stored = Stored::from(message.clone());

@@ -1,4 +1,5 @@
-//! One of our messages gets its AMQP form. Its headers may be anybody's, so none is trusted.
+//! Converts a native message to its AMQP form. Any client may have written its headers, so they are
+//! untrusted.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -18,16 +19,16 @@ use crate::wire::properties::{
     TIMESTAMP,
 };
 
-/// A message of a queue, a record of a stream, or a reply.
+/// A message to deliver: a queue message, a stream record or a direct reply.
 #[derive(Debug, Default)]
 pub(crate) struct Stored {
     pub(crate) key: Option<Bytes>,
     pub(crate) headers: Vec<Header>,
     pub(crate) body: Bytes,
     pub(crate) redelivered: bool,
-    /// Names its lease, if it has one.
+    /// Receipt of the message's lease, if it is leased.
     pub(crate) receipt: Option<String>,
-    /// Headers of this delivery: counts of earlier deliveries, or the offset in a stream.
+    /// Per-delivery headers: the counts of earlier deliveries, or the stream offset.
     pub(crate) counters: [Option<(&'static str, i64)>; 2],
 }
 
@@ -39,14 +40,14 @@ impl From<Message> for Stored {
     }
 }
 
-/// What the reserved headers of a message say.
+/// A message with its reserved headers parsed.
 pub(crate) struct View<'a> {
     stored: &'a Stored,
     pub(crate) exchange: &'a str,
     pub(crate) routing_key: Option<&'a str>,
     /// The properties, as text.
     texts: Properties<'a>,
-    /// The address of a caller who waits over another protocol.
+    /// Reply address of a requester that uses another protocol.
     caller: Option<&'a str>,
     is_dead_letter: bool,
     has_cc: bool,
@@ -109,7 +110,7 @@ impl View<'_> {
         str::from_utf8(self.texts[at]?).ok()?.parse().ok()
     }
 
-    /// Entries that the broker adds. They replace those of the same name.
+    /// Returns the header entries that the broker adds. They override headers of the same name.
     fn added(&self) -> Vec<(&'static str, AMQPValue)> {
         let Stored { key, headers, counters, .. } = self.stored;
         let mut added = Vec::new();
@@ -123,7 +124,7 @@ impl View<'_> {
 
     fn table(&self) -> Vec<u8> {
         let types = self.texts[HEADERS].filter(|types| fields::check(b'F', types, 1).is_ok());
-        // By name and text: a header that a redrive has changed is a string from then on.
+        // Match by name and text, so that a header modified by a redrive is delivered as a string.
         let typed: BTreeMap<_, _> = fields::entries(types.unwrap_or_default())
             .map(|(name, value)| ((name.as_bytes(), header_text(&value.decode())), value))
             .collect();

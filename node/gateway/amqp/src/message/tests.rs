@@ -1,4 +1,4 @@
-//! Properties come back byte for byte, and are stored in a form that doesn't change.
+//! Tests that properties round-trip byte for byte and that their stored form is stable.
 
 use bytes::Bytes;
 use kontiki_records::Header;
@@ -8,7 +8,7 @@ use super::outbound::Stored;
 use crate::wire::fields::put_short;
 use crate::wire::properties;
 
-/// Values, and their text.
+/// Encoded values and their text forms.
 const VALUES: [(&[u8], Option<&[u8]>); 18] = [
     (b"t\x01", Some(b"true")),
     (b"b\xff", Some(b"-1")),
@@ -30,7 +30,7 @@ const VALUES: [(&[u8], Option<&[u8]>); 18] = [
     (b"V", None),
 ];
 
-/// All 14 properties, with a table that isn't sorted and a correlation id that isn't text.
+/// Encodes all 14 properties, with an unsorted table and a correlation id that is not UTF-8.
 fn everything() -> Vec<u8> {
     let mut table = Vec::new();
     for (name, (value, _)) in (b'a'..=b'z').rev().zip(VALUES) {

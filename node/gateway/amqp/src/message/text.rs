@@ -1,11 +1,11 @@
-//! Typed values as text. A stored header keeps its type only while its text is this one, so the
-//! forms here must not change.
+//! Text forms of typed values. A stored header keeps its type only while its text matches this
+//! form, so the forms must not change.
 
 use amq_protocol::types::{AMQPValue, DecimalValue};
 use bytes::Bytes;
 
-/// How a value of a header table is stored: strings and bytes as they are, void as no value,
-/// everything else as JSON.
+/// Returns the stored form of a header table value: strings and bytes unchanged, void as `None`,
+/// and everything else as JSON.
 #[must_use]
 pub fn header_text(value: &AMQPValue) -> Option<Bytes> {
     if let AMQPValue::LongString(text) = value {

@@ -1,4 +1,4 @@
-//! Bad input gets the right close code, and nobody else notices.
+//! Tests that invalid input gets the right close code and does not affect other connections.
 
 use amq_protocol::protocol::BasicProperties;
 use amq_protocol::types::AMQPValue;
@@ -32,9 +32,9 @@ async fn wrong_frames_close_their_connection_only() {
         (vec![frame(9, 1, b"")], 501, "frame type 9"),
         (vec![b"\x01\0\x01\xff\xff\xff\xff".to_vec()], 501, "frame_max 4096"),
         (vec![b"\x08\0\0\0\0\0\0\0".to_vec()], 501, "end marker"),
-        (vec![frame(1, 1, b"")], 502, "longer than its frame"),
-        (vec![frame(1, 1, b"\0\x63\0\x01")], 502, "99.1 is unknown"),
-        (vec![frame(1, 1, b"\0\x3c\0\x0b")], 503, "may not send"),
+        (vec![frame(1, 1, b"")], 502, "extends past the end of its frame"),
+        (vec![frame(1, 1, b"\0\x63\0\x01")], 502, "unknown or malformed method 99.1"),
+        (vec![frame(1, 1, b"\0\x3c\0\x0b")], 503, "unexpected method"),
         (vec![frame(1, 2, b"\0\x5a\0\x0a")], 504, "expected 'channel.open'"),
         (vec![open(1)], 504, "second"),
         (vec![open(2_048)], 530, "channel_max"),
@@ -117,7 +117,7 @@ async fn an_unknown_delivery_tag_closes_one_channel_and_requeues_its_messages() 
     client.channel = 1;
     say!(client, Basic, basic::Ack, delivery_tag = 1);
     say!(client, Basic, basic::Ack, delivery_tag = 1);
-    // Both sides close at once.
+    // Both sides close the channel at the same time.
     say!(client, Channel, channel::Close);
     let close = hear!(client, Channel, channel::Close);
     assert_eq!((close.reply_code, close.class_id, close.method_id), (406, 60, 80));

@@ -1,4 +1,4 @@
-//! A client that says what it is told to. Its codec is the library's, not the gateway's.
+//! A frame-level test client. It uses the library's codec, not the gateway's.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use amq_protocol::types::{AMQPValue, FieldTable};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::timeout;
 
-/// Sends a method; fields that aren't named have their defaults.
+/// Sends a method. Omitted fields have their default values.
 macro_rules! say {
     ($client:expr, $class:ident, $module:ident :: $name:ident $(, $field:ident = $with:expr)*) => {{
         #[allow(clippy::needless_update, reason = "some calls name every field")]
@@ -19,7 +19,7 @@ macro_rules! say {
     }};
 }
 
-/// The next method, which has to be this one.
+/// Reads the next method, and panics unless it has the given type.
 macro_rules! hear {
     ($client:expr, $class:ident, $module:ident :: $name:ident) => {{
         use amq_protocol::protocol::{AMQPClass, $module::AMQPMethod};
@@ -43,7 +43,7 @@ pub(super) fn text(text: &str) -> AMQPValue {
 
 pub(super) struct Client {
     pub(super) stream: DuplexStream,
-    /// The channel on which it speaks.
+    /// The channel on which methods are sent.
     pub(super) channel: u16,
     buffer: Vec<u8>,
 }
@@ -67,7 +67,7 @@ impl Client {
         self.send_frame(AMQPFrame::Method(channel, method)).await;
     }
 
-    /// `None`: the node has closed the connection.
+    /// Reads the next frame; `None` if the node has closed the connection.
     pub(super) async fn frame(&mut self) -> Option<AMQPFrame> {
         loop {
             if let Ok((rest, frame)) = parse_frame(&self.buffer[..]) {
@@ -76,7 +76,10 @@ impl Client {
             }
             self.buffer.reserve(4_096);
             let read = timeout(Duration::from_secs(20), self.stream.read_buf(&mut self.buffer));
-            read.await.expect("something comes").ok().filter(|read| *read > 0)?;
+            read.await
+                .expect("a frame arrives before the timeout")
+                .ok()
+                .filter(|read| *read > 0)?;
         }
     }
 
@@ -86,7 +89,7 @@ impl Client {
         method
     }
 
-    /// Nothing comes, on a paused clock.
+    /// Asserts that no frame arrives for three seconds of paused time.
     pub(super) async fn silence(&mut self) {
         assert_eq!(timeout(Duration::from_secs(3), self.frame()).await.ok(), None);
     }
@@ -114,7 +117,7 @@ impl Client {
         hear!(self, Channel, channel::OpenOk);
     }
 
-    /// The number of messages that wait.
+    /// Declares a durable queue and returns its number of ready messages.
     pub(super) async fn declare(&mut self, queue: &str, arguments: Entries<'_>) -> u32 {
         let (queue, arguments) = (queue.into(), table(arguments));
         say!(self, Queue, queue::Declare, queue = queue, durable = true, arguments = arguments);
@@ -142,7 +145,7 @@ impl Client {
         hear!(self, Basic, basic::QosOk);
     }
 
-    /// The consumer's tag is the name of the queue.
+    /// Starts a consumer whose tag is the queue name.
     pub(super) async fn consume(&mut self, queue: &str, arguments: Entries<'_>) {
         let (queue, tag, arguments) = (queue.into(), queue.into(), table(arguments));
         say!(self, Basic, basic::Consume, queue = queue, consumer_tag = tag, arguments = arguments);
@@ -154,7 +157,7 @@ impl Client {
         let mut body = Vec::new();
         while (body.len() as u64) < header.body_size {
             let Some(AMQPFrame::Body(_, part)) = self.frame().await else { panic!("no body") };
-            assert!(part.len() <= 4_088, "a frame is larger than agreed");
+            assert!(part.len() <= 4_088, "frame exceeds the negotiated frame_max");
             body.extend(part);
         }
         (header.properties, String::from_utf8(body).unwrap())
@@ -166,7 +169,7 @@ impl Client {
         (deliver, properties, body)
     }
 
-    /// These bodies are delivered, and no more; `*` marks a redelivery.
+    /// Asserts that exactly these bodies are delivered. A trailing `*` marks a redelivery.
     pub(super) async fn expect(&mut self, bodies: &[&str]) {
         for expected in bodies {
             let (deliver, _, body) = self.delivery().await;
@@ -175,7 +178,7 @@ impl Client {
         self.silence().await;
     }
 
-    /// The node closes the channel, which is then opened again.
+    /// Asserts that the node closes the channel with this code and text, then reopens it.
     pub(super) async fn refused(&mut self, code: u16, part: &str) {
         let close = hear!(self, Channel, channel::Close);
         assert!(close.reply_code == code && close.reply_text.as_str().contains(part), "{close:?}");
@@ -183,7 +186,7 @@ impl Client {
         self.open(self.channel).await;
     }
 
-    /// The node closes the connection.
+    /// Asserts that the node closes the connection with this code and text.
     pub(super) async fn closed(&mut self, code: u16, part: &str) {
         let close = hear!(self, Connection, connection::Close);
         assert!(close.reply_code == code && close.reply_text.as_str().contains(part), "{close:?}");

@@ -1,4 +1,4 @@
-//! Handshakes, logins, heartbeats, and the ends of connections.
+//! Tests of handshakes, logins, heartbeats and connection close.
 
 use std::time::Duration;
 
@@ -18,10 +18,12 @@ async fn handshakes_that_fail_say_why() {
     client.write(b"AMQP\0\x01\0\0").await;
     assert!(matches!(client.frame().await, Some(AMQPFrame::ProtocolHeader(_))));
     assert_eq!(client.frame().await, None);
-    assert_eq!(node.dial().frame().await, None, "silence ends too");
-    for (mechanism, part) in
-        [("AMQPLAIN", "offers PLAIN"), ("EXTERNAL", "offers PLAIN"), ("PLAIN", "a name")]
-    {
+    assert_eq!(node.dial().frame().await, None, "an idle handshake times out");
+    for (mechanism, part) in [
+        ("AMQPLAIN", "mechanisms: PLAIN"),
+        ("EXTERNAL", "mechanisms: PLAIN"),
+        ("PLAIN", "a user name"),
+    ] {
         let mut client = node.dial();
         client.log_in(mechanism, AMQPLAIN).await;
         client.closed(403, part).await;

@@ -1,4 +1,4 @@
-//! Prefetch, requeues, leases, dead letters and streams.
+//! Tests of prefetch, requeues, leases, dead letters and streams.
 
 use std::time::Duration;
 
@@ -222,7 +222,7 @@ async fn a_new_leader_deletes_only_auto_delete_queues_that_had_a_consumer() {
         say!(client, Queue, queue::Declare, queue = queue.into(), auto_delete = true);
         hear!(client, Queue, queue::DeclareOk);
     }
-    // A consumer that gets nothing, and is lost with its node.
+    // Simulates a consumer that receives nothing and is lost with its node.
     node.session().attach("consumed", "lost", false).await.unwrap();
     client.publish("polled", &["a", "b"]).await;
     say!(client, Basic, basic::Get, no_ack = true);
@@ -231,7 +231,7 @@ async fn a_new_leader_deletes_only_auto_delete_queues_that_had_a_consumer() {
     node.0.broker.shutdown().await;
 
     let session = start().await.session();
-    assert!(session.queue_info("consumed").is_ok(), "its consumer may come back");
+    assert!(session.queue_info("consumed").is_ok(), "its consumer may reconnect");
     sleep(Duration::from_secs(60)).await;
     assert!(session.queue_info("consumed").is_err());
     assert_eq!(session.describe_queue("polled").await.unwrap().available, 1);

@@ -1,4 +1,4 @@
-//! A connection lasts as long as the credential that it logged in with.
+//! Tests that a connection closes when its credentials expire or are revoked.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::client::{Client, hear, say};
 use super::node::TestNode;
 use crate::Options;
 
-/// A node with the administrator `ann`, whose first token expires in 100 seconds.
+/// Starts a node with the administrator `ann`, whose first token expires in 100 seconds.
 async fn start() -> (TestNode, TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let start = testing::start(&Disk::new(), tokens::FIRST_EXPIRES_MS - 100_000);

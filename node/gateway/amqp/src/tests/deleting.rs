@@ -1,4 +1,4 @@
-//! Rejections become dead letters, although their queue ends right behind them.
+//! Tests that rejected messages are dead-lettered even if their queue is deleted right afterward.
 
 use kontiki_broker::testing::eventually;
 
@@ -7,7 +7,8 @@ use super::node::TestNode;
 
 const MESSAGES: u64 = 600;
 
-/// A client that holds all messages of `work`, which dead-letters to `q`.
+/// Returns a client that holds all messages of the queue `work` unacknowledged. `work` dead-letters
+/// to `q`.
 async fn holding(node: &TestNode, exclusive: bool, auto_delete: bool) -> Client {
     let mut client = node.connect().await;
     let arguments =

@@ -1,4 +1,4 @@
-//! Length and byte limits count as in RabbitMQ, however the gateway gathers a burst.
+//! Tests that length and byte limits behave as in RabbitMQ, regardless of how a burst is batched.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::node::TestNode;
 use super::publishing::{confirming, confirms};
 use crate::topology::VirtualHost;
 
-/// Both allow ten of the bodies below.
+/// Each limit allows ten of the 4-byte bodies below.
 const LIMITS: [(&str, i32); 2] = [("x-max-length", 10), ("x-max-length-bytes", 40)];
 
 fn bodies(numbers: Range<usize>) -> Vec<String> {
@@ -19,7 +19,7 @@ fn bodies(numbers: Range<usize>) -> Vec<String> {
 }
 
 impl Client {
-    /// Declares `limited`, whose dead letters go to `q`.
+    /// Declares the queue `limited`, which dead-letters to `q`.
     async fn declare_limited(&mut self, (name, limit): (&str, i32), overflow: &str) {
         let arguments = [
             (name, AMQPValue::LongInt(limit)),
@@ -30,7 +30,8 @@ impl Client {
         self.declare("limited", &arguments).await;
     }
 
-    /// Returns how many are confirmed, which are the first ones.
+    /// Publishes `count` messages and returns how many were confirmed. Asserts that all acks
+    /// precede the nacks.
     async fn burst(&mut self, count: usize) -> usize {
         let bodies = bodies(0..count);
         self.publish("limited", &Vec::from_iter(bodies.iter().map(String::as_str))).await;
@@ -79,7 +80,7 @@ async fn messages_that_a_waiting_consumer_can_take_do_not_count() {
             publisher.declare_limited(limit, overflow).await;
             consumer.qos(30, false).await;
             consumer.consume("limited", &[]).await;
-            // Longer than one report of demand counts.
+            // Wait longer than a single demand report stays valid.
             tokio::time::sleep(Duration::from_secs(200)).await;
             assert_eq!(publisher.burst(100).await, confirmed, "{limit:?} {overflow}");
             consumer.expect_numbers(0..30).await;

@@ -1,4 +1,4 @@
-//! One node in memory, and clients that speak frames.
+//! Gateway tests, with an in-memory node and frame-level clients.
 
 mod bad_input;
 mod client;

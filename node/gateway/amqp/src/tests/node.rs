@@ -1,4 +1,4 @@
-//! A node on tokio's clock, so that tests with a paused one wait for nothing.
+//! A test node that runs on tokio's clock, so that tests with paused time do not sleep.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -31,12 +31,12 @@ impl TestNode {
         Self::on(&Disk::new(), options, access).await
     }
 
-    /// A node on a disk that may have been in use.
+    /// Starts a node on a disk that may already contain data.
     pub(super) async fn on(disk: &Disk, options: Options, access: access::Options) -> Self {
         Self::run(Start { access, ..testing::start(disk, BEGIN_MS) }, options).await
     }
 
-    /// A node whose cluster is at this feature level.
+    /// Starts a node whose cluster is at the given feature level.
     pub(super) async fn at(level: FeatureLevel) -> Self {
         let mut start = testing::start(&Disk::new(), BEGIN_MS);
         start.spec.features.newest = level;
@@ -48,14 +48,14 @@ impl TestNode {
         Self(Gateway::new(base.broker.clone(), &options, None, Registry::default()), base)
     }
 
-    /// A connection on which nothing has been said.
+    /// Opens a connection without starting the handshake.
     pub(super) fn dial(&self) -> Client {
         let (ours, theirs) = tokio::io::duplex(64 << 10);
         tokio::spawn(serve_connection(Arc::clone(&self.0), theirs, Line::default()));
         Client::new(ours)
     }
 
-    /// A connection with channel 1 open, and the queue `q` declared.
+    /// Returns a connection with channel 1 open and the queue `q` declared.
     pub(super) async fn connect(&self) -> Client {
         let mut client = self.dial();
         client.log_in("PLAIN", b"\0guest\0guest").await;

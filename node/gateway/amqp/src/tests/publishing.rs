@@ -1,4 +1,4 @@
-//! Confirms, returns, transactions, direct replies, and a node without memory.
+//! Tests of confirms, returns, transactions, direct replies and memory exhaustion.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) async fn confirming(node: &TestNode) -> Client {
     client
 }
 
-/// `+` for each message that is confirmed, `-` for each that isn't.
+/// Reads `count` confirms and returns `+` for each ack and `-` for each nack.
 pub(super) async fn confirms(client: &mut Client, count: usize) -> String {
     let mut all = String::new();
     while all.len() < count {

@@ -1,4 +1,4 @@
-//! Refusals and indirect routes, as the audit log shows them.
+//! Tests of denied requests and indirect routes, checked through the audit log.
 
 use kontiki_broker::access::{Names, Right, Rights, Rule, Who};
 use kontiki_broker::testing::AuditFile;
@@ -10,7 +10,7 @@ use super::node::TestNode;
 use crate::Options;
 use crate::topology::VirtualHost;
 
-/// A node where ann has all permissions, but may not write to `ledger`.
+/// Starts a node where `ann` has all permissions except writing to `ledger`.
 async fn start() -> (TestNode, AuditFile) {
     let mut file = AuditFile::default();
     let node = TestNode::with(Options::default(), file.options()).await;
@@ -24,7 +24,8 @@ async fn start() -> (TestNode, AuditFile) {
         .add_rule(Rule { who: Who::Everybody, allow: false, rights, kind: None, names })
         .await
         .unwrap();
-    // A policy that names an exchange must not exempt the client's own arguments.
+    // A policy that names an exchange must not exempt the client's own arguments from
+    // authorization.
     let key = ParameterKey::new(Component::Policy, "/", "p");
     let value = json!({ "pattern": "", "definition": { "dead-letter-exchange": "ledger" } });
     session.set_parameter(Parameter { key, value: value.to_string() }).await.unwrap();

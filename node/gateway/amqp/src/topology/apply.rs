@@ -1,6 +1,6 @@
-//! Brings the settings of queues and exchanges in line with the policies. Each of them remembers
-//! what it was given last, so this can be repeated, and leaves other changes of settings alone.
-//! Those that another protocol has created have no policies.
+//! Applies policies to the settings of queues and exchanges. Each records the policy last applied
+//! to it, so this is idempotent and preserves unrelated setting changes. Policies do not apply to
+//! queues and exchanges created through other protocols.
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::exchanges::AlterExchange;
@@ -10,23 +10,23 @@ use super::exchange::DeclareExchange;
 use super::queue::{DECLARED, Declaration};
 use super::{Queue, QueueType, Refusal, VirtualHost};
 
-/// Queues that are changed at a time.
+/// Number of queues that are updated concurrently.
 const AT_ONCE: usize = 16;
-/// How often a change is tried while others change the same queue.
+/// Maximum attempts to update a queue that is being modified concurrently.
 const ATTEMPTS: usize = 8;
-/// The settings that together name the destination of dead letters.
+/// The settings that together define the dead-letter destination.
 const ROUTE: [&str; 2] = ["dead_letter_exchange", "dead_letter_routing_key"];
 
 impl VirtualHost {
-    /// Whether the limits of a queue of this type can count as in RabbitMQ.
+    /// Whether a queue of this type can apply its limits to ready messages only, as RabbitMQ does.
     pub(super) fn limits_ready(&self, kind: QueueType) -> bool {
         kind != QueueType::Stream && self.session.is_at(FeatureLevel::MESSAGE_LIMITS)
     }
 
-    /// Applies the policies as they are now, whatever the client may do itself.
+    /// Applies the current policies, regardless of the client's own permissions.
     ///
     /// # Errors
-    /// The last change that failed; the others are made.
+    /// Returns the last failure; the other updates are still applied.
     pub async fn apply_policies(&self) -> Result<(), Refusal> {
         self.apply_policies_to(self.as_system().queues()?).await
     }
@@ -70,7 +70,8 @@ impl VirtualHost {
         self.apply_once(&name).await
     }
 
-    /// Reads queue and policies again: either may have changed while it waited for its turn.
+    /// Makes one update attempt. Rereads the queue and the policies, which may have changed while
+    /// the update was queued.
     async fn apply_once(&self, name: &str) -> Result<(), Error> {
         let Some(queue) = self.find(name)?.filter(Queue::is_declared) else { return Ok(()) };
         let policy = self.policies().of_queue(name, queue.kind).definition;
@@ -78,7 +79,8 @@ impl VirtualHost {
         let limits_ready = queue.declaration.limits_ready || self.limits_ready(queue.kind);
         let declaration = Declaration { policy, limits_ready, ..queue.declaration };
         let mut set = declaration.settings(self.name());
-        // A route is replaced whole: with a half that was set natively, nobody has checked it.
+        // Replace exchange and routing key together: a mix with a natively set value was never
+        // authorized.
         let is_rerouted = ROUTE.iter().any(|name| before.get(*name) != set.get(*name));
         let route: &[&str] = if is_rerouted { &ROUTE } else { &[] };
         let others = before.keys().map(String::as_str).filter(|name| !route.contains(name));

@@ -11,25 +11,25 @@ use super::queue::{DECLARED, PAGE};
 use super::tables::text;
 use super::{Arguments, QueueType, Refusal, VirtualHost};
 
-/// Where a binding leads.
+/// The destination of a binding.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Destination {
-    /// The queue or stream of this name.
+    /// A queue or stream, by name.
     Queue(String),
-    /// The exchange of this name.
+    /// An exchange, by name.
     Exchange(String),
 }
 
 /// The fields of `queue.bind` and `exchange.bind`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Binding {
-    /// The exchange that it leads from.
+    /// The source exchange.
     pub source: String,
-    /// Where it leads.
+    /// The destination queue or exchange.
     pub destination: Destination,
-    /// Its routing key or pattern.
+    /// The routing key or pattern.
     pub key: String,
-    /// Its arguments.
+    /// The binding arguments.
     pub arguments: Arguments,
 }
 
@@ -37,7 +37,7 @@ impl VirtualHost {
     /// Adds a binding, unless it exists.
     ///
     /// # Errors
-    /// As RabbitMQ: 403, 404, 405 or 406.
+    /// Reply code 403, 404, 405 or 406, as in RabbitMQ.
     pub async fn bind(&self, binding: Binding) -> Result<(), Refusal> {
         let bound = self.bound("bind", binding).await?;
         Box::pin(self.session.bind(bound)).await?;
@@ -47,7 +47,7 @@ impl VirtualHost {
     /// Removes a binding, if it exists.
     ///
     /// # Errors
-    /// As RabbitMQ: 403 or 405.
+    /// Reply code 403 or 405, as in RabbitMQ.
     pub async fn unbind(&self, binding: Binding) -> Result<(), Refusal> {
         let unbound = match self.bound("unbind", binding).await {
             Ok(bound) => Box::pin(self.session.unbind(bound)).await.map_err(Refusal::from),
@@ -59,20 +59,20 @@ impl VirtualHost {
         }
     }
 
-    /// The bindings that the client may see, without those that AMQP can't express: with a filter,
-    /// with a pattern of NATS, or into another virtual host.
+    /// Lists the bindings visible to the client. Omits those that AMQP cannot express: bindings
+    /// with a filter, with a NATS pattern, or into another virtual host.
     ///
     /// # Errors
-    /// The node isn't ready.
+    /// The node is not ready.
     pub fn bindings(&self) -> Result<Vec<Binding>, Refusal> {
         self.bindings_between(None, None)
     }
 
-    /// The same, only from one exchange or to one destination where those are given. No other
-    /// bindings are read.
+    /// Lists the visible bindings, optionally only those with the given source or destination.
+    /// Other bindings are not read.
     ///
     /// # Errors
-    /// The node isn't ready.
+    /// The node is not ready.
     pub fn bindings_between(
         &self,
         source: Option<&str>,
@@ -122,7 +122,7 @@ impl VirtualHost {
                 To::Exchange(self.native_exchange(name)?.name.clone())
             }
         };
-        // Headers are compared as texts. The label keeps the types for an export.
+        // Headers are compared as text. The label preserves the argument types for export.
         let is_typed = !arguments.values().all(Value::is_string);
         let label =
             is_typed.then(|| (DECLARED.to_owned(), Value::from(arguments.clone()).to_string()));

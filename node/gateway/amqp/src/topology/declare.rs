@@ -1,4 +1,4 @@
-//! `queue.declare`.
+//! Implements `queue.declare`.
 
 use std::time::Duration;
 
@@ -14,26 +14,26 @@ use super::known::{self, same, same_argument};
 use super::queue::Declaration;
 use super::{Arguments, Queue, QueueType, Refusal, VirtualHost};
 
-/// How often a declaration looks again at a queue that others are creating or deleting.
+/// Maximum retries of a declaration that races with the creation or deletion of the same queue.
 const ATTEMPTS: u32 = 30;
-/// The pause between two attempts grows by this.
+/// Increment of the linear backoff between attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 const TYPE: &str = "x-queue-type";
 
 /// The fields of `queue.declare`.
 #[derive(Debug, Clone, Default)]
 pub struct DeclareQueue {
-    /// Empty: the node chooses one.
+    /// The queue name; if empty, the node generates one.
     pub name: String,
-    /// Only look whether it exists.
+    /// Whether to only check that the queue exists.
     pub passive: bool,
-    /// Kept and compared; every queue is stored.
+    /// Recorded and compared on redeclaration. All queues are persisted regardless.
     pub durable: bool,
-    /// It belongs to this connection, and is deleted with it.
+    /// Whether the queue belongs to this connection and is deleted when it closes.
     pub exclusive: bool,
-    /// It is deleted when its last consumer has left.
+    /// Whether the queue is deleted when its last consumer is canceled.
     pub auto_delete: bool,
-    /// Its arguments.
+    /// The queue arguments.
     pub arguments: Arguments,
 }
 
@@ -42,17 +42,17 @@ pub struct DeclareQueue {
 pub struct Declared {
     /// The queue's name.
     pub name: String,
-    /// Messages that can be delivered now.
+    /// Number of ready messages.
     pub messages: u32,
-    /// Its consumers.
+    /// Number of consumers.
     pub consumers: u32,
 }
 
 impl VirtualHost {
-    /// Creates a queue or stream, or checks the one that exists.
+    /// Creates a queue or stream, or checks that the existing one is equivalent.
     ///
     /// # Errors
-    /// As RabbitMQ: 403, 404, 405 or 406.
+    /// Reply code 403, 404, 405 or 406, as in RabbitMQ.
     pub async fn declare_queue(&self, asked: DeclareQueue) -> Result<Declared, Refusal> {
         let name = if asked.name.is_empty() && !asked.passive {
             format!("amq.gen-{}", self.session.unique_name())
@@ -86,14 +86,14 @@ impl VirtualHost {
         }
     }
 
-    /// Checks what a client asks for.
+    /// Validates and authorizes a request, and builds its declaration.
     fn declaration(&self, name: &str, asked: DeclareQueue) -> Result<Declaration, Refusal> {
         let DeclareQueue { durable, exclusive, auto_delete, arguments, .. } = asked;
         if !asked.name.is_empty() {
             check_name(Thing::Queue, name)?;
         }
         if name.is_empty() {
-            return Err(Refusal::precondition("queue name has nothing but line breaks"));
+            return Err(Refusal::precondition("queue name contains only line breaks"));
         }
         let thing = self.thing(Thing::Queue, name);
         let properties = [
@@ -139,7 +139,8 @@ impl VirtualHost {
         })
     }
 
-    /// A queue of another protocol has to agree only with the arguments that the client names.
+    /// Checks that a redeclaration is equivalent. For a queue created through another protocol,
+    /// only the arguments that the client specifies are compared.
     fn check_same(&self, queue: &Queue, wanted: &Declaration) -> Result<(), Refusal> {
         let (thing, current) = (&self.thing(Thing::Queue, &queue.name), &queue.declaration);
         if wanted.owner != current.owner {
@@ -187,13 +188,13 @@ impl VirtualHost {
         }
         if let Some(owner) = self.owner.as_ref().filter(|_| declaration.owner.is_some()) {
             let mut queues = lock(&owner.queues);
-            // Now and then, forget those that have expired.
+            // Periodically prune the names of queues that have expired.
             if queues.len().is_power_of_two() {
                 queues.retain(|name| !matches!(self.find(name), Ok(None)));
             }
             queues.insert(name.to_owned());
         }
-        // The client needs no right to a dead-letter exchange that a policy names.
+        // The client needs no permission for a dead-letter exchange that comes from a policy.
         let argument = |name: &str| declaration.arguments.get(name).and_then(|it| it.as_str());
         let exchange = argument("x-dead-letter-exchange").map(|name| self.native(name));
         let key = argument("x-dead-letter-routing-key");
@@ -208,7 +209,7 @@ impl VirtualHost {
         wanted: Option<&Declaration>,
     ) -> Result<(u32, u32), Error> {
         match wanted {
-            // A topic becomes a stream, and keeps its retention.
+            // Declare an existing topic as a stream. It keeps its retention settings.
             Some(wanted) if queue.kind == QueueType::Stream && !queue.is_declared() => {
                 self.mark_stream(&queue.native, wanted).await?;
             }
@@ -227,10 +228,10 @@ impl VirtualHost {
         self.session.set_parameter(Parameter { key, value }).await
     }
 
-    /// The messages of a queue that can be delivered now, and its consumers.
+    /// Returns a queue's number of ready messages and of consumers.
     ///
     /// # Errors
-    /// It is gone, or its leader doesn't answer in time.
+    /// The queue does not exist, or its leader does not respond in time.
     pub async fn counts(&self, queue: &Queue) -> Result<(u32, u32), Error> {
         let (messages, consumers) = if queue.kind == QueueType::Stream {
             let topic = self.session.describe_topic(&queue.native).await?;
@@ -245,7 +246,7 @@ impl VirtualHost {
     }
 }
 
-/// Whether somebody else has created or deleted the queue since it was looked up.
+/// Whether the error means that another client created or deleted the queue after it was looked up.
 fn is_race(error: &Error) -> bool {
     matches!(error.kind, Kind::Exists | Kind::NotFound)
 }

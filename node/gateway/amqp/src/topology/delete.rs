@@ -1,4 +1,4 @@
-//! `queue.delete` and `queue.purge`, and queues that go with their connection.
+//! Implements `queue.delete`, `queue.purge` and the deletion of exclusive queues.
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::access::{Kind as Thing, Right};
@@ -7,14 +7,14 @@ use kontiki_broker::{Error, Kind};
 use super::hosts::lock;
 use super::{Queue, QueueType, Refusal, VirtualHost};
 
-/// Exclusive queues of one connection that are deleted at a time.
+/// Number of a connection's exclusive queues that are deleted concurrently.
 const DELETED_AT_ONCE: usize = 16;
 
 impl VirtualHost {
-    /// Deletes a queue or stream, if it exists: how many messages it had.
+    /// Deletes a queue or stream, if it exists. Returns its number of ready messages.
     ///
     /// # Errors
-    /// As RabbitMQ: 403, 405 or 406.
+    /// Reply code 403, 405 or 406, as in RabbitMQ.
     pub async fn delete_queue(
         &self,
         name: &str,
@@ -42,10 +42,10 @@ impl VirtualHost {
         Ok(messages)
     }
 
-    /// Removes the messages that wait in a queue: how many.
+    /// Purges a queue and returns the number of messages removed.
     ///
     /// # Errors
-    /// As RabbitMQ: 403, 404, 405, or 540 for a stream.
+    /// Reply code 403, 404, 405, or 540 for a stream, as in RabbitMQ.
     pub async fn purge_queue(&self, name: &str) -> Result<u32, Refusal> {
         let queue = self.queue(name)?;
         if queue.kind == QueueType::Stream {
@@ -58,13 +58,13 @@ impl VirtualHost {
         Ok(u32::try_from(purged).unwrap_or(u32::MAX))
     }
 
-    /// Whether a queue may go with its last consumer. An unknown one may: its declaration can
-    /// still be waiting in a channel.
+    /// Whether a queue may be deleted with its last consumer. True for an unknown queue, because
+    /// its declaration may still be pending on a channel.
     pub(crate) fn may_auto_delete(&self, name: &str) -> bool {
         self.as_system().find(name).ok().flatten().is_none_or(|queue| queue.auto_delete)
     }
 
-    /// The connection ends: deletes its exclusive queues.
+    /// Deletes the connection's exclusive queues. Called when the connection closes.
     pub async fn close(&self) {
         let Some(owner) = &self.owner else { return };
         let names = std::mem::take(&mut *lock(&owner.queues));
@@ -78,10 +78,11 @@ impl VirtualHost {
         stream::iter(names).for_each_concurrent(DELETED_AT_ONCE, discard).await;
     }
 
-    /// Deletes an exclusive queue. After a failure, the upkeep does it.
+    /// Deletes an exclusive queue. If this fails, the maintenance task deletes it later.
     pub(super) async fn discard(&self, queue: &Queue) {
         if let Err(error) = self.as_system().remove(queue).await {
-            tracing::debug!(queue = queue.native, %error, "an unused queue is deleted later");
+            tracing::debug!(queue = queue.native, %error, "failed to delete exclusive queue, will \
+                 retry");
         }
     }
 

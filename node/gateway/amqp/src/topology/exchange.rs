@@ -1,4 +1,4 @@
-//! `exchange.declare` and `exchange.delete`.
+//! Implements `exchange.declare` and `exchange.delete`.
 
 use std::sync::Arc;
 
@@ -28,38 +28,40 @@ const KINDS: [(&str, ExchangeKind); 8] = [
     ("x-local-random", ExchangeKind::Random),
 ];
 
-/// The fields of `exchange.declare`; also describes an exchange that exists.
+/// The fields of `exchange.declare`; also used to describe an existing exchange.
 #[derive(Debug, Clone, Default)]
 pub struct DeclareExchange {
-    /// Its name.
+    /// The exchange name.
     pub name: String,
-    /// Its type, such as `direct`.
+    /// The exchange type, such as `direct`.
     pub kind: String,
-    /// Only look whether it exists.
+    /// Whether to only check that the exchange exists.
     pub passive: bool,
-    /// Kept and compared; every exchange is stored.
+    /// Recorded and compared on redeclaration. All exchanges are persisted regardless.
     pub durable: bool,
-    /// It is deleted with its last binding.
+    /// Whether the exchange is deleted with its last binding.
     pub auto_delete: bool,
-    /// Clients may not publish to it.
+    /// Whether clients are barred from publishing directly to the exchange.
     pub internal: bool,
-    /// Its arguments.
+    /// The exchange arguments.
     pub arguments: Arguments,
 }
 
 impl DeclareExchange {
-    /// The names of all types.
+    /// Returns the names of all supported exchange types.
     pub fn kinds() -> impl Iterator<Item = &'static str> {
         KINDS.into_iter().map(|(name, _)| name).chain([DELAYED])
     }
 
-    /// Whether every virtual host has it.
+    /// Whether this is the default exchange or an `amq.*` exchange, which exist in every virtual
+    /// host.
     #[must_use]
     pub fn is_built_in(&self) -> bool {
         self.name.is_empty() || self.name.starts_with("amq.")
     }
 
-    /// The declaration that an exchange has, or would have.
+    /// Returns an exchange's stored declaration, or derives one if it was created through another
+    /// protocol.
     pub(super) fn of(exchange: &Exchange) -> Self {
         let label = exchange.labels.get(DECLARED).and_then(|json| serde_json::from_str(json).ok());
         let label: Value = label.unwrap_or_else(|| label_of_native(exchange));
@@ -93,7 +95,7 @@ impl DeclareExchange {
         }
         if let ExchangeKind::ConsistentHash { header } = &mut kind {
             if self.arguments.contains_key("hash-property") {
-                return Err(invalid("hash-property", thing, "not offered, use hash-header"));
+                return Err(invalid("hash-property", thing, "not supported, use hash-header"));
             }
             *header = self.word(HASH_HEADER).map(str::to_owned);
         }
@@ -116,7 +118,7 @@ fn label_of_native(exchange: &Exchange) -> Value {
     let variant = std::mem::discriminant(&exchange.kind);
     let found = KINDS.into_iter().find(|(_, kind)| std::mem::discriminant(kind) == variant);
     let mut label = json!({ "type": found.map(|(name, _)| name), "durable": true });
-    // A built-in exchange has one only from a policy.
+    // A built-in exchange gets an alternate exchange only from a policy, never as an argument.
     if let Some(alternate) = &exchange.alternate
         && Exchange::built_in(&exchange.name).is_none()
     {
@@ -137,10 +139,10 @@ pub(super) fn not_default(exchange: &str) -> Result<(), Refusal> {
 }
 
 impl VirtualHost {
-    /// Creates an exchange, or checks the one that exists.
+    /// Creates an exchange, or checks that the existing one is equivalent.
     ///
     /// # Errors
-    /// As RabbitMQ: 403, 404 or 406.
+    /// Reply code 403, 404 or 406, as in RabbitMQ.
     pub async fn declare_exchange(&self, mut asked: DeclareExchange) -> Result<(), Refusal> {
         asked.name.retain(|letter| letter != '\n' && letter != '\r');
         let (name, thing) = (&asked.name, self.thing(Thing::Exchange, &asked.name));
@@ -177,7 +179,7 @@ impl VirtualHost {
         match Box::pin(self.session.declare_exchange(create, requested.as_deref())).await {
             Ok(true) => Ok(()),
             Err(error) if error.kind != Kind::Exists => Err(self.exchange_refusal(name, error)),
-            // Somebody else was faster.
+            // Another client created the exchange concurrently.
             Ok(false) | Err(_) => {
                 self.session.catalog_barrier().await?;
                 asked.check_same(&*self.native_exchange(name)?, &thing)
@@ -188,7 +190,7 @@ impl VirtualHost {
     /// Deletes an exchange with its bindings, if it exists.
     ///
     /// # Errors
-    /// As RabbitMQ: 403 or 406.
+    /// Reply code 403 or 406, as in RabbitMQ.
     pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<(), Refusal> {
         not_default(name)?;
         let thing = self.thing(Thing::Exchange, name);
@@ -205,11 +207,11 @@ impl VirtualHost {
         }
     }
 
-    /// Checks that the client can publish to an exchange. For the default exchange, that depends
-    /// on the routing key, and is checked with each message.
+    /// Checks that the client may publish to an exchange. For the default exchange this depends on
+    /// the routing key, so it is checked per message instead.
     ///
     /// # Errors
-    /// As RabbitMQ: 403 or 404.
+    /// Reply code 403 or 404, as in RabbitMQ.
     pub fn check_publish(&self, exchange: &str) -> Result<(), Refusal> {
         if exchange.is_empty() {
             return Ok(());
@@ -218,10 +220,10 @@ impl VirtualHost {
         if self.native_exchange(exchange)?.internal { Err(self.internal(exchange)) } else { Ok(()) }
     }
 
-    /// One exchange.
+    /// Looks up an exchange by name.
     ///
     /// # Errors
-    /// There is none of that name, or the client has no right to it.
+    /// The exchange does not exist, or the client has no permission for it.
     pub fn exchange(&self, name: &str) -> Result<DeclareExchange, Refusal> {
         if name.is_empty() {
             let kind = "direct".to_owned();
@@ -230,10 +232,10 @@ impl VirtualHost {
         self.native_exchange(name).map(|exchange| DeclareExchange::of(&exchange))
     }
 
-    /// The exchanges that the client may see, by name.
+    /// Lists the exchanges visible to the client, sorted by name.
     ///
     /// # Errors
-    /// The node isn't ready.
+    /// The node is not ready.
     pub fn exchanges(&self) -> Result<Vec<DeclareExchange>, Refusal> {
         let named = self.native_exchanges()?.into_iter().map(|one| DeclareExchange::of(&one));
         Ok([self.exchange("")?].into_iter().chain(named).collect())
@@ -265,7 +267,8 @@ impl VirtualHost {
         Ok(all)
     }
 
-    /// The native name of the alternate exchange: that of the argument, else that of the policy.
+    /// Returns the native name of the alternate exchange. The argument takes precedence over the
+    /// policy.
     pub(super) fn alternate(
         &self,
         exchange: &DeclareExchange,

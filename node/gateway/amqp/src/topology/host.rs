@@ -1,4 +1,4 @@
-//! A virtual host that a client has opened.
+//! A client's handle to a virtual host: name mapping, authorization and error texts.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use serde_json::Value;
 use super::Refusal;
 use super::hosts::{Owner, is_remote_guest, not_allowed};
 
-/// See the module. Cheap to clone.
+/// A virtual host opened with a client's session. Cheap to clone.
 #[derive(Clone)]
 pub struct VirtualHost {
     pub(super) name: Arc<str>,
     pub(super) session: Session,
-    /// For what the node does in its own right: it applies policies and deletes unused queues.
+    /// Unrestricted session for the node's own work: applying policies and deleting unused queues.
     pub(super) system: Session,
-    /// `None` in the management API.
+    /// The connection that owns exclusive queues; `None` in the management API.
     pub(super) owner: Option<Arc<Owner>>,
 }
 
@@ -27,18 +27,19 @@ pub(super) fn system_session(broker: &Broker) -> Session {
 }
 
 impl VirtualHost {
-    /// Opens a virtual host for a client that has no connection, and so no exclusive queues.
+    /// Opens a virtual host for a client without an AMQP connection, which cannot own exclusive
+    /// queues.
     ///
     /// # Errors
-    /// There is none of that name, or the client may not enter it.
+    /// The virtual host does not exist, or the client has no access to it.
     pub fn open(broker: &Broker, session: Session, name: &str) -> Result<Self, Refusal> {
         Self { name: name.into(), session, system: system_session(broker), owner: None }.checked()
     }
 
-    /// The same for a client whose rights have changed.
+    /// Reopens the virtual host with a new session, after the client's permissions have changed.
     ///
     /// # Errors
-    /// The client may not enter it any more.
+    /// The client no longer has access to the virtual host.
     pub fn with_session(&self, session: Session) -> Result<Self, Refusal> {
         Self { session, ..self.clone() }.checked().map_err(not_allowed)
     }
@@ -46,7 +47,8 @@ impl VirtualHost {
     fn checked(self) -> Result<Self, Refusal> {
         let (name, client) = (self.name(), self.session.client());
         let exists = self.session.has_host(name)?;
-        // First, so that the refusal doesn't tell which virtual hosts there are.
+        // Check access before existence, so that the error does not reveal which virtual hosts
+        // exist.
         if !client.may_enter(name) || is_remote_guest(client) {
             self.session.audit_refusal("open_vhost", "vhost", name);
             return Err(self.refused(&format!("vhost '{name}'")));
@@ -61,45 +63,46 @@ impl VirtualHost {
         Self { session: self.system.clone(), ..self.clone() }
     }
 
-    /// Its name.
+    /// Returns the name of the virtual host.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The client's session.
+    /// Returns the client's session.
     #[must_use]
     pub fn session(&self) -> &Session {
         &self.session
     }
 
-    /// The native name of a queue or exchange; also of the default exchange.
+    /// Maps the AMQP name of a queue or exchange, including the default exchange, to its native
+    /// name.
     #[must_use]
     pub fn native(&self, name: &str) -> String {
         host::native(&self.name, name).into_owned()
     }
 
-    /// The start of all its native names.
+    /// Returns the prefix of all native names in this virtual host.
     #[must_use]
     pub fn prefix(&self) -> String {
         if self.name() == host::DEFAULT { String::new() } else { host::prefix(&self.name) }
     }
 
-    /// Whether a native name is one of this host.
+    /// Whether a native name belongs to this virtual host.
     pub(super) fn has(&self, native: &str) -> bool {
         host::native(&self.name, host::local(native)) == native
     }
 
-    /// Resolves when the virtual host of a connection has been deleted.
+    /// Waits until the connection's virtual host is deleted.
     pub async fn deleted(&self) {
         let Some(owner) = &self.owner else { return std::future::pending().await };
         let mut deletions = owner.hosts.0.deletions.subscribe();
         while self.system.has_host(&self.name) != Ok(false) {
-            deletions.changed().await.expect("the owner keeps the sender");
+            deletions.changed().await.expect("the owner holds the sender");
         }
     }
 
-    /// The document of one of its parameters; null where there is none.
+    /// Returns the JSON value of one of the virtual host's parameters; null if it is not set.
     pub(super) fn parameter(&self, component: Component, name: &str) -> Value {
         let row = self.system.parameter(&ParameterKey::new(component, &self.name, name));
         row.and_then(|row| serde_json::from_str(&row.value).ok()).unwrap_or_default()
@@ -109,13 +112,13 @@ impl VirtualHost {
         self.parameter(Component::Limit, name).as_u64()?.try_into().ok()
     }
 
-    /// A failure about a queue, in RabbitMQ's words.
+    /// Converts a broker error about a queue to RabbitMQ's reply code and text.
     #[must_use]
     pub fn queue_refusal(&self, name: &str, error: Error) -> Refusal {
         self.refusal(Thing::Queue, name, error)
     }
 
-    /// A failure about an exchange, in RabbitMQ's words.
+    /// Converts a broker error about an exchange to RabbitMQ's reply code and text.
     #[must_use]
     pub fn exchange_refusal(&self, name: &str, error: Error) -> Refusal {
         self.refusal(Thing::Exchange, name, error)
@@ -131,7 +134,7 @@ impl VirtualHost {
         }
     }
 
-    /// Checks a right that AMQP asks for even where nothing is changed.
+    /// Checks a permission that AMQP requires even if the operation changes nothing.
     pub(super) fn may(
         &self,
         verb: &str,
@@ -143,7 +146,7 @@ impl VirtualHost {
         permitted.map_err(|error| self.refusal(kind, name, error))
     }
 
-    /// How refusals name a queue or exchange.
+    /// Formats the name of a queue or exchange for an error text.
     pub(super) fn thing(&self, kind: Thing, name: &str) -> String {
         let (kind, name) = match (kind == Thing::Exchange, name) {
             (true, "") => ("exchange", "amq.default"),
@@ -171,14 +174,14 @@ impl VirtualHost {
     }
 }
 
-/// Checks the name of a new queue or exchange.
+/// Validates the name of a new queue or exchange.
 pub(super) fn check_name(kind: Thing, name: &str) -> Result<(), Refusal> {
     if name.starts_with("amq.") {
         let reason = format!("{kind} name '{name}' contains reserved prefix 'amq.*'");
         return Err(Refusal::new(Refusal::ACCESS_REFUSED, reason));
     }
     if name.len() > 255 {
-        return Err(Refusal::precondition(format_args!("{kind} name has more than 255 bytes")));
+        return Err(Refusal::precondition(format_args!("{kind} name exceeds 255 bytes")));
     }
     Ok(())
 }

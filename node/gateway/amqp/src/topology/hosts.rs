@@ -1,4 +1,5 @@
-//! The connections of a node that have a virtual host open. They own exclusive queues.
+//! Tracks the node's open connections per virtual host, for connection limits and the ownership of
+//! exclusive queues.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -8,23 +9,23 @@ use tokio::sync::watch;
 
 use super::{Refusal, VirtualHost};
 
-/// See the module. Cheap to clone; all listeners of a node share one.
+/// The node's open connections, by virtual host. Cheap to clone; all listeners of a node share one.
 #[derive(Debug, Clone, Default)]
 pub struct Hosts(pub(super) Arc<Shared>);
 
 #[derive(Debug, Default)]
 pub(super) struct Shared {
-    /// The ids of the connections, by virtual host. A host without any has no entry.
+    /// Connection ids by virtual host. A virtual host without connections has no entry.
     pub(super) connections: Mutex<BTreeMap<Arc<str>, BTreeSet<String>>>,
-    /// Connections whose exclusive queues the next round of the upkeep has to check.
+    /// Connections whose exclusive queues the next maintenance pass must check.
     pub(super) unchecked: Mutex<BTreeSet<String>>,
     /// Signals that a virtual host with connections has been deleted.
     pub(super) deletions: watch::Sender<()>,
-    /// Held by the listener that does the upkeep.
+    /// Held by the listener that runs the maintenance task.
     pub(super) upkeep: tokio::sync::Mutex<()>,
 }
 
-/// A connection, as the owner of exclusive queues.
+/// A connection's identity as the owner of exclusive queues.
 pub(super) struct Owner {
     pub(super) id: String,
     host: Arc<str>,
@@ -50,7 +51,8 @@ impl Hosts {
     /// Opens a virtual host for a connection.
     ///
     /// # Errors
-    /// There is none of that name, the client may not enter it, or it has too many connections.
+    /// The virtual host does not exist, the client has no access to it, or its connection limit is
+    /// reached.
     pub fn connect(
         &self,
         broker: &Broker,
@@ -75,13 +77,13 @@ impl Hosts {
     }
 }
 
-/// A refusal of the whole connection.
+/// Converts a channel-level error to the connection-level error `NOT_ALLOWED`.
 pub(super) fn not_allowed(refusal: Refusal) -> Refusal {
     if refusal.is_hard() { refusal } else { Refusal::new(Refusal::NOT_ALLOWED, refusal.reason()) }
 }
 
-/// Whether it is the user `guest` on another machine. RabbitMQ refuses them, and operators rely
-/// on that.
+/// Whether the client is the user `guest` on a non-loopback address. RabbitMQ rejects such logins,
+/// and operators rely on that.
 #[must_use]
 pub fn is_remote_guest(client: &Client) -> bool {
     let is_remote = client.from().is_some_and(|from| !from.to_canonical().is_loopback());
@@ -89,5 +91,5 @@ pub fn is_remote_guest(client: &Client) -> bool {
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("nothing panics under this lock")
+    mutex.lock().expect("lock is never poisoned")
 }

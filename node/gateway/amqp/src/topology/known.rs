@@ -1,4 +1,5 @@
-//! The arguments of queues that are checked and compared. All others are kept, and mean nothing.
+//! Validation and comparison of known queue arguments. Unknown arguments are stored but have no
+//! effect.
 
 use serde_json::Value;
 
@@ -9,7 +10,7 @@ const TEN_YEARS_MS: i64 = 315_360_000_000;
 const DAY_MS: i64 = 86_400_000;
 const WEEK_MS: i64 = 7 * DAY_MS;
 
-/// What an argument may be.
+/// The valid values of an argument.
 #[derive(Clone, Copy)]
 pub(super) enum Form {
     Integer(i64, i64),
@@ -19,7 +20,7 @@ pub(super) enum Form {
     Age,
 }
 
-/// What may have an argument.
+/// The queue types that accept an argument.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Of {
     Queues,
@@ -27,7 +28,7 @@ enum Of {
     Both,
 }
 
-/// Without their `x-`, as policies name them.
+/// Known arguments, without the `x-` prefix, as they appear in policies.
 const KNOWN: &[(&str, Of, Form)] = &[
     ("consumer-disconnected-timeout", Of::Queues, Form::Integer(0, WEEK_MS)),
     ("consumer-timeout", Of::Both, Form::Integer(1, TEN_YEARS_MS)),
@@ -59,12 +60,12 @@ const KNOWN: &[(&str, Of, Form)] = &[
 ];
 
 impl Form {
-    /// The form of a known argument.
+    /// Returns the type of a known argument.
     pub(super) fn of(key: &str) -> Option<Self> {
         KNOWN.iter().find(|(known, ..)| *known == key).map(|(.., form)| *form)
     }
 
-    /// Says what is expected of a value that doesn't have this form.
+    /// Validates a value. The error describes what was expected.
     pub(super) fn check(self, value: &Value) -> Result<(), String> {
         let word = value.as_str();
         let (fits, expected) = match self {
@@ -80,15 +81,16 @@ impl Form {
                 "a name of at most 255 bytes".to_owned(),
             ),
             Self::Flag => (value.is_boolean(), "a boolean".to_owned()),
-            Self::Age => {
-                (word.and_then(age_ms).is_some(), "a number and one of Y M D h m s".to_owned())
-            }
+            Self::Age => (
+                word.and_then(age_ms).is_some(),
+                "a number followed by Y, M, D, h, m or s".to_owned(),
+            ),
         };
         if fits { Ok(()) } else { Err(format!("expected {expected}, received {value}")) }
     }
 }
 
-/// Milliseconds of an age such as `7D`.
+/// Parses an age such as `7D` into milliseconds.
 pub(crate) fn age_ms(age: &str) -> Option<i64> {
     let units =
         [('Y', 31_536_000), ('M', 2_592_000), ('D', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
@@ -98,18 +100,22 @@ pub(crate) fn age_ms(age: &str) -> Option<i64> {
     })
 }
 
-/// The names of all known arguments.
+/// Returns the names of all known arguments, with the `x-` prefix.
 pub(super) fn names() -> impl Iterator<Item = String> {
     KNOWN.iter().map(|(key, ..)| format!("x-{key}"))
 }
 
-/// Checks the arguments of a queue; `thing` names it in a refusal.
+/// Validates the arguments of a queue. `thing` names the queue in error texts.
 pub(super) fn check(arguments: &Arguments, kind: QueueType, thing: &str) -> Result<(), Refusal> {
     let foreign = if kind == QueueType::Stream { Of::Queues } else { Of::Streams };
     for (name, (_, of, form)) in names().zip(KNOWN) {
         let Some(value) = arguments.get(&name) else { continue };
         if *of == foreign {
-            return Err(invalid(&name, thing, &format!("not for queue type {}", kind.name())));
+            return Err(invalid(
+                &name,
+                thing,
+                &format!("not supported for queue type {}", kind.name()),
+            ));
         }
         form.check(value).map_err(|why| invalid(&name, thing, &why))?;
     }
@@ -124,7 +130,7 @@ pub(super) fn invalid(name: &str, thing: &str, why: &str) -> Refusal {
     Refusal::precondition(format_args!("invalid arg '{name}' for {thing}: {why}"))
 }
 
-/// Refuses a second declaration that differs in a property.
+/// Fails if a redeclaration differs from the current declaration in a property.
 pub(super) fn same<T: Into<Value>>(
     name: &str,
     thing: &str,
@@ -154,7 +160,7 @@ pub(super) fn same<T: Into<Value>>(
     )))
 }
 
-/// The same for an argument.
+/// Fails if a redeclaration differs from the current declaration in an argument.
 pub(super) fn same_argument(
     name: &str,
     thing: &str,

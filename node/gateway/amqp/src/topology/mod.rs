@@ -1,17 +1,18 @@
-//! What clients declare: virtual hosts, queues, streams, exchanges and bindings, with RabbitMQ's
-//! rules and texts. Channels and the management API both come here.
+//! Virtual hosts, queues, streams, exchanges and bindings, with RabbitMQ's rules and reply texts.
+//! Used by both channels and the management API.
 //!
-//! Names are those that a client uses, unless they are called native.
+//! Names are AMQP names, local to a virtual host, unless they are called native. A native name is
+//! the broker's cluster-wide name.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | `refusal` | reply codes and texts, also for the broker's errors |
-//! | `hosts`, `host` | the open virtual hosts of a node, and one of them |
+//! | `error` | reply codes and texts, and the mapping of broker errors |
+//! | `hosts`, `host` | connections per virtual host; a client's handle to one |
 //! | `queue`, `declare`, `delete` | queues and streams |
 //! | `exchange`, `binding` | exchanges and bindings |
-//! | `tables`, `known`, `settings` | arguments: their form, their checks, their meaning |
-//! | `policy`, `apply` | policies, and their way into settings |
-//! | `upkeep` | what a crash leaves undone |
+//! | `tables`, `validation`, `settings` | arguments: JSON form, validation, mapping to settings |
+//! | `policy`, `apply` | policies, and applying them to settings |
+//! | `maintenance` | background cleanup after crashes |
 
 mod apply;
 mod binding;

@@ -12,7 +12,7 @@ use super::{Arguments, QueueType, Refusal, VirtualHost};
 
 const TARGETS: &[&str] =
     &["all", "exchanges", "queues", "classic_queues", "quorum_queues", "streams"];
-/// What an operator policy may set.
+/// Keys that an operator policy may set.
 const LIMITS: [&str; 6] = [
     "consumer-disconnected-timeout",
     "delivery-limit",
@@ -21,13 +21,14 @@ const LIMITS: [&str; 6] = [
     "max-length-bytes",
     "message-ttl",
 ];
-/// What only a declaration may set.
+/// Keys that only a declaration may set, never a policy.
 const FIXED: [&str; 2] = ["max-priority", "single-active-consumer"];
-/// Beginnings of keys about RabbitMQ's replicas and memory: kept, without an effect.
+/// Prefixes of keys that control RabbitMQ's replication and memory. They are accepted but have no
+/// effect.
 const IGNORED: [&str; 5] =
     ["ha-", "max-in-memory-", "queue-master-locator", "queue-version", "target-group-size"];
 
-/// A policy or an operator policy, as the management API has it.
+/// A policy or operator policy, in the management API's format.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Policy {
     pattern: String,
@@ -43,10 +44,10 @@ fn all() -> String {
 }
 
 impl Policy {
-    /// Checks it as a policy or as an operator policy.
+    /// Validates the policy as an ordinary or operator policy, depending on `component`.
     ///
     /// # Errors
-    /// An invalid pattern, key or value.
+    /// The pattern, a key or a value is invalid.
     pub fn check(&self, component: Component) -> Result<(), Refusal> {
         let invalid = |key: &str, why: &str| {
             Refusal::precondition(format_args!("invalid policy: {key}: {why}"))
@@ -65,14 +66,15 @@ impl Policy {
                 "alternate-exchange" => Some(Form::Name),
                 key => Form::of(key),
             };
-            let form = form.ok_or_else(|| invalid(key, "not a setting of such a policy"))?;
+            let form =
+                form.ok_or_else(|| invalid(key, "key not supported in this kind of policy"))?;
             form.check(value).map_err(|why| invalid(key, &why))?;
         }
         Ok(())
     }
 }
 
-/// The policies of a virtual host, compiled; the highest priority first.
+/// The compiled policies of a virtual host, sorted by descending priority.
 pub struct Policies {
     ordinary: Vec<Compiled>,
     operator: Vec<Compiled>,
@@ -84,19 +86,19 @@ struct Compiled {
     policy: Policy,
 }
 
-/// What policies say of one queue or exchange.
+/// The effective policy of one queue or exchange.
 #[derive(Debug, Clone, Default)]
 pub struct Effective {
-    /// The name of its policy.
+    /// Name of the matching policy.
     pub policy: Option<String>,
-    /// The name of its operator policy.
+    /// Name of the matching operator policy.
     pub operator_policy: Option<String>,
-    /// Both definitions together.
+    /// The merged definition of both policies.
     pub definition: Arguments,
 }
 
 impl VirtualHost {
-    /// Its policies.
+    /// Returns the compiled policies of the virtual host.
     #[must_use]
     pub fn policies(&self) -> Policies {
         let compile = |component| {
@@ -118,7 +120,7 @@ impl VirtualHost {
 }
 
 impl Policies {
-    /// What they say of a queue.
+    /// Returns the effective policy of a queue.
     #[must_use]
     pub fn of_queue(&self, name: &str, kind: QueueType) -> Effective {
         let own = match kind {
@@ -130,7 +132,7 @@ impl Policies {
         merge(first(&self.ordinary, name, &targets), first(&self.operator, name, &targets))
     }
 
-    /// What they say of an exchange.
+    /// Returns the effective policy of an exchange.
     #[must_use]
     pub fn of_exchange(&self, name: &str) -> Effective {
         merge(first(&self.ordinary, name, &["all", "exchanges"]), None)
@@ -151,7 +153,7 @@ fn merge(ordinary: Option<&Compiled>, operator: Option<&Compiled>) -> Effective 
     Effective { policy: ordinary.map(name), operator_policy: operator.map(name), definition }
 }
 
-/// The lower of two limits, of which -1 is none; of other values, the first.
+/// Returns the lower of two integer limits (-1 means unlimited). For other values, returns `first`.
 pub(super) fn stricter<'a>(first: &'a Value, second: &'a Value) -> &'a Value {
     match (first.as_i64(), second.as_i64()) {
         (Some(one), Some(other)) if other.cast_unsigned() < one.cast_unsigned() => second,

@@ -1,4 +1,4 @@
-//! Queues and streams as AMQP sees them, from this node's copy of the catalog.
+//! The AMQP view of queues and streams, read from this node's copy of the catalog.
 
 use kontiki_broker::access::{Kind as Thing, Right};
 use kontiki_broker::queues::QueueInfo;
@@ -9,26 +9,26 @@ use serde_json::Value;
 use super::settings::arguments_of;
 use super::{Arguments, Refusal, VirtualHost};
 
-/// The label in which a queue, exchange or binding keeps its declaration.
+/// The label that stores the AMQP declaration of a queue, exchange or binding.
 pub(super) const DECLARED: &str = "amqp.declared";
-/// Names that are read from the catalog at a time.
+/// Page size for listing the catalog.
 pub(super) const PAGE: u32 = 1_000;
 
-/// `x-queue-type`. All of them are replicated.
+/// The value of `x-queue-type`. All types are replicated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum QueueType {
-    /// A queue.
+    /// A native queue.
     #[default]
     Classic,
-    /// A queue with a delivery limit by default.
+    /// A native queue with a default delivery limit.
     Quorum,
     /// The first partition of a topic.
     Stream,
 }
 
 impl QueueType {
-    /// Its name in arguments.
+    /// Returns the name used in `x-queue-type`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -38,39 +38,39 @@ impl QueueType {
         }
     }
 
-    /// What rules call it.
+    /// Returns the resource kind that access rules use for this type.
     pub(super) fn thing(self) -> Thing {
         if self == Self::Stream { Thing::Topic } else { Thing::Queue }
     }
 }
 
-/// What a client declared. It is stored: fields are only ever added.
+/// A client's queue declaration. It is persisted, so fields may only be added.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Declaration {
     pub(super) kind: QueueType,
     pub(super) durable: bool,
     pub(super) auto_delete: bool,
-    /// Of an exclusive queue: the node and the id of its connection.
+    /// For an exclusive queue: the node id and connection id of its owner.
     pub(super) owner: Option<(u32, String)>,
     pub(super) arguments: Arguments,
-    /// The definition of the policies that the settings follow.
+    /// The policy definition last applied to the queue's settings.
     pub(super) policy: Arguments,
-    /// A quorum queue that has priorities without `x-max-priority`. Those from before the feature
-    /// level for it have none.
+    /// Whether this quorum queue has priorities without `x-max-priority`. False for queues declared
+    /// before the cluster reached the required feature level.
     pub(super) default_priorities: bool,
-    /// Its limits count as in RabbitMQ. A queue from before the feature level for that follows
-    /// when the cluster reaches it.
+    /// Whether the limits count only ready messages, as in RabbitMQ. Older queues are upgraded when
+    /// the cluster reaches the required feature level.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) limits_ready: bool,
-    /// Nothing was declared: another protocol has created the queue.
+    /// Whether the queue was created through another protocol and has no stored declaration.
     #[serde(skip)]
     pub(super) foreign: bool,
 }
 
 impl Declaration {
     pub(super) fn json(&self) -> String {
-        serde_json::to_string(self).expect("all keys are texts")
+        serde_json::to_string(self).expect("all map keys are strings")
     }
 
     fn foreign(kind: QueueType) -> Self {
@@ -81,23 +81,23 @@ impl Declaration {
 /// A queue or a stream.
 #[derive(Debug, Clone)]
 pub struct Queue {
-    /// Its name in the virtual host.
+    /// The queue's name in the virtual host.
     pub name: String,
     /// The name of the native queue or topic.
     pub native: String,
-    /// Never used again, even for the same name.
+    /// Unique id, never reused even for the same name.
     pub id: u64,
-    /// Its type.
+    /// The queue type.
     pub kind: QueueType,
-    /// As declared. It is stored either way.
+    /// The declared `durable` flag. The queue is persisted regardless.
     pub durable: bool,
-    /// It belongs to one connection.
+    /// Whether the queue belongs to one connection.
     pub exclusive: bool,
-    /// It is deleted when its last consumer has left.
+    /// Whether the queue is deleted when its last consumer is canceled.
     pub auto_delete: bool,
-    /// The highest priority.
+    /// The highest message priority.
     pub priority_max: u8,
-    /// How long a delivery may stay unacknowledged, where the queue says so.
+    /// Acknowledgement timeout, if set by an argument or a policy.
     pub consumer_timeout_ms: Option<u64>,
     pub(super) declaration: Declaration,
 }
@@ -130,13 +130,14 @@ impl Queue {
         Self::new(name, id, settings.priority_max, declaration)
     }
 
-    /// Its arguments.
+    /// Returns the queue arguments.
     #[must_use]
     pub fn arguments(&self) -> &Arguments {
         &self.declaration.arguments
     }
 
-    /// Whether it was created over AMQP or the management API. Only those follow policies.
+    /// Whether the queue was created over AMQP or the management API. Policies apply only to such
+    /// queues.
     #[must_use]
     pub fn is_declared(&self) -> bool {
         !self.declaration.foreign
@@ -144,10 +145,11 @@ impl Queue {
 }
 
 impl VirtualHost {
-    /// A queue that this client may use.
+    /// Looks up a queue that this client may use.
     ///
     /// # Errors
-    /// There is none of that name, the client has no right to it, or it is another connection's.
+    /// The queue does not exist, the client has no permission for it, or it is exclusive to another
+    /// connection.
     pub fn queue(&self, name: &str) -> Result<Queue, Refusal> {
         let queue = self.inspect_queue(name)?;
         if queue.exclusive && !self.owns(&queue) {
@@ -156,25 +158,25 @@ impl VirtualHost {
         Ok(queue)
     }
 
-    /// A queue, even if it is another connection's.
+    /// Looks up a queue, even if it is exclusive to another connection.
     ///
     /// # Errors
-    /// There is none of that name, or the client has no right to it.
+    /// The queue does not exist, or the client has no permission for it.
     pub fn inspect_queue(&self, name: &str) -> Result<Queue, Refusal> {
         let found = self.find(name).map_err(|error| self.queue_refusal(name, error))?;
         found.ok_or_else(|| self.not_found(Thing::Queue, name))
     }
 
-    /// Checks the right to read a queue or stream.
+    /// Checks the permission to read a queue or stream.
     pub(crate) fn check_read(&self, name: &str) -> Result<(), Refusal> {
         let is_stream = self.system.stream_id(&self.native(name)).is_some();
         self.may("receive", Right::Read, if is_stream { Thing::Topic } else { Thing::Queue }, name)
     }
 
-    /// The queues and declared streams that the client may see, by name.
+    /// Lists the queues and declared streams visible to the client, sorted by name.
     ///
     /// # Errors
-    /// The node isn't ready.
+    /// The node is not ready.
     pub fn queues(&self) -> Result<Vec<Queue>, Refusal> {
         let mut all = self.streams();
         let mut after = String::new();

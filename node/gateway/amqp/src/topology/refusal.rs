@@ -1,19 +1,19 @@
-//! Why a channel or a connection is closed: a reply code and a text in RabbitMQ's form.
+//! AMQP errors: a reply code and a reply text in RabbitMQ's format.
 
 use std::fmt::Display;
 
 use kontiki_broker::{Code, Error, Kind};
 
-/// A reply text is a short string.
+/// Maximum length of a reply text, which is an AMQP short string.
 const TEXT_BYTES_MAX: usize = 255;
 
-/// See the module.
+/// An error that closes a channel or a connection.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct Refusal {
     /// The reply code.
     pub code: u16,
-    /// The name of the code, " - " and the reason; at most 255 bytes.
+    /// The reply text, `CODE_NAME - reason`; at most 255 bytes.
     pub text: String,
 }
 
@@ -55,7 +55,7 @@ codes! {
 }
 
 impl Refusal {
-    /// A refusal for this reason, which is cut where it is too long.
+    /// Creates an error. A reply text longer than 255 bytes is truncated.
     pub fn new(code: u16, reason: impl Display) -> Self {
         let mut text = format!("{} - {reason}", name(code));
         if text.len() > TEXT_BYTES_MAX {
@@ -69,13 +69,13 @@ impl Refusal {
         Self::new(Self::PRECONDITION_FAILED, reason)
     }
 
-    /// Whether it closes the connection, and not only a channel.
+    /// Whether the error closes the whole connection, not only a channel.
     #[must_use]
     pub fn is_hard(&self) -> bool {
         self.code == Self::CONNECTION_FORCED || self.code >= Self::FRAME_ERROR
     }
 
-    /// The text without the name of the code.
+    /// Returns the reply text without the code name.
     #[must_use]
     pub fn reason(&self) -> &str {
         self.text.split_once(" - ").map_or(&self.text, |(_, reason)| reason)
@@ -92,10 +92,11 @@ impl From<Error> for Refusal {
             Kind::Invalid | Kind::Exists | Kind::Conflict | Kind::Fenced => {
                 Self::PRECONDITION_FAILED
             }
-            // A limit of the cluster, such as its number of queues: a new connection doesn't help.
+            // A cluster limit, such as the number of queues. Reconnecting would not help, so only
+            // the channel is closed.
             Kind::Throttled if error.code.is_of_a_state_machine() => Self::PRECONDITION_FAILED,
             Kind::Throttled => Self::RESOURCE_ERROR,
-            // After this code, clients reconnect and declare again.
+            // On this code, clients reconnect and redeclare.
             Kind::NotLeader | Kind::Unavailable | Kind::Unknown => Self::CONNECTION_FORCED,
             Kind::Internal => Self::INTERNAL_ERROR,
         };

@@ -1,4 +1,4 @@
-//! What arguments and policies mean in the settings of a queue or topic.
+//! Maps AMQP arguments and policies to native queue and topic settings.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,23 @@ use super::queue::{DECLARED, Declaration};
 use super::tables::text;
 use super::{Arguments, QueueType};
 
-/// RabbitMQ's largest message, with room for its properties.
+/// RabbitMQ's maximum message size, plus headroom for properties.
 const MESSAGE_BYTES_MAX: usize = 17 << 20;
-/// The delivery limit of a quorum queue that names none.
+/// Default delivery limit of a quorum queue.
 const DELIVERY_LIMIT: i64 = 20;
-/// The priorities of a quorum queue that go before a message without one, which RabbitMQ gives 4.
+/// Range of quorum queue priorities that rank above a message without a priority, which RabbitMQ
+/// treats as 4.
 const QUORUM_PRIORITIES: (i64, i64) = (5, 31);
-/// The property that `x-deduplicate-by` can name instead of a header, and where it is stored.
+/// The property that `x-deduplicate-by` may name instead of a header, and the header that stores
+/// it.
 const MESSAGE_ID: (&str, &str) = ("message-id", "kontiki.amqp.message-id");
 
-/// Settings by name, as texts.
+/// Setting values as strings, by name.
 pub(super) type Texts = BTreeMap<String, String>;
 
 impl Declaration {
-    /// The value in force: the lower of two limits, otherwise the argument before the policy.
+    /// Returns the effective value of a key: the lower of two limits; otherwise the argument, then
+    /// the policy.
     pub(super) fn value(&self, key: &str) -> Option<&Value> {
         match (self.arguments.get(&format!("x-{key}")), self.policy.get(key)) {
             (Some(argument), Some(policy)) => Some(stricter(argument, policy)),
@@ -41,7 +44,7 @@ impl Declaration {
         self.value(key)?.as_str()
     }
 
-    /// The settings that differ from those of a new native queue or topic.
+    /// Returns the native settings that differ from the defaults.
     pub(super) fn settings(&self, host: &str) -> Texts {
         let mut all = match self.kind {
             QueueType::Classic | QueueType::Quorum => self.of_queue(host),
@@ -58,7 +61,8 @@ impl Declaration {
             texts.insert(format!("label.{DECLARED}"), self.json());
         }
         if self.auto_delete {
-            // `basic.get` delivers messages, and is no consumer.
+            // Track consumers explicitly: a `basic.get` delivers messages but must not trigger
+            // auto-delete.
             texts.insert(format!("label.{CONSUMED_LABEL}"), false.to_string());
         }
         texts
@@ -73,7 +77,8 @@ impl Declaration {
             (_, None) => "drop-head",
         };
         let default_limit = (self.kind == QueueType::Quorum).then_some(DELIVERY_LIMIT);
-        // The limit counts redeliveries. No limit is -1 there, and 0 here.
+        // RabbitMQ's limit counts redeliveries, `attempts_max` counts deliveries. Unlimited is -1
+        // in RabbitMQ and 0 here.
         let attempts = self.number("delivery-limit").or(default_limit).map(|limit| limit + 1);
         let retries = self.word("delayed-retry-type").is_some_and(|kind| kind != "disabled");
         let retry_ms = |key| self.number(key).filter(|_| retries);
@@ -109,7 +114,7 @@ impl Declaration {
     }
 }
 
-/// The arguments that describe a queue of another protocol.
+/// Derives AMQP arguments from the settings of a queue created through another protocol.
 pub(super) fn arguments_of(settings: &QueueSettings) -> Arguments {
     let limit = |value: i64| Value::from((value >= 0).then_some(value));
     let header = settings.deduplication_header.as_deref();

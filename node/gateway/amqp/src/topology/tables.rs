@@ -1,5 +1,5 @@
-//! Declared arguments as JSON: the form in which they are stored, compared and exported. Integers
-//! of all widths are the same in it, as they are for RabbitMQ's check of equivalence.
+//! Converts argument tables to and from JSON, the form in which they are stored, compared and
+//! exported. Integers of all widths compare equal, as in RabbitMQ's equivalence check.
 
 use amq_protocol::types::{AMQPValue, FieldTable, ShortString};
 use serde_json::{Map, Value};
@@ -7,13 +7,13 @@ use serde_json::{Map, Value};
 /// Arguments by name.
 pub type Arguments = Map<String, Value>;
 
-/// A table as JSON.
+/// Converts a field table to JSON.
 #[must_use]
 pub fn arguments(table: &FieldTable) -> Arguments {
     table.inner().iter().map(|(name, value)| (name.to_string(), json(value))).collect()
 }
 
-/// JSON as a table, without the names that are too long for one.
+/// Converts JSON to a field table, skipping names that exceed the short string limit.
 #[must_use]
 pub fn table(arguments: &Arguments) -> FieldTable {
     let mut table = FieldTable::default();
@@ -25,7 +25,7 @@ pub fn table(arguments: &Arguments) -> FieldTable {
     table
 }
 
-/// A value as the text that headers and settings have.
+/// Formats a value for a header or setting: strings unquoted, everything else as JSON.
 pub(super) fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
@@ -42,7 +42,7 @@ fn json(value: &AMQPValue) -> Value {
         AMQPValue::LongLongInt(number) => (*number).into(),
         AMQPValue::Timestamp(number) => (*number).into(),
         AMQPValue::Double(number) => (*number).into(),
-        // Through its text: 0.1 stays 0.1.
+        // Convert through the decimal text, so that 0.1 stays 0.1.
         AMQPValue::Float(number) => number.to_string().parse::<f64>().ok().into(),
         AMQPValue::DecimalValue(decimal) => {
             (f64::from(decimal.value) / 10_f64.powi(decimal.scale.into())).into()

@@ -1,5 +1,5 @@
-//! Finishes what a crash has left undone: deletes exclusive queues whose connection is gone, and
-//! applies policies. Only changed queues are read, unless the policies have changed.
+//! Background maintenance that completes work interrupted by a crash: deletes orphaned exclusive
+//! queues and applies policies. Only changed queues are read, unless the policies have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,29 +13,30 @@ use super::host::system_session;
 use super::hosts::lock;
 use super::{Hosts, Queue, QueueType, Refusal, VirtualHost};
 
-/// The shortest pause between two rounds.
+/// Minimum interval between maintenance passes.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The pause grows with the time that reading took, so that many queues cost little of a core.
+/// The interval grows by this multiple of the last scan's duration, which bounds CPU use with many
+/// queues.
 const PAUSE_FACTOR: u32 = 50;
-/// Rounds for which a change of policies is left to the request that made it.
+/// Passes to wait after a policy change, so that the request that made it can apply it first.
 const GRACE_ROUNDS: u8 = 3;
-/// The connections of a node count as lost when it has been unreachable for so long.
+/// A node's connections are considered lost once it has been unreachable for this long.
 const NODE_LOST_MS: i64 = 10_000;
 
 #[derive(Default)]
 struct Seen {
-    /// The version of the catalog that was read.
+    /// The catalog version last scanned.
     version: Option<u64>,
-    /// The version at which all policies were in force.
+    /// The catalog version at which all policies were last applied.
     applied: Option<u64>,
-    /// The node and the connection of each exclusive queue, by its id.
+    /// Node id and connection id of each exclusive queue's owner, by queue id.
     owners: BTreeMap<u64, (u32, String)>,
-    /// The reverse of `owners`. A node without exclusive queues has no entry.
+    /// Reverse index of `owners`. A node without exclusive queues has no entry.
     owned: BTreeMap<u32, BTreeSet<(String, u64)>>,
     reading_took: Duration,
     policies: [Vec<Arc<Parameter>>; 2],
     limits_ready: bool,
-    /// Rounds until they are applied here.
+    /// Remaining passes before this task applies changed policies.
     grace: u8,
 }
 
@@ -50,9 +51,9 @@ impl Seen {
     }
 }
 
-/// The queues that changed after a version of the catalog, or all queues.
+/// The queues that changed since a catalog version, or all queues.
 struct Changes {
-    /// `None`: all queues were read.
+    /// Ids of the changed queues; `None` if all queues were read.
     ids: Option<Vec<u64>>,
     hosts: BTreeMap<String, (VirtualHost, Vec<Queue>)>,
 }
@@ -60,7 +61,8 @@ struct Changes {
 impl Changes {
     fn read(broker: &Broker, session: &Session, since: Option<u64>) -> Result<Self, Refusal> {
         session.require_current_catalog()?;
-        // Read before the hosts, so that the host of each changed queue is known.
+        // Read the changes before the virtual hosts, so that the virtual host of each changed queue
+        // is known.
         let changed = since.and_then(|version| session.topics_changed_since(version));
         let rows = session.parameters(Component::Host, None);
         let names: BTreeSet<&str> =
@@ -68,7 +70,8 @@ impl Changes {
         let mut hosts = BTreeMap::new();
         for name in names {
             let host = VirtualHost::open(broker, session.clone(), name)?;
-            // A stream's declaration is a parameter, whose changes are not listed.
+            // Always read all streams: their declarations are parameters, whose changes are not
+            // listed.
             let queues = if changed.is_some() { host.streams() } else { host.queues()? };
             hosts.insert(name.to_owned(), (host, queues));
         }
@@ -86,7 +89,7 @@ impl Changes {
 }
 
 impl Hosts {
-    /// Does the upkeep. Never ends.
+    /// Runs the maintenance loop. Never returns.
     pub async fn run(&self, broker: &Broker) {
         let _alone = self.0.upkeep.lock().await;
         let (session, mut seen) = (system_session(broker), Seen::default());
@@ -94,7 +97,7 @@ impl Hosts {
             let took = std::mem::take(&mut seen.reading_took);
             tokio::time::sleep(PAUSE + took * PAUSE_FACTOR).await;
             if let Err(refusal) = Box::pin(self.round(broker, &session, &mut seen)).await {
-                tracing::debug!(%refusal, "the upkeep of virtual hosts is repeated");
+                tracing::debug!(%refusal, "virtual host maintenance failed, will retry");
             }
         }
     }
@@ -127,16 +130,17 @@ impl Hosts {
         }
         for queue in self.orphans(seen, &cluster) {
             if let Err(error) = Box::pin(session.delete_by_id(queue)).await {
-                tracing::debug!(queue, %error, "an unused queue is deleted later");
+                tracing::debug!(queue, %error, "failed to delete exclusive queue, will retry");
             }
         }
         if seen.grace > 0 {
             seen.grace -= 1;
         } else if !leads_catalog(&cluster) {
-            // Policies may change and change back before this node leads again.
+            // Reset: policies may change and change back before this node is the catalog leader
+            // again.
             seen.applied = None;
         } else if seen.applied != Some(version) {
-            // A former leader must not bring back policies that have been replaced.
+            // The barrier keeps a deposed leader from applying outdated policies.
             session.catalog_barrier().await?;
             let mut applied = Ok(());
             for (host, queues) in Changes::read(broker, session, seen.applied)?.hosts.into_values()
@@ -149,7 +153,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Updates the exclusive queues, and returns the number of queues that it has read.
+    /// Refreshes the index of exclusive queues, and returns the number of queues read.
     fn read(&self, broker: &Broker, session: &Session, seen: &mut Seen) -> Result<usize, Refusal> {
         let Changes { ids, hosts } = Changes::read(broker, session, seen.version)?;
         if lock(&self.0.connections).keys().any(|name| !hosts.contains_key(&**name)) {
@@ -171,7 +175,7 @@ impl Hosts {
         Ok(count)
     }
 
-    /// The ids of the exclusive queues whose connection is gone.
+    /// Returns the ids of the exclusive queues whose connection has closed.
     fn orphans(&self, seen: &Seen, cluster: &ClusterDescription) -> Vec<u64> {
         let mut orphans = Vec::new();
         let unchecked = std::mem::take(&mut *lock(&self.0.unchecked));
@@ -184,7 +188,7 @@ impl Hosts {
             let queues = owned.range((connection.clone(), 0)..=(connection.clone(), u64::MAX));
             orphans.extend(queues.map(|(_, queue)| *queue));
             if orphans.len() > before {
-                // The deletion may fail.
+                // Check again in the next pass, in case the deletion fails.
                 lock(&self.0.unchecked).insert(connection);
             }
         }
@@ -196,7 +200,7 @@ impl Hosts {
 }
 
 fn is_lost(node: u32, cluster: &ClusterDescription) -> bool {
-    // A node that is cut off sees all others as lost. The catalog's leader isn't cut off.
+    // Only the catalog leader decides: a partitioned node would see all other nodes as lost.
     node != cluster.answered_by.0
         && leads_catalog(cluster)
         && cluster.nodes.iter().find(|known| known.node.0 == node).is_none_or(|known| {

@@ -1,4 +1,4 @@
-//! Frames for a client, appended to a buffer.
+//! Encodes outgoing frames into a buffer.
 
 use amq_protocol::protocol::{AMQPClass, gen_class};
 use amq_protocol::types::ShortString;
@@ -8,7 +8,7 @@ use crate::wire::fields::{put_short, put_sized};
 use crate::wire::frame::{END, Kind, OVERHEAD};
 use crate::wire::method::BASIC;
 
-/// `method!(Basic, basic::Ack { .. })`: a method in the library's two layers of enums.
+/// `method!(Basic, basic::Ack { .. })` wraps a method in the library's two nested enums.
 macro_rules! method {
     ($class:ident, $module:ident :: $name:ident $fields:tt) => {
         amq_protocol::protocol::AMQPClass::$class(
@@ -20,15 +20,15 @@ macro_rules! method {
 }
 pub(crate) use method;
 
-/// The number of `basic.deliver`.
+/// Method id of `basic.deliver`.
 const DELIVER: u16 = 60;
 
-/// As much of a text as a short string takes.
+/// Converts text to a short string, truncating it to 255 bytes.
 pub(crate) fn short(text: &str) -> ShortString {
     text[..text.floor_char_boundary(u8::MAX.into())].into()
 }
 
-/// Frames of one channel.
+/// A buffer of encoded frames for one channel.
 #[derive(Debug)]
 pub(crate) struct Frames {
     channel: u16,
@@ -50,11 +50,11 @@ impl Frames {
     pub(crate) fn method(&mut self, method: &AMQPClass) {
         self.frame(Kind::Method, |out| {
             let written = gen_class(method)(std::mem::take(out).into());
-            *out = written.expect("a vector takes everything").write;
+            *out = written.expect("writing to a Vec cannot fail").write;
         });
     }
 
-    /// `basic.deliver`, without the library's allocations.
+    /// Appends `basic.deliver`. Encoded by hand to avoid the library's allocations.
     pub(crate) fn deliver(&mut self, consumer: &str, tag: u64, again: bool, from: (&str, &str)) {
         self.frame(Kind::Method, |out| {
             out.put_u16(BASIC);
@@ -67,7 +67,7 @@ impl Frames {
         });
     }
 
-    /// The content header and the body of a message.
+    /// Appends the content header and body frames of a message.
     pub(crate) fn content(
         &mut self,
         properties: impl FnOnce(&mut Vec<u8>),

@@ -1,4 +1,4 @@
-//! Strings, tables and arrays, read without copying. The types are RabbitMQ's.
+//! Zero-copy parsing of strings, tables and arrays. Field types follow RabbitMQ.
 
 use amq_protocol::types::generation::{gen_field_table, gen_value};
 use amq_protocol::types::{AMQPValue, FieldTable};
@@ -6,16 +6,16 @@ use bytes::BufMut as _;
 
 use crate::topology::Refusal;
 
-/// Tables and arrays inside one another.
+/// Maximum nesting depth of tables and arrays.
 const DEPTH_MAX: usize = 32;
-/// What a byte of a table takes when it is decoded, roughly.
+/// Approximate memory used per encoded byte when a table is decoded.
 pub(crate) const DECODED: usize = 16;
 
-/// The bytes that have not been read yet.
+/// A read cursor over the remaining bytes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);
 
-/// An encoded value that is complete, beginning with its type.
+/// A complete encoded value, starting with its type tag.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Value<'a>(pub(crate) &'a [u8]);
 
@@ -25,26 +25,28 @@ pub(crate) fn malformed(what: impl std::fmt::Display) -> Refusal {
 
 impl<'a> Cursor<'a> {
     pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], Refusal> {
-        self.0.split_off(..count).ok_or_else(|| malformed("a field is longer than its frame"))
+        self.0
+            .split_off(..count)
+            .ok_or_else(|| malformed("field extends past the end of its frame"))
     }
 
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Refusal> {
-        Ok(self.take(N)?.try_into().expect("as many bytes as were asked for"))
+        Ok(self.take(N)?.try_into().expect("`take` returned N bytes"))
     }
 
-    /// Bytes with a length of one byte in front.
+    /// Reads bytes with a 1-byte length prefix.
     pub(crate) fn short(&mut self) -> Result<&'a [u8], Refusal> {
         let [length] = self.array()?;
         self.take(length.into())
     }
 
-    /// Bytes with a length of four bytes in front.
+    /// Reads bytes with a 4-byte length prefix.
     pub(crate) fn long(&mut self) -> Result<&'a [u8], Refusal> {
         let length = u32::from_be_bytes(self.array()?);
         self.take(length as usize)
     }
 
-    /// The fields of a table, checked all the way down.
+    /// Reads a table and validates it recursively.
     pub(crate) fn table(&mut self) -> Result<&'a [u8], Refusal> {
         let table = self.long()?;
         check(b'F', table, 1)?;
@@ -52,7 +54,7 @@ impl<'a> Cursor<'a> {
     }
 
     fn name(&mut self) -> Result<&'a str, Refusal> {
-        str::from_utf8(self.short()?).map_err(|_| malformed("a name in a table is not UTF-8"))
+        str::from_utf8(self.short()?).map_err(|_| malformed("table field name is not valid UTF-8"))
     }
 
     fn value(&mut self) -> Result<Value<'a>, Refusal> {
@@ -71,7 +73,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Checks the content of a table (`F`) or an array (`A`).
+/// Validates the content of a table (`F`) or an array (`A`).
 pub(crate) fn check(kind: u8, content: &[u8], depth: usize) -> Result<(), Refusal> {
     if depth > DEPTH_MAX {
         return Err(malformed(format_args!("tables are nested more than {DEPTH_MAX} deep")));
@@ -88,7 +90,7 @@ pub(crate) fn check(kind: u8, content: &[u8], depth: usize) -> Result<(), Refusa
     Ok(())
 }
 
-/// The names and values of a checked table, in their order.
+/// Iterates over the names and values of a validated table, in order.
 pub(crate) fn entries(table: &[u8]) -> impl Iterator<Item = (&str, Value<'_>)> {
     let mut cursor = Cursor(table);
     std::iter::from_fn(move || {
@@ -98,19 +100,19 @@ pub(crate) fn entries(table: &[u8]) -> impl Iterator<Item = (&str, Value<'_>)> {
 }
 
 impl<'a> Value<'a> {
-    /// Its bytes, if it is a string.
+    /// Returns the value's bytes if it is a long string.
     pub(crate) fn string(self) -> Option<&'a [u8]> {
         self.0.strip_prefix(b"S")?.get(4..)
     }
 
-    /// Only for values of a checked table.
+    /// Decodes the value. It must come from a validated table.
     pub(crate) fn decode(self) -> AMQPValue {
         let parsed = amq_protocol::types::parsing::parse_value(self.0);
         parsed.map_or(AMQPValue::Void, |(_, value)| value)
     }
 }
 
-/// Writes a short string; more than 255 bytes are cut off, between characters if it is text.
+/// Writes a short string, truncated to 255 bytes (at a character boundary if it is UTF-8).
 pub(crate) fn put_short(out: &mut Vec<u8>, bytes: &[u8]) {
     let length = u8::try_from(bytes.len()).unwrap_or_else(|_| {
         (252..=255).rfind(|at| bytes[usize::from(*at)] & 0xc0 != 0x80).unwrap_or(u8::MAX)
@@ -119,7 +121,7 @@ pub(crate) fn put_short(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_slice(&bytes[..length.into()]);
 }
 
-/// Writes something with its length of four bytes in front.
+/// Writes the output of `write` with a 4-byte length prefix.
 pub(crate) fn put_sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let at = out.len();
     out.put_u32(0);
@@ -132,10 +134,10 @@ pub(crate) fn put_sized(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
 pub(crate) fn put_entry(out: &mut Vec<u8>, name: &str, value: &AMQPValue) {
     put_short(out, name.as_bytes());
     let written = gen_value(value)(std::mem::take(out).into());
-    *out = written.expect("a vector takes everything").write;
+    *out = written.expect("writing to a Vec cannot fail").write;
 }
 
-/// An integer of any width: clients choose the smallest that fits.
+/// Reads an integer of any width, because clients choose the smallest type that fits.
 pub(crate) fn integer(value: &AMQPValue) -> Option<i64> {
     (value.as_long_long_int())
         .or(value.as_long_int().map(i64::from))
@@ -146,7 +148,7 @@ pub(crate) fn integer(value: &AMQPValue) -> Option<i64> {
         .or(value.as_short_short_uint().map(i64::from))
 }
 
-/// What a decoded table takes in memory, roughly.
+/// Estimates the memory used by a decoded table.
 pub(crate) fn weight(table: &FieldTable) -> usize {
     gen_field_table(table)(Vec::new().into()).map_or(0, |written| written.write.len() * DECODED)
 }

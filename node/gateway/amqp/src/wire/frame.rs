@@ -2,9 +2,9 @@
 
 use crate::topology::Refusal;
 
-/// What a client begins with.
+/// The first bytes that a client sends.
 pub(crate) const PROTOCOL_HEADER: &[u8; 8] = b"AMQP\0\0\x09\x01";
-/// The bytes of a frame beside its payload.
+/// Size of a frame excluding its payload.
 pub(crate) const OVERHEAD: usize = 8;
 pub(crate) const END: u8 = 0xce;
 
@@ -23,8 +23,8 @@ pub(crate) struct Frame<'a> {
     pub(crate) payload: &'a [u8],
 }
 
-/// The first frame, if it is complete. As with RabbitMQ, the payload alone may be `frame_max`
-/// long: some clients forget the overhead.
+/// Parses the first frame; `None` if it is incomplete. As in RabbitMQ, the payload alone may be
+/// `frame_max` bytes long, because some clients ignore the frame overhead.
 pub(crate) fn parse(bytes: &[u8], frame_max: usize) -> Result<Option<Frame<'_>>, Refusal> {
     let Some((&[kind, high, low, size @ ..], rest)) = bytes.split_first_chunk::<7>() else {
         return Ok(None);
@@ -39,7 +39,7 @@ pub(crate) fn parse(bytes: &[u8], frame_max: usize) -> Result<Option<Frame<'_>>,
     };
     let (channel, size) = (u16::from_be_bytes([high, low]), u32::from_be_bytes(size) as usize);
     if size > frame_max {
-        return wrong(format!("a frame of {size} bytes is larger than frame_max {frame_max}"));
+        return wrong(format!("frame of {size} bytes exceeds frame_max {frame_max}"));
     }
     match rest.get(size) {
         None => Ok(None),

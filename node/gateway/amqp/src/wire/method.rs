@@ -1,22 +1,22 @@
-//! Methods that clients send, and the failure of one.
+//! Decodes the methods that clients send, and attributes errors to them.
 
 use amq_protocol::protocol::{AMQPClass, parse_class};
 
 use crate::topology::Refusal;
 use crate::wire::fields::{Cursor, malformed};
 
-/// The numbers of a class and of a method in it.
+/// Class id and method id.
 pub(crate) type MethodId = (u16, u16);
 
 pub(crate) const BASIC: u16 = 60;
 pub(crate) const PUBLISH: MethodId = (BASIC, 40);
 const QOS: MethodId = (BASIC, 10);
 
-/// Why a channel or a connection is closed.
+/// An error that closes a channel or a connection, with the method that caused it.
 #[derive(Debug, Clone)]
 pub(crate) struct Fault {
     pub(crate) refusal: Refusal,
-    /// The method that caused it; zeros if none did.
+    /// The method that caused the error; zeros if there is none.
     pub(crate) method: MethodId,
 }
 
@@ -25,7 +25,7 @@ impl Fault {
         Refusal::new(code, text).into()
     }
 
-    /// For `map_err`.
+    /// Returns a function for `map_err` that attributes an error to `method`.
     pub(crate) fn of(method: MethodId) -> impl Fn(Refusal) -> Self {
         move |refusal| Self { refusal, method }
     }
@@ -49,15 +49,16 @@ pub(crate) fn decode(payload: &[u8]) -> Result<AMQPClass, Fault> {
     match parse_class(payload) {
         Ok(([], method)) => Ok(method),
         Ok(_) | Err(_) => {
-            let text = format!("method {}.{} is unknown or can't be decoded", id.0, id.1);
+            let text = format!("unknown or malformed method {}.{}", id.0, id.1);
             Err(Fault::of(id)(malformed(text)))
         }
     }
 }
 
-/// Checks what the library doesn't: the depth of tables, and a field that it skips.
+/// Validates what the library does not: the nesting depth of tables, and `prefetch_size`.
 fn check(id: MethodId, mut cursor: Cursor<'_>) -> Result<(), Refusal> {
-    // In front of the table: bytes, short strings, bytes.
+    // Layout before the table: the number of fixed bytes, of short strings, and of further fixed
+    // bytes.
     let (before, strings, after) = match id {
         // connection.start, start-ok
         (10, 10) => (2, 0, 0),

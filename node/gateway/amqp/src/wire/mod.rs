@@ -1,9 +1,9 @@
-//! Bytes on the wire.
+//! The AMQP wire format.
 //!
-//! Methods are coded by `amq-protocol`. Frames and the properties of messages are read in place
-//! here: the library recurses into tables without a limit, sorts them, and refuses a correlation
-//! id that isn't UTF-8. It also takes three times the instructions to read a message of 1 KiB, and
-//! four times with ten headers.
+//! Methods are encoded and decoded by `amq-protocol`. Frames and message properties are parsed in
+//! place here, because the library recurses into tables without a depth limit, sorts them, and
+//! rejects a correlation id that is not UTF-8. It also needs three times as many instructions to
+//! parse a 1 KiB message, and four times as many with ten headers.
 
 pub(crate) mod encode;
 pub(crate) mod fields;

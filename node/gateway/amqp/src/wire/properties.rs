@@ -1,4 +1,5 @@
-//! The properties of a message, as a content header has them: 16 flags, then those that are set.
+//! Message properties as encoded in a content header: 16 flag bits, then the properties that are
+//! set.
 
 use bytes::BufMut as _;
 
@@ -15,7 +16,7 @@ pub(crate) const EXPIRATION: usize = 7;
 pub(crate) const TIMESTAMP: usize = 9;
 pub(crate) const USER_ID: usize = 11;
 
-/// The bytes of each property, without their length.
+/// The bytes of each property, without its length prefix.
 pub(crate) type Properties<'a> = [Option<&'a [u8]>; COUNT];
 
 fn flag(at: usize) -> u16 {
@@ -35,7 +36,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Properties<'_>, Refusal> {
         }?);
     }
     if !cursor.0.is_empty() {
-        return Err(malformed("a content header has bytes after its properties"));
+        return Err(malformed("content header has trailing bytes after its properties"));
     }
     Ok(properties)
 }

@@ -1,4 +1,4 @@
-//! What the console shows, and to whom.
+//! Tests of the console's content and access control.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ impl TestNode {
     async fn create_queue(&self, queue: &str) {
         let (queue, settings) = (queue.to_owned(), BTreeMap::new());
         let create = Create { queue, settings, validate_only: false, if_not_exists: false };
-        self.session().create_queue(create).await.expect("it is created");
+        self.session().create_queue(create).await.expect("queue is created");
     }
 
     async fn create_topic(&self, topic: &str) {
@@ -46,7 +46,7 @@ impl TestNode {
             if_not_exists: false,
             queue: None,
         };
-        self.session().create_topic(create).await.expect("it is created");
+        self.session().create_topic(create).await.expect("topic is created");
     }
 
     async fn create_subscription(&self, name: &str, pattern: &str) {
@@ -58,20 +58,20 @@ impl TestNode {
             start: Start::Earliest,
             if_not_exists: false,
         };
-        self.session().create_subscription(create).await.expect("it is created");
+        self.session().create_subscription(create).await.expect("subscription is created");
     }
 
     async fn send(&self, queue: &str, messages: usize) {
         let messages =
             vec![Outgoing { body: vec![b'x'; 100].into(), ..Outgoing::default() }; messages];
         let send = Send { queue: queue.to_owned(), messages, timeout: Duration::from_secs(30) };
-        self.session().send(send).await.expect("they are sent");
+        self.session().send(send).await.expect("messages are sent");
     }
 }
 
-/// Where clients have to say who they are. The folder has the file with the administrator.
+/// Starts a node with authentication enabled. The directory contains the administrator file.
 async fn closed() -> (TestNode, tempfile::TempDir) {
-    let folder = tempfile::tempdir().expect("a folder can be made");
+    let folder = tempfile::tempdir().expect("temporary directory is created");
     (node(testing::root_access(folder.path())).await, folder)
 }
 
@@ -83,14 +83,15 @@ async fn every_page_has_its_view_and_whatever_it_sorts_by() {
         let (head, html) = get(node.address, page.path, "").await;
         assert!(head.starts_with("HTTP/1.1 200 ") && head.contains("text/html"), "{head}");
         assert!(head.contains("default-src 'none'") && head.contains("nosniff"), "{head}");
-        assert!(!html.contains("{{"), "nothing is left to be filled in: {html}");
+        assert!(!html.contains("{{"), "unreplaced placeholder: {html}");
         let mut attributes = html.split(" on").skip(1).filter_map(|rest| rest.split_once('='));
         let handler = attributes.find(|(name, _)| name.chars().all(char::is_alphabetic));
         assert!(!html.contains("style=") && handler.is_none(), "the policy forbids {handler:?}");
         let view = format!("/api/{}", page.view);
         node.view(&view, "").await;
         for (at, _) in html.match_indices("data-sort=\"") {
-            let column = html[at + 11..].split('"').next().expect("it ends");
+            let column =
+                html[at + 11..].split('"').next().expect("the attribute has a closing quote");
             node.view(&format!("{view}?sort={column}"), "").await;
         }
     }
@@ -111,7 +112,7 @@ async fn the_overview_says_where_work_waits() {
     node.create_subscription("billing", "orders").await;
     node.send("jobs", 3).await;
     let waiting = async || node.view("/api/overview", "").await["queues"]["available"] == 3;
-    eventually("it has counted them", waiting).await;
+    eventually("the messages are counted", waiting).await;
     let view = node.view("/api/overview", "").await;
     assert_eq!(view["health"]["level"], "good", "{view}");
     assert_eq!((&view["cluster"]["shards"], &view["cluster"]["whole"]), (&3.into(), &3.into()));
@@ -135,7 +136,7 @@ async fn lists_are_small_whatever_is_asked() {
     for query in ["size=201", "size=1e9", "page=0", "sort=%3Cscript%3E", "sort=available%00"] {
         let (head, body) = get(node.address, &format!("/api/queues?{query}"), "").await;
         assert!(head.starts_with("HTTP/1.1 400 ") && head.contains("text/plain"), "{head}");
-        assert!(body.contains("expected"), "it says what can be: {body}");
+        assert!(body.contains("expected"), "the error lists valid values: {body}");
     }
 }
 
@@ -155,15 +156,15 @@ async fn the_console_shows_what_its_user_may_see() {
         kind: Some(Kind::Queue),
         names: Names::Prefix("jobs.".to_owned()),
     };
-    node.session().add_rule(rule).await.expect("it is added");
+    node.session().add_rule(rule).await.expect("rule is added");
     let sees = async || {
         let (head, _) = get(node.address, "/api/queues", ANN).await;
         head.starts_with("HTTP/1.1 200 ") && node.names("/api/queues", ANN).await.len() == 2
     };
-    eventually("the rule counts", sees).await;
+    eventually("the rule takes effect", sees).await;
 
     assert_eq!(node.names("/api/queues", ANN).await, ["jobs.a", "jobs.b"]);
-    assert_eq!(node.view("/api/queues", ANN).await["total"], 2, "nor how many there are");
+    assert_eq!(node.view("/api/queues", ANN).await["total"], 2, "the total excludes hidden queues");
     for view in ["/api/topics", "/api/subscriptions", "/api/shards"] {
         assert_eq!(node.names(view, ANN).await, [""; 0], "{view}");
     }
@@ -192,6 +193,9 @@ async fn nobody_sees_the_console_without_a_login_and_who_guesses_has_to_wait() {
     }
     let (head, _) = get(node.address, "/", GUESS).await;
     assert!(head.starts_with("HTTP/1.1 429 ") && head.contains("retry-after: 1"), "{head}");
-    assert!(get(node.address, "/", ROOT).await.0.starts_with("HTTP/1.1 200 "), "others go on");
+    assert!(
+        get(node.address, "/", ROOT).await.0.starts_with("HTTP/1.1 200 "),
+        "other users can log in"
+    );
     assert!(node.broker.is_ready().is_ok());
 }

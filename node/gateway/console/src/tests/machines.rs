@@ -1,11 +1,11 @@
-//! What machines ask, of a node that has only just begun.
+//! Tests of the metrics and probe endpoints, on a node whose broker has not started.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
 
-/// A warning of a node that serves.
+/// Warning reported by a node that is ready.
 const FULL: &str = "low disk space";
 
 struct Node {
@@ -77,12 +77,12 @@ async fn slow_and_endless_headers_are_cut_off() {
     // The valid request at the end is subject to the same timeout.
     let limits = Limits { header_timeout: Duration::from_secs(5), ..LIMITS };
     let node = node(limits).await;
-    // The connection is closed by the server: the read ends by itself.
+    // The server closes the connection, which ends the read.
     let answer = send(node.address, "GET / HTTP/1.1\r\nHost: k\r\n").await;
     assert!(!answer.starts_with("HTTP/1.1 200"), "{answer}");
     let endless = format!("GET / HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(64 << 10));
-    let mut stream = TcpStream::connect(node.address).await.expect("it listens");
-    // Cut off while it is still being sent, perhaps.
+    let mut stream = TcpStream::connect(node.address).await.expect("the server is listening");
+    // The server may close the connection before the write completes.
     let _ = stream.write_all(endless.as_bytes()).await;
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer).await;
@@ -93,7 +93,7 @@ async fn slow_and_endless_headers_are_cut_off() {
 #[tokio::test]
 async fn it_ends_when_it_is_told_to() {
     let node = node(LIMITS).await;
-    node.stop.send(true).expect("it runs");
-    node.task.await.expect("it ends in order");
-    assert!(TcpStream::connect(node.address).await.is_err(), "nobody listens any more");
+    node.stop.send(true).expect("the server is running");
+    node.task.await.expect("the server stops cleanly");
+    assert!(TcpStream::connect(node.address).await.is_err(), "the listener is closed");
 }

@@ -1,5 +1,5 @@
-//! The pages as they are seen through a socket: `machines` asks a node without a broker, `console`
-//! one in memory, as users with different rights.
+//! Tests over a socket: `probes` uses a node without a broker, and `console` an in-memory node with
+//! users that have different permissions.
 
 mod console;
 mod machines;
@@ -20,25 +20,25 @@ use crate::{Limits, Pages, serve};
 const LIMITS: Limits =
     Limits { header_timeout: Duration::from_secs(10), header_bytes_max: 16 << 10 };
 
-/// Serves until it is told to stop.
+/// Starts a server that runs until the returned sender stops it.
 async fn listen(pages: Pages, limits: Limits) -> (SocketAddr, watch::Sender<bool>, JoinHandle<()>) {
     let options = AcceptOptions { connections_max: 128, first_byte: limits.header_timeout };
     let acceptor = Acceptor::bind("http", "127.0.0.1:0", options, Connections::default()).await;
-    let acceptor = acceptor.expect("there is a free port");
-    let address = acceptor.address().expect("it has one");
+    let acceptor = acceptor.expect("a free port is available");
+    let address = acceptor.address().expect("the listener has an address");
     let (stop, stopped) = watch::channel(false);
     (address, stop, tokio::spawn(serve(acceptor, pages, limits, stopped)))
 }
 
 async fn send(address: SocketAddr, request: &str) -> String {
-    let mut stream = TcpStream::connect(address).await.expect("it listens");
-    stream.write_all(request.as_bytes()).await.expect("it is there");
+    let mut stream = TcpStream::connect(address).await.expect("the server is listening");
+    stream.write_all(request.as_bytes()).await.expect("the request is written");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("it answers");
+    stream.read_to_string(&mut answer).await.expect("the response is read");
     answer
 }
 
-/// Head and body; `headers` end with a line break each.
+/// Sends a GET and returns the response head and body. Each line in `headers` must end with CRLF.
 async fn get(address: SocketAddr, path: &str, headers: &str) -> (String, String) {
     let request = format!("GET {path} HTTP/1.1\r\nHost: k\r\n{headers}Connection: close\r\n\r\n");
     let answer = send(address, &request).await;

@@ -1,4 +1,4 @@
-//! A node in memory with its pages.
+//! An in-memory test node with its HTTP endpoint.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ impl Deref for TestNode {
     }
 }
 
-/// A node that is ready.
+/// Starts a node and waits until it is ready.
 pub(super) async fn node(access: AccessOptions) -> TestNode {
     let clock = Arc::new(|| 1_700_000_000_000);
     let start = Start { access, clock, ..testing::start(&Disk::new(), 0) };

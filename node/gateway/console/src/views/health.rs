@@ -1,4 +1,4 @@
-//! The health of the cluster in two words: every page shows them.
+//! The cluster health summary shown on every page.
 
 use kontiki_broker::cluster::ClusterDescription;
 use serde::Serialize;
@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::level;
 use crate::pages::Ready;
 
-/// See the module.
+/// Severity and a short text, such as `Healthy` or `2 problems`.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Health {
     level: &'static str,
@@ -15,7 +15,7 @@ pub(super) struct Health {
 
 impl Health {
     pub(super) fn of(seen: &ClusterDescription, ready: &Ready) -> Self {
-        // The worst comes first.
+        // The most severe problem determines the level.
         let worst = seen.problems.iter().map(|problem| problem.kind.severity()).max();
         match (worst, seen.problems.len()) {
             (Some(worst), 1) => Self { level: level(worst), text: "1 problem".to_owned() },

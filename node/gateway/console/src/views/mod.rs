@@ -1,5 +1,5 @@
-//! What the pages show: a view for each, as JSON. Times are in seconds before now, so that the
-//! clock of a browser doesn't matter; what isn't known is null, and never 0.
+//! Views: the JSON data of each page. Times are ages in seconds, so that the browser's clock does
+//! not matter. Unknown values are null, never 0.
 
 mod health;
 mod overview;
@@ -17,16 +17,16 @@ use self::health::Health;
 use crate::list::{List, Query};
 use crate::pages::Ready;
 
-/// Who wants to see what.
+/// A request for a view, with the user's session.
 pub(crate) struct Asked<'a> {
     pub(crate) node: u32,
     pub(crate) session: &'a Session,
-    /// What stands behind the question mark.
+    /// The query string.
     pub(crate) query: &'a str,
     pub(crate) ready: &'a Ready,
 }
 
-/// The view at a path; `None`: there is none.
+/// Renders the view at `path`; `None` if it does not exist.
 pub(crate) async fn view(path: &str, asked: Asked<'_>) -> Option<Result<String, Error>> {
     Some(match path.strip_prefix("/api/")? {
         "overview" => overview::view(&asked).await,
@@ -38,11 +38,11 @@ pub(crate) async fn view(path: &str, asked: Asked<'_>) -> Option<Result<String, 
     })
 }
 
-/// Every view says these beside its own.
+/// A view with the fields that all responses share.
 #[derive(Serialize)]
 struct Said<T> {
     node: u32,
-    /// Null: the client may not see the cluster.
+    /// Null if the user may not describe the cluster.
     health: Option<Health>,
     #[serde(flatten)]
     view: T,
@@ -56,10 +56,10 @@ impl Asked<'_> {
     ) -> Result<String, Error> {
         let health = seen.map(|seen| Health::of(seen, self.ready));
         let said = serde_json::to_string(&Said { node: self.node, health, view });
-        said.map_err(|error| Error::internal(format!("a view can't be written: {error}")))
+        said.map_err(|error| Error::internal(format!("failed to serialize view: {error}")))
     }
 
-    /// A page of a list of what goes on in the cluster.
+    /// Renders one page of a list built from the cluster's activity statistics.
     async fn list<R: Serialize>(
         &self,
         select: impl FnOnce(&SeenActivity, &Query) -> Result<List<R>, Error>,
@@ -68,7 +68,7 @@ impl Asked<'_> {
         struct Listed<'a, R> {
             #[serde(flatten)]
             list: List<R>,
-            /// Nodes whose figures are missing.
+            /// Nodes whose statistics are missing.
             silent: &'a [u32],
         }
         let query = Query::read(self.query)?;
@@ -79,7 +79,7 @@ impl Asked<'_> {
     }
 }
 
-/// Something that should catch the eye.
+/// A status badge.
 #[derive(Debug, Clone, Serialize)]
 struct Note {
     level: &'static str,
@@ -100,7 +100,7 @@ fn level(severity: Severity) -> &'static str {
     }
 }
 
-/// What comes and goes in a second, with one decimal.
+/// Throughput per second. Record rates have one decimal, byte rates none.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 struct Rates {
     records_in: f64,
@@ -121,7 +121,7 @@ impl From<Flow> for Rates {
     }
 }
 
-/// The sum of what is known of many; `None`: nothing is.
+/// Sums the known rates; `None` if all are unknown.
 fn sum(flows: impl Iterator<Item = Option<Flow>>) -> Option<Rates> {
     let sum = flows.flatten().reduce(|sum, one| Flow {
         records_in: sum.records_in + one.records_in,
@@ -132,12 +132,12 @@ fn sum(flows: impl Iterator<Item = Option<Flow>>) -> Option<Rates> {
     sum.map(Rates::from)
 }
 
-/// Seconds from one time to a later one, both in milliseconds.
+/// Returns the seconds between two timestamps in milliseconds.
 fn seconds(from_ms: i64, to_ms: i64) -> u64 {
     u64::try_from(to_ms.saturating_sub(from_ms) / 1_000).unwrap_or(0)
 }
 
-/// For columns of what may not be known: that comes behind everything that is, the largest first.
+/// Returns the sort key of an optional value. Unknown values come last in descending order.
 fn known(value: Option<impl Into<f64>>) -> f64 {
     value.map_or(f64::NEG_INFINITY, Into::into)
 }

@@ -1,5 +1,4 @@
-//! What an operator has to see first: what is wrong and what to do about it, the nodes, and where
-//! work waits.
+//! The overview page: problems with advice, nodes, throughput, and the largest backlogs.
 
 use std::cmp::Reverse;
 
@@ -10,22 +9,22 @@ use serde::Serialize;
 
 use super::{Asked, Note, Rates, level, queues, seconds, subscriptions, sum};
 
-/// Queues, and subscriptions, that are shown here.
+/// Number of queues, and of subscriptions, listed on the overview.
 const SHOWN: usize = 5;
 
-/// Clocks that are less apart than this are not worth a word.
+/// Clock offsets below this are not reported.
 const CLOCK_MS: u64 = 1_000;
 
 #[derive(Serialize)]
 struct Overview {
-    /// Null: the client may not see it.
+    /// Null if the user may not describe the cluster.
     cluster: Option<Cluster>,
     topics: Topics,
     queues: Queues,
     subscriptions: usize,
-    /// Those in which the most waits.
+    /// The queues with the most available messages.
     longest: Vec<queues::Row>,
-    /// Those that are the furthest behind.
+    /// The subscriptions with the highest lag.
     behind: Vec<subscriptions::Row>,
     silent: Vec<u32>,
 }
@@ -35,7 +34,7 @@ struct Cluster {
     problems: Vec<Trouble>,
     nodes: Vec<Node>,
     shards: usize,
-    /// Shards with a leader and all their replicas.
+    /// Number of shards that have a leader and all their replicas.
     whole: usize,
 }
 
@@ -75,7 +74,7 @@ struct Topics {
 struct Queues {
     count: usize,
     flow: Option<Rates>,
-    /// Null: nothing is known of any queue.
+    /// Null if no queue has statistics.
     available: Option<u64>,
     leased: Option<u64>,
     scheduled: Option<u64>,
@@ -134,7 +133,7 @@ fn cluster(seen: &ClusterDescription, asked: &Asked<'_>) -> Cluster {
     let mut problems: Vec<Trouble> =
         seen.problems.iter().map(|problem| trouble(problem, seen.time_ms)).collect();
     if let (true, Err(advice)) = (problems.is_empty(), (asked.ready)()) {
-        let text = format!("node {} doesn't serve clients", asked.node);
+        let text = format!("node {} is not ready", asked.node);
         problems.push(Trouble { level: "critical", text, advice, for_s: 0 });
     }
     let members = seen.nodes.iter().filter(|node| !node.is_removed());
@@ -162,7 +161,7 @@ fn node(node: &NodeDescription, now_ms: i64) -> Node {
         notes.push(Note::new("critical", unreachable(since)));
     }
     if node.is_leaving() {
-        notes.push(Note::new("notice", "is being removed"));
+        notes.push(Note::new("notice", "being removed"));
     }
     if let Some(offset) = node.clock_offset_ms.filter(|it| it.unsigned_abs() >= CLOCK_MS) {
         let way = if offset > 0 { "ahead" } else { "behind" };

@@ -1,4 +1,4 @@
-//! Queues: how much waits in them and for how long, and what comes and goes.
+//! The queues page: message counts, age of the oldest message, and throughput.
 
 use kontiki_broker::Error;
 use kontiki_broker::activity::{Content, QueueActivity};
@@ -25,7 +25,7 @@ const COLUMNS: [Column<QueueActivity>; 10] = [
     ("available", |queue| known(queue.content.map(|it| it.available as f64))),
     ("leased", |queue| known(queue.content.map(|it| it.leased as f64))),
     ("scheduled", |queue| known(queue.content.map(|it| it.scheduled as f64))),
-    // The earlier, the older.
+    // Negated, so that an earlier timestamp sorts as a greater age.
     ("oldest", |queue| known(queue.content.and_then(|it| it.oldest_ms).map(|at| -(at as f64)))),
     ("consumers", |queue| known(queue.content.map(|it| it.consumers))),
     ("bytes", |queue| known(queue.content.map(|it| it.bytes as f64))),
@@ -43,7 +43,7 @@ pub(super) async fn view(asked: &Asked<'_>) -> Result<String, Error> {
     list.await
 }
 
-/// As every list of queues shows it.
+/// Builds a queue's row, for this page and the overview.
 pub(super) fn row(queue: &QueueActivity, now_ms: i64) -> Row {
     let content = queue.content.as_ref();
     let oldest_ms = content.and_then(|content| content.oldest_ms);
@@ -60,7 +60,7 @@ pub(super) fn row(queue: &QueueActivity, now_ms: i64) -> Row {
     }
 }
 
-/// Why what is in it stays there.
+/// Returns a badge that explains why the queue's messages are not being consumed.
 fn note(queue: &QueueActivity, content: &Content) -> Option<Note> {
     match content.breaker {
         BreakerState::Open => return Some(Note::new("warning", "breaker open")),

@@ -1,4 +1,4 @@
-//! Shards: who leads them, and how their replicas are.
+//! The shards page: leaders and replica states.
 
 use kontiki_broker::Error;
 use kontiki_broker::cluster::{ReplicaDescription, ReplicaState, ShardDescription};
@@ -15,7 +15,7 @@ struct Row {
     replicas: Vec<Note>,
     partitions: u32,
     term: u64,
-    /// How bad it is.
+    /// Severity rank for sorting; 0 is healthy.
     #[serde(skip)]
     trouble: u8,
 }
@@ -41,7 +41,7 @@ fn row(shard: &ShardDescription) -> Row {
         ShardDescription { has_quorum: false, .. } => (4, "no quorum"),
         ShardDescription { leader: None, .. } => (3, "no leader"),
         ShardDescription { at_risk: true, .. } => (2, "stops if one more node fails"),
-        ShardDescription { under_replicated: true, .. } => (2, "replicas missing or behind"),
+        ShardDescription { under_replicated: true, .. } => (2, "under-replicated"),
         _ if !shard.moving.is_empty() => (1, "moving"),
         _ => (0, ""),
     };
@@ -64,7 +64,7 @@ fn replica(replica: &ReplicaDescription) -> Note {
         ReplicaState::CaughtUp => Note::new("plain", node.to_string()),
         ReplicaState::Behind(u64::MAX) => Note::new("notice", format!("{node} behind")),
         ReplicaState::Behind(entries) => Note::new("notice", format!("{node} behind by {entries}")),
-        ReplicaState::Rebuilding => Note::new("warning", format!("{node} copies its data")),
+        ReplicaState::Rebuilding => Note::new("warning", format!("{node} rebuilding")),
         ReplicaState::Unreachable => Note::new("critical", format!("{node} unreachable")),
     }
 }

@@ -1,4 +1,4 @@
-//! Durable subscriptions, and how far they are behind.
+//! The subscriptions page: durable subscriptions and their lag.
 
 use kontiki_broker::Error;
 use kontiki_broker::activity::SubscriptionActivity;
@@ -14,13 +14,13 @@ pub(super) struct Row {
     pattern: String,
     behind: Option<u64>,
     oldest_s: Option<u64>,
-    /// The node that its consumer is connected to.
+    /// The node that the subscription's consumer is connected to.
     attached: Option<u32>,
 }
 
 const COLUMNS: [Column<SubscriptionActivity>; 3] = [
     ("behind", |one| known(one.behind.map(|behind| behind.0 as f64))),
-    // The earlier, the older.
+    // Negated, so that an earlier timestamp sorts as a greater age.
     ("oldest", |one| known(one.behind.and_then(|behind| behind.1).map(|at| -(at as f64)))),
     ("attached", |one| known(one.attached)),
 ];
@@ -33,7 +33,7 @@ pub(super) async fn view(asked: &Asked<'_>) -> Result<String, Error> {
     list.await
 }
 
-/// As every list of subscriptions shows it.
+/// Builds a subscription's row, for this page and the overview.
 pub(super) fn row(one: &SubscriptionActivity, now_ms: i64) -> Row {
     let behind = one.behind.map(|behind| behind.0);
     let left = one.attached.is_none() && behind.is_some_and(|records| records > 0);

@@ -1,4 +1,4 @@
-//! Topics: what is stored, and what comes and goes.
+//! The topics page: stored records and bytes, and throughput.
 
 use kontiki_broker::Error;
 use kontiki_broker::activity::TopicActivity;

@@ -1,4 +1,5 @@
-//! One node in memory that asks who calls. `rabbitmq.json` is an export of RabbitMQ 3.10.8.
+//! Tests against an in-memory node with authentication enabled. `rabbitmq.json` was exported from
+//! RabbitMQ 3.10.8.
 
 mod definitions;
 mod node;

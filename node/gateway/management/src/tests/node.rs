@@ -1,4 +1,4 @@
-//! A node in memory with its management API, and users.
+//! An in-memory test node with its management API and users.
 
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -34,7 +34,7 @@ impl Deref for TestNode {
     }
 }
 
-/// A node that is ready.
+/// Starts a node with authentication enabled and waits until it is ready.
 pub(super) async fn node() -> TestNode {
     node_with(AccessOptions {
         enabled: true,
@@ -53,7 +53,7 @@ pub(super) async fn node_with(access: AccessOptions) -> TestNode {
     node
 }
 
-/// A node that is open to everybody and never runs, so it gets no lease on its catalog.
+/// Returns a node without authentication that is never started, so it has no lease on its catalog.
 pub(super) async fn node_without_lease() -> TestNode {
     serve(testing::TestNode::prepare(testing::start(&Disk::new(), 0)).await).await
 }
@@ -73,7 +73,7 @@ async fn serve(base: testing::TestNode) -> TestNode {
 }
 
 impl TestNode {
-    /// Status and body of the answer to a request such as `GET queues`.
+    /// Sends a request such as `GET queues`, and returns the response status and body.
     pub(super) async fn ask(
         &self,
         login: &str,

@@ -25,7 +25,7 @@ async fn tags_and_permissions_decide() {
     let all = json!({ "configure": ".*", "write": ".*", "read": ".*" });
     let dead = json!({ "arguments": { "x-dead-letter-exchange": "" } });
     let (none, message) = (json!({}), message("jobs"));
-    // For ann (management), max (monitoring) and pat (policymaker).
+    // Expected statuses for ann (management), max (monitoring) and pat (policymaker).
     for (request, body, expected) in [
         ("GET queues/shop", &none, [200, 200, 200]),
         ("GET queues/%2F", &none, [401, 200, 401]),
@@ -61,7 +61,7 @@ async fn tags_and_permissions_decide() {
     let (_, seen) = node.ask(ANN, "GET queues?columns=name", "").await;
     assert_eq!(seen, json!([{ "name": "ann.q" }, { "name": "jobs" }]));
     node.ask(ROOT, "DELETE permissions/shop/ann", "").await;
-    eventually("ann is out", async || node.ask(ANN, "GET queues/shop", "").await.0 == 401).await;
+    eventually("ann is denied", async || node.ask(ANN, "GET queues/shop", "").await.0 == 401).await;
     node.ask(ROOT, "DELETE users/pat", "").await;
     assert_eq!(node.ask(ROOT, "GET permissions/shop/pat", "").await.0, 404);
 }

@@ -1,4 +1,4 @@
-//! What declarations become natively, and what the upkeep finishes.
+//! Tests of the mapping from declarations to native settings, and of the maintenance task.
 
 use kontiki_amqp::topology::{DeclareQueue, Hosts};
 use kontiki_broker::exchanges::{Publication, Publish};
@@ -72,8 +72,10 @@ async fn the_upkeep_deletes_orphans_and_applies_a_policy_that_was_only_stored() 
     node.session().set_parameter(Parameter { key, value }).await.unwrap();
     let broker = node.broker.clone();
     tokio::spawn(async move { hosts.run(&broker).await });
-    eventually("it is deleted", async || node.session().queue_info("orphan").is_err()).await;
-    eventually("it is applied", async || node.setting("kept", "length_max").await == "7").await;
+    eventually("the orphan is deleted", async || node.session().queue_info("orphan").is_err())
+        .await;
+    eventually("the policy is applied", async || node.setting("kept", "length_max").await == "7")
+        .await;
 }
 
 #[tokio::test]

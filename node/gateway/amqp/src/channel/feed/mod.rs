@@ -1,4 +1,5 @@
-//! Where the messages of a consumer come from: a task that fetches as many as it is asked for.
+//! Feeds: one task per consumer that fetches messages on demand from a queue, stream or reply
+//! mailbox.
 
 pub(super) mod queue;
 pub(super) mod stream;
@@ -15,7 +16,8 @@ use super::unacked::Origin;
 use crate::link::Link;
 use crate::message::outbound::Stored;
 
-/// Replies are taken from their mailbox, where the node counts them, up to about this size.
+/// Approximate size limit of one batch of replies. The rest stay in the mailbox, where they count
+/// toward the node's memory.
 const REPLIES_BYTES: usize = 64 << 10;
 
 pub(super) enum Source {
@@ -24,19 +26,19 @@ pub(super) enum Source {
     Replies(Mailbox),
 }
 
-/// At least one message; or why there will be no more.
+/// Output of a feed: at least one message, or the error that ended it.
 pub(super) struct Event {
     pub(super) origin: Arc<Origin>,
     pub(super) outcome: Result<Vec<Stored>, Box<Error>>,
 }
 
-/// The channel's side. Dropping it ends the task in order.
+/// The channel's handle to a feed task. Dropping it stops the task gracefully.
 pub(super) struct Feed {
     demand: watch::Sender<usize>,
     task: JoinHandle<()>,
 }
 
-/// The task's side.
+/// The feed task's side: receives demand and sends events.
 struct Outlet {
     link: Arc<Link>,
     origin: Arc<Origin>,
@@ -61,7 +63,7 @@ impl Feed {
         Self { demand: sender, task }
     }
 
-    /// Asks for one event with at most so many messages.
+    /// Requests one event with at most `max` messages.
     pub(super) fn ask(&self, max: usize) {
         self.demand.send_replace(max);
     }
@@ -72,13 +74,14 @@ impl Feed {
 }
 
 impl Outlet {
-    /// How many messages are wanted; `None`: the consumer has ended.
+    /// Waits for demand and returns the maximum number of messages; `None` if the consumer has
+    /// stopped.
     async fn asked(&mut self) -> Option<usize> {
         self.demand.changed().await.ok()?;
         Some(*self.demand.borrow())
     }
 
-    /// The result of some work, unless the consumer ends first.
+    /// Runs `work`; returns `None` if the consumer stops first.
     async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut demand = self.demand.clone();
         tokio::select! {
@@ -90,7 +93,7 @@ impl Outlet {
 
     async fn send(&self, outcome: Result<Vec<Stored>, Error>) {
         let event = Event { origin: Arc::clone(&self.origin), outcome: outcome.map_err(Box::new) };
-        // Without a channel, messages come back after their lease.
+        // If the channel has closed, the messages are redelivered when their leases expire.
         let _ = self.events.send(event).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Receives from a queue for one consumer, through changes of leaders.
+//! The feed of a queue consumer: receives messages, and reattaches after leader changes.
 
 use std::time::Duration;
 
@@ -14,22 +14,23 @@ use crate::channel::settling::PAUSE;
 use crate::channel::unacked::Origin;
 use crate::message::outbound::Stored;
 
-/// How long a receive has to end after its consumer has left, and how often that is tried.
+/// How long to wait for a pending receive to finish after each detach attempt.
 const LAST_ANSWER: Duration = Duration::from_millis(100);
 const DETACHES_MAX: usize = 20;
 
 type Receiving = BoxFuture<'static, Result<Vec<Message>, Error>>;
 
-/// A consumer that the queue's leader knows of.
+/// A consumer that is attached to the queue's leader.
 pub(in crate::channel) struct Attached {
-    /// A new queue of the same name is not this consumer's.
+    /// Detects that the queue was deleted and recreated under the same name.
     queue_id: u64,
     consumer: String,
     priority: i32,
     exclusive: bool,
-    /// Kept when the consumer ends: messages may be on their way.
+    /// The pending receive. It outlives the consumer, because it may still return leased messages.
     receiving: Option<Receiving>,
-    /// Leased by [`Self::announce`]. The channel takes them at once: nothing renews them here.
+    /// Messages leased by [`Self::announce`]. The channel must take them immediately, because their
+    /// leases are not renewed here.
     pub(in crate::channel) first: Vec<Message>,
 }
 
@@ -53,8 +54,8 @@ impl Attached {
         Ok(Self { queue_id, consumer, priority, exclusive, receiving: None, first: Vec::new() })
     }
 
-    /// Makes the consumer's credit known to a queue whose limits depend on it, so that it counts
-    /// for a burst right after `consume-ok`. A short first receive does that.
+    /// Reports the consumer's credit with a short first receive, if the queue's limits depend on
+    /// demand. The credit then applies to messages published right after `consume-ok`.
     pub(in crate::channel) async fn announce(
         &mut self,
         session: &Session,
@@ -64,7 +65,7 @@ impl Attached {
     ) {
         if credit > 0 && session.queue_info(queue).is_ok_and(|it| it.settings.exempts_demand()) {
             let receive = self.request(queue, credit.min(MESSAGES_MAX), lease_ms, 1);
-            // The feed's own receive meets a lasting error again, and reports it.
+            // Errors are ignored here: the feed's next receive reports a permanent one.
             self.first = session.receive(receive).await.unwrap_or_default();
         }
     }
@@ -76,7 +77,7 @@ impl Attached {
         Box::pin(self.leave(&outlet)).await;
     }
 
-    /// `None`: the consumer has ended.
+    /// Runs the receive loop. Returns the error that ended it, or `None` if the consumer stopped.
     async fn serve(&mut self, outlet: &mut Outlet) -> Option<Error> {
         let mut wanted = None;
         loop {
@@ -88,7 +89,7 @@ impl Attached {
                 wanted = Some(asked?);
             }
             if session.queue_info(&queue).is_ok_and(|info| info.id != self.queue_id) {
-                return Some(Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, "it is deleted"));
+                return Some(Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, "queue was deleted"));
             }
             if let Some(max) = wanted {
                 let receiving = self.receive(outlet, max);
@@ -105,7 +106,7 @@ impl Attached {
                     Err(error) => return Some(error),
                 }
             }
-            // The leader forgets a silent consumer, and a new leader knows of none.
+            // Reattach: the leader expires idle consumers, and a new leader starts with none.
             let attach = Box::pin(session.attach(&queue, &self.consumer, self.exclusive));
             if let Err(error) = outlet.unless_ended(attach).await?
                 && !error.is_retryable()
@@ -134,7 +135,7 @@ impl Attached {
         let receive =
             self.request(&outlet.origin.native, max, outlet.link.options.lease_ms, wait_ms);
         async move {
-            // It must not begin after the consumer has left.
+            // Do not start a receive after the consumer has detached.
             match demand.has_changed() {
                 Ok(_) => host.session().receive(receive).await,
                 Err(_) => Ok(Vec::new()),
@@ -143,7 +144,8 @@ impl Attached {
         .boxed()
     }
 
-    /// Leaving ends a receive that waits. Dropping that instead could strand leased messages.
+    /// Detaches from the queue, which completes the pending receive. Dropping the receive instead
+    /// could leave messages leased but undelivered.
     async fn leave(&mut self, outlet: &Outlet) {
         let host = outlet.link.host();
         for _ in 0..DETACHES_MAX {
@@ -154,7 +156,7 @@ impl Attached {
                     self.receiving = None;
                     hand_over(outlet, messages).await;
                 }
-                // The receive may have reached the leader after the detach.
+                // Detach again: the receive may have reached the leader after the detach.
                 Err(_) if left.is_ok() => {}
                 Ok(_) | Err(_) => return,
             }

@@ -1,4 +1,4 @@
-//! Reads a stream, which is partition 0 of a topic, from `x-stream-offset` on.
+//! The feed of a stream consumer: reads partition 0 of a topic, starting at `x-stream-offset`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,19 +20,19 @@ use crate::topology::Refusal;
 use crate::wire::fields::integer;
 
 const OFFSET: &str = "x-stream-offset";
-/// Bytes of one fetch, beside its first batch.
+/// Size limit of one fetch; the first batch may exceed it.
 const FETCH_BYTES: u32 = 512 << 10;
 
-/// See the module.
+/// Read position and filter of one stream consumer.
 pub(in crate::channel) struct Reader {
     topic: String,
-    /// Records before this one are skipped: a batch may begin earlier.
+    /// First offset to deliver. A fetched batch may start earlier; those records are skipped.
     first: u64,
-    /// Where the next fetch begins.
+    /// Offset of the next fetch.
     next: u64,
     batches: VecDeque<Bytes>,
     records: Option<RecordIter>,
-    /// The values of `x-stream-filter-value` that are wanted; empty: all.
+    /// Accepted values of `x-stream-filter-value`; empty accepts all.
     filter: Vec<Option<Bytes>>,
 }
 
@@ -117,7 +117,8 @@ impl Reader {
                 (self.first, self.next) = (offset, fetched.next_offset);
                 self.batches = fetched.batches.into();
             }
-            // Retention has overtaken the consumer.
+            // Retention has deleted the records at the consumer's offset: resume at the earliest
+            // one.
             Err(error) if error.code == Code::OFFSET_OUT_OF_RANGE => {
                 self.next = find(session, &self.topic, At::Earliest).await?;
             }
@@ -132,20 +133,20 @@ fn records(batch: Bytes) -> Result<RecordIter, Error> {
     Ok(Batch::parse(batch, &limits)?.records(&limits)?)
 }
 
-/// An offset; the end, where no record is that late.
+/// Resolves a position to an offset. Returns the end offset if no record matches.
 async fn find(session: &Session, topic: &str, at: At) -> Result<u64, Error> {
     let query = |at| Query { topic: topic.to_owned(), partition: 0, at };
-    // The end is read first: a later one would skip the records that arrived in between.
+    // Query the end offset first: querying it later would skip records appended in between.
     let queries = vec![query(At::Latest), query(at)];
     for found in session.list_offsets(queries, Routing::Forward).await?.into_iter().rev() {
         if let Some((offset, _)) = found?.offset {
             return Ok(offset);
         }
     }
-    Err(Error::internal("a partition has no end"))
+    Err(Error::internal("partition returned no end offset"))
 }
 
-/// Where to begin: at a place, or so many records before it.
+/// Parses `x-stream-offset` into a position and the number of records to rewind from it.
 fn start(value: Option<&AMQPValue>, now_ms: i64) -> Option<(At, u64)> {
     let text = match value {
         None => "next".to_owned(),
