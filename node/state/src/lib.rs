@@ -1,24 +1,24 @@
-//! The replicated state machines of Kontiki: what every replica of a shard does with the commands
-//! of its Raft log, and nothing else.
+//! Kontiki's replicated state machines: the logic that every replica of a shard runs to apply the
+//! commands of its Raft log.
 //!
-//! Two machines: the [`catalog`] (shard 0) knows nodes, topics and where shards are; the
-//! [`partition`]s of a data shard keep record batches, producers' sequences and retention, those
-//! that are [`queue`]s what became of each message, and its [`group`]s how far they have come. Both
-//! are pure: the same commands with the
-//! same [`Stamp`]s give the same rows and replies on every node. There is no clock, no randomness,
-//! no thread and no I/O here beyond reading rows through a [`View`](kontiki_storage::View); changes
-//! leave through a [`WriteBatch`](kontiki_storage::WriteBatch).
+//! There are two machines. The [`catalog`] (shard 0) stores nodes, topics and shard placements. A
+//! data shard hosts [`partition`]s (record batches, producer sequences, retention), the message
+//! states of the partitions that are [`queue`]s, and the committed offsets of consumer [`group`]s.
+//! Both machines are deterministic: the same commands with the same [`Stamp`]s (log index, term and
+//! time) produce the same rows and replies on every node. They use no clock, randomness or threads,
+//! and no I/O except reading rows through a [`View`](kontiki_storage::View); changes are written to
+//! a [`WriteBatch`](kontiki_storage::WriteBatch).
 //!
-//! * [`shard`]: commands and replies as bytes, and the machine that the Raft layer drives
+//! * [`shard`]: encoding of commands and replies, and the machine that the Raft layer drives
 //! * [`catalog`], [`partition`]: the machines, and [`partition::read`] for concurrent readers
 //! * [`group`]: consumer groups, their members and committed offsets
-//! * [`queue`]: leases, delays, priorities, groups, and what becomes of messages in the end
-//! * [`settings`]: what can be chosen for a topic
-//! * [`filter`]: content filters and patterns, as texts
-//! * [`rejection`]: committed refusals with stable codes
-//! * [`codec`]: how all of it becomes bytes
+//! * [`queue`]: leases, delays, priorities, message groups, expiry and dead-lettering
+//! * [`settings`]: topic settings
+//! * [`filter`]: the source text of content filters and patterns
+//! * [`rejection`]: committed rejections with stable codes
+//! * [`codec`]: the binary encoding of commands, replies and rows
 //! * [`mutant`]: deliberate bugs, for the simulation
-//! * [`hash`]: one number for a whole state, to compare replicas
+//! * [`hash`]: a hash of a shard's whole state, to compare replicas
 
 pub mod shard;
 

@@ -1,5 +1,5 @@
-//! Which crate may know which. An arrow that is not in [`ALLOWED`] is a mistake in the design,
-//! even where it compiles.
+//! The allowed dependencies between crates. A dependency that is not in [`ALLOWED`] is a design
+//! error, even if it compiles.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -257,7 +257,7 @@ pub const BANNED: &[(&str, &[&str])] = &[
     ("kontiki-routing", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
 ];
 
-/// Every arrow that is not allowed, in the manifests of the workspace.
+/// Finds forbidden dependencies in the workspace's manifests.
 #[must_use]
 pub fn wrong_arrows(manifests: &[&Text]) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -265,11 +265,11 @@ pub fn wrong_arrows(manifests: &[&Text]) -> Vec<Finding> {
         let table: toml::Table = match manifest.text.parse() {
             Ok(table) => table,
             Err(error) => {
-                findings.push(Finding::new(&manifest.path, 1, format!("not TOML: {error}")));
+                findings.push(Finding::new(&manifest.path, 1, format!("invalid TOML: {error}")));
                 continue;
             }
         };
-        // The root has no package.
+        // The workspace root has no package.
         let Some(name) = table.get("package").and_then(|p| p.get("name")).and_then(|n| n.as_str())
         else {
             continue;
@@ -284,7 +284,7 @@ fn check(manifest: &Text, name: &str, table: &toml::Table, findings: &mut Vec<Fi
         findings.push(Finding::new(&manifest.path, line_of(&manifest.text, dependency), message));
     };
     let Some(allowed) = entry(ALLOWED, name) else {
-        complain("name", format!("{name} is new: say in tests/tidy what it may depend upon"));
+        complain("name", format!("{name} is not listed: add its dependencies to tests/tidy"));
         return;
     };
     let for_tests = entry(FOR_TESTS, name).unwrap_or_default();
@@ -293,15 +293,18 @@ fn check(manifest: &Text, name: &str, table: &toml::Table, findings: &mut Vec<Fi
         let known = allowed.contains(&dependency.as_str())
             || is_test && for_tests.contains(&dependency.as_str());
         if ours && !known {
-            complain(&dependency, format!("{name} may not know {dependency}"));
+            complain(&dependency, format!("{name} may not depend on {dependency}"));
         }
         if let Some((_, owner)) = WALLS.iter().find(|(walled, _)| *walled == dependency)
             && *owner != name
         {
-            complain(&dependency, format!("only {owner} may name {dependency}"));
+            complain(&dependency, format!("only {owner} may depend on {dependency}"));
         }
         if entry(BANNED, name).unwrap_or_default().contains(&dependency.as_str()) {
-            complain(&dependency, format!("{name} is pure: it may not depend on {dependency}"));
+            complain(
+                &dependency,
+                format!("{name} must be deterministic: it may not depend on {dependency}"),
+            );
         }
     }
 }
@@ -310,7 +313,7 @@ fn entry<'a>(table: &[(&str, &'a [&'a str])], name: &str) -> Option<&'a [&'a str
     table.iter().find(|(key, _)| *key == name).map(|(_, value)| *value)
 }
 
-/// The dependencies of a package with whether only its tests use them.
+/// Returns the dependencies of a package, each with whether it is only a dev-dependency.
 fn dependencies(table: &toml::Table) -> BTreeMap<String, bool> {
     let mut found = BTreeMap::new();
     let mut collect = |table: &toml::Table| {
@@ -340,7 +343,7 @@ fn line_of(text: &str, dependency: &str) -> usize {
     at.map_or(1, |index| index + 1)
 }
 
-/// Crates of the table above that have no manifest, and entries of [`ALLOWED`] that go in circles.
+/// Finds entries of [`ALLOWED`] that have no manifest or that allow a dependency cycle.
 #[must_use]
 pub fn stale_arrows(manifests: &[&Text]) -> Vec<String> {
     let names: BTreeSet<String> = manifests
@@ -355,7 +358,7 @@ pub fn stale_arrows(manifests: &[&Text]) -> Vec<String> {
         .collect();
     for (name, _) in ALLOWED {
         if reaches(name, name, ALLOWED.len()) {
-            stale.push(format!("{name} may depend on itself"));
+            stale.push(format!("{name} is part of an allowed dependency cycle"));
         }
     }
     stale
@@ -383,8 +386,8 @@ mod tests {
         assert_eq!(
             findings(text),
             [
-                "x/Cargo.toml:4: kontiki-state may not know kontiki-raft",
-                "x/Cargo.toml:7: kontiki-state is pure: it may not depend on tokio",
+                "x/Cargo.toml:4: kontiki-state may not depend on kontiki-raft",
+                "x/Cargo.toml:7: kontiki-state must be deterministic: it may not depend on tokio",
             ]
         );
     }
@@ -393,7 +396,10 @@ mod tests {
     fn walls_and_unknown_crates_are_found() {
         let text = "[package]\nname = \"kontiki-raft\"\n[target.'cfg(unix)'.dependencies]\n\
                     rocksdb = \"1\"\n";
-        assert_eq!(findings(text), ["x/Cargo.toml:4: only kontiki-storage-rocks may name rocksdb"]);
+        assert_eq!(
+            findings(text),
+            ["x/Cargo.toml:4: only kontiki-storage-rocks may depend on rocksdb"]
+        );
         assert_eq!(findings("[package]\nname = \"kontiki-new\"\n").len(), 1);
         assert_eq!(findings("[workspace]\n"), [""; 0]);
     }

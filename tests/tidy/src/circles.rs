@@ -1,8 +1,8 @@
-//! Files of one crate that import each other in a circle: whoever changes one has to know them all.
+//! Import cycles between the files of a crate. Changing one file of a cycle requires understanding
+//! all of them.
 //!
-//! An import is a `use` of what lies in another file; where that file hands on what a third one
-//! defines, the third is not looked for. A module and those inside it are one place to a reader, so
-//! that imports between these don't count.
+//! An import is a `use` of an item from another file; re-exports are not followed. Imports between
+//! a module and its own submodules do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -10,15 +10,15 @@ use std::path::PathBuf;
 use crate::Finding;
 use crate::source::Source;
 
-/// The largest circle, in files.
+/// The maximum number of files in an import cycle.
 pub const CIRCLE_FILES_MAX: usize = 5;
 
-/// The names from the root of a crate to a module.
+/// A module's path from the root of its crate.
 type Module = Vec<String>;
-/// What each module of a crate imports.
+/// The modules that each module of a crate imports.
 type Imports = BTreeMap<Module, BTreeSet<Module>>;
 
-/// Circles of more than [`CIRCLE_FILES_MAX`] files.
+/// Finds cycles of more than [`CIRCLE_FILES_MAX`] files.
 #[must_use]
 pub fn large(sources: &[Source]) -> Vec<Finding> {
     let mut crates: BTreeMap<PathBuf, BTreeMap<Module, &Source>> = BTreeMap::new();
@@ -36,7 +36,7 @@ pub fn large(sources: &[Source]) -> Vec<Finding> {
             }
             let names: Vec<String> = circle.iter().map(|module| module.join("::")).collect();
             let message = format!(
-                "{} files import each other in a circle, at most {CIRCLE_FILES_MAX}: {}",
+                "import cycle of {} files exceeds the limit of {CIRCLE_FILES_MAX}: {}",
                 circle.len(),
                 names.join(", ")
             );
@@ -62,7 +62,7 @@ fn imports(modules: &BTreeMap<Module, &Source>) -> Imports {
     imports
 }
 
-/// The paths in a file's `use` declarations, each with its braces taken apart.
+/// Returns the paths of a file's `use` declarations, with braces expanded.
 fn uses(source: &Source) -> Vec<String> {
     let mut paths = Vec::new();
     let mut open: Option<String> = None;
@@ -85,7 +85,7 @@ fn uses(source: &Source) -> Vec<String> {
     paths
 }
 
-/// `a::{b, c::{d, e}}` is `a::b`, `a::c::d` and `a::c::e`.
+/// Expands a use tree: `a::{b, c::{d, e}}` becomes `a::b`, `a::c::d` and `a::c::e`.
 fn take_apart(before: &str, tree: &str, paths: &mut Vec<String>) {
     let mut depth = 0_usize;
     let branches = tree.split(|letter| {
@@ -107,7 +107,7 @@ fn take_apart(before: &str, tree: &str, paths: &mut Vec<String>) {
     }
 }
 
-/// A path of a module from the root of its crate; none where it leads to another crate.
+/// Resolves `path`, as written in `module`, from the crate root; `None` if it names another crate.
 fn absolute(module: &[String], path: &str) -> Option<Module> {
     let path = path.split(" as ").next()?;
     let mut names = path.split("::").map(str::trim).peekable();
@@ -127,7 +127,7 @@ fn absolute(module: &[String], path: &str) -> Option<Module> {
     Some(place)
 }
 
-/// The groups of modules that reach each other, without those of one.
+/// Returns the strongly connected components that have more than one module.
 fn circles(imports: &Imports) -> Vec<Vec<Module>> {
     let reached: BTreeMap<&Module, BTreeSet<&Module>> =
         imports.keys().map(|module| (module, reach(imports, module))).collect();
@@ -157,7 +157,7 @@ fn reach<'a>(imports: &'a Imports, start: &Module) -> BTreeSet<&'a Module> {
 mod tests {
     use super::*;
 
-    /// As many files as asked for, each of which imports the next, the last one the first.
+    /// Returns `files` files, each of which imports the next; the last imports the first.
     fn ring(files: usize) -> Vec<Source> {
         let file = |at: usize| {
             let next = (at + 1) % files;

@@ -4,8 +4,8 @@
 use crate::Finding;
 use crate::source::Source;
 
-/// Public enums and structs without private fields that lack `#[non_exhaustive]`, except those in
-/// `released`, the source of the compile test for released types.
+/// Finds public enums, and public structs without private fields, that lack `#[non_exhaustive]`.
+/// Types in `released`, the source of the compile test for released types, are exempt.
 #[must_use]
 pub fn exhaustive_types(sources: &[Source], released: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -23,7 +23,7 @@ pub fn exhaustive_types(sources: &[Source], released: &str) -> Vec<Finding> {
     findings
 }
 
-/// The keyword and the name of the public type that a line declares.
+/// Returns the keyword and the name of the public type that a line declares.
 fn public_type(code: &str) -> Option<(&str, &str)> {
     let (kind, rest) = code.trim_start().strip_prefix("pub ")?.split_once(' ')?;
     let name = rest.split(|c: char| !(c.is_alphanumeric() || c == '_')).next()?;

@@ -1,23 +1,23 @@
-//! What may not be written in the product, beyond what the compiler and clippy refuse.
+//! Code that is banned outside tests, in addition to the compiler's and clippy's lints.
 
 use std::path::Path;
 
 use crate::Finding;
 use crate::source::Source;
 
-/// A piece of code that is refused.
+/// A banned code fragment.
 #[derive(Debug, Clone, Copy)]
 pub struct Refused {
-    /// The code, as it would be written.
+    /// The source text to search for.
     pub code: &'static str,
-    /// Why, and what to do.
+    /// The reason for the ban, or the alternative to use.
     pub reason: &'static str,
-    /// Files below these folders, or of these names, may write it.
+    /// Directories and file names that are exempt from the ban.
     pub allowed: &'static [&'static str],
 }
 
-/// Whoever may look at a real clock: processes, those who measure, the one file of a crate that
-/// hands time to the rest of it, and a deliberate bug that consists in it.
+/// Paths that may read a real clock: executables, benchmarks, clients, tests, each crate's
+/// `clock.rs` (which provides the time to the rest of the crate), and one deliberate bug.
 const CLOCKS: &[&str] = &[
     "node/bench",
     "node/cli",
@@ -28,10 +28,10 @@ const CLOCKS: &[&str] = &[
     "raft/src/mutant.rs",
 ];
 
-/// Refused in all code that is compiled into the product.
+/// The fragments that are banned in all non-test code.
 pub const REFUSED: &[Refused] = &[
-    Refused { code: "todo!", reason: "finish it", allowed: &[] },
-    Refused { code: "unimplemented!", reason: "finish it", allowed: &[] },
+    Refused { code: "todo!", reason: "implement the missing code", allowed: &[] },
+    Refused { code: "unimplemented!", reason: "implement the missing code", allowed: &[] },
     Refused { code: "dbg!", reason: "use tracing", allowed: &[] },
     Refused {
         code: "println!",
@@ -45,38 +45,46 @@ pub const REFUSED: &[Refused] = &[
     },
     Refused {
         code: ".unwrap()",
-        reason: "answer the error, or `expect` with the reason why it can't happen",
+        reason: "return the error, or use `expect` with the reason why it cannot occur",
         allowed: &["examples"],
     },
     Refused {
         code: ".expect(\"\")",
-        reason: "say why it can't happen",
-        // The lexer leaves strings empty, so this one is looked for in the text.
+        reason: "state why the error cannot occur",
+        // The lexer empties string literals, so this fragment is matched in the raw text.
         allowed: &[],
     },
     Refused {
         code: "unbounded_channel",
-        reason: "every queue has a limit with a name in an Options struct",
+        reason: "use a bounded channel with its limit in an Options struct",
         allowed: &[],
     },
-    Refused { code: "unbounded()", reason: "every queue has a limit with a name", allowed: &[] },
+    Refused {
+        code: "unbounded()",
+        reason: "use a bounded channel with a named limit",
+        allowed: &[],
+    },
     Refused {
         code: "SystemTime::now",
-        reason: "time comes from the crate's clock, so that the simulation can set it",
+        reason: "use the crate's clock, which the simulation controls",
         allowed: CLOCKS,
     },
     Refused {
         code: "std::time::Instant",
-        reason: "use tokio::time::Instant, which the simulation can set",
+        reason: "use tokio::time::Instant, which the simulation controls",
         allowed: CLOCKS,
     },
     Refused {
         code: "thread_rng",
-        reason: "randomness is handed in, with its seed",
-        // A method of openraft's runtime trait, which is only forwarded.
+        reason: "use a seeded generator passed in by the caller",
+        // There it is a method of openraft's runtime trait, which is only forwarded.
         allowed: &["raft/src/supervisor.rs"],
     },
-    Refused { code: "rand::rng", reason: "randomness is handed in, with its seed", allowed: &[] },
+    Refused {
+        code: "rand::rng",
+        reason: "use a seeded generator passed in by the caller",
+        allowed: &[],
+    },
     Refused {
         code: "mutant::arm",
         reason: "only the simulation enables deliberate bugs; development builds contain them",
@@ -84,17 +92,17 @@ pub const REFUSED: &[Refused] = &[
     },
     Refused {
         code: "openraft",
-        reason: "only kontiki-raft names the consensus library",
+        reason: "only kontiki-raft may use the consensus library",
         allowed: &["raft"],
     },
     Refused {
         code: "rocksdb::",
-        reason: "only kontiki-storage-rocks names the storage engine",
+        reason: "only kontiki-storage-rocks may use RocksDB",
         allowed: &["storage/rocks"],
     },
 ];
 
-/// Every place that writes what is refused.
+/// Finds every use of a banned fragment.
 #[must_use]
 pub fn refused(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -107,8 +115,7 @@ pub fn refused(sources: &[Source]) -> Vec<Finding> {
                 findings.push(Finding::new(&source.path, number, message));
             }
             if !is_allowed(&source.path, CLOCKS) && imports_clock(&line.code) {
-                let message =
-                    "a clock of std: use tokio::time::Instant, or what the crate is given";
+                let message = "std clock imported: use tokio::time::Instant or the crate's clock";
                 findings.push(Finding::new(&source.path, number, message));
             }
         }
@@ -116,7 +123,7 @@ pub fn refused(sources: &[Source]) -> Vec<Finding> {
     findings
 }
 
-/// `use std::time::{Duration, Instant}` and the like, on one line.
+/// Returns whether a single-line `use std::time::{..}` imports `Instant` or `SystemTime`.
 fn imports_clock(code: &str) -> bool {
     let names = code.trim_start().strip_prefix("use std::time::{").unwrap_or_default();
     let mut names = names.split(|c: char| !(c.is_alphanumeric() || c == '_'));
@@ -132,7 +139,7 @@ fn holds(line: &crate::source::Line, code: &str) -> bool {
         let ends_word = code.ends_with(|c: char| c.is_alphanumeric());
         let before = line.code[..at].chars().next_back();
         let after = line.code[at + code.len()..].chars().next();
-        // `openraft_rt` is still openraft; `rngs` is not `rng`.
+        // `openraft` matches `openraft_rt`, but `rng` does not match `rngs`.
         (!starts_word || !before.is_some_and(|c| c.is_alphanumeric() || c == '_'))
             && (!ends_word || !after.is_some_and(char::is_alphanumeric))
     })
@@ -146,7 +153,7 @@ fn is_allowed(path: &Path, allowed: &[&str]) -> bool {
     })
 }
 
-/// Every `unsafe` whose lines above don't say why it is sound.
+/// Finds every `unsafe` that has no `SAFETY:` comment.
 #[must_use]
 pub fn unexplained_unsafe(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -157,7 +164,8 @@ pub fn unexplained_unsafe(sources: &[Source]) -> Vec<Finding> {
                 .split(|c: char| !(c.is_alphanumeric() || c == '_'))
                 .any(|word| word == "unsafe");
             if is_unsafe && !is_explained(source, number - 1) {
-                let message = "`unsafe` without a `// SAFETY:` comment that says why it is sound";
+                let message =
+                    "`unsafe` without a `// SAFETY:` comment that explains why it is sound";
                 findings.push(Finding::new(&source.path, number, message));
             }
         }
@@ -165,7 +173,7 @@ pub fn unexplained_unsafe(sources: &[Source]) -> Vec<Finding> {
     findings
 }
 
-/// Whether the line itself or the comment above it, past attributes, says `SAFETY:`.
+/// Returns whether the line or the comment above it (skipping attributes) contains `SAFETY:`.
 fn is_explained(source: &Source, index: usize) -> bool {
     let says = |at: usize| source.lines[at].comment.contains("SAFETY:");
     let mut above = index;
@@ -175,7 +183,7 @@ fn is_explained(source: &Source, index: usize) -> bool {
         }
         let Some(next) = above.checked_sub(1) else { return false };
         let code = source.lines[next].code.trim();
-        // Within one statement, and through comments and attributes.
+        // Continue upward through comments, attributes and the start of the same statement.
         if !(code.is_empty() || code.starts_with("#[") || code.ends_with('=')) {
             return says(next);
         }
@@ -228,7 +236,7 @@ mod tests {
         assert_eq!(refused(&source("raft/src/a.rs", "//! x\nx.expect(\"a reason\");\n")), []);
         assert_eq!(refused(&source("raft/src/a.rs", "//! x\nuse rand::rngs::SmallRng;\n")), []);
         let found = refused(&source("node/broker/src/a.rs", "//! x\nuse openraft_rt::Watch;\n"));
-        assert_eq!(found.len(), 1, "what belongs to openraft is openraft");
+        assert_eq!(found.len(), 1, "openraft's subcrates match too");
     }
 
     #[test]

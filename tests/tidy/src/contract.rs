@@ -1,6 +1,6 @@
-//! A gRPC contract as lines, one for each thing that a client may depend upon: calls, fields with
-//! number and type, values of enums. A line that goes or changes breaks somebody; one that comes is
-//! fine.
+//! Renders a gRPC contract as text, one line for each element that a client may depend on: methods,
+//! fields with number and type, and enum values. Removing or changing a line breaks clients; adding
+//! one does not.
 
 use prost::Message;
 use prost_types::field_descriptor_proto::{Label, Type};
@@ -9,13 +9,14 @@ use prost_types::{
     MethodDescriptorProto,
 };
 
-/// The lines of a package, sorted.
+/// Returns the sorted contract lines of a package.
 ///
 /// # Panics
-/// Where the descriptors are none, or hold nothing of the package.
+/// If the descriptors cannot be decoded or do not contain the package.
 #[must_use]
 pub fn lines(descriptors: &[u8], package: &str) -> Vec<String> {
-    let set = FileDescriptorSet::decode(descriptors).expect("encoded by the build of the contract");
+    let set =
+        FileDescriptorSet::decode(descriptors).expect("the build generates valid descriptors");
     let mut lines = Vec::new();
     for file in set.file.iter().filter(|file| file.package() == package) {
         for message in &file.message_type {
@@ -29,7 +30,7 @@ pub fn lines(descriptors: &[u8], package: &str) -> Vec<String> {
             lines.extend(service.method.iter().map(|method| of_method(&name, method)));
         }
     }
-    assert!(!lines.is_empty(), "there is no package {package}");
+    assert!(!lines.is_empty(), "package {package} does not exist");
     lines.sort();
     lines
 }
@@ -81,7 +82,7 @@ fn of_field(name: &str, message: &DescriptorProto, field: &FieldDescriptorProto)
     };
     let choice = match field.oneof_index {
         Some(index) if !field.proto3_optional() => {
-            let index = usize::try_from(index).expect("an index is not negative");
+            let index = usize::try_from(index).expect("oneof indexes are not negative");
             format!(" in {}", message.oneof_decl[index].name())
         }
         _ => String::new(),
@@ -89,7 +90,7 @@ fn of_field(name: &str, message: &DescriptorProto, field: &FieldDescriptorProto)
     format!("field {name} {} = {}: {label}{kind}{choice}", field.name(), field.number())
 }
 
-/// What is frozen and isn't there now, and what is there now and isn't frozen.
+/// Returns the frozen lines that were removed, and the current lines that are not frozen yet.
 #[must_use]
 pub fn compare(frozen: &[&str], now: &[String]) -> (Vec<String>, Vec<String>) {
     let gone = frozen.iter().filter(|line| !now.iter().any(|n| n == *line));

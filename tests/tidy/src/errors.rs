@@ -1,4 +1,4 @@
-//! Every number that an error can have is in the manual, once, for authors of programs.
+//! Checks that every error code is unique and documented exactly once in `docs/errors.md`.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +6,19 @@ use crate::Finding;
 use crate::repository::Repository;
 use crate::source::Source;
 
-/// The state machines' refusals: `Self::Name { .. } => 103,`.
+/// The file with the state machines' rejection codes, written as `Self::Name { .. } => 103,`.
 const REFUSALS: &str = "node/state/core/src/rejection/codes.rs";
-/// Those of exchanges, which are numbered among them.
+/// The file with the rejection codes of exchanges, in the same format.
 const EXCHANGES: &str = "node/state/core/src/rejection/exchanges.rs";
-/// Those of users, roles and rules.
+/// The file with the rejection codes of users, roles and rules, in the same format.
 const ACCESS: &str = "node/state/core/src/rejection/access.rs";
-/// Those of a node: `pub const NAME: Self = Self(1000);`.
+/// The file with a node's own error codes, written as `pub const NAME: Self = Self(1000);`.
 const BROKER: &str = "node/shards/src/error/code.rs";
 
-/// Where the manual lists them.
+/// The documentation page that lists the codes.
 const PAGE: &str = "docs/errors.md";
 
-/// Numbers without a row in the manual, rows without a number, and numbers that are there twice.
+/// Finds undocumented codes, documented codes that do not exist, and duplicates.
 #[must_use]
 pub fn undocumented(repository: &Repository) -> Vec<Finding> {
     let mut used = BTreeMap::new();
@@ -27,31 +27,31 @@ pub fn undocumented(repository: &Repository) -> Vec<Finding> {
     let places = [(REFUSALS, refusal), (EXCHANGES, refusal), (ACCESS, refusal), (BROKER, constant)];
     for (path, number_of) in places {
         let Some(source) = repository.sources.iter().find(|s| s.path.ends_with(path)) else {
-            findings.push(Finding::new(path, 1, "gone: tell tests/tidy where the numbers are"));
+            findings.push(Finding::new(path, 1, "file not found: update the path in tests/tidy"));
             continue;
         };
         collect(source, number_of, &mut used, &mut findings);
     }
     let Some(page) = repository.named("errors.md").find(|text| text.path.ends_with(PAGE)) else {
-        return vec![Finding::new(PAGE, 1, "there is none")];
+        return vec![Finding::new(PAGE, 1, "file not found")];
     };
     let mut rows = BTreeMap::new();
     for (index, line) in page.text.lines().enumerate() {
         if let Some(number) = row(line)
             && rows.insert(number, index + 1).is_some()
         {
-            findings.push(Finding::new(&page.path, index + 1, format!("{number} twice")));
+            findings.push(Finding::new(&page.path, index + 1, format!("duplicate code {number}")));
         }
     }
     for (number, (path, line)) in &used {
         if !rows.contains_key(number) {
-            let message = format!("{number} has no row in {PAGE}");
+            let message = format!("code {number} has no row in {PAGE}");
             findings.push(Finding::new(path, *line, message));
         }
     }
     for (number, line) in &rows {
         if !used.contains_key(number) {
-            findings.push(Finding::new(&page.path, *line, format!("no error has {number}")));
+            findings.push(Finding::new(&page.path, *line, format!("no error has code {number}")));
         }
     }
     findings
@@ -67,7 +67,11 @@ fn collect(
         if let Some(number) = number_of(&line.code)
             && used.insert(number, (source.path.clone(), line_number)).is_some()
         {
-            findings.push(Finding::new(&source.path, line_number, format!("{number} twice")));
+            findings.push(Finding::new(
+                &source.path,
+                line_number,
+                format!("duplicate code {number}"),
+            ));
         }
     }
 }
@@ -82,7 +86,7 @@ fn constant(code: &str) -> Option<u32> {
     number.strip_suffix(");")?.parse().ok()
 }
 
-/// The number of a row of the table: `| 103 | INVALID | … |`.
+/// Parses the code from a table row such as `| 103 | INVALID | … |`.
 fn row(line: &str) -> Option<u32> {
     let mut cells = line.strip_prefix("| ")?.split(" | ");
     let number = cells.next()?.parse().ok()?;
@@ -114,8 +118,8 @@ mod tests {
             undocumented(&repository).iter().map(Finding::to_string).collect();
         found.sort();
         assert_eq!(found.len(), 3, "{found:?}");
-        assert!(found[0].starts_with("docs/errors.md:4: no error has 7"), "{found:?}");
-        assert!(found[1].contains("codes.rs:2: 2 has no row"), "{found:?}");
-        assert!(found[2].contains("code.rs:1: 1000 has no row"), "{found:?}");
+        assert!(found[0].starts_with("docs/errors.md:4: no error has code 7"), "{found:?}");
+        assert!(found[1].contains("codes.rs:2: code 2 has no row"), "{found:?}");
+        assert!(found[2].contains("code.rs:1: code 1000 has no row"), "{found:?}");
     }
 }

@@ -1,21 +1,22 @@
-//! How a file looks: its length, its lines, its header, words that have no business in it.
+//! Style checks: file and line length, module headers, doc comment wording, file names and
+//! forbidden strings.
 
 use crate::Finding;
 use crate::repository::Text;
 use crate::source::Source;
 
-/// The longest file, in lines.
+/// The maximum length of a file, in lines.
 pub const FILE_LINES_MAX: usize = 600;
-/// The longest line of code, in letters; rustfmt can't break every line.
+/// The maximum length of a line, in characters; rustfmt cannot break every line.
 pub const LINE_LETTERS_MAX: usize = 100;
 
-/// Files that are longer than a person reads in one go.
+/// Finds files longer than [`FILE_LINES_MAX`].
 #[must_use]
 pub fn long_files(sources: &[Source]) -> Vec<Finding> {
     let long = sources.iter().filter(|source| source.lines.len() > FILE_LINES_MAX);
     long.map(|source| {
         let message = format!(
-            "{} lines, at most {FILE_LINES_MAX}: split it along what it does",
+            "{} lines exceed the limit of {FILE_LINES_MAX}: split the file by responsibility",
             source.lines.len()
         );
         Finding::new(&source.path, FILE_LINES_MAX + 1, message)
@@ -23,8 +24,8 @@ pub fn long_files(sources: &[Source]) -> Vec<Finding> {
     .collect()
 }
 
-/// Lines that don't fit beside another file. A row of a documentation table can't be broken, nor
-/// can a line with an address in it.
+/// Finds lines longer than [`LINE_LETTERS_MAX`]. Table rows in doc comments and lines with a URL
+/// are exempt, because they cannot be wrapped.
 #[must_use]
 pub fn long_lines(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -35,7 +36,8 @@ pub fn long_lines(sources: &[Source]) -> Vec<Finding> {
                 || line.comment.contains("/// |")
                 || line.text.contains("://");
             if letters > LINE_LETTERS_MAX && !unbreakable {
-                let message = format!("{letters} letters, at most {LINE_LETTERS_MAX}");
+                let message =
+                    format!("{letters} characters exceed the limit of {LINE_LETTERS_MAX}");
                 findings.push(Finding::new(&source.path, number, message));
             }
         }
@@ -43,8 +45,7 @@ pub fn long_lines(sources: &[Source]) -> Vec<Finding> {
     findings
 }
 
-/// Files that don't open with `//!`: what the module is, and what it is not. Test files may do
-/// without.
+/// Finds files that do not start with a `//!` comment. Test files are exempt.
 #[must_use]
 pub fn missing_headers(sources: &[Source]) -> Vec<Finding> {
     let product = sources.iter().filter(|source| source.lines.iter().any(|line| !line.is_test));
@@ -54,12 +55,39 @@ pub fn missing_headers(sources: &[Source]) -> Vec<Finding> {
     });
     without
         .map(|source| {
-            Finding::new(&source.path, 1, "no `//!` header: say what this module is, and is not")
+            Finding::new(&source.path, 1, "no `//!` header: describe the purpose of this module")
         })
         .collect()
 }
 
-/// File names that say nothing.
+/// Finds doc comments that open with "What", "Who", "Whoever" or "See the module" instead of naming
+/// their subject. Generated and released files are exempt: the repository walk skips them.
+#[must_use]
+pub fn vague_doc_comments(sources: &[Source]) -> Vec<Finding> {
+    const OPENINGS: [&str; 4] = ["What", "Who", "Whoever", "See the module"];
+    let mut findings = Vec::new();
+    for source in sources {
+        let mut previous_marker = None;
+        for (number, line) in source.numbered() {
+            let marker = line.comment.get(..3).filter(|marker| ["///", "//!"].contains(marker));
+            if marker.is_some() && marker != previous_marker {
+                let text = line.comment[3..].trim_start();
+                let opening = OPENINGS.into_iter().find(|opening| {
+                    let rest = text.strip_prefix(*opening);
+                    rest.is_some_and(|rest| !rest.starts_with(char::is_alphanumeric))
+                });
+                if let Some(opening) = opening {
+                    let message = format!("doc comment opens with `{opening}`: name its subject");
+                    findings.push(Finding::new(&source.path, number, message));
+                }
+            }
+            previous_marker = marker;
+        }
+    }
+    findings
+}
+
+/// Finds file and directory names that are too generic, such as `utils`.
 #[must_use]
 pub fn empty_names(sources: &[Source]) -> Vec<Finding> {
     const EMPTY: [&str; 8] =
@@ -70,7 +98,7 @@ pub fn empty_names(sources: &[Source]) -> Vec<Finding> {
             let part = part.as_os_str().to_string_lossy();
             let name = part.strip_suffix(".rs").unwrap_or(&part);
             if EMPTY.contains(&name) {
-                let message = format!("`{name}` says nothing: name what it holds");
+                let message = format!("`{name}` is too generic: name it after its contents");
                 findings.push(Finding::new(&source.path, 1, message));
             }
         }
@@ -78,9 +106,9 @@ pub fn empty_names(sources: &[Source]) -> Vec<Finding> {
     findings
 }
 
-/// Words that must not be in any file: hosts of package registries (a build takes its packages
-/// through their ordinary clients, with whatever mirror the machine has), and merge markers. They
-/// are put together here so that this file doesn't hold them itself.
+/// Finds strings that no file may contain: merge conflict markers and the hosts of package
+/// registries (builds fetch packages through the standard clients, with the machine's mirror
+/// configuration). The strings are built from halves so that this file does not contain them.
 #[must_use]
 pub fn forbidden_words(texts: &[Text]) -> Vec<Finding> {
     let words: Vec<String> = [
@@ -98,13 +126,13 @@ pub fn forbidden_words(texts: &[Text]) -> Vec<Finding> {
     .to_vec();
     let mut findings = Vec::new();
     for text in texts {
-        // The lock file of cargo names the registry; cargo writes it.
+        // Cargo generates the lock file, which names the registry.
         if text.path.ends_with("Cargo.lock") {
             continue;
         }
         for (index, line) in text.text.lines().enumerate() {
             for word in words.iter().filter(|word| line.contains(word.as_str())) {
-                let message = format!("`{word}` must not be written in this repository");
+                let message = format!("`{word}` is forbidden in this repository");
                 findings.push(Finding::new(&text.path, index + 1, message));
             }
         }
@@ -136,6 +164,25 @@ mod tests {
 
         assert_eq!(empty_names(&source("a/src/utils.rs", "//! x\n")).len(), 1);
         assert_eq!(empty_names(&source("a/common/b.rs", "//! x\n")).len(), 1);
+    }
+
+    #[test]
+    fn only_the_opening_of_a_doc_comment_is_checked() {
+        let lines = |text: &str| -> Vec<usize> {
+            vague_doc_comments(&source("a/src/b.rs", text)).iter().map(|f| f.line).collect()
+        };
+        for opening in ["What it is.", "What's left.", "Who calls.", "Whoever", "See the module."] {
+            let text = format!("//! {opening}\n/// {opening}\nfn a() {{}}\n    /// {opening}\n");
+            assert_eq!(lines(&text), [1, 2, 4], "{opening}");
+        }
+        for text in [
+            "/// Whole batches.\n",
+            "/// A summary.\n/// What follows is not the opening.\n",
+            "// What a plain comment says.\n",
+            "let a = \"\n/// What a string contains.\n\";\n",
+        ] {
+            assert_eq!(lines(text), [0; 0], "{text}");
+        }
     }
 
     #[test]

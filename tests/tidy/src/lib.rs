@@ -1,23 +1,23 @@
-//! The house rules of this repository, each as a function from its files to the places that break
-//! it. `tests/house.rs` runs all of them on the repository itself; the unit tests beside each rule
-//! show that it can fail.
+//! Repository checks. Each is a function from the repository's files to a list of violations.
+//! `tests/house.rs` runs all of them on this repository; the unit tests of each check show that it
+//! can fail.
 //!
-//! | module | what it holds |
+//! | module | purpose |
 //! |---|---|
-//! | [`repository`] | the files, found and read once |
-//! | [`source`] | one Rust file with its comments and strings told apart from its code, and its tests from the rest |
-//! | [`form`] | lengths, headers, forbidden words |
-//! | [`size`] | how large a crate and a function may be |
-//! | [`circles`] | files of a crate that import each other |
-//! | [`code`] | what may not be written: placeholders, `unwrap`, unbounded queues, clocks |
-//! | [`options`] | every limit is documented |
-//! | [`errors`] | every number of an error is in the manual |
-//! | [`links`] | links between the pages of the manual lead somewhere |
+//! | [`repository`] | finds and reads the files |
+//! | [`source`] | splits a Rust file into code, comments and strings, and marks test code |
+//! | [`form`] | file and line length, headers, doc comment wording, forbidden strings |
+//! | [`size`] | size limits for crates and functions |
+//! | [`circles`] | import cycles between the files of a crate |
+//! | [`code`] | banned code: placeholders, `unwrap`, unbounded channels, real clocks |
+//! | [`options`] | every option is documented |
+//! | [`errors`] | every error code is documented |
+//! | [`links`] | links in the documentation resolve |
 //! | [`contract`] | the public gRPC contract only grows |
 //! | [`client`] | new public types of the Rust client can be extended later |
-//! | [`arrows`] | which crate may know which |
+//! | [`arrows`] | allowed dependencies between crates |
 //!
-//! It is no second compiler and no second clippy: what they can check is not checked here.
+//! Anything that the compiler or clippy can check is left to them.
 
 pub mod arrows;
 pub mod circles;
@@ -35,19 +35,19 @@ pub mod source;
 use std::fmt;
 use std::path::PathBuf;
 
-/// A place that breaks a rule.
+/// A violation of a repository check.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
-    /// The file, from the root of the repository.
+    /// The file's path, relative to the repository root.
     pub path: PathBuf,
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What is wrong there, and what to do.
+    /// The problem and how to fix it.
     pub message: String,
 }
 
 impl Finding {
-    /// A finding at a line of a file.
+    /// Creates a finding for a line of a file.
     pub fn new(path: impl Into<PathBuf>, line: usize, message: impl Into<String>) -> Self {
         Self { path: path.into(), line, message: message.into() }
     }
@@ -59,12 +59,12 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Fails with all findings, one per line, sorted by place.
+/// Fails the test with all findings, one per line, sorted by path and line.
 ///
 /// # Panics
-/// Where there is a finding.
+/// If there are any findings.
 pub fn report(mut findings: Vec<Finding>) {
     findings.sort();
     let lines: Vec<String> = findings.iter().map(Finding::to_string).collect();
-    assert!(lines.is_empty(), "{} broken house rules:\n{}", lines.len(), lines.join("\n"));
+    assert!(lines.is_empty(), "{} violations:\n{}", lines.len(), lines.join("\n"));
 }

@@ -1,4 +1,4 @@
-//! Links between the pages of the manual lead somewhere.
+//! Checks that relative links in Markdown files resolve.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use crate::Finding;
 use crate::repository::{Repository, Text};
 
-/// Links to files and headings that are not there.
+/// Finds links to files or headings that do not exist.
 #[must_use]
 pub fn broken(repository: &Repository) -> Vec<Finding> {
     let texts = repository.texts.iter().map(|text| text.path.as_path());
@@ -27,7 +27,7 @@ pub fn broken(repository: &Repository) -> Vec<Finding> {
                 let has_anchor = anchor.is_empty()
                     || anchors.get(target.as_path()).is_some_and(|all| all.contains(anchor));
                 if !is_there || !has_anchor {
-                    let message = format!("{link} leads nowhere");
+                    let message = format!("broken link: {link}");
                     findings.push(Finding::new(&page.path, index + 1, message));
                 }
             }
@@ -40,7 +40,7 @@ fn links(line: &str) -> impl Iterator<Item = &str> {
     line.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0))
 }
 
-/// The path of a link that stands on a page.
+/// Resolves `link` relative to the directory of `page`.
 fn beside(page: &Text, link: &str) -> PathBuf {
     let mut path = page.path.parent().map(Path::to_path_buf).unwrap_or_default();
     for part in Path::new(link).components() {
@@ -55,7 +55,7 @@ fn beside(page: &Text, link: &str) -> PathBuf {
     path
 }
 
-/// The anchors that a page's headings get where it is shown.
+/// Returns the anchors that a Markdown renderer generates for a page's headings.
 fn headings(page: &str) -> BTreeSet<String> {
     let titles = page.lines().filter(|line| line.starts_with('#'));
     titles
@@ -82,7 +82,7 @@ mod tests {
         };
         let found: Vec<String> = broken(&repository).iter().map(Finding::to_string).collect();
         let expected = ["two.md", "#two", "../README.md#what-isnt-there"];
-        let expected = expected.map(|link| format!("docs/one.md:3: {link} leads nowhere"));
+        let expected = expected.map(|link| format!("docs/one.md:3: broken link: {link}"));
         assert_eq!(found, expected);
     }
 }

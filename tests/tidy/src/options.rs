@@ -1,10 +1,10 @@
-//! Every limit has a name in an `Options` struct, and every such name says what it means: its
-//! unit, its default, what happens when it is reached.
+//! Checks that every field of an `Options` struct is documented: its unit, its default, and the
+//! behavior when the limit is reached.
 
 use crate::Finding;
 use crate::source::{Line, Source};
 
-/// The public fields of the structs `Options`, `…Options` and `Limits` that have no doc comment.
+/// Finds undocumented public fields in structs named `Options`, `…Options` or `Limits`.
 #[must_use]
 pub fn undocumented(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -61,7 +61,7 @@ fn is_documented(lines: &[Line], index: usize) -> bool {
     past_attributes.next().is_some_and(|line| line.comment.starts_with("///"))
 }
 
-/// The later lines of an attribute that is written over several.
+/// Returns whether the line closes a multi-line attribute.
 fn is_continued(line: &Line) -> bool {
     line.code.trim() == ")]"
 }

@@ -1,46 +1,45 @@
-//! The files of the repository, found by walking it from its root. What git ignores by name (build
-//! products, data) is passed over, as are generated code and what was written for earlier releases;
-//! git itself is not needed.
+//! Reads the repository's files by walking its directory tree, without git. Build output, data
+//! directories, generated code and code frozen from earlier releases are skipped.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::source::Source;
 
-/// Folders that are never entered, wherever they are.
+/// Names of directories that are skipped at any depth.
 const PASSED_OVER: [&str; 6] = ["target", ".git", "data", "generated", "node_modules", "released"];
 
 /// A text file.
 #[derive(Debug, Clone)]
 pub struct Text {
-    /// From the root of the repository.
+    /// The path, relative to the repository root.
     pub path: PathBuf,
-    /// All of it.
+    /// The file's contents.
     pub text: String,
 }
 
-/// Everything that the rules look at.
+/// The input of all checks.
 #[derive(Debug, Default)]
 pub struct Repository {
     /// Every text file, Rust or not.
     pub texts: Vec<Text>,
-    /// The Rust files, taken apart.
+    /// The parsed Rust files.
     pub sources: Vec<Source>,
-    /// Files that aren't text: pictures.
+    /// The paths of binary files, such as images.
     pub others: Vec<PathBuf>,
 }
 
 impl Repository {
-    /// Reads the repository that this crate stands in.
+    /// Reads the repository that contains this crate.
     ///
     /// # Panics
-    /// Where a file can't be read.
+    /// If a file cannot be read.
     #[must_use]
     pub fn read() -> Self {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"))
             .ancestors()
             .nth(2)
-            .expect("the crate lies two folders below the root")
+            .expect("the crate is two levels below the repository root")
             .to_path_buf();
         let mut paths = Vec::new();
         walk(&root, &mut paths);
@@ -48,7 +47,7 @@ impl Repository {
         let mut repository = Self::default();
         for path in paths {
             let bytes = fs::read(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-            let path = path.strip_prefix(&root).expect("found below the root").to_path_buf();
+            let path = path.strip_prefix(&root).expect("the path is below the root").to_path_buf();
             let Ok(text) = String::from_utf8(bytes) else {
                 repository.others.push(path);
                 continue;
@@ -58,11 +57,11 @@ impl Repository {
             }
             repository.texts.push(Text { path, text });
         }
-        assert!(repository.sources.len() > 10, "{} holds no sources", root.display());
+        assert!(repository.sources.len() > 10, "{} contains too few Rust files", root.display());
         repository
     }
 
-    /// The text files of this name, e.g. `Cargo.toml`.
+    /// Returns the text files with this file name, such as `Cargo.toml`.
     pub fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Text> {
         self.texts.iter().filter(move |text| text.path.file_name().is_some_and(|n| n == name))
     }

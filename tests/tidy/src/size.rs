@@ -1,5 +1,4 @@
-//! Sizes that a person can hold in mind: of a crate and of a function. That of a file is in
-//! [`form`](crate::form).
+//! Size limits for crates and functions. The limit for files is in [`form`](crate::form).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,12 +6,12 @@ use std::path::PathBuf;
 use crate::Finding;
 use crate::source::Source;
 
-/// The largest crate, in lines without its tests.
+/// The maximum size of a crate, in lines, excluding tests.
 pub const CRATE_LINES_MAX: usize = 12_000;
-/// The longest function, in lines.
+/// The maximum length of a function, in lines.
 pub const FUNCTION_LINES_MAX: usize = 70;
 
-/// Crates that are larger than what one person knows.
+/// Finds crates larger than [`CRATE_LINES_MAX`].
 #[must_use]
 pub fn large_crates(sources: &[Source]) -> Vec<Finding> {
     let mut crates: BTreeMap<PathBuf, usize> = BTreeMap::new();
@@ -25,13 +24,13 @@ pub fn large_crates(sources: &[Source]) -> Vec<Finding> {
     large
         .map(|(folder, lines)| {
             let message =
-                format!("a crate of {lines} lines, at most {CRATE_LINES_MAX}: make two of it");
+                format!("{lines} lines exceed the limit of {CRATE_LINES_MAX}: split the crate");
             Finding::new(folder, 1, message)
         })
         .collect()
 }
 
-/// Functions of the product that don't fit on a screen.
+/// Finds non-test functions longer than [`FUNCTION_LINES_MAX`].
 #[must_use]
 pub fn long_functions(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -41,7 +40,7 @@ pub fn long_functions(sources: &[Source]) -> Vec<Finding> {
             let lines = source.end_of_item(number) + 1 - number;
             if lines > FUNCTION_LINES_MAX {
                 let message = format!(
-                    "`{name}` has {lines} lines, at most {FUNCTION_LINES_MAX}: name its steps"
+                    "`{name}` has {lines} lines, above the limit of {FUNCTION_LINES_MAX}: split it"
                 );
                 findings.push(Finding::new(&source.path, number, message));
             }
@@ -50,7 +49,7 @@ pub fn long_functions(sources: &[Source]) -> Vec<Finding> {
     findings
 }
 
-/// The name of the function that a line opens.
+/// Returns the name of the function that a line declares.
 fn function_in(code: &str) -> Option<&str> {
     let (before, after) = code.split_once("fn ")?;
     let is_word = before.chars().next_back().is_none_or(char::is_whitespace);

@@ -1,8 +1,8 @@
-//! One Rust file, taken apart just far enough for the rules: for every line its code without
-//! comments and without what stands in strings, its comments, and whether it belongs to tests.
+//! Splits each line of a Rust file into code (without string contents) and comments, and marks test
+//! code.
 //!
-//! Not a parser of Rust. It knows comments (nested ones too), strings (raw ones too), character
-//! literals and braces.
+//! This is not a Rust parser. It recognizes only comments (including nested ones), strings
+//! (including raw ones), character literals and braces.
 
 use std::path::{Path, PathBuf};
 
@@ -11,27 +11,27 @@ mod lexer;
 /// One line of a file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Line {
-    /// As it is written.
+    /// The unmodified text of the line.
     pub text: String,
-    /// Its code; what is inside of strings and characters is left out, their quotes stay.
+    /// The code of the line. String and character literals are reduced to their quotes.
     pub code: String,
-    /// Its comments with their slashes.
+    /// The comments of the line, including their delimiters.
     pub comment: String,
-    /// Compiled for tests only.
+    /// Whether the line is compiled only for tests.
     pub is_test: bool,
 }
 
 /// One Rust file.
 #[derive(Debug, Clone)]
 pub struct Source {
-    /// From the root of the repository.
+    /// The path, relative to the repository root.
     pub path: PathBuf,
-    /// Its lines, in order.
+    /// The file's lines, in order.
     pub lines: Vec<Line>,
 }
 
 impl Source {
-    /// Takes a file apart.
+    /// Parses the text of a file.
     #[must_use]
     pub fn parse(path: PathBuf, text: &str) -> Self {
         let mut lines = lexer::lines(text);
@@ -43,13 +43,13 @@ impl Source {
         Self { path, lines }
     }
 
-    /// The lines that are compiled into the product, with their numbers from 1.
+    /// Returns the non-test lines with their 1-based line numbers.
     pub fn product_lines(&self) -> impl Iterator<Item = (usize, &Line)> {
         self.numbered().filter(|(_, line)| !line.is_test)
     }
 
-    /// The folder of the crate that it is part of, and the names from the crate's root to its
-    /// module; none for files beside a folder `src`.
+    /// Returns the directory of the file's crate and the file's module path, or `None` if the file
+    /// is not under a `src` directory.
     #[must_use]
     pub fn place_in_crate(&self) -> Option<(PathBuf, Vec<String>)> {
         let parts: Vec<String> =
@@ -65,28 +65,28 @@ impl Source {
         Some((parts[..src].iter().collect(), module))
     }
 
-    /// The line, from 1, on which the item ends that begins on a line: with its closing brace or
-    /// semicolon.
+    /// Returns the 1-based line of the closing brace or semicolon of the item that starts on
+    /// `line`.
     #[must_use]
     pub fn end_of_item(&self, line: usize) -> usize {
         end_of_item(&self.lines, line - 1) + 1
     }
 
-    /// All lines with their numbers from 1.
+    /// Returns all lines with their 1-based line numbers.
     pub fn numbered(&self) -> impl Iterator<Item = (usize, &Line)> {
         self.lines.iter().enumerate().map(|(index, line)| (index + 1, line))
     }
 }
 
-/// Whether all of a file is tests: those in a folder `tests` or `benches`, and the siblings that a
-/// module puts its tests in.
+/// Returns whether a file contains only tests: it is under `tests` or `benches`, or is named
+/// `tests.rs`, `*_test.rs` or `*_tests.rs`.
 fn is_test_file(path: &Path) -> bool {
     let in_tests = path.iter().any(|part| part == "tests" || part == "benches");
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     in_tests || stem == "tests" || stem.ends_with("_test") || stem.ends_with("_tests")
 }
 
-/// Marks what follows a `#[cfg(test)]`: one item, to its closing brace or semicolon.
+/// Marks the item after each `#[cfg(test)]` as test code, up to its closing brace or semicolon.
 fn mark_test_modules(lines: &mut [Line]) {
     let mut at = 0;
     while at < lines.len() {
@@ -101,7 +101,7 @@ fn mark_test_modules(lines: &mut [Line]) {
 
 fn end_of_item(lines: &[Line], start: usize) -> usize {
     let mut depth = 0_usize;
-    // Of parentheses and brackets: `[u8; 4]` ends nothing.
+    // Depth of parentheses and brackets: the semicolon in `[u8; 4]` does not end an item.
     let mut inner = 0_usize;
     for (index, line) in lines.iter().enumerate().skip(start) {
         for letter in line.code.chars() {

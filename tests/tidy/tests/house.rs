@@ -1,4 +1,4 @@
-//! The house rules, on this repository.
+//! Runs the repository checks on this repository.
 
 use kontiki_tidy::repository::Repository;
 use kontiki_tidy::{
@@ -25,6 +25,11 @@ fn modules_say_what_they_are() {
     let repository = Repository::read();
     report(form::missing_headers(&repository.sources));
     report(form::empty_names(&repository.sources));
+}
+
+#[test]
+fn doc_comments_name_their_subject() {
+    report(form::vague_doc_comments(&Repository::read().sources));
 }
 
 #[test]
@@ -76,16 +81,20 @@ fn the_contract_only_grows() {
     let now = contract::lines(kontiki_proto::DESCRIPTORS, "kontiki.v1");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/contract/kontiki.v1.txt");
     if std::env::var_os("KONTIKI_FREEZE_CONTRACT").is_some() {
-        std::fs::write(path, now.join("\n") + "\n").expect("the file can be written");
+        std::fs::write(path, now.join("\n") + "\n").expect("the contract file is writable");
     }
-    let frozen = std::fs::read_to_string(path).expect("the frozen contract is there");
+    let frozen = std::fs::read_to_string(path).expect("the frozen contract exists");
     let frozen: Vec<&str> = frozen.lines().collect();
     let (gone, new) = contract::compare(&frozen, &now);
-    assert!(gone.is_empty(), "clients depend on these lines of {path}:\n{}", gone.join("\n"));
+    assert!(
+        gone.is_empty(),
+        "removed or changed lines of {path} that clients depend on:\n{}",
+        gone.join("\n")
+    );
     assert!(
         new.is_empty(),
-        "new in the contract; when it is right, run this test once with KONTIKI_FREEZE_CONTRACT=1 \
-         and commit {path}:\n{}",
+        "new contract lines; if they are intended, run this test once with \
+         KONTIKI_FREEZE_CONTRACT=1 and commit {path}:\n{}",
         new.join("\n")
     );
 }

@@ -1,4 +1,5 @@
-//! Moves the restored rows of a data shard into a new [era](crate::era).
+//! Moves the restored rows of a data shard into a new [era](crate::era), the period from one
+//! restore to the next.
 
 use bytes::Bytes;
 use kontiki_state_core::merged::Merged;
@@ -12,10 +13,10 @@ use crate::partition::{PartitionState, Position};
 use crate::queue::QueueState;
 use crate::restore::QueueEnds;
 
-/// Rows read in one step.
+/// Limit of one scan.
 const STEP: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
-/// The next offset of each queue that has ever had a message.
+/// Returns the next offset of each queue that has ever stored a message.
 pub(super) fn queue_ends(
     view: &dyn View,
     batch: &WriteBatch,
@@ -45,14 +46,15 @@ pub(super) fn enter(
     each(&rows, key::queue::queues(space), |row_key, value| {
         let mut state = QueueState::decode(shard, value)?;
         state.next_lease = state.next_lease.max(era.first_sequence());
-        // It belongs to consumers and a term of the old cluster.
+        // The demand refers to consumers and a Raft term of the old cluster.
         state.demand = None;
         changed.push((row_key.clone(), state.encode()));
         Ok(())
     })?;
     each(&rows, key::all_positions(space), |row_key, value| {
-        // It contains a Raft term. Terms restart here, so it would fence every new consumer.
-        // These rows were not checked on their way in, and a bad one must not stop the replicas.
+        // The generation contains a Raft term. Terms restart in this cluster, so the old generation
+        // would fence every new consumer. These rows were not validated during the restore, and a
+        // corrupt one must not stop the replicas.
         let position = Position::decode(shard, value).ok();
         if let Some(position) = position.filter(|position| position.generation != 0) {
             changed.push((row_key.clone(), Position { generation: 0, ..position }.encode()));

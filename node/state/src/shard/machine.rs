@@ -1,4 +1,4 @@
-//! The state machine of a shard, of whichever kind it is.
+//! The state machine of a shard: either the catalog or a data shard.
 
 use bytes::Bytes;
 use kontiki_state_core::apply::Context;
@@ -27,26 +27,26 @@ pub struct Effects {
     pub data: Vec<Effect>,
 }
 
-/// What the Raft layer drives.
+/// The state machine that the Raft layer drives.
 ///
-/// The state runs ahead of the engine until the batch is written: concurrent readers use
-/// [`crate::partition::read`] on rows instead.
+/// Its in-memory state is ahead of the storage engine until the write batch is stored, so
+/// concurrent readers read rows with [`crate::partition::read`] instead.
 #[derive(Debug, Clone)]
 pub enum ShardMachine {
-    /// Of shard 0.
+    /// The catalog, on shard 0.
     Catalog(Catalog),
-    /// Of any other shard.
+    /// The partitions and queues of a data shard.
     Partitions(Partitions, Queues),
-    /// Of any other shard, while it takes the rows of a backup.
+    /// A data shard that is being restored from a backup.
     Restoring(Restoring),
 }
 
 impl ShardMachine {
-    /// Reads the state of a shard from its rows; the shard's id says which kind it is. To be
-    /// called at the start, and again whenever the rows were replaced by a snapshot.
+    /// Loads a shard's state from its rows; the shard ID determines the kind of machine. Call this
+    /// at startup and whenever a snapshot has replaced the rows.
     ///
     /// # Errors
-    /// Of storage.
+    /// Returns storage errors.
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         Ok(if space.shard == ShardId::CATALOG {
             Self::Catalog(Catalog::load(view, space)?)
@@ -57,15 +57,15 @@ impl ShardMachine {
         })
     }
 
-    /// Applies one committed command and returns the bytes of its [`Outcome`].
+    /// Applies one committed command and returns its encoded [`Outcome`].
     ///
-    /// `view` and `batch` together must show every earlier command: while a batch is not in the
-    /// engine, it is the one to hand in again, or replicas that batch differently diverge. A
-    /// payload that no row refers to afterwards (of a batch that was refused, or stored before) is
+    /// `view` and `batch` together must contain the changes of every earlier command: pass the same
+    /// batch until it has been written to the engine, or replicas that batch differently diverge. A
+    /// payload that no row refers to afterwards (that of a rejected or duplicate record batch) is
     /// not acquired.
     ///
     /// # Errors
-    /// Of storage: the replica must stop, or be loaded again.
+    /// Returns storage errors. The replica must then stop or reload its state.
     pub fn apply(
         &mut self,
         view: &dyn View,
@@ -120,7 +120,7 @@ impl ShardMachine {
         Ok(encode_outcome(&outcome))
     }
 
-    /// The feature level of the state, if it has one yet.
+    /// Returns the feature level of the state, if it has one yet.
     pub fn feature_level(&self) -> Option<FeatureLevel> {
         match self {
             Self::Catalog(catalog) => catalog.cluster().map(|cluster| cluster.feature_level),
@@ -129,7 +129,7 @@ impl ShardMachine {
         }
     }
 
-    /// The catalog, if this is its shard.
+    /// Returns the catalog, if this is the catalog shard.
     pub fn catalog(&self) -> Option<&Catalog> {
         match self {
             Self::Catalog(catalog) => Some(catalog),
@@ -137,7 +137,7 @@ impl ShardMachine {
         }
     }
 
-    /// The partitions, if this is one of their shards and serves them.
+    /// Returns the partitions, if this is a data shard that is not being restored.
     pub fn partitions(&self) -> Option<&Partitions> {
         match self {
             Self::Catalog(_) | Self::Restoring(_) => None,
@@ -145,7 +145,7 @@ impl ShardMachine {
         }
     }
 
-    /// The queues among the [partitions](Self::partitions).
+    /// Returns the queues among the [partitions](Self::partitions).
     pub fn queues(&self) -> Option<&Queues> {
         match self {
             Self::Catalog(_) | Self::Restoring(_) => None,
@@ -154,7 +154,7 @@ impl ShardMachine {
     }
 }
 
-/// To be called before each command of a data shard: its machines share one batch.
+/// Must be called before each command of a data shard, because its machines share one write batch.
 fn begin(partitions: &mut Partitions, queues: &mut Queues, batch: &WriteBatch) {
     partitions.begin(batch);
     queues.begin(batch);

@@ -1,8 +1,8 @@
-//! What a shard's Raft log carries: commands and replies of either kind of machine, as bytes, and
-//! the machine that they are for.
+//! The encoding of the commands and replies in a shard's Raft log, and the machine that applies
+//! them.
 //!
-//! The Raft layer sees only bytes and [`ShardMachine`]; which of the two machines a shard has is
-//! decided by its id alone.
+//! The Raft layer sees only bytes and [`ShardMachine`]. The shard ID alone determines whether a
+//! shard runs the catalog or the data machine.
 
 mod era;
 mod machine;
@@ -18,43 +18,43 @@ use crate::rejection::Rejection;
 use crate::restore::{Restore, Restored};
 use crate::{catalog, group, partition, queue};
 
-/// The version byte in front of a command.
+/// The version byte that precedes an encoded command.
 pub const COMMAND_VERSION: u8 = 1;
-/// The version byte in front of a reply.
+/// The version byte that precedes an encoded reply.
 pub const REPLY_VERSION: u8 = 1;
 
-/// A command of either machine.
+/// A command for the catalog or a data shard.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Command {
-    /// For the partitions of a data shard.
+    /// A command for the partitions of a data shard.
     #[n(0)]
     Partition(#[n(0)] partition::Command),
-    /// For the catalog.
+    /// A command for the catalog.
     #[n(1)]
     Catalog(#[n(0)] catalog::Command),
-    /// For a queue of a data shard.
+    /// A command for a queue of a data shard.
     #[n(2)]
     Queue(#[n(0)] queue::Command),
-    /// For either machine, while a backup is restored; from the feature level
-    /// [`RESTORE`](crate::catalog::FeatureLevel::RESTORE) on.
+    /// A step of a restore from a backup, for any shard. Requires feature level
+    /// [`RESTORE`](crate::catalog::FeatureLevel::RESTORE).
     #[n(3)]
     Restore(#[n(0)] Restore),
-    /// For a consumer group of a data shard; from the feature level
-    /// [`GROUPS`](crate::catalog::FeatureLevel::GROUPS) on.
+    /// A command for a consumer group of a data shard. Requires feature level
+    /// [`GROUPS`](crate::catalog::FeatureLevel::GROUPS).
     #[n(4)]
     Group(#[n(0)] group::Command),
 }
 
 impl Command {
-    /// The bytes to propose.
+    /// Encodes the command for a Raft proposal.
     pub fn encode(&self) -> Bytes {
         codec::encode(COMMAND_VERSION, self)
     }
 
-    /// Reads what [`Command::encode`] wrote.
+    /// Decodes the output of [`Command::encode`].
     ///
     /// # Errors
-    /// [`Undecodable`]: the bytes are damaged or a newer release wrote them.
+    /// [`Undecodable`]: the bytes are corrupt or were written by a newer release.
     pub fn decode(bytes: &[u8]) -> Result<Self, Undecodable> {
         codec::decode(COMMAND_VERSION, bytes)
     }
@@ -90,27 +90,27 @@ impl From<Restore> for Command {
     }
 }
 
-/// The answer of either machine.
+/// The reply to a [`Command`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Reply {
-    /// Of the partitions of a data shard.
+    /// The reply to a partition command.
     #[n(0)]
     Partition(#[n(0)] partition::Reply),
-    /// Of the catalog.
+    /// The reply to a catalog command.
     #[n(1)]
     Catalog(#[n(0)] catalog::Reply),
-    /// Of a queue of a data shard.
+    /// The reply to a queue command.
     #[n(2)]
     Queue(#[n(0)] queue::Reply),
-    /// Of either machine, while a backup is restored.
+    /// The progress of a restore from a backup.
     #[n(3)]
     Restored(#[n(0)] Restored),
-    /// Of a consumer group of a data shard.
+    /// The reply to a consumer group command.
     #[n(4)]
     Group(#[n(0)] group::Reply),
 }
 
-/// What became of a command: done, or refused.
+/// The result of applying a command: a reply or a rejection.
 pub type Outcome = Result<Reply, Rejection>;
 
 #[derive(Encode)]
@@ -129,7 +129,7 @@ enum OutcomeOwned {
     Refused(#[n(0)] Rejection),
 }
 
-/// The bytes of an outcome.
+/// Encodes an outcome.
 pub fn encode_outcome(outcome: &Outcome) -> Bytes {
     let outcome = match outcome {
         Ok(reply) => OutcomeRef::Done(reply),
@@ -138,10 +138,10 @@ pub fn encode_outcome(outcome: &Outcome) -> Bytes {
     codec::encode(REPLY_VERSION, &outcome)
 }
 
-/// Reads what [`encode_outcome`] wrote: the reply bytes that the Raft layer hands back.
+/// Decodes the output of [`encode_outcome`], which the Raft layer returns to the proposer.
 ///
 /// # Errors
-/// [`Undecodable`]: the bytes are damaged or a newer release wrote them.
+/// [`Undecodable`]: the bytes are corrupt or were written by a newer release.
 pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, Undecodable> {
     Ok(match codec::decode(REPLY_VERSION, bytes)? {
         OutcomeOwned::Done(reply) => Ok(reply),

@@ -1,8 +1,8 @@
-//! A data shard takes the rows of a backup, and becomes what they say.
+//! Restores a data shard from the rows of a backup.
 //!
-//! Rows go where they will stay, but nobody sees them before the end: until then the shard refuses
-//! everything else. What belonged to the Raft group of the other cluster is changed on the way: its
-//! terms, which begin anew here.
+//! Rows are written to their final keys but are not visible until the restore finishes; until then
+//! the shard rejects all other commands. Raft terms of the old cluster are removed from the rows,
+//! because terms restart in this cluster.
 
 use bytes::Bytes;
 use kontiki_state_core::apply::Context;
@@ -22,7 +22,7 @@ use crate::queue::Queues;
 use crate::rejection::Rejection;
 use crate::restore::{Progress, Restore, Restored, RestoredRow, Step, unreadable};
 
-/// A data shard that takes the rows of a backup.
+/// The state of a data shard that is being restored from a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Restoring {
     pub(super) space: Space,
@@ -30,7 +30,7 @@ pub struct Restoring {
 }
 
 impl Restoring {
-    /// What the rows say; `None`: nothing is being restored.
+    /// Loads the restore state from the shard's rows; `None` if no restore is in progress.
     pub(super) fn load(view: &dyn View, space: Space) -> Result<Option<Self>, Error> {
         let progress = progress(view, space)?;
         let under_way = progress.filter(|progress| !progress.done.finished);
@@ -38,10 +38,10 @@ impl Restoring {
     }
 }
 
-/// Whether the rows of a shard are those of a backup that is still coming in.
+/// Returns whether a restore of the shard is in progress.
 ///
 /// # Errors
-/// Of storage.
+/// Returns storage errors.
 pub fn is_restoring(view: &dyn View, space: Space) -> Result<bool, Error> {
     Ok(Restoring::load(view, space)?.is_some())
 }
@@ -76,10 +76,11 @@ pub(super) fn apply(
         (Step::Begin, _) => {
             let is_used = |shard: &Partitions| shard.iter().next().is_some() || shard.floor().0 > 0;
             if machine.partitions().is_some_and(is_used) {
-                let text = format!("shard {} is not empty: found a new cluster", space.shard);
+                let text =
+                    format!("shard {} is not empty: restore into a new cluster", space.shard);
                 return Ok(Err(Rejection::NotRestorable(text)));
             }
-            // It comes with the backup, or is the first one.
+            // The backup contains the feature level; if it does not, level 1 applies.
             batch.delete(Family::State, key::level(space));
             *machine = ShardMachine::Restoring(Restoring { space, progress });
         }
@@ -106,7 +107,7 @@ pub(super) fn apply(
     Ok(Ok(progress.done))
 }
 
-/// A row as it is stored here.
+/// A row of a backup, converted for storage in this shard.
 struct Taken {
     key: Bytes,
     value: Bytes,
@@ -122,7 +123,7 @@ impl Taken {
     }
 }
 
-/// All of the rows, or none.
+/// Converts the rows of one backup part. Fails if any of them is invalid.
 fn take(
     space: Space,
     rows: &[RestoredRow],
@@ -132,10 +133,10 @@ fn take(
     let mut taken = Vec::with_capacity(rows.len());
     for row in rows {
         if !key::is_backed_up(&row.key) {
-            return Err(unreadable("of a kind that no backup has"));
+            return Err(unreadable("of a type that backups do not contain"));
         }
         let payload = match row.payload {
-            true => Some(payloads.next().ok_or_else(|| unreadable("without its payload"))?),
+            true => Some(payloads.next().ok_or_else(|| unreadable("missing its payload"))?),
             false => None,
         };
         taken.push(one(space, row, payload)?);
@@ -147,11 +148,12 @@ fn one(space: Space, row: &RestoredRow, payload: Option<&PayloadRef>) -> Result<
     let full = key::with_space(space, &row.key);
     let value = Bytes::copy_from_slice(&row.value);
     if key::owns_payload(&full) {
-        let mut batch = BatchRow::decode(&value).map_err(|_| unreadable("a record batch"))?;
+        let mut batch =
+            BatchRow::decode(&value).map_err(|_| unreadable("a corrupt record batch"))?;
         match (&batch.payload, payload) {
             (_, Some(payload)) => batch.payload = payload.clone(),
             (PayloadRef::Inline(_), None) => {}
-            (PayloadRef::Stored(_), None) => return Err(unreadable("without its payload")),
+            (PayloadRef::Stored(_), None) => return Err(unreadable("missing its payload")),
         }
         batch.leader_epoch = 0;
         let (value, payload) = (batch.encode(), Some(batch.payload));
@@ -159,18 +161,19 @@ fn one(space: Space, row: &RestoredRow, payload: Option<&PayloadRef>) -> Result<
     }
     let value = if key::partitions(space).contains(&full) {
         let state = PartitionState::decode(space.shard, &value);
-        let mut state = state.map_err(|_| unreadable("a partition"))?;
+        let mut state = state.map_err(|_| unreadable("a corrupt partition"))?;
         if !state.epochs.is_empty() {
             state.epochs = vec![EpochStart { term: 0, start: Offset(0) }];
         }
         state.encode()
     } else if key::group::row_of(&full) == Some(key::group::Row::Committed) {
-        // Kafka's clients compare this epoch with those of records and leaders.
+        // Kafka clients compare this epoch with the epochs of records and leaders, which restart.
         let committed = Committed::decode(space.shard, &value);
-        Committed { leader_epoch: None, ..committed.map_err(|_| unreadable("an offset"))? }.encode()
+        Committed { leader_epoch: None, ..committed.map_err(|_| unreadable("a corrupt offset"))? }
+            .encode()
     } else {
         for check in [Partitions::check_row, group::check_row, Queues::check_row] {
-            check(space, &full, &value).map_err(|_| unreadable("of a shard"))?;
+            check(space, &full, &value).map_err(|_| unreadable("corrupt"))?;
         }
         value
     };

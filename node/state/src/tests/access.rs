@@ -1,4 +1,4 @@
-//! Users, roles and rules: rows of the catalog.
+//! Tests of users, roles and access rules in the catalog.
 
 use std::fmt::Write as _;
 
@@ -57,7 +57,7 @@ fn rule(who: Who) -> Rule {
     Rule { who, allow: true, rights, kind: Some(Kind::Queue), names }
 }
 
-/// The number of the refusal; 0: done.
+/// Applies `command` and returns its rejection code, or 0 on success.
 fn code(shard: &mut Shard, command: Command) -> u16 {
     shard.apply(command, &[]).err().map_or(0, |refusal: Rejection| refusal.code())
 }
@@ -74,7 +74,7 @@ fn a_user_is_created_once_and_by_the_same_command_again() {
     }
     shard.reload();
     let access = shard.machine.catalog().unwrap().access();
-    let ann = access.user("ann").expect("she is there");
+    let ann = access.user("ann").expect("the user was created");
     assert_eq!(ann.roles, [ADMINISTRATOR, "reader"]);
     assert_eq!(access.users_after("").count(), 1);
     let shown = format!("{ann:?}");
@@ -97,7 +97,7 @@ fn what_is_altered_is_what_was_said() {
     assert_eq!(code(&mut shard, Command::AlterUser(limited)), 0);
     shard.reload();
     let access = shard.machine.catalog().unwrap().access();
-    let ann = access.user_with_key("K1").expect("it is hers");
+    let ann = access.user_with_key("K1").expect("the key was added");
     assert_eq!((ann.roles.len(), ann.keys.len(), ann.disabled, ann.quota), (1, 1, true, quota));
     let gone = AlterUser { remove_key: Some("K1".to_owned()), ..alter("ann") };
     assert_eq!(code(&mut shard, Command::AlterUser(gone.clone())), 0);
@@ -139,9 +139,9 @@ fn a_rule_is_there_once() {
     let (first, existed) = added(Who::Everybody);
     assert!(!existed);
     assert_eq!(added(Who::Everybody), (first, true));
-    assert_ne!(added(Who::User("ann".to_owned())).0, first, "she needs no row");
+    assert_ne!(added(Who::User("ann".to_owned())).0, first, "the user need not exist");
     let administrator = Who::Role(ADMINISTRATOR.to_owned());
-    assert_eq!(code(&mut shard, add(administrator)), 3, "it would do nothing");
+    assert_eq!(code(&mut shard, add(administrator)), 3, "the rule would have no effect");
     let nothing = Rule { rights: Rights::default(), ..rule(Who::Everybody) };
     assert_eq!(code(&mut shard, Command::AddRule { rule: nothing }), 3);
 }
@@ -154,7 +154,7 @@ fn older_nodes_are_told_nothing_of_users() {
     assert_eq!(refused, Rejection::Access(level));
 }
 
-/// The bytes of version 1: a line that changes breaks every log that was ever written.
+/// Frozen encodings of version 1: changing a line breaks every existing log.
 #[test]
 fn the_bytes_stay() {
     let quota = Quota { connections: 1, requests_per_s: 2, bytes_per_s: 70_000 };
@@ -185,7 +185,7 @@ fn the_bytes_stay() {
         let bytes = command.encode();
         assert_eq!(shard::Command::decode(&bytes), Ok(command.clone()));
         writeln!(text, "command {}", hex(&bytes)).unwrap();
-        let shard::Command::Catalog(command) = command else { panic!("it is the catalog's") };
+        let shard::Command::Catalog(command) = command else { panic!("not a catalog command") };
         let outcome = shard.apply(command, &[]);
         writeln!(text, "outcome {}", hex(&encode_outcome(&outcome))).unwrap();
     }
@@ -202,5 +202,5 @@ fn the_bytes_stay() {
         }
     }
     let frozen = include_str!("access.txt");
-    assert!(text == frozen, "the bytes are\n\n{text}");
+    assert!(text == frozen, "the encoding changed to:\n\n{text}");
 }

@@ -1,4 +1,4 @@
-//! What may be declared and bound, what goes with what, and the bytes of it.
+//! Tests of exchanges and bindings: validation, cascading deletes and frozen encodings.
 
 use std::fmt::Write as _;
 
@@ -71,7 +71,7 @@ fn catalog_with(limits: Limits) -> Shard {
     catalog_at(FeatureLevel::NEWEST, limits)
 }
 
-/// Topic 1 is a queue, topic 2 a log, topic 3 a queue.
+/// Returns a catalog with three exchanges, two queues (topics 1 and 3) and a log (topic 2).
 fn catalog_at(level: FeatureLevel, limits: Limits) -> Shard {
     let mut shard = Shard::new(0);
     for command in [
@@ -110,7 +110,7 @@ fn changed(shard: &mut Shard, command: Command) -> bool {
 fn refused(shard: &mut Shard, command: Command) -> Rejection {
     let before = shard.hash();
     let refused = shard.apply(command, &[]).unwrap_err();
-    assert_eq!(shard.hash(), before, "a refused command left a trace");
+    assert_eq!(shard.hash(), before, "a rejected command changed the state");
     refused
 }
 
@@ -167,7 +167,7 @@ fn a_binding_is_there_once_and_with_one_filter() {
     assert!(changed(&mut shard, Command::Bind(bind)));
 }
 
-/// From one exchange to another, for some messages.
+/// Returns a command that binds two exchanges with a CEL filter.
 fn filtered(source: &str, destination: &str, text: &str) -> Command {
     let route = route(source, Destination::Exchange(destination.to_owned()), "");
     let filter = Some(FilterText { language: Language::Cel, text: text.to_owned() });
@@ -186,7 +186,7 @@ fn filters_between_exchanges_wait_for_their_feature_level() {
     assert!(changed(&mut shard, filtered("all", "direct", "body.n > 1")));
     assert!(!changed(&mut shard, filtered("all", "direct", "body.n > 1")));
     assert_eq!(refused(&mut shard, filtered("all", "direct", "body.n > 2")).code(), 266);
-    // It is a way like others.
+    // A filtered binding counts for loop detection like any other.
     assert_eq!(refused(&mut shard, filtered("direct", "all", "body.n > 1")).code(), 264);
     assert_eq!(refused(&mut shard, to_exchange("direct", "all")).code(), 264);
     assert_eq!(refused(&mut shard, filtered("all", "topics", "")).code(), 3);
@@ -235,7 +235,7 @@ fn loops_of_exchanges_are_refused_while_a_node_may_not_follow_them() {
     let mut shard = catalog_at(FeatureLevel::GROUPS, Limits::default());
     assert!(changed(&mut shard, to_exchange("direct", "topics")));
     assert!(changed(&mut shard, to_exchange("topics", "all")));
-    // Two ways to the same exchange are no loop.
+    // Two paths to the same exchange are not a loop.
     assert!(changed(&mut shard, to_exchange("direct", "all")));
     let path = |path: &[&str]| {
         let path = path.iter().map(|name| (*name).to_owned()).collect();
@@ -326,7 +326,7 @@ fn suspended_subscriptions_are_set_apart_and_named_at_the_limit() {
     assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(1) }), (1, 0));
     let refusal = refused(&mut shard, to_queue("direct", 3, "a")).to_string();
     assert!(refusal.contains("2 bindings (1 of them SNS subscriptions"), "{refusal}");
-    // A topic takes the name without resuming the subscription, as a queue with a policy does.
+    // A topic of the same name does not resume the subscription; nor does a queue with a policy.
     assert_eq!(counts_after(&mut shard, topic("jobs", None)), (1, 1));
     assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(4) }), (1, 0));
     assert_eq!(counts_after(&mut shard, topic("jobs", Some(QueueSettings::default()))), (2, 0));
@@ -401,7 +401,7 @@ fn a_chain_of_auto_delete_exchanges_goes_with_its_last_queue() {
     }
 }
 
-/// A change here breaks what is stored.
+/// Changing these bytes breaks existing data.
 #[test]
 fn parameters_keep_their_bytes() {
     let (mut shard, command) = (catalog(), parameter(Component::Policy, "/", "p"));
@@ -413,7 +413,7 @@ fn parameters_keep_their_bytes() {
     assert_eq!((&key[9..], &value[1..]), (&b"\x02/\0p"[..], &row[..]));
 }
 
-/// A line that changes here breaks logs that were written: add lines, don't edit them.
+/// Changing a line of the frozen file breaks existing logs: add lines, never edit them.
 #[test]
 fn commands_rows_and_refusals_keep_their_bytes() {
     let hash = ExchangeKind::ConsistentHash { header: Some("h".to_owned()) };
@@ -460,5 +460,5 @@ fn commands_rows_and_refusals_keep_their_bytes() {
     let refusal = refused(&mut shard, to_exchange("all", "nowhere"));
     writeln!(text, "refusal {}", hex(&refusal.encode())).unwrap();
     let frozen = include_str!("exchanges.txt");
-    assert!(text == frozen, "the bytes are\n\n{text}");
+    assert!(text == frozen, "the encoding changed to:\n\n{text}");
 }

@@ -1,4 +1,4 @@
-//! A shard for tests: the machine, rows in a map, and scripts that a person can read.
+//! Test fixture: a shard's state machine over in-memory rows, driven directly or by golden scripts.
 
 mod access;
 mod exchanges;
@@ -31,7 +31,7 @@ pub(crate) struct Shard {
     pub batch: WriteBatch,
     pub effects: Effects,
     pub stamp: Stamp,
-    /// Gives each stored payload its own place.
+    /// Number of stored payloads; used to give each one a distinct location.
     pub stored: u32,
 }
 
@@ -73,19 +73,19 @@ impl Shard {
         let loaded = ShardMachine::load(&self.rows, self.space).unwrap();
         match (&loaded, &self.machine) {
             (ShardMachine::Catalog(loaded), ShardMachine::Catalog(known)) => {
-                assert_eq!(loaded, known, "the rows tell another story than the machine");
+                assert_eq!(loaded, known, "the reloaded state differs from the in-memory state");
             }
             (
                 ShardMachine::Partitions(loaded, loaded_queues),
                 ShardMachine::Partitions(known, known_queues),
             ) => {
                 let same = loaded.same(known) && loaded_queues.same(known_queues);
-                assert!(same, "the rows tell another story than the machine");
+                assert!(same, "the reloaded state differs from the in-memory state");
             }
             (ShardMachine::Restoring(loaded), ShardMachine::Restoring(known)) => {
-                assert_eq!(loaded, known, "the rows tell another story than the machine");
+                assert_eq!(loaded, known, "the reloaded state differs from the in-memory state");
             }
-            (_, _) => panic!("other kind"),
+            (_, _) => panic!("the reloaded machine is of a different kind"),
         }
         self.machine = loaded;
     }
@@ -116,7 +116,7 @@ impl Scripted for Shard {
     }
 }
 
-/// A node with plausible addresses.
+/// Returns a node spec with plausible addresses.
 pub(crate) fn spec(node: u32, disk: u8, rack: Option<&str>) -> NodeSpec {
     NodeSpec {
         node: NodeId(node),

@@ -1,4 +1,4 @@
-//! The verbs of partition scripts.
+//! The commands of the partition golden scripts.
 
 use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, SegmentId, TopicId};
@@ -159,7 +159,7 @@ fn read(shard: &mut Shard, words: &Words<'_>) -> Vec<String> {
             let expiry = shard.machine.partitions().unwrap().expiry_due(now);
             format!("retention {retention}, expiry {expiry}")
         }
-        other => panic!("no such verb: {other}"),
+        other => panic!("unknown script command: {other}"),
     };
     words.done();
     vec![answer]

@@ -1,4 +1,4 @@
-//! The rows of a shard go through a backup into a shard of another cluster.
+//! Tests of restoring a shard's rows from a backup into another cluster.
 
 use bytes::Bytes;
 use kontiki_storage::id::{
@@ -28,7 +28,7 @@ use crate::shard::{Outcome, Reply};
 const BACKUP: BackupId = BackupId([7; 16]);
 const PARTITION: PartitionId = PartitionId(7);
 
-/// The parts of a backup, each with its payloads.
+/// Splits a shard's rows into backup parts, each with its payloads.
 fn parts(from: &mut Shard) -> Vec<(Restore, Vec<PayloadRef>)> {
     from.write();
     let rows = from.rows.all();
@@ -40,7 +40,7 @@ fn parts(from: &mut Shard) -> Vec<(Restore, Vec<PayloadRef>)> {
             let row = key::owns_payload(key).then(|| BatchRow::decode(value).unwrap().payload);
             let stored = row.filter(|payload| matches!(payload, PayloadRef::Stored(_)));
             let payload = stored.is_some();
-            // The other node has it elsewhere.
+            // The restoring node stores the payload at a different location.
             payloads.extend(stored.map(|stored| {
                 let PayloadRef::Stored(at) = stored else { panic!("{stored:?}") };
                 PayloadRef::Stored(PayloadLocation { segment: SegmentId(99), ..at })
@@ -61,8 +61,8 @@ fn done(outcome: Outcome) -> Restored {
 }
 
 impl Shard {
-    /// What a backup of this shard makes of a new one. `loads`: that is loaded from its rows after
-    /// every part; otherwise nothing is written before the end.
+    /// Restores a backup of this shard into `new`. With `loads`, `new` is reloaded from its rows
+    /// after every part; otherwise its batch is never written.
     pub(crate) fn restored_into(&mut self, new: Self, loads: bool) -> Self {
         self.restored_in_era(new, loads, None)
     }
@@ -83,7 +83,7 @@ impl Shard {
     }
 }
 
-/// What is the same whatever Raft group it is in.
+/// Returns the partitions without their leader epochs, which depend on the Raft group.
 fn comparable(shard: &Shard) -> Partitions {
     let mut partitions = shard.machine.partitions().unwrap().clone();
     let ids: Vec<PartitionId> = partitions.iter().map(|(id, _)| id).collect();
@@ -148,13 +148,13 @@ fn a_log_goes_on_where_it_was_with_its_producers() {
         let mut old = written();
         let mut new = old.restored_into(Shard::new(1), loads);
         assert!(same(&old, &new));
-        // In the first term of a new group, and with what is not in the engine yet.
+        // Append in the first term of the new Raft group, possibly before the rows are written.
         let again = append(&mut new, 14, PayloadRef::Inline("other".into()));
         assert_eq!((again.duplicate, again.base_offset), (true, Offset(14)));
         let next = append(&mut new, 16, PayloadRef::Inline("small".into()));
         assert_eq!((next.duplicate, next.base_offset), (false, Offset(16)));
         new.reload();
-        assert_eq!(new.rows.live.len(), 4, "each payload has its owner");
+        assert_eq!(new.rows.live.len(), 4, "each payload has an owner row");
         assert!(new.rows.live.keys().all(|at| at.segment == SegmentId(99)));
         assert_eq!(read::level(&new.rows, new.space).unwrap(), FeatureLevel::NEWEST);
     }
@@ -172,7 +172,7 @@ fn until_all_is_there_a_shard_serves_nobody_else() {
         let early = new.apply(Restore::Finish { backup: BACKUP, parts: 99, era: None }, &[]);
         assert!(early.is_err());
         let taken = done(new.apply(part.clone(), &payloads));
-        // Its answer was lost.
+        // A retry after a lost response.
         assert_eq!(done(new.apply(part, &payloads)), taken);
         new.reload();
     }
@@ -291,7 +291,7 @@ fn a_catalog_appears_at_once_in_another_cluster() {
         let cluster = ours.cluster().unwrap();
         assert_eq!((cluster.cluster_id.as_str(), cluster.limits.topics_max), ("new", 77));
         assert_eq!(ours.nodes().count(), 1);
-        assert!(ours.version() > theirs.version(), "ids of subscriptions are made of it");
+        assert!(ours.version() > theirs.version(), "subscription IDs derive from the version");
         assert_eq!((ours.next_topic(), ours.next_producer()), (TopicId(3), ProducerId(51)));
         new.apply(topic("letters", None), &[]).unwrap();
         new.apply(subscription("other"), &[]).unwrap();
@@ -310,7 +310,7 @@ fn only_a_cluster_that_nobody_has_used_takes_a_backup() {
     assert_eq!(new.apply(topic("early", None), &[]), restoring);
     assert_eq!(new.apply(C::AllocateProducerIds { count: 1 }, &[]), restoring);
     assert!(new.machine.catalog().unwrap().is_restoring());
-    // Nodes come and go.
+    // Nodes can still join during a restore.
     new.apply(C::JoinNode(spec(2, 2, None)), &[]).unwrap();
     let none = new.apply(Restore::Finish { backup: BACKUP, parts: 0, era: None }, &[]);
     assert!(matches!(none, Err(Rejection::InvalidArgument { .. })), "{none:?}");

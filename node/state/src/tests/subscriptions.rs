@@ -1,4 +1,4 @@
-//! Durable subscriptions: rows of the catalog, and positions in the shards of the partitions.
+//! Tests of durable subscriptions: their catalog rows, and their positions in the data shards.
 
 use std::fmt::Write as _;
 
@@ -63,7 +63,7 @@ fn created(shard: &mut Shard, create: CreateSubscription) -> Result<(u64, bool),
 fn a_name_is_given_once_and_an_id_never_again() {
     let mut shard = founded();
     assert_eq!(created(&mut shard, create("all", 1)), Ok((2, false)));
-    assert_eq!(created(&mut shard, create("all", 1)), Ok((2, true)), "the same request");
+    assert_eq!(created(&mut shard, create("all", 1)), Ok((2, true)), "a retry");
     let exists = Rejection::SubscriptionExists("all".to_owned());
     assert_eq!(created(&mut shard, create("all", 2)), Err(exists));
     assert_eq!(created(&mut shard, create("more", 2)), Ok((3, false)));
@@ -71,7 +71,7 @@ fn a_name_is_given_once_and_an_id_never_again() {
     assert_eq!(shard.apply(delete(), &[]), Ok(shard::Reply::Catalog(catalog::Reply::Done)));
     let unknown = Rejection::UnknownSubscription("all".to_owned());
     assert_eq!(shard.apply(delete(), &[]), Err(unknown));
-    assert_eq!(created(&mut shard, create("all", 1)), Ok((5, false)), "it is another one");
+    assert_eq!(created(&mut shard, create("all", 1)), Ok((5, false)), "a new subscription");
     shard.reload();
     let catalog = shard.machine.catalog().unwrap();
     let names: Vec<&str> = catalog.subscriptions_after("").map(|row| row.name.as_str()).collect();
@@ -94,7 +94,7 @@ fn what_is_too_long_or_no_name_is_refused() {
     }
 }
 
-/// A partition with ten records.
+/// Returns a shard with one partition of ten records.
 fn written() -> Shard {
     let mut shard = Shard::new(1);
     let create = Command::CreatePartition {
@@ -145,7 +145,7 @@ fn a_position_rises_and_falls_only_where_that_is_asked_for() {
     let mut shard = written();
     let both = vec![at(ONE, 5, false), at(OTHER, 0, false)];
     assert_eq!(changed(&mut shard, Command::CommitPositions(both)), 2);
-    // Later ones of the same command, and of the same batch, count from those before.
+    // Each commit sees the earlier commits of the same command and write batch.
     let some = vec![at(ONE, 4, false), at(ONE, 7, false), at(ONE, 6, false)];
     assert_eq!(changed(&mut shard, Command::CommitPositions(some)), 1);
     assert_eq!(position(&mut shard, ONE), Some(7));
@@ -153,7 +153,7 @@ fn a_position_rises_and_falls_only_where_that_is_asked_for() {
     assert_eq!(changed(&mut shard, Command::CommitPositions(vec![at(ONE, 2, true)])), 1);
     assert_eq!(position(&mut shard, ONE), Some(2));
     assert_eq!(changed(&mut shard, Command::CommitPositions(vec![at(ONE, 99, false)])), 1);
-    assert_eq!(position(&mut shard, ONE), Some(10), "no further than the end");
+    assert_eq!(position(&mut shard, ONE), Some(10), "clamped to the end offset");
     assert_eq!(position(&mut shard, OTHER), Some(0));
 }
 
@@ -167,13 +167,13 @@ fn what_a_consumer_says_that_was_before_a_reset_changes_nothing() {
     };
     assert_eq!(commit(of(1, 8, false)), (1, 8));
     assert_eq!(commit(of(3, 2, true)), (1, 2));
-    assert_eq!(commit(of(1, 9, false)), (0, 2), "the one before it commits late");
-    assert_eq!(commit(of(2, 9, true)), (0, 2), "and one that it has taken over from resets late");
+    assert_eq!(commit(of(1, 9, false)), (0, 2), "a late commit of an earlier generation");
+    assert_eq!(commit(of(2, 9, true)), (0, 2), "a late reset of an earlier generation");
     assert_eq!(commit(of(0, 9, false)), (0, 2));
     assert_eq!(commit(of(3, 4, false)), (1, 4));
-    assert_eq!(commit(of(3, 2, true)), (0, 4), "the same reset comes again");
+    assert_eq!(commit(of(3, 2, true)), (0, 4), "a duplicate reset");
     assert_eq!(commit(of(4, 5, false)), (1, 5));
-    assert_eq!(commit(of(3, 6, false)), (1, 6), "nothing is undone by it");
+    assert_eq!(commit(of(3, 6, false)), (1, 6), "this commit undoes no reset");
     assert_eq!(commit(of(5, 6, true)), (1, 6));
     assert_eq!(commit(of(4, 7, false)), (0, 6));
 }
@@ -183,7 +183,11 @@ fn positions_go_with_their_partition_and_with_their_subscription() {
     let mut shard = written();
     let elsewhere = CommitPosition { partition: PartitionId(8), ..at(ONE, 5, false) };
     let commits = vec![at(ONE, 5, false), elsewhere, at(OTHER, 6, false)];
-    assert_eq!(changed(&mut shard, Command::CommitPositions(commits)), 2, "8 isn't there");
+    assert_eq!(
+        changed(&mut shard, Command::CommitPositions(commits)),
+        2,
+        "partition 8 does not exist"
+    );
     shard.write();
     let of = |subscription| PositionOf { partition: PARTITION, subscription };
     let all = |shard: &Shard, after| read::positions(&shard.rows, shard.space, after, 10).unwrap();
@@ -209,7 +213,7 @@ fn too_many_at_once_are_refused() {
     assert_eq!(changed(&mut shard, Command::CommitPositions(some)), 1);
 }
 
-/// The bytes of version 1: a line that changes breaks every log that was ever written.
+/// Frozen encodings of version 1: changing a line breaks every existing log.
 #[test]
 fn the_bytes_stay() {
     let all = CreateSubscription {
@@ -249,7 +253,7 @@ fn the_bytes_stay() {
     let subscription = key::subscription(catalog.space, SubscriptionId(2));
     let position = key::position(partitions.space, PARTITION, ONE);
     assert_eq!(key::position_of(&position), Some((PARTITION, ONE)));
-    // What is said of a generation came later, and is not there before a consumer has reset.
+    // The generation field is optional: it is stored only after a consumer has reset the position.
     let mut reset = written();
     changed(&mut reset, Command::CommitPositions(vec![later]));
     reset.write();
@@ -260,7 +264,7 @@ fn the_bytes_stay() {
         writeln!(text, "row {} {}", hex(row_key), hex(value)).unwrap();
     }
     let frozen = include_str!("subscriptions.txt");
-    assert!(text == frozen, "the bytes are\n\n{text}");
+    assert!(text == frozen, "the encoding changed to:\n\n{text}");
 }
 
 fn created_row(shard: &mut Shard) {

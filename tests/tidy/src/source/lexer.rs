@@ -1,4 +1,4 @@
-//! Letters to lines: which of them are code, which are comments, which stand in strings.
+//! A minimal lexer that classifies each character as code, comment or string content.
 
 use super::Line;
 
@@ -10,7 +10,7 @@ enum State {
     RawText { hashes: usize },
 }
 
-/// Takes a text apart, line by line.
+/// Splits `text` into classified lines.
 pub(super) fn lines(text: &str) -> Vec<Line> {
     let letters: Vec<char> = text.chars().collect();
     let mut lexer = Lexer { letters: &letters, at: 0, state: State::Code, line: Line::default() };
@@ -44,7 +44,7 @@ impl Lexer<'_> {
         self.letters.get(self.at + ahead).copied()
     }
 
-    /// Takes `count` letters, none of them a line break.
+    /// Consumes `count` characters, none of which may be a line break.
     fn take(&mut self, count: usize) -> String {
         let end = (self.at + count).min(self.letters.len());
         let taken: String = self.letters[self.at..end].iter().collect();
@@ -97,19 +97,20 @@ impl Lexer<'_> {
         }
     }
 
-    /// Whether the letter before this one belongs to a name (`br"` is a string, `far"` is not).
+    /// Returns whether the previous character is part of an identifier (`br"` starts a raw string,
+    /// `far"` does not).
     fn follows_a_name(&self) -> bool {
         let before = self.at.checked_sub(1).and_then(|at| self.letters.get(at));
         before.is_some_and(|letter| letter.is_alphanumeric() && *letter != 'b' || *letter == '_')
     }
 
-    /// The number of hashes where a raw string begins here.
+    /// Returns the number of hashes if a raw string starts at the current position.
     fn raw_hashes(&self) -> Option<usize> {
         let hashes = self.letters[self.at + 1..].iter().take_while(|l| **l == '#').count();
         (self.peek(hashes + 1) == Some('"')).then_some(hashes)
     }
 
-    /// How many letters a character literal has that begins here; none for a lifetime.
+    /// Returns the length of the character literal at the current position; `None` for a lifetime.
     fn character_letters(&self) -> Option<usize> {
         match (self.peek(1)?, self.peek(2)?) {
             ('\\', _) => {
@@ -133,7 +134,7 @@ impl Lexer<'_> {
     }
 
     fn text(&mut self, letter: char) {
-        // An escaped line break stays for the next step, which ends the line.
+        // An escaped line break is left for the next step, which ends the line.
         let escaped = letter == '\\' && self.peek(1) != Some('\n');
         self.take(if escaped { 2 } else { 1 });
         if letter == '"' {

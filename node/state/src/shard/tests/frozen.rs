@@ -1,5 +1,5 @@
-//! The bytes of version 1. A line that changes here breaks every log that was ever written: add
-//! lines, don't edit them.
+//! Frozen encodings of version 1. Changing a line breaks every existing log: add lines, never edit
+//! them.
 
 use std::fmt::Write as _;
 
@@ -21,7 +21,7 @@ use crate::shard::{Command, Outcome, Reply, decode_outcome, encode_outcome};
 use crate::tests::frozen::{compare, hex};
 use crate::tests::{Shard, spec};
 
-/// The limits of the day when the bytes were frozen; the defaults may change.
+/// The limits at the time the bytes were frozen; the defaults may change.
 fn limits() -> Limits {
     Limits { partitions_per_topic_max: 4_096, ..Limits::default() }
 }
@@ -108,7 +108,7 @@ fn of_partitions() -> Vec<(&'static str, Command)> {
     commands.into_iter().map(|(name, command)| (name, command.into())).collect()
 }
 
-/// As the first release says it.
+/// Returns `spec` with the feature range of the first release.
 fn of_level_1(spec: NodeSpec) -> NodeSpec {
     let (oldest, newest) = (FeatureLevel(1), FeatureLevel(1));
     NodeSpec { features: FeatureRange { oldest, newest }, ..spec }

@@ -1,4 +1,4 @@
-//! What is in the log stays readable: the bytes of commands, replies and rows do not change.
+//! Tests that existing logs stay readable and that invalid commands are rejected.
 
 mod frozen;
 
@@ -21,7 +21,7 @@ fn a_command_that_nobody_understands_is_refused_on_every_replica() {
                 "{outcome:?}"
             );
         }
-        assert!(shard.batch.is_empty(), "a refused command left a trace");
+        assert!(shard.batch.is_empty(), "a rejected command changed the state");
     }
 }
 
@@ -45,7 +45,7 @@ fn damaged_commands_never_panic() {
         }
         let _ = Command::decode(&command[..at]);
     }
-    // A list that claims to be huge.
+    // An array header with a huge length.
     let _ = Command::decode(&Bytes::from_static(b"\x01\x82\x01\x81\x82\x0b\x82\x01\x9b\x7f\xff"));
 }
 

@@ -1,4 +1,4 @@
-//! Groups as a shard keeps them.
+//! Tests of consumer group state in a data shard.
 
 use kontiki_storage::id::{ShardId, TopicId};
 
@@ -36,7 +36,8 @@ fn ok(reply: Reply) -> Outcome {
 
 fn committed(shard: &mut Shard) -> Option<u64> {
     shard.write();
-    let found = read::committed(&shard.rows, shard.space, "billing", &[AT]).expect("it is there");
+    let found =
+        read::committed(&shard.rows, shard.space, "billing", &[AT]).expect("rows are readable");
     found.into_iter().flatten().next().map(|committed| committed.offset)
 }
 
@@ -57,19 +58,22 @@ fn what_was_decided_on_an_older_state_changes_nothing() {
         protocol: "consumer".to_owned(),
         saved_ms: 1_000,
     };
-    let found = read::group(&shard.rows, shard.space, "billing").expect("rows can be read");
+    let found = read::group(&shard.rows, shard.space, "billing").expect("rows are readable");
     assert_eq!(found, Some((head.clone(), vec![1, 2, 3].into())));
-    let listed = read::groups(&shard.rows, shard.space, "", 9).expect("rows can be read");
+    let listed = read::groups(&shard.rows, shard.space, "", 9).expect("rows are readable");
     assert_eq!(listed, [("billing".to_owned(), head)]);
-    assert_eq!(read::groups(&shard.rows, shard.space, "billing", 9).expect("it ends"), []);
+    assert_eq!(
+        read::groups(&shard.rows, shard.space, "billing", 9).expect("rows are readable"),
+        []
+    );
 }
 
 #[test]
 fn a_deleted_group_leaves_nothing() {
     let mut shard = Shard::new(1);
     let before = shard.hash();
-    shard.apply(save(0, 1, 0), &[]).expect("it is new");
-    shard.apply(commit(1, 10), &[]).expect("it is there");
+    shard.apply(save(0, 1, 0), &[]).expect("the group is new");
+    shard.apply(commit(1, 10), &[]).expect("the group exists");
     let all = |shard: &Shard| read::all_committed(&shard.rows, shard.space, "billing").unwrap();
     shard.write();
     let noted = Committed {
@@ -82,7 +86,7 @@ fn a_deleted_group_leaves_nothing() {
     let forget = Command::Forget { group: "billing".to_owned(), version: 1, partitions: vec![AT] };
     assert_eq!(shard.apply(forget, &[]), ok(Reply::Done { version: 1 }));
     assert_eq!(committed(&mut shard), None);
-    shard.apply(commit(1, 11), &[]).expect("it is there");
+    shard.apply(commit(1, 11), &[]).expect("the group exists");
     let delete = Command::Delete { group: "billing".to_owned(), version: 1 };
     assert_eq!(shard.apply(delete, &[]), ok(Reply::Done { version: 0 }));
     assert_eq!(shard.hash(), before);
@@ -101,7 +105,7 @@ fn names_have_a_limit_and_offsets_too() {
     assert!(matches!(refused, Err(Rejection::InvalidArgument { .. })), "{refused:?}");
 }
 
-/// Another place for a name would lose what the group has committed.
+/// Mapping a group name to a different shard would lose the group's committed offsets.
 #[test]
 fn a_group_is_always_on_the_same_shard() {
     let places: Vec<ShardId> =
@@ -109,7 +113,7 @@ fn a_group_is_always_on_the_same_shard() {
     assert_eq!(places, [ShardId(1), ShardId(1), ShardId(8)]);
 }
 
-/// A line that changes here breaks what is stored.
+/// Changing a line of the frozen file breaks existing data.
 #[test]
 fn rows_and_commands_are_frozen() {
     let mut shard = Shard::new(1);
@@ -118,11 +122,11 @@ fn rows_and_commands_are_frozen() {
     for command in commands {
         let bytes = shard::Command::from(command.clone()).encode();
         text += &format!("{}\n", hex(&bytes));
-        shard.apply(command, &[]).expect("it is done");
+        shard.apply(command, &[]).expect("the command is valid");
     }
     shard.write();
     for (key, value) in shard.rows.all() {
         text += &format!("{} {}\n", hex(&key), hex(&value));
     }
-    assert_eq!(text, include_str!("frozen.txt"), "what there is now:\n{text}");
+    assert_eq!(text, include_str!("frozen.txt"), "the encoding changed to:\n{text}");
 }

@@ -1,5 +1,5 @@
-//! Whatever comes in whatever order: replicas that write, load and forget at different moments
-//! give the same replies and the same rows.
+//! Property test: for any command sequence, replicas that write, reload and evict caches at
+//! different times produce the same replies and rows.
 
 use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, SegmentId, SubscriptionId, TopicId};
@@ -22,7 +22,7 @@ struct Step {
     stored: bool,
     later_ms: i64,
     new_term: bool,
-    /// Whether the replica that batches writes now.
+    /// Whether the batching replica writes its batch after this step.
     write: bool,
 }
 
@@ -122,7 +122,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         write,
     });
     prop::collection::vec(step, 1..120).prop_map(|mut steps| {
-        // Otherwise most commands meet no partition.
+        // Create the partitions first; otherwise most commands would be rejected.
         for (at, partition) in (1..4).enumerate() {
             let create = Command::CreatePartition {
                 partition: PartitionId(partition),
@@ -140,7 +140,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     })
 }
 
-/// The same command, with its payload stored at a place that only this replica knows.
+/// Returns the payloads of a step. A stored payload gets a replica-specific location.
 fn payloads(step: &Step, at: usize, segment: u64) -> Vec<PayloadRef> {
     let Command::Append(append) = &step.command else { return Vec::new() };
     let length = append.header.bytes;
@@ -176,12 +176,12 @@ fn forgetful(shard: &mut Shard) {
     match &mut shard.machine {
         ShardMachine::Partitions(partitions, _) => partitions.set_producers_cached_max(2),
         ShardMachine::Catalog(_) | ShardMachine::Restoring(_) => {
-            unreachable!("shard 1 has partitions")
+            unreachable!("shard 1 is a data shard")
         }
     }
 }
 
-/// Every partition can be read from its start to its end, and no payload is lost or left over.
+/// Checks that every partition is readable from start to end and that no payload is lost or leaked.
 fn check_rows(shard: &Shard) {
     let mut stored = 0;
     for (id, state) in read::partitions(&shard.rows, shard.space, None, 100).unwrap() {

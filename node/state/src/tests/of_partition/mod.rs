@@ -1,4 +1,4 @@
-//! Partitions by script: see [`crate::tests::script`].
+//! Partition tests, most of them golden scripts in `scripts/`.
 
 mod any_order;
 mod reads;
@@ -16,4 +16,4 @@ macro_rules! scripts {
     )+};
 }
 
-scripts!(append, refuse, idempotence, fencing, producers, retention, delete_records, delete, read);
+scripts!(append, reject, idempotence, fencing, producers, retention, delete_records, delete, read);

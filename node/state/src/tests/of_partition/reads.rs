@@ -1,5 +1,5 @@
-//! Readers: every shortcut leads where a walk through all batches leads, and what is missing is
-//! never passed over in silence.
+//! Tests of the partition read path: lookups match a full scan, and missing batches are never
+//! skipped silently.
 
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::{Family, WriteBatch, key};
@@ -8,7 +8,7 @@ use crate::partition::read::{self, Batch, Limit, Plan, Search};
 use crate::partition::{Command, PartitionState};
 use crate::tests::{Shard, Words, step};
 
-/// Compares the readers with `all`, the readable batches of a partition.
+/// Checks the read functions against `all`, the readable batches of a partition.
 pub(super) fn check(shard: &Shard, id: PartitionId, state: &PartitionState, all: &[Batch]) {
     let (view, space) = (&shard.rows, shard.space);
     for offset in state.log_start_offset.0..state.log_end_offset.0 {
@@ -41,7 +41,7 @@ fn search(shard: &Shard, id: PartitionId, state: &PartitionState, timestamp: i64
             Search::Found(batch) => return Some(batch),
             Search::None => return None,
             Search::Continue(next) => {
-                assert!(from.is_none_or(|from| from < next), "a search that never ends");
+                assert!(from.is_none_or(|from| from < next), "the search makes no progress");
                 from = Some(next);
             }
         }
@@ -71,7 +71,7 @@ fn a_lost_batch_is_corruption() {
         batch.delete(Family::State, key::batch(shard.space, PartitionId(1), Offset(lost)));
         shard.rows.write(batch);
         let found = fetch(&shard, &state, from);
-        let error = found.expect_err("a batch was passed over");
+        let error = found.expect_err("a missing batch was skipped");
         assert!(error.is_corrupt(), "{error}");
     }
 }
@@ -100,7 +100,7 @@ fn a_partition_whose_batches_are_lost_is_not_trimmed() {
     let command = crate::shard::Command::from(command).encode();
     let Shard { machine, rows, batch, effects, stamp, .. } = &mut shard;
     let applied = machine.apply(rows, *stamp, &command, &[], batch, effects);
-    assert!(applied.expect_err("a gap was passed over").is_corrupt());
+    assert!(applied.expect_err("a gap was skipped").is_corrupt());
 }
 
 #[test]

@@ -1,6 +1,5 @@
-//! What a change of settings means for the messages that are there: limits of any kind hold for all
-//! of them at once; a time that has begun (a lease, a delay, a pause after a failure) stays as long
-//! as it was.
+//! Tests of how a settings change affects stored messages: limits apply to all of them immediately,
+//! but a running timer (lease, delay or backoff) keeps its original duration.
 
 use kontiki_storage::id::Offset;
 
@@ -13,7 +12,7 @@ use crate::queue::{
 const RELEASE: Action = Action::Release { delay_ms: None, failed: false };
 const FAIL: Action = Action::Release { delay_ms: None, failed: true };
 
-/// How a message came to wait where it does.
+/// The ways in which a message can be queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Plain,
@@ -49,7 +48,7 @@ impl Kind {
         }
     }
 
-    /// Leaves one message that waits, of a minute's work or less.
+    /// Leaves exactly one unleased message in the queue, queued as this scenario describes.
     fn put(self, bench: &mut Bench) {
         let own = Attributes { group: Some(1), ..Attributes::default() };
         let own = match self {
@@ -65,7 +64,7 @@ impl Kind {
         bench.send_with(own).unwrap();
         match self {
             Self::Behind | Self::Fair => {
-                // The first one is leased, and the cursor passes over the second one.
+                // The first message is leased, and the cursor skips the second.
                 bench.send_with(own).unwrap();
                 bench.receive(1);
                 if self == Self::Behind {
@@ -93,11 +92,11 @@ fn tick_all(bench: &mut Bench) {
             return;
         }
     }
-    panic!("ticks without end: {:?}", bench.state());
+    panic!("ticks do not terminate: {:?}", bench.state());
 }
 
-/// As far as it is known: a copy of the time to live that an earlier release gave a message counts
-/// for nothing once the shard follows the settings.
+/// Also covers legacy queues: the per-message copy of the queue's TTL that an earlier release
+/// stored is ignored once the shard's feature level is raised.
 #[test]
 fn a_time_to_live_counts_as_it_is_now_wherever_a_message_waits() {
     let none = QueueSettings::default();
@@ -119,17 +118,17 @@ fn a_time_to_live_counts_as_it_is_now_wherever_a_message_waits() {
                 bench.alter(kind.settings(after));
                 bench.later(899);
                 tick_all(&mut bench);
-                assert_eq!(waiting(&bench), 1, "{kind:?}: too early");
+                assert_eq!(waiting(&bench), 1, "{kind:?}: expired too early");
                 bench.later(1);
                 tick_all(&mut bench);
-                assert_eq!(waiting(&bench), left, "{kind:?}, old: {old}, {before:?} {after:?}");
+                assert_eq!(waiting(&bench), left, "{kind:?}, legacy: {old}, {before:?} {after:?}");
                 bench.later(58_999);
                 tick_all(&mut bench);
-                assert_eq!(waiting(&bench), left, "{kind:?}, old: {old}: it lived shorter");
+                assert_eq!(waiting(&bench), left, "{kind:?}, legacy: {old}: expired too early");
                 bench.later(1);
                 tick_all(&mut bench);
                 let left = if after == &long { 0 } else { left };
-                assert_eq!(waiting(&bench), left, "{kind:?}, old: {old}: it lived on");
+                assert_eq!(waiting(&bench), left, "{kind:?}, legacy: {old}: did not expire");
             }
         }
     }
@@ -173,12 +172,12 @@ fn what_a_consumer_had_is_judged_by_what_is_set_when_it_comes_back() {
         bench.later(1_000);
         tick_all(&mut bench);
         bench.settle(&grants[0], RELEASE);
-        assert_eq!(bench.state().unsettled, 1, "it is older than the queue says");
+        assert_eq!(bench.state().unsettled, 1, "the message exceeds the age limit");
         bench.alter(set(5_000));
         tick_all(&mut bench);
         bench.settle(&grants[1], RELEASE);
         tick_all(&mut bench);
-        assert_eq!(waiting(&bench), 1, "it is younger than the queue says");
+        assert_eq!(waiting(&bench), 1, "the message is within the new age limit");
         bench.later(3_999);
         tick_all(&mut bench);
         assert_eq!(waiting(&bench), 1);
@@ -188,7 +187,7 @@ fn what_a_consumer_had_is_judged_by_what_is_set_when_it_comes_back() {
     }
 }
 
-/// What removes the first messages of groups makes heads of those behind them, in the same command.
+/// Removing the head of a message group promotes the next message within the same command.
 #[test]
 fn messages_that_have_just_become_heads_are_removed_with_the_others() {
     let slow = QueueSettings { fifo: true, delay_ms: 1_000, ..QueueSettings::default() };
@@ -222,8 +221,7 @@ fn messages_that_have_just_become_heads_are_removed_with_the_others() {
     }
 }
 
-/// What is there after a change, with two messages that wait and were just stored, and so much
-/// later.
+/// Each case stores two messages, changes the settings, advances the time and checks the counts.
 #[test]
 fn limits_hold_at_once_and_a_time_that_has_begun_stays() {
     let base = QueueSettings { overflow: Overflow::DropHead, ..QueueSettings::default() };
@@ -237,7 +235,7 @@ fn limits_hold_at_once_and_a_time_that_has_begun_stays() {
     let kept = QueueSettings { retention_ms: 1_000, ..base.clone() };
     let one = |settings: &QueueSettings| QueueSettings { length_max: 1, ..settings.clone() };
     let small = |settings: &QueueSettings| QueueSettings { bytes_max: 100, ..settings.clone() };
-    // Available, scheduled, moving, dropped.
+    // Expected counts: available, scheduled, moving, dropped.
     let table = [
         ("retention_ms, shorter", &base, kept.clone(), 1_000, [0, 0, 0, 2]),
         ("retention_ms, longer", &kept, base.clone(), 1_000, [2, 0, 0, 0]),
@@ -282,7 +280,7 @@ fn a_lease_and_a_pause_end_when_it_was_said() {
     assert_eq!((counts.leased, counts.scheduled), (1, 1));
     bench.later(1);
     tick_all(&mut bench);
-    // The one that was leased has failed now, and pauses for as long as is set now.
+    // The expired lease counts as a failure, and its backoff uses the new setting.
     let again = bench.receive(2);
     assert_eq!((again.len(), again[0].offset), (1, grants[0].offset));
     assert_eq!(again[0].until_ms, bench.now() + 100);
@@ -302,13 +300,13 @@ fn what_waits_can_be_received_however_often_it_was() {
             let grants = bench.receive(1);
             bench.settle(&grants[0], FAIL);
         }
-        // Fewer than it has had: it is known when the next one ends.
+        // The new limit is below the attempt count; it is checked when the next delivery ends.
         bench.alter(set(2));
         assert_eq!(bench.state().counts().available, 1);
         let grants = bench.receive(1);
-        assert_eq!(grants.len(), 1, "it is available and can't be received");
+        assert_eq!(grants.len(), 1, "an available message was not delivered");
         bench.settle(&grants[0], Action::Return);
-        assert_eq!(bench.state().counts().available, 1, "it was no attempt");
+        assert_eq!(bench.state().counts().available, 1, "a return is not an attempt");
         let grants = bench.receive(1);
         bench.settle(&grants[0], FAIL);
         assert_eq!((bench.state().unsettled, bench.state().totals.dropped), (0, 1));
@@ -325,7 +323,7 @@ fn what_is_given_back_after_its_last_attempt_is_not_available() {
     assert_eq!(bench.settle(&grants[0], RELEASE), Settled::Done);
     let counts = bench.state().counts();
     assert_eq!((counts.available, counts.moving), (0, 1));
-    // Where only failures count, it was none.
+    // If only failures are counted, a plain release is not an attempt.
     let settings = QueueSettings { attempts_counted: Counter::Failed, ..settings };
     let mut bench = Bench::new(settings);
     bench.send(1);
@@ -361,7 +359,7 @@ fn a_deduplication_window_counts_as_it_is_now() {
         assert_eq!(sent.duplicates.is_empty(), !duplicate, "{name}");
         bench.later(90_000);
         tick_all(&mut bench);
-        assert_eq!(bench.state().seen, 0, "{name}: it is never forgotten");
+        assert_eq!(bench.state().seen, 0, "{name}: the deduplication ID never expired");
     }
 }
 
@@ -392,7 +390,7 @@ fn a_shorter_delay_of_a_fifo_queue_lets_other_groups_go_first() {
         assert_eq!((counts.available, counts.scheduled), (3, 3));
         let free = bench.receive(9);
         let got: Vec<u64> = free.iter().map(|grant| grant.offset.0).collect();
-        assert_eq!(got, [3, 5], "a group that is free waits for others, old: {old}");
+        assert_eq!(got, [3, 5], "an unblocked group was not delivered, legacy: {old}");
         bench.settle(&free[0], Action::Acknowledge);
         bench.later(59_999);
         tick_all(&mut bench);
@@ -400,7 +398,7 @@ fn a_shorter_delay_of_a_fifo_queue_lets_other_groups_go_first() {
         bench.later(1);
         tick_all(&mut bench);
         assert_eq!(bench.offsets(1), [0]);
-        // The group's others go to nobody else, and the other group is free.
+        // Group 1 is blocked by its leased message; group 2 is not.
         assert_eq!(bench.offsets(9), [1]);
         assert_eq!(bench.state().unordered, None);
     }
@@ -419,7 +417,7 @@ fn a_group_has_its_order_although_its_delays_differ() {
     let mut got = Vec::new();
     for _ in 0..11 {
         for grant in bench.receive(1) {
-            assert!(bench.now() >= 2_000, "it came early");
+            assert!(bench.now() >= 2_000, "delivered too early");
             got.push(grant.offset.0);
             bench.settle(&grant, Action::Acknowledge);
         }
@@ -434,7 +432,7 @@ fn a_group_has_its_order_although_its_delays_differ() {
     assert_eq!((bench.state().unsettled, bench.batches()), (0, 0));
 }
 
-/// There may be any number of groups that go on at a message that was passed over.
+/// The number of groups that resume at a skipped message is unlimited.
 #[test]
 fn groups_that_were_passed_over_go_on_when_they_are_due() {
     let slow = QueueSettings { fifo: true, delay_ms: 1_000, ..QueueSettings::default() };
@@ -453,8 +451,11 @@ fn groups_that_were_passed_over_go_on_when_they_are_due() {
     bench.send_to(QUEUE, 1, groups(9_000)[..1].to_vec()).unwrap();
     let mut free = bench.offsets(1);
     if free.is_empty() {
-        // So many are passed over in one command, and the next one goes on there.
-        assert!(bench.state().due_ms.is_some_and(|due| due <= bench.now()), "nobody asks again");
+        // One command skips a limited number of messages; the next command continues from there.
+        assert!(
+            bench.state().due_ms.is_some_and(|due| due <= bench.now()),
+            "no retry is scheduled"
+        );
         free = bench.offsets(1);
     }
     assert_eq!(free, [6_000]);

@@ -1,4 +1,4 @@
-//! A receive whose answer was lost is repeated under its id.
+//! Tests of retrying a receive with its attempt ID after the response was lost.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! Any grouping of the same sends has the same outcome as sending them one by one.
+//! Property test: any batching of a sequence of sends has the same outcome as sending the messages
+//! individually.
 
 use kontiki_storage::id::Offset;
 use proptest::prelude::*;
@@ -14,7 +15,7 @@ use crate::queue::{
 struct Sent {
     size: u32,
     attributes: Attributes,
-    /// In the batched run, it is the last one of its batch.
+    /// Whether this message ends its batch in the batched run.
     ends_batch: bool,
 }
 
@@ -78,10 +79,10 @@ fn settings() -> impl Strategy<Value = QueueSettings> {
     )
 }
 
-/// All that clients can observe of a queue.
+/// The client-visible state of a queue.
 #[derive(Debug, Default, PartialEq)]
 struct Outcome {
-    /// For each message sent: its offset or that of its original, or the code of its refusal.
+    /// For each message sent: its offset (for a duplicate, the original's), or its rejection code.
     answers: Vec<Result<u64, String>>,
     grants: Vec<Grant>,
     standings: Vec<(u64, Standing)>,
@@ -92,7 +93,7 @@ struct Outcome {
 struct Run {
     bench: Bench,
     is_fifo: bool,
-    /// By offset.
+    /// Message sizes, indexed by offset.
     sizes: Vec<u64>,
     outcome: Outcome,
 }
@@ -103,7 +104,7 @@ impl Run {
         Self { bench, is_fifo, sizes: Vec::new(), outcome: Outcome::default() }
     }
 
-    /// Sends a batch as a node does: if that is refused, each of its messages.
+    /// Sends a batch as a node does: if the batch is rejected, retries each message individually.
     fn send(&mut self, batch: &[Sent]) {
         let sizes: Vec<u32> = batch.iter().map(|sent| sent.size).collect();
         let attributes = (0..).zip(batch).map(|(number, sent)| {
@@ -127,7 +128,10 @@ impl Run {
                 let before = self.outcome.answers.len();
                 batch.chunks(1).for_each(|one| self.send(one));
                 let is_justified = self.outcome.answers[before..].iter().any(Result::is_err);
-                assert!(is_justified, "each message is accepted, but not their batch: {refusal}");
+                assert!(
+                    is_justified,
+                    "the batch was rejected, but each message is accepted: {refusal}"
+                );
             }
         }
     }
@@ -198,7 +202,8 @@ proptest! {
             prop_assert_eq!(&single.outcome, &batched.outcome, "after {:?}", step);
         }
         if settings.overflow != Overflow::DropHead {
-            prop_assert_eq!(batched.outcome.totals.dropped, 0, "there is a dead-letter queue");
+            prop_assert_eq!(batched.outcome.totals.dropped, 0, "dropped despite a dead-letter \
+                 queue");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What commands look at: it must not grow with what was there before.
+//! Tests that the storage reads of a command do not grow with the queue's history.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -8,7 +8,7 @@ use crate::queue::{Action, Attributes, Command, Grant, Overflow, QueueSettings, 
 const DELAY_MS: i64 = 1_000;
 
 impl Bench {
-    /// How often the engine was asked, and how many deleted rows it passed over.
+    /// Runs `work` and returns the number of engine reads and of tombstones skipped.
     fn looks(&mut self, work: impl FnOnce(&mut Self)) -> (usize, usize) {
         self.shard.write();
         let rows = &self.shard.rows;
@@ -41,15 +41,15 @@ fn many_messages_that_are_due_are_looked_for_in_pages() {
     let mut bench = Bench::new(QueueSettings::default());
     bench.send_delayed(1_000);
     bench.later(DELAY_MS);
-    // Of a hundred each.
+    // Each tick processes 100 messages.
     let (looks, _) = bench.looks(|bench| while bench.tick() {});
-    assert!(looks <= 60, "{looks} to see what is due");
+    assert!(looks <= 60, "{looks} reads to find the due messages");
     let mut grants = Vec::new();
     let (looks, _) = bench.looks(|bench| grants = bench.receive(1_000));
     assert_eq!(grants.len(), 1_000);
-    assert!(looks <= 16, "{looks} to lease a thousand");
+    assert!(looks <= 16, "{looks} reads to lease 1,000 messages");
     let (looks, _) = bench.looks(|bench| bench.acknowledge_all(&grants));
-    assert!(looks <= 6, "{looks} to settle a thousand of one batch");
+    assert!(looks <= 6, "{looks} reads to settle 1,000 messages of one batch");
 }
 
 #[test]
@@ -68,11 +68,12 @@ fn what_was_deleted_is_not_passed_over_again_and_again() {
             bench.shard.write();
         }
     });
-    assert!(looks <= 10_000, "{looks} for a thousand");
-    assert!(passed <= 10_000, "{passed} deleted rows were passed over for a thousand");
+    assert!(looks <= 10_000, "{looks} reads for 1,000 messages");
+    assert!(passed <= 10_000, "{passed} tombstones skipped for 1,000 messages");
 }
 
-/// Tombstones that 100 more rounds pass over after 1,000, behind one message that stays leased.
+/// Leases one message, runs `round` 1,000 times, and returns the number of tombstones skipped in
+/// 100 more rounds.
 fn passed_behind_a_lease(mut bench: Bench, round: impl Fn(&mut Bench)) -> usize {
     bench.send(1);
     assert_eq!(bench.offsets(1), [0]);
@@ -122,7 +123,7 @@ fn retention_does_not_scan_what_was_settled_behind_an_old_lease() {
 #[test]
 fn a_tick_does_not_scan_the_expiries_of_settled_messages() {
     let mut bench = Bench::new(QueueSettings::default());
-    // Its mark makes each tick look for expiries.
+    // This message has its own row, which makes each tick scan for expired messages.
     bench.send_with(Attributes { delay_ms: Some(3_600_000), ..Attributes::default() }).unwrap();
     let rounds = |bench: &mut Bench, count: u32| {
         for _ in 0..count {

@@ -1,4 +1,4 @@
-//! Messages that are done, and what is left of a queue then.
+//! Tests of deleting and withdrawing messages, and of the state of an emptied queue.
 
 use kontiki_storage::id::Offset;
 
@@ -14,14 +14,14 @@ fn what_is_done_may_be_so_whoever_has_it() {
     let first = bench.receive(3);
     bench.later(30_000);
     assert!(!bench.tick());
-    // The first one waits again, the second one is scheduled, the third one is leased again.
+    // Message 0 becomes available, message 1 is scheduled, and message 2 is leased again.
     let again = bench.receive(3);
     bench.settle(&again[0], RELEASE);
     bench.settle(&again[1], Action::Release { delay_ms: Some(500), failed: false });
     for grant in &first {
         assert_eq!(bench.settle(grant, Action::Acknowledge), Settled::LeaseEnded);
         assert_eq!(bench.settle(grant, Action::Delete), Settled::Done);
-        assert_eq!(bench.settle(grant, Action::Delete), Settled::Done, "it is done already");
+        assert_eq!(bench.settle(grant, Action::Delete), Settled::Done, "deleting is idempotent");
     }
     assert_eq!(bench.offsets(3), [0; 0]);
     let state = bench.state();
@@ -42,7 +42,7 @@ fn in_a_fifo_queue_only_the_lease_says_that_a_message_is_done() {
     assert_eq!(bench.state().unsettled, 0);
 }
 
-/// Nobody wants it done any more, but whoever has it goes on.
+/// Withdrawing cancels a message, but does not interrupt a consumer that holds its lease.
 #[test]
 fn what_is_withdrawn_leaves_unless_it_is_leased() {
     for fifo in [false, true] {
@@ -69,5 +69,5 @@ fn an_empty_queue_waits_for_nothing() {
     bench.settle(&grants[0], Action::Acknowledge);
     assert_eq!(bench.state().due_ms, Some(grants[0].until_ms));
     bench.settle(&grants[1], Action::Acknowledge);
-    assert_eq!(bench.state().due_ms, None, "a lease that isn't there any more has no end");
+    assert_eq!(bench.state().due_ms, None, "a settled lease left a timer");
 }

@@ -1,4 +1,5 @@
-//! A deleted queue is gone for clients at once, and still hands over what it has given up.
+//! Tests of draining: a deleted queue rejects clients immediately but still transfers the messages
+//! in its outbox to other queues.
 
 use kontiki_storage::id::{Offset, PartitionId};
 
@@ -21,7 +22,7 @@ impl Bench {
     fn drain(&mut self) -> Reply {
         let drain = partition::Command::DrainPartition { partition: QUEUE, limit: 100 };
         let shard::Reply::Partition(reply) = self.shard.apply(drain, &[]).unwrap() else {
-            panic!("not the reply of a partition")
+            panic!("not a partition reply")
         };
         self.shard.reload();
         reply

@@ -1,4 +1,4 @@
-//! What is written down about failed deliveries, and what becomes of which.
+//! Tests of the failure history of messages and of retry policies per error class.
 
 use super::{Bench, QUEUE, reason};
 use crate::queue::{
@@ -39,10 +39,10 @@ fn each_failure_is_written_down_until_the_message_is_gone() {
         (31_000, How::Rejected, ""),
     ];
     assert_eq!(seen, expected);
-    // The last that was said.
+    // The history keeps the last non-empty error text.
     assert_eq!(history.error, "no answer from billing");
     assert_eq!(reasons_of_outbox(&mut bench), [Transfer::Rejected]);
-    // The other one is done in the end, and so is what was written down about it.
+    // Acknowledging the other message deletes its history.
     assert!(bench.history(1).is_some());
     let other = bench.receive(1);
     assert_eq!(bench.settle(&other[0], Action::Acknowledge), Settled::Done);
@@ -59,7 +59,7 @@ fn nothing_is_written_down_where_nobody_would_read_it() {
     let grants = bench.receive(1);
     bench.fail(&grants[0], "timeout", "no answer");
     assert_eq!(bench.history(0), None);
-    // A release that is no failure is none, wherever.
+    // A release that is not a failure is not recorded, even with a dead-letter queue.
     let mut bench = Bench::new(dead_lettered());
     bench.send(1);
     let grants = bench.receive(1);
@@ -103,14 +103,14 @@ fn a_class_of_errors_has_its_own_pause_or_none() {
     bench.fail(&grants[1], "poison", "");
     bench.fail(&grants[2], "last", "");
     bench.fail(&grants[3], "unknown", "");
-    // A pause that the consumer names is that of this failure.
+    // A delay set by the consumer overrides the backoff of the error class.
     let own = Action::Release { delay_ms: Some(7), failed: true };
     bench.settle_saying(&grants[4], own, vec![reason("slow", "")]).unwrap();
     assert_eq!(reasons_of_outbox(&mut bench), [Transfer::Rejected, Transfer::AttemptsExhausted]);
     for (wait, offset) in [(7, 4), (93, 3), (59_900, 0)] {
         bench.later(wait - 1);
         bench.tick();
-        assert_eq!(bench.offsets(9), [0; 0], "{offset} came early");
+        assert_eq!(bench.offsets(9), [0; 0], "{offset} was delivered too early");
         bench.later(1);
         bench.tick();
         let grants = bench.receive(9);
@@ -131,7 +131,10 @@ fn what_is_said_about_no_failure_is_refused_with_everything_beside_it() {
     };
     let released = Action::Release { delay_ms: None, failed: false };
     assert!(refused(released, vec![reason("a", "")]).contains("indexes of failed settlements"));
-    assert!(refused(Action::Acknowledge, vec![reason("a", "")]).contains("indexes of failed settlements"));
+    assert!(
+        refused(Action::Acknowledge, vec![reason("a", "")])
+            .contains("indexes of failed settlements")
+    );
     assert!(refused(FAIL, vec![reason("a", ""); 2]).contains("indexes of failed settlements"));
     assert!(refused(FAIL, vec![reason("a b", "")]).contains("error_class"));
     let long = refused(FAIL, vec![reason("", &"x".repeat(1_025))]);

@@ -1,4 +1,5 @@
-//! A deleted queue leaves no rows and no range tombstones, and still can't come back.
+//! Tests that a deleted queue leaves no rows or range tombstones, and that a late command cannot
+//! recreate it.
 
 use kontiki_storage::batch::Op;
 use kontiki_storage::id::{PartitionId, TopicId};
@@ -14,7 +15,7 @@ fn delete(bench: &mut Bench, partition: PartitionId) {
     bench.shard.apply(Command::DeletePartition { partition, limit: 1_000 }, &[]).unwrap();
 }
 
-/// Returns whether markers are left below `below`.
+/// Removes deletion markers below `below` and returns whether any remain.
 fn forget(bench: &mut Bench, below: u64, limit: u32) -> bool {
     let command = Command::ForgetDeleted { below: PartitionId(below), limit };
     let reply = bench.shard.apply(command, &[]).unwrap();

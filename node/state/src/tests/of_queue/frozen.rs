@@ -1,5 +1,5 @@
-//! The bytes of version 1 of what queues have in the log and on disk. A line that changes here
-//! breaks every log that was ever written: add lines, don't edit them.
+//! Frozen version 1 encodings of queue commands, replies and rows. Changing a line breaks every
+//! existing log: add lines, never edit them.
 
 use std::fmt::Write as _;
 
@@ -179,7 +179,8 @@ fn commands_and_replies_keep_their_bytes() {
     compare("commands", &text, include_str!("frozen/commands.txt"));
 }
 
-/// Rows of classes and times had no mark of their own once: then it is that of the message.
+/// Earlier releases wrote priority and due-time index rows with empty values; the message's own row
+/// is read instead.
 #[test]
 fn rows_of_classes_and_times_may_be_empty() {
     for emptied in [false, true] {
@@ -201,7 +202,7 @@ fn rows_of_classes_and_times_may_be_empty() {
     }
 }
 
-/// What has become due stays under its time, and the queue's row says how far that goes.
+/// Due messages stay in the due-time index; the queue row records up to which time they are due.
 #[test]
 fn rows_of_what_is_due_keep_their_bytes() {
     let mut bench = Bench::old(QueueSettings::default());
@@ -219,7 +220,7 @@ fn rows_of_what_is_due_keep_their_bytes() {
     compare("due rows", &text, include_str!("frozen/rows_due.txt"));
 }
 
-/// What messages and queues have since then.
+/// Covers the message and queue fields that were added after `rows_2.txt` was frozen.
 #[test]
 fn later_rows_keep_their_bytes() {
     let classes = [
@@ -251,14 +252,14 @@ fn later_rows_keep_their_bytes() {
     bench.fail(&grants[1], "poison", "");
     let mut text = String::new();
     bench.shard.write();
-    // The record batches are as before.
+    // Skip record batch rows, whose encoding is unchanged.
     for (key, value) in bench.shard.rows.all().iter().filter(|(key, _)| key[8] != 17) {
         writeln!(text, "{} {}", hex(key), hex(value)).unwrap();
     }
     compare("later rows", &text, include_str!("frozen/rows_later.txt"));
 }
 
-/// One message in every place that there is.
+/// Covers one message in each state.
 #[test]
 fn rows_keep_their_bytes() {
     let settings = QueueSettings {
@@ -304,7 +305,7 @@ fn rows_keep_their_bytes() {
     compare("rows", &text, include_str!("frozen/rows_2.txt"));
 }
 
-/// One message that waits in order, and one that waits after a failure.
+/// Covers one message with the queue's delay and one in backoff after a failure.
 #[test]
 fn rows_of_a_fifo_queue_with_a_delay_keep_their_bytes() {
     let backoff = Backoff { base_ms: 100, ..Backoff::default() };
@@ -318,7 +319,7 @@ fn rows_of_a_fifo_queue_with_a_delay_keep_their_bytes() {
     bench.settle(&grants[0], Action::Release { delay_ms: None, failed: true });
     let mut text = String::new();
     bench.shard.write();
-    // The settings and the record batches are as elsewhere.
+    // Skip the settings and record batch rows, which other tests cover.
     for (key, value) in bench.shard.rows.all().iter().filter(|(key, _)| key[8] >= 32) {
         writeln!(text, "{} {}", hex(key), hex(value)).unwrap();
     }
@@ -335,7 +336,7 @@ fn rows_of_redrives_keep_their_bytes() {
     bench.shard.write();
     let mut text = String::new();
     for (key, value) in bench.shard.rows.all() {
-        // The tasks and the outbox.
+        // Redrive task rows and outbox rows.
         if [0x2b, 0x2e].contains(&key[8]) {
             writeln!(text, "{} {}", hex(&key), hex(&value)).unwrap();
         }
@@ -343,7 +344,7 @@ fn rows_of_redrives_keep_their_bytes() {
     compare("redrives", &text, include_str!("frozen/redrives.txt"));
 }
 
-/// As releases wrote it that didn't count failures and releases.
+/// The row was written by a release that did not count failed and released deliveries.
 #[test]
 fn rows_of_earlier_releases_are_read() {
     let old = "018d0305010101a003040001011905dc880604010000000001";

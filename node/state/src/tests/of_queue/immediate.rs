@@ -1,4 +1,4 @@
-//! A time to live of 0, of a queue or of a message.
+//! Tests of a time to live of 0, set on the queue or on the message.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Limits by the size of each message, limits of ready messages, and the demand of consumers.
+//! Tests of byte limits by message size, limits on available messages only, and consumer demand.
 
 use kontiki_storage::payload::PayloadRef;
 
@@ -26,7 +26,7 @@ impl Bench {
         assert_eq!(reply, Ok(Reply::DemandSet));
     }
 
-    /// The offsets of the dead letters, in order.
+    /// Returns the offsets of the dead-lettered messages, in order.
     pub(super) fn dead_letters(&mut self) -> Vec<u64> {
         self.shard.write();
         let (shard, state) = (&self.shard, self.state());

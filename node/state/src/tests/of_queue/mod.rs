@@ -1,4 +1,5 @@
-//! Queues by themselves: what each rule says, and a model for any order of commands.
+//! Tests of the queue state machine: individual rules, and a model test of arbitrary command
+//! sequences.
 
 mod altered;
 mod attempts;
@@ -40,12 +41,12 @@ use crate::tests::Shard;
 
 const QUEUE: PartitionId = PartitionId(7);
 
-/// A shard with one queue, or two.
+/// A shard with the queue `QUEUE`, and optionally others.
 struct Bench {
     shard: Shard,
-    /// Rows reach the engine after every command, and the machine is loaded again.
+    /// Whether to write the batch and reload the machine after every command.
     reload: bool,
-    /// Changes of settings.
+    /// The current settings version.
     altered: u64,
 }
 
@@ -56,14 +57,14 @@ impl Bench {
         bench
     }
 
-    /// As releases before [`FeatureLevel::QUEUE_SETTINGS`] did it.
+    /// Creates the queue as releases before [`FeatureLevel::QUEUE_SETTINGS`] did.
     fn old(settings: QueueSettings) -> Self {
         let mut bench = Self::at(FeatureLevel::OLDEST);
         bench.create(QUEUE, settings);
         bench
     }
 
-    /// At the last level at which `bytes_max` counted whole batches.
+    /// Creates the queue at the last feature level at which `bytes_max` counted whole batches.
     fn by_batches(settings: QueueSettings) -> Self {
         let mut bench = Self::at(FeatureLevel::JOURNAL);
         bench.create(QUEUE, settings);
@@ -176,7 +177,7 @@ impl Bench {
         Ok(settled[0])
     }
 
-    /// As failed, with a class of errors and a text.
+    /// Releases a message as failed, with an error class and text.
     fn fail(&mut self, grant: &Grant, class: &str, error: &str) -> Settled {
         let action = Action::Release { delay_ms: None, failed: true };
         self.settle_saying(grant, action, vec![reason(class, error)]).unwrap()
@@ -221,7 +222,7 @@ fn reason(class: &str, error: &str) -> Reason {
     Reason { first: 0, count: 1, class: class.to_owned(), error: error.to_owned() }
 }
 
-/// A batch that a client sends to `QUEUE`, as the first payload of its entry.
+/// Returns a client's enqueue command for `QUEUE` that uses the first payload of its log entry.
 fn batch_of(header: BatchHeader, attributes: Vec<Attributes>) -> Enqueue {
     Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: None, sizes: Vec::new() }
 }

@@ -1,4 +1,5 @@
-//! Any commands in any order, beside a model that keeps every message in a list.
+//! Property test: applies arbitrary command sequences to a queue and checks it against a model that
+//! tracks every message.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +35,7 @@ enum Step {
     Park { count: u64, both: bool },
 }
 
-/// Queues that take nothing.
+/// Target queues that accept no messages.
 const FULL: [PartitionId; 2] = [PartitionId(8), PartitionId(9)];
 
 fn action() -> impl Strategy<Value = Action> {
@@ -131,24 +132,24 @@ fn order(weighted: bool) -> PriorityOrder {
     if weighted { PriorityOrder::Weighted } else { PriorityOrder::Strict }
 }
 
-/// What clients know.
+/// The queue state as clients observe it.
 #[derive(Default)]
 struct Model {
-    /// What the queue is set to now.
+    /// The current queue settings.
     settings: QueueSettings,
-    /// Not before, and the group, of every message that was stored.
+    /// The earliest delivery time and the group of every stored message.
     sent: BTreeMap<Offset, (i64, Option<u64>)>,
-    /// When they were stored.
+    /// The time at which each message was stored.
     stored: BTreeMap<Offset, i64>,
     settled: BTreeSet<Offset>,
-    /// Valid leases.
+    /// The currently valid leases.
     leases: BTreeMap<Offset, Grant>,
-    /// All leases that there ever were.
+    /// All leases ever granted.
     grants: Vec<Grant>,
     counted: BTreeMap<Offset, u32>,
     /// The newest message of each group that was ever delivered.
     newest: BTreeMap<Option<u64>, Offset>,
-    /// The redrive that was begun last, and where it is.
+    /// The ID and position of the most recently started redrive.
     redrive: Option<(u64, u64)>,
 }
 
@@ -159,10 +160,13 @@ impl Model {
         for grant in grants {
             let age_ms = now_ms - self.stored[&grant.offset];
             for limit in [settings.retention_ms, settings.time_to_live_ms] {
-                assert!(limit < 0 || age_ms < limit, "{grant:?} is {age_ms} old");
+                assert!(limit < 0 || age_ms < limit, "{grant:?} is {age_ms} ms old");
             }
             let (not_before, group) = self.sent[&grant.offset];
-            assert!(now_ms >= not_before, "{grant:?} came early: {now_ms} and not {not_before}");
+            assert!(
+                now_ms >= not_before,
+                "{grant:?} was delivered at {now_ms}, before {not_before}"
+            );
             assert!(!self.settled.contains(&grant.offset), "{grant:?} was settled");
             let known = self.leases.get(&grant.offset);
             let free = known.is_none_or(|known| known.until_ms <= now_ms);
@@ -172,7 +176,7 @@ impl Model {
             assert_eq!(*count, grant.acquired, "attempts are miscounted");
             if fifo {
                 let newest = self.newest.entry(group).or_insert(grant.offset);
-                // Not one that was returned.
+                // Redeliveries are exempt from this order check.
                 if self.grants.iter().all(|known| known.offset != grant.offset) {
                     assert!(*newest <= grant.offset, "{grant:?} after {newest} of its group");
                     *newest = grant.offset;
@@ -203,13 +207,13 @@ fn run(settings: &QueueSettings, steps: &[Step], sized: bool, reload: bool) -> (
         let partition = bench.shard.machine.partitions().unwrap().get(QUEUE).unwrap();
         let bytes = i64::try_from(if sized { state.bytes } else { partition.bytes }).unwrap();
         let fits = settings.bytes_max == UNLIMITED || bytes <= settings.bytes_max;
-        assert!(fits || !sized && state.moving() > 0, "there are {bytes} bytes");
+        assert!(fits || !sized && state.moving() > 0, "{bytes} bytes exceed bytes_max");
         let length = i64::try_from(state.unsettled - state.moving()).unwrap();
-        // Leased messages that don't count may come back, and wait beyond the limit.
+        // Leased messages that are not counted may be requeued and then exceed the limit.
         let counts_all = settings.length_counted == LengthCounted::All;
         let beyond = if counts_all { 0 } else { i64::from(settings.in_flight_max) };
         let fits = settings.length_max == UNLIMITED || length <= settings.length_max + beyond;
-        assert!(fits, "there are more than there may be: {state:?}");
+        assert!(fits, "the length exceeds length_max: {state:?}");
     }
     drain(&mut bench, &mut model);
     (model.grants, bench.shard.hash())
@@ -248,7 +252,7 @@ fn one(bench: &mut Bench, model: &mut Model, step: &Step) {
                     let due = own.deliver_at_ms.unwrap_or(now + settings.delay_ms);
                     model.stored.insert(at, now);
                     let known = model.sent.insert(at, (due, own.group));
-                    assert_eq!(known, None, "an offset was given twice");
+                    assert_eq!(known, None, "an offset was assigned twice");
                 }
             }
         }
@@ -302,7 +306,7 @@ fn one(bench: &mut Bench, model: &mut Model, step: &Step) {
                     model.leases.get_mut(&grant.offset).unwrap().until_ms = until_ms;
                 }
                 Settled::Done => {
-                    assert!(valid, "{grant:?} was settled under a lease that had ended");
+                    assert!(valid, "{grant:?} was settled under an invalid lease");
                     model.leases.remove(&grant.offset);
                     if matches!(action, Action::Acknowledge | Action::Delete) {
                         assert!(model.settled.insert(grant.offset));
@@ -336,7 +340,7 @@ fn one(bench: &mut Bench, model: &mut Model, step: &Step) {
         }
         Step::Begin(max) => {
             let spec = RedriveSpec { max: *max, ..RedriveSpec::default() };
-            // One is enough at a time.
+            // Rejected if a redrive is already running.
             let begun = bench.apply(Command::StartRedrive { queue: QUEUE, spec }, &[]);
             if let Ok(Reply::Redriving { redrive, .. }) = begun {
                 model.redrive = Some((redrive, 0));
@@ -356,7 +360,7 @@ fn one(bench: &mut Bench, model: &mut Model, step: &Step) {
             let after = bench.state().moving();
             assert!(after - before <= *count);
             assert_eq!(bench.apply(command, &[]), Ok(reply), "a step counted twice");
-            assert_eq!(bench.state().moving(), after, "a step was done twice");
+            assert_eq!(bench.state().moving(), after, "a step was applied twice");
             model.redrive = Some((redrive, to));
         }
         Step::Spill(count) => {
@@ -382,7 +386,7 @@ fn one(bench: &mut Bench, model: &mut Model, step: &Step) {
     }
 }
 
-/// A send may be refused now.
+/// Checks that the queue was entitled to reject a send.
 fn full(bench: &mut Bench, settings: &QueueSettings, refused: &Rejection) {
     let state = bench.state();
     let leased = i64::try_from(state.leased).unwrap();
@@ -394,14 +398,14 @@ fn full(bench: &mut Bench, settings: &QueueSettings, refused: &Rejection) {
             i64::try_from(state.leased_bytes).unwrap() + 100 > settings.bytes_max
         }
         153 => {
-            // Of a hundred bytes each; those stay of which something is leased.
+            // Each batch has 100 bytes; a batch with a leased message cannot be dropped.
             let stays = batches_with_leases(bench);
             100 * (stays + 1) > settings.bytes_max
         }
         _ => panic!("{refused}"),
     };
     let expected = settings.overflow == Overflow::Reject || all_leased;
-    assert!(expected, "there could have been room: {refused}, {state:?}");
+    assert!(expected, "the queue could have freed capacity: {refused}, {state:?}");
 }
 
 fn batches_with_leases(bench: &mut Bench) -> i64 {
@@ -415,32 +419,36 @@ fn batches_with_leases(bench: &mut Bench) -> i64 {
     i64::try_from(leased.count()).unwrap()
 }
 
-/// Does what is due. That has an end.
+/// Ticks until no due work remains.
 fn tick(bench: &mut Bench) {
     for _ in 0..1_000 {
         if !bench.tick() {
             return;
         }
     }
-    panic!("ticks without end: {:?}", bench.state());
+    panic!("ticks do not terminate: {:?}", bench.state());
 }
 
 fn check(bench: &mut Bench, model: &Model) {
     let state = bench.state();
     let counts = state.counts();
     if bench.reload {
-        // Otherwise the rows are to stay unwritten.
-        assert_eq!(counts, looked_at(bench), "it isn't as one message after the other says");
+        // Counting writes the batch, which a run without reloads must avoid.
+        assert_eq!(counts, looked_at(bench), "the counters differ from the message states");
     }
     assert_eq!(counts.leased, model.leases.len() as u64, "leases are miscounted");
     let totals = state.totals;
     let gone = totals.acknowledged + totals.dropped + totals.moved + totals.purged;
-    assert_eq!(totals.enqueued, state.unsettled + gone, "messages are lost or doubled: {state:?}");
+    assert_eq!(
+        totals.enqueued,
+        state.unsettled + gone,
+        "messages are lost or duplicated: {state:?}"
+    );
     assert_eq!(totals.acknowledged, model.settled.len() as u64);
     assert_eq!(totals.enqueued, model.sent.len() as u64);
 }
 
-/// How many messages are where, by looking at each.
+/// Counts the messages in each state by reading every message.
 fn looked_at(bench: &mut Bench) -> Counts {
     let (state, space) = (bench.state(), bench.shard.space);
     bench.shard.write();
@@ -460,7 +468,7 @@ fn looked_at(bench: &mut Bench) -> Counts {
     counts
 }
 
-/// What is left can be received and settled, and then nothing is left.
+/// Receives and acknowledges all remaining messages, then checks that the queue is empty.
 fn drain(bench: &mut Bench, model: &mut Model) {
     let settings = model.settings.clone();
     for _ in 0..1_000 {
@@ -469,7 +477,7 @@ fn drain(bench: &mut Bench, model: &mut Model) {
         model.leases.clear();
         if settings.time_to_live_ms != UNLIMITED || settings.retention_ms != UNLIMITED {
             let state = bench.state();
-            assert_eq!(state.unsettled, state.moving(), "it is too old, and still there");
+            assert_eq!(state.unsettled, state.moving(), "expired messages remain");
         }
         let grants = bench.receive(6);
         model.granted(bench.now(), &grants);
@@ -490,7 +498,7 @@ fn drain(bench: &mut Bench, model: &mut Model) {
         let reply = bench.apply(arrived, &[]).unwrap();
         assert!(matches!(reply, Reply::Transferred { .. }), "{reply:?}");
     }
-    // The cursor passes the last settled ones.
+    // Moves the cursor past the last settled messages.
     assert_eq!(bench.offsets(1), [0; 0]);
     let state = bench.state();
     assert_eq!((state.unsettled, bench.batches()), (0, 0), "{state:?}");
@@ -517,7 +525,7 @@ proptest! {
     ) {
         let late = run(&settings, &steps, sized, false);
         let reload = run(&settings, &steps, sized, true);
-        prop_assert_eq!(late, reload, "another outcome when loaded after each command");
+        prop_assert_eq!(late, reload, "the outcome differs when reloading after each command");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What one queue hands to another: how large it may be, and what comes back.
+//! Tests of queue-to-queue transfers: size limits, and messages that return to their source.
 
 use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId};
@@ -45,7 +45,7 @@ fn what_a_queue_took_once_is_not_too_large_for_another() {
     assert_eq!(offer(&mut bench, more, origin(2)), too_large(more, MOVED_BYTES_MAX));
 }
 
-/// A redrive's target is gone.
+/// The case of a redrive whose target queue was deleted.
 #[test]
 fn what_can_go_nowhere_comes_back_once_though_its_queue_is_full() {
     let full = QueueSettings { length_max: 2, overflow: Overflow::Reject, ..Default::default() };
@@ -72,5 +72,5 @@ fn what_can_go_nowhere_comes_back_once_though_its_queue_is_full() {
     assert_eq!(bench.offsets(9), [2, 3, 4, 5]);
     bench.later(60_000);
     bench.tick();
-    assert_eq!(bench.state().counts().available, 2, "the time of the first two is over");
+    assert_eq!(bench.state().counts().available, 2, "the first two messages have expired");
 }

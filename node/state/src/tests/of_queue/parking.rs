@@ -1,5 +1,5 @@
-//! Messages for queues that don't take them wait by themselves, and nothing is lost, doubled or
-//! out of order for it.
+//! Tests of parking: messages for a target that rejects them are set aside per target, without
+//! loss, duplication or reordering.
 
 use std::fmt::Write as _;
 
@@ -14,7 +14,7 @@ use crate::tests::frozen::{compare, hex};
 const FULL: PartitionId = PartitionId(8);
 const OTHER: PartitionId = PartitionId(9);
 
-/// A queue with so many messages on their way to others.
+/// Returns a queue with `count` messages in its outbox, in transit to other queues.
 fn moving(count: u32) -> Bench {
     moving_in(Bench::new, count)
 }
@@ -40,7 +40,7 @@ impl Bench {
         messages
     }
 
-    /// The numbers and offsets of what waits for a queue.
+    /// Returns the sequence numbers and offsets of the messages parked for `target`.
     fn parked(&mut self, target: PartitionId) -> Vec<(u64, u64)> {
         self.shard.write();
         let (rows, space) = (&self.shard.rows, self.shard.space);
@@ -64,7 +64,7 @@ impl Bench {
         removed
     }
 
-    /// Hands over one message; returns how many the queue has then.
+    /// Transfers one message to `queue` and returns that queue's number of unsettled messages.
     fn hand_over(&mut self, queue: PartitionId, number: u64, renumbered: bool) -> u64 {
         let gapped = Some(Gapped { through: number, renumbered });
         let shared = Some(Shared::Yes);
@@ -80,7 +80,7 @@ impl Bench {
 fn what_is_parked_holds_up_nothing_behind_it() {
     let mut bench = moving(5);
     assert_eq!(bench.park(None, (0, 1), &[FULL]), 2);
-    // Whoever is late changes nothing.
+    // A stale command has no effect.
     assert_eq!(bench.park(None, (0, 1), &[FULL]), 0);
     assert_eq!(bench.parked(FULL), [(0, 0), (1, 1)]);
     assert_eq!((bench.state().outbox_first, bench.state().moving()), (2, 5));
@@ -88,7 +88,7 @@ fn what_is_parked_holds_up_nothing_behind_it() {
         |through, dropped| Command::Transferred { queue: QUEUE, through, dropped, parked: None };
     bench.apply(through(2, None), &[]).unwrap();
     assert_eq!((bench.state().in_outbox(), bench.state().moving()), (2, 4));
-    assert_eq!(bench.park(None, (3, 9), &[FULL]), 2, "as many as there are");
+    assert_eq!(bench.park(None, (3, 9), &[FULL]), 2, "only two messages remain");
     assert_eq!(bench.arrived(FULL, (0, 0)), 1);
     assert_eq!(bench.arrived(FULL, (0, 2)), 2);
     assert_eq!(bench.parked(FULL), [(3, 4)]);
@@ -117,12 +117,12 @@ fn a_message_for_several_queues_leaves_with_the_last() {
 #[test]
 fn what_is_known_to_its_target_is_not_taken_twice_and_what_was_skipped_is() {
     let mut bench = moving(4);
-    // Its answer was lost, and then the queue was full.
+    // The response to this transfer was lost, and the target was full on the retry.
     assert_eq!(bench.hand_over(FULL, 0, false), 1);
     bench.park(None, (0, 1), &[FULL]);
     assert_eq!(bench.hand_over(FULL, 0, false), 1);
     assert_eq!(bench.hand_over(FULL, 1, false), 2);
-    // Another queue has had a later one, and gets an earlier one now.
+    // Another target has already received a later message and now receives an earlier one.
     assert_eq!(bench.hand_over(OTHER, 3, false), 1);
     assert_eq!(bench.park(Some(FULL), (0, 1), &[OTHER]), 2);
     assert_eq!((bench.parked(FULL), bench.parked(OTHER)), (vec![], vec![(2, 0), (3, 1)]));
@@ -141,10 +141,10 @@ fn a_deleted_queue_leaves_nothing_that_was_parked() {
     assert_eq!(bench.parked_targets(), [0; 0]);
 }
 
-/// One message in every place that there is.
+/// Covers one message in each parked state.
 #[test]
 fn rows_keep_their_bytes() {
-    // At the level of the release that wrote them.
+    // Use the feature level of the release that wrote the frozen rows.
     let mut bench = moving_in(Bench::by_batches, 3);
     bench.park(None, (0, 1), &[FULL, OTHER]);
     bench.park(None, (2, 2), &[FULL]);
@@ -152,7 +152,7 @@ fn rows_keep_their_bytes() {
     bench.hand_over(OTHER, 5, true);
     bench.shard.write();
     let mut text = String::new();
-    // Of queues, marks, what is parked, and what is known of others.
+    // Queue rows, message rows, parked rows and origin rows.
     let kinds = [32, 34, 47, 48];
     for (key, value) in bench.shard.rows.all().iter().filter(|(key, _)| kinds.contains(&key[8])) {
         writeln!(text, "{} {}", hex(key), hex(value)).unwrap();

@@ -1,4 +1,4 @@
-//! How often a queue may be purged, and of what.
+//! Tests of the purge interval and the purge scope.
 
 use super::*;
 use crate::queue::PurgeScope;

@@ -1,4 +1,4 @@
-//! Tasks that move messages: what each rule says.
+//! Tests of redrive tasks, which move messages to other queues.
 
 use kontiki_storage::id::Offset;
 
@@ -34,11 +34,11 @@ impl Bench {
     }
 
     fn task(&mut self) -> RedriveTask {
-        self.tasks().pop().expect("there is one").1
+        self.tasks().pop().expect("a task was started").1
     }
 }
 
-/// A step that moves what it passes.
+/// Returns a step that moves all messages in `from..to`.
 fn step(redrive: u64, from: u64, to: u64) -> RedriveStep {
     let offsets = (from..to).map(Offset).collect();
     RedriveStep {
@@ -53,7 +53,7 @@ fn step(redrive: u64, from: u64, to: u64) -> RedriveStep {
 
 fn bench() -> Bench {
     let mut bench = Bench::new(QueueSettings::default());
-    // Everything is read from its row.
+    // Reloading after each command checks that all state is in the rows.
     bench.reload = true;
     bench
 }
@@ -63,18 +63,22 @@ fn a_task_goes_on_where_it_is_and_each_step_counts_once() {
     let mut bench = bench();
     bench.send(4);
     assert_eq!(bench.start(RedriveSpec::default()), Ok((1, RedriveStatus::Running)));
-    // What is sent later is not its concern.
+    // Messages sent after the start are not redriven.
     bench.send(2);
     let held = bench.receive(1);
     assert_eq!(bench.step(step(1, 0, 3)), (RedriveStatus::Running, 2), "a leased one was moved");
-    // Another leader, or a node that doesn't know that its step was done.
+    // A duplicate step, from another leader or from a node that missed the reply.
     assert_eq!(bench.step(step(1, 0, 3)), (RedriveStatus::Running, 2));
     assert_eq!(bench.step(step(1, 0, 2)), (RedriveStatus::Running, 2));
     assert_eq!(bench.task().progress.examined, 3);
     assert_eq!(bench.state().counts().moving, 2);
     let end = bench.task().end;
     assert_eq!(bench.step(step(1, 3, end.0)), (RedriveStatus::Completed, 3));
-    assert_eq!(bench.step(step(1, 4, 6)), (RedriveStatus::Completed, 3), "it went on");
+    assert_eq!(
+        bench.step(step(1, 4, 6)),
+        (RedriveStatus::Completed, 3),
+        "a completed task continued"
+    );
     assert_eq!(bench.settle(&held[0], Action::Acknowledge), crate::queue::Settled::Done);
     assert_eq!(bench.state().counts().available, 2);
     assert_eq!(bench.shard.machine.queues().unwrap().redriving(QUEUE), None);
@@ -92,7 +96,11 @@ fn a_queue_has_one_at_a_time_and_one_of_an_empty_queue_is_done() {
     assert_eq!(bench.cancel(2), RedriveStatus::Cancelling);
     assert_eq!(bench.start(RedriveSpec::default()).unwrap_err().code(), 155);
     assert_eq!(bench.cancel(2), RedriveStatus::Cancelling);
-    assert_eq!(bench.step(step(2, 0, 1)), (RedriveStatus::Cancelled, 0), "it moved nevertheless");
+    assert_eq!(
+        bench.step(step(2, 0, 1)),
+        (RedriveStatus::Cancelled, 0),
+        "a canceled task moved a message"
+    );
     assert_eq!(bench.cancel(2), RedriveStatus::Cancelled);
     assert_eq!(bench.start(RedriveSpec::default()), Ok((3, RedriveStatus::Running)));
     let unknown = Command::CancelRedrive { queue: QUEUE, redrive: 4 };
@@ -167,11 +175,11 @@ fn the_last_ten_are_remembered_and_those_whose_headers_are_needed() {
         }
         bench.step(RedriveStep { moves: Vec::new(), ..step(number, 0, 3) });
     }
-    let (number, why) = refused.expect("tasks are piled up");
+    let (number, why) = refused.expect("the task limit is reached");
     assert_eq!(number, 36);
     assert!(why.starts_with("redrive 16 of queue 7 is not finished"), "{why}");
     assert_eq!(bench.tasks().len(), 2 * redrive_limits::ENDED_MAX);
-    // It has arrived: nobody needs the headers any more.
+    // After the transfer, the task's header edits are no longer needed.
     bench
         .apply(Command::Transferred { queue: QUEUE, through: 0, dropped: None, parked: None }, &[])
         .unwrap();
@@ -217,7 +225,7 @@ fn messages_that_wait_in_any_way_are_moved_and_their_groups_go_on() {
     bench.start(RedriveSpec::default()).unwrap();
     assert_eq!(bench.step(step(1, 0, 1)), (RedriveStatus::Running, 1));
     assert_eq!(bench.offsets(9), [1, 2]);
-    // The queue is deleted with its tasks.
+    // Deleting the queue deletes its tasks.
     let delete = crate::partition::Command::DeletePartition { partition: QUEUE, limit: 100 };
     bench.shard.apply(delete, &[]).unwrap();
     assert_eq!(bench.tasks(), []);

@@ -1,8 +1,8 @@
-//! A log of an earlier release is applied as it was then: replicas of two releases must not differ.
+//! Tests that a log of an earlier release is applied exactly as that release applied it, so that
+//! replicas on different releases do not diverge.
 //!
-//! Some thousand commands of all kinds, in an order that only looks random, for queues of many
-//! kinds. What they answered and left behind is compared with what the release did that this
-//! cluster level stands for.
+//! Applies 1,500 pseudo-random commands to each of many queue configurations, then compares hashes
+//! of the replies and the final state with those recorded for the oldest feature level.
 
 use std::fmt::Write as _;
 
@@ -18,7 +18,7 @@ use crate::shard;
 
 const STEPS: u32 = 1_500;
 
-/// Numbers that look random, the same each time.
+/// A deterministic pseudo-random number generator.
 struct Numbers(u64);
 
 impl Numbers {
@@ -212,5 +212,8 @@ fn what_earlier_releases_have_logged_does_what_it_did() {
         writeln!(text, "{name} {replies:016x} {state:016x}").unwrap();
     }
     let frozen = include_str!("frozen/replay.txt");
-    assert!(text == frozen, "a log of an earlier release leads elsewhere:\n\n{text}");
+    assert!(
+        text == frozen,
+        "replaying a log of an earlier release gives a different result:\n\n{text}"
+    );
 }

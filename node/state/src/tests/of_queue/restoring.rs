@@ -1,8 +1,8 @@
-//! A queue that went through a backup does what it would have done.
+//! Tests that a queue restored from a backup behaves like the original.
 
 use super::*;
 
-/// Something in every place that a message can be in.
+/// Returns a queue with a message in every state.
 fn in_use() -> Bench {
     let settings = QueueSettings {
         dead_letter: Some("dead".to_owned()),

@@ -1,4 +1,4 @@
-//! Messages that are too old, and those that have nowhere to go.
+//! Tests of retention, time to live, and dead letters whose dead-letter queue was removed.
 
 use kontiki_storage::id::{Offset, PartitionId};
 
@@ -30,7 +30,7 @@ fn what_is_older_than_its_retention_is_dropped_wherever_it_waits() {
     bench.later(1);
     assert!(!bench.tick());
     let state = bench.state();
-    // What a consumer has is its own until it comes back.
+    // A leased message is not dropped until it is released.
     assert_eq!((state.unsettled, state.totals.dropped, state.moving()), (2, 4, 0), "{state:?}");
     assert_eq!(bench.batches(), 2);
     bench.settle(&grants[1], Action::Release { delay_ms: Some(10), failed: true });
@@ -55,7 +55,7 @@ fn what_a_time_to_live_comes_to_first_is_dead_lettered() {
     bench.send(1);
     let own = Attributes { time_to_live_ms: Some(2_000), ..Attributes::default() };
     bench.send_with(own).unwrap();
-    // Both times are over when somebody looks.
+    // Both the TTL and the retention have passed by the next tick.
     bench.later(5_000);
     bench.tick();
     assert_eq!((bench.state().totals.dropped, bench.state().moving()), (0, 2));
@@ -112,7 +112,7 @@ fn a_delay_beyond_the_time_to_live_is_refused() {
     assert_eq!(bench.offsets(9), [1]);
 }
 
-/// Ticks until there is nothing to do any more.
+/// Ticks until no due work remains.
 fn tick_to_the_end(bench: &mut Bench) {
     for _ in 0..100 {
         if !bench.tick() {
@@ -120,7 +120,7 @@ fn tick_to_the_end(bench: &mut Bench) {
             return;
         }
     }
-    panic!("ticks without end: {:?}", bench.state());
+    panic!("ticks do not terminate: {:?}", bench.state());
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn what_waits_behind_its_group_expires_although_nobody_receives() {
         bench.send_with(Attributes { group: Some(group), ..Attributes::default() }).unwrap();
     }
     let held = bench.receive(1);
-    // The cursor passes over the others of the group.
+    // The cursor skips the other messages of group 1.
     assert_eq!(bench.offsets(9), [2]);
     bench.later(999);
     tick_to_the_end(&mut bench);
@@ -141,7 +141,7 @@ fn what_waits_behind_its_group_expires_although_nobody_receives() {
     bench.later(1);
     tick_to_the_end(&mut bench);
     assert_eq!((bench.state().counts().available, bench.state().moving()), (0, 2));
-    // The group goes on with what comes later.
+    // The group resumes with the next message sent.
     bench.send_with(Attributes { group: Some(1), ..Attributes::default() }).unwrap();
     bench.settle(&held[0], Action::Acknowledge);
     assert_eq!(bench.offsets(9), [4]);
@@ -176,7 +176,7 @@ fn a_retention_that_is_set_later_holds_for_what_is_there() {
     bench.alter(kept_for_a_second());
     while bench.tick() {}
     assert_eq!(bench.state().totals.dropped, 300);
-    // Back and forth: what is there now stays.
+    // Removing the retention again keeps the remaining message.
     bench.alter(QueueSettings::default());
     bench.later(9_000);
     while bench.tick() {}
@@ -195,7 +195,7 @@ fn without_a_dead_letter_queue_any_more_its_outbox_is_dropped() {
     bench.apply(Command::Divert { queue: QUEUE, offsets, target }, &[]).unwrap();
     assert_eq!(bench.state().moving(), 4);
     bench.alter(QueueSettings::default());
-    assert!(bench.state().due_ms.is_some(), "nobody is told to look");
+    assert!(bench.state().due_ms.is_some(), "no tick is scheduled");
     while bench.tick() {}
     let state = bench.state();
     assert_eq!((state.moving(), state.totals.dropped, state.totals.moved), (1, 3, 0), "{state:?}");
@@ -237,5 +237,5 @@ fn a_message_that_is_shorter_kept_than_its_backoff_does_not_come_again() {
     bench.tick();
     let state = bench.state();
     assert_eq!((state.unsettled, state.totals.dropped, state.scheduled), (0, 1, 0), "{state:?}");
-    assert_eq!(bench.history(0), None, "what was written down about it is still there");
+    assert_eq!(bench.history(0), None, "the failure history was not deleted");
 }

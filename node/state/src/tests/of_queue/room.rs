@@ -1,4 +1,5 @@
-//! Room in bytes, and the way to what is free behind much that isn't.
+//! Tests of overflow under `bytes_max`, and of finding droppable or deliverable messages behind
+//! many blocked ones.
 
 use kontiki_storage::id::PartitionId;
 use kontiki_storage::payload::PayloadRef;
@@ -42,7 +43,7 @@ impl Bench {
     }
 }
 
-/// Marks a message as one that another queue hands over.
+/// The origin of a message that is transferred from another queue.
 const FROM: Origin =
     Origin { queue: PartitionId(99), first_sequence: 0, gapped: None, shared: None };
 
@@ -78,7 +79,7 @@ fn a_batch_of_which_something_is_leased_makes_no_room_and_stays() {
         bench.settle(&held[0], Action::Acknowledge);
         let rest = bench.offsets(400);
         assert_eq!((rest.len(), rest[0], rest[299]), (300, 1, 301));
-        // Now all is leased, and what is refused drops nothing.
+        // All messages are now leased, and a rejected send drops nothing.
         let refused = bench.send_bytes(1, 400).unwrap_err().to_string();
         assert!(refused.contains("has 700 bytes and no room for 400"), "{refused}");
         assert_eq!(bench.dropped(), 1);
@@ -94,7 +95,7 @@ fn what_can_never_fit_is_refused_and_drops_nothing() {
     assert_eq!((bench.state().unsettled, bench.dropped()), (5, 0));
 }
 
-/// A dead letter that is refused for good would keep all others out.
+/// A dead letter that is rejected permanently would block all later ones.
 #[test]
 fn what_another_queue_hands_over_is_taken_though_it_never_fits() {
     let reject = QueueSettings { overflow: Overflow::Reject, ..dropping(1_000) };
@@ -111,11 +112,11 @@ fn what_another_queue_hands_over_is_taken_though_it_never_fits() {
         let payload = PayloadRef::Inline(vec![b'x'; 1_200].into());
         bench.apply(Command::Enqueue(enqueue), &[payload]).unwrap();
         bench.tick();
-        assert!(bench.bytes() >= 1_200, "it was dropped");
+        assert!(bench.bytes() >= 1_200, "the message was dropped");
     }
 }
 
-/// Consumers have the oldest, however many: what waits behind them makes room.
+/// However many of the oldest messages are leased, the available ones after them can be dropped.
 #[test]
 fn what_waits_makes_room_behind_any_number_of_leased_messages() {
     let mut bench = Bench::new(dropping(150_000));
@@ -128,7 +129,7 @@ fn what_waits_makes_room_behind_any_number_of_leased_messages() {
     assert_eq!(bench.offsets(1), [1_101]);
 }
 
-/// Dead letters wait for a queue that takes none: no more is stored for that than is dropped.
+/// While dead letters cannot be transferred, the queue stores no more than it drops.
 #[test]
 fn a_queue_does_not_grow_while_much_of_it_is_on_its_way() {
     let dead_letter = Some("dead".to_owned());
@@ -144,7 +145,7 @@ fn a_queue_does_not_grow_while_much_of_it_is_on_its_way() {
     }
     assert!(bench.bytes() <= 2 * 150_000, "{} bytes", bench.bytes());
     let waits = bench.state().unsettled - bench.state().moving();
-    assert!((300..=1_500).contains(&waits), "{waits} wait");
+    assert!((300..=1_500).contains(&waits), "{waits} messages are queued");
 }
 
 #[test]
@@ -175,7 +176,7 @@ fn dead_letters_on_their_way_have_made_room_already() {
     assert_eq!((bench.state().moving(), bench.state().counts().available), (7, 3));
 }
 
-/// Thousands of messages of a group that isn't free come before one that is.
+/// Thousands of messages of a blocked group precede the message of an unblocked group.
 #[test]
 fn a_free_group_is_found_behind_any_number_of_messages_that_wait_for_theirs() {
     let mut bench = Bench::new(QueueSettings { fifo: true, ..QueueSettings::default() });
@@ -186,10 +187,10 @@ fn a_free_group_is_found_behind_any_number_of_messages_that_wait_for_theirs() {
     let mut grants = bench.receive(2_000);
     grants.extend(bench.receive(1));
     assert_eq!(grants.len(), 2_001);
-    // All come back but the first one, which blocks its group.
+    // Release all messages except the first, which keeps its group blocked.
     bench.settle_all(&grants[1..], RELEASE);
-    assert_eq!(bench.offsets(9), [2_000], "a group that is free waits for another one");
+    assert_eq!(bench.offsets(9), [2_000], "an unblocked group was not delivered");
     bench.settle(&grants[0], RELEASE);
     let got = bench.offsets(2_000);
-    assert!(got.is_sorted() && got.len() == 2_000, "the group has lost its order");
+    assert!(got.is_sorted() && got.len() == 2_000, "the group is out of order");
 }

@@ -1,4 +1,4 @@
-//! One rule, one test.
+//! Tests of the basic queue semantics, one test per rule.
 
 use kontiki_storage::id::{Offset, PartitionId};
 
@@ -43,7 +43,7 @@ fn a_batch_leaves_when_its_last_message_is_settled() {
     for grant in &grants[1..] {
         bench.settle(grant, Action::Acknowledge);
     }
-    assert_eq!(bench.batches(), 1, "an unsettled message pins its neighbours");
+    assert_eq!(bench.batches(), 1, "an unsettled message pins other batches");
     bench.settle(&grants[0], Action::Acknowledge);
     assert_eq!(bench.batches(), 0);
     assert_eq!(bench.state().unsettled, 0);
@@ -105,18 +105,18 @@ fn a_group_goes_on_when_its_message_is_settled() {
     }
     let one = bench.receive(1);
     assert_eq!(one[0].offset, Offset(0));
-    // Another consumer gets the other group, both of its messages.
+    // Another consumer receives both messages of the other group.
     let two = bench.receive(9);
     assert_eq!(two.iter().map(|grant| grant.offset.0).collect::<Vec<_>>(), [2, 4]);
     assert_eq!(bench.offsets(9), [0; 0]);
     bench.settle(&one[0], FAIL);
-    assert_eq!(bench.offsets(9), [0, 1, 3], "a group came out of order");
+    assert_eq!(bench.offsets(9), [0, 1, 3], "a group was delivered out of order");
     bench.settle(&two[1], Action::Acknowledge);
     bench.settle(&two[0], RELEASE);
     assert_eq!(bench.offsets(9), [2]);
 }
 
-/// Found by the simulation: what the cursor met came before what it had passed over.
+/// A message at the cursor must not overtake skipped messages of its group.
 #[test]
 fn a_group_has_its_order_for_a_consumer_of_several_groups() {
     let settings = QueueSettings { fifo: true, ..QueueSettings::default() };
@@ -159,10 +159,10 @@ fn what_waits_for_a_time_in_order_is_counted_so_until_then() {
     let grants = bench.receive(1);
     assert_eq!(counts(&bench), (2, 1, 1));
     bench.settle(&grants[0], FAIL);
-    // The other of its group is available as soon as the group is free.
+    // The next message of group 1 counts as available, although its group is blocked.
     assert_eq!(counts(&bench), (2, 0, 2));
     assert_eq!(bench.offsets(9), [2]);
-    // Nobody asks meanwhile, and the time comes nevertheless.
+    // Delays also elapse while no consumer is receiving.
     bench.later(50);
     bench.tick();
     assert_eq!(counts(&bench), (2, 1, 1));
@@ -224,7 +224,7 @@ fn what_has_had_its_attempts_goes_to_the_dead_letter_queue_once() {
         sizes: Vec::new(),
     };
     bench.enqueue(hand_over(0, 1)).unwrap();
-    assert_eq!(bench.state().counts().moving, 1, "the move is one command");
+    assert_eq!(bench.state().counts().moving, 1, "a local transfer takes one command");
     bench.enqueue(hand_over(0, 1)).unwrap();
     let overlapping = bench.enqueue(hand_over(0, 2)).unwrap_err();
     assert!(overlapping.to_string().contains("hand over from 1 on"), "{overlapping}");
@@ -258,10 +258,10 @@ fn what_goes_to_several_queues_leaves_when_all_have_it() {
         }),
         sizes: Vec::new(),
     };
-    // The first two go to both, and once each; the third goes to one that has not got all before.
+    // The first two messages reach both targets, once each despite the retries.
     for queue in [DEAD, other, DEAD, other] {
         bench.enqueue(hand_over(queue, 0, 2)).unwrap();
-        assert_eq!(bench.state().counts().moving, 3, "others may not have it yet");
+        assert_eq!(bench.state().counts().moving, 3, "other targets may still need the messages");
     }
     let transferred =
         |through, dropped| Command::Transferred { queue: QUEUE, through, dropped, parked: None };
@@ -330,7 +330,7 @@ fn what_is_too_old_is_not_delivered() {
     bench.tick();
     assert_eq!(bench.state().counts().available, 0);
     bench.settle(&held[0], RELEASE);
-    assert_eq!(bench.offsets(9), [0; 0], "a requeue gave it new time");
+    assert_eq!(bench.offsets(9), [0; 0], "a requeue extended the TTL");
     assert_eq!((bench.state().unsettled, bench.batches()), (0, 0));
 }
 
@@ -344,7 +344,7 @@ fn one_command_disposes_of_so_many_and_says_that_there_is_more() {
     for moved in [4_096, 8_192] {
         assert!(bench.receive_for(&[1, 1]).iter().all(Vec::is_empty));
         assert_eq!(bench.state().moving(), moved);
-        assert_eq!(bench.state().due_ms, Some(bench.now()), "nobody is told to ask again");
+        assert_eq!(bench.state().due_ms, Some(bench.now()), "no tick is scheduled");
     }
     let before = bench.state();
     bench.tick();
@@ -383,9 +383,10 @@ fn what_is_scheduled_makes_room_where_nothing_waits() {
     let delayed = |delay| Attributes { delay_ms: Some(delay), ..Attributes::default() };
     for delay in [500, 400, 300, 200] {
         bench.send_with(delayed(delay)).unwrap();
-        assert!(bench.state().unsettled <= 3, "more are scheduled than there may be");
+        assert!(bench.state().unsettled <= 3, "the length exceeds length_max");
     }
-    // The third one went for the last one, whose time comes first now: it goes next.
+    // The fourth send dropped the third message. The fourth is now due first, so it is dropped
+    // next.
     bench.send(1);
     assert_eq!((bench.state().counts().available, bench.state().scheduled), (1, 2));
     bench.send(1);
@@ -393,7 +394,7 @@ fn what_is_scheduled_makes_room_where_nothing_waits() {
     assert_eq!(bench.offsets(9), [5]);
     bench.later(500);
     bench.tick();
-    assert_eq!(bench.offsets(9), [1, 0], "in the order of their times");
+    assert_eq!(bench.offsets(9), [1, 0], "ordered by due time");
     assert_eq!(bench.state().totals.dropped, 3);
 }
 
@@ -410,7 +411,7 @@ fn a_queue_whose_messages_are_all_leased_refuses_whatever_its_policy() {
         assert_eq!((bench.state().unsettled, bench.batches()), (2, 1));
         bench.settle(&grants[0], Action::Acknowledge);
         bench.send(3);
-        assert_eq!(bench.offsets(9), [4], "the others of its batch made room for it");
+        assert_eq!(bench.offsets(9), [4], "the earlier messages of the batch were dropped");
     }
     let bytes = QueueSettings { bytes_max: 250, ..dropping(-1) };
     let mut bench = Bench::new(bytes);
@@ -452,7 +453,7 @@ fn what_waits_behind_its_group_makes_room() {
         send(&mut bench, group);
     }
     let held = bench.receive(1);
-    // The cursor passes over what waits behind it.
+    // The cursor skips the blocked message of group 1.
     let other = bench.receive(9);
     assert_eq!((held[0].offset, other[0].offset, other.len()), (Offset(0), Offset(2), 1));
     send(&mut bench, 1);
@@ -525,7 +526,7 @@ fn no_more_are_in_flight_than_may_be() {
     let first = bench.receive_for(&[1, 1]);
     assert_eq!(bench.offsets(9), [0; 0]);
     bench.settle(&first[0][0], FAIL);
-    assert_eq!(bench.offsets(9), [0], "only what comes again has a place");
+    assert_eq!(bench.offsets(9), [0], "only the redelivery is within the limit");
     bench.settle(&first[1][0], Action::Acknowledge);
     assert_eq!(bench.offsets(9).len(), 1);
 }

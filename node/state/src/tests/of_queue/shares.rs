@@ -1,4 +1,4 @@
-//! Shares of the deliveries: of priorities, and of groups.
+//! Tests of weighted priorities and fair delivery across message groups.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ fn fair() -> QueueSettings {
     QueueSettings { fair_groups: true, ..QueueSettings::default() }
 }
 
-/// Messages of one priority and group.
+/// Sends `count` messages with the same attributes.
 fn send(bench: &mut Bench, count: u32, own: Attributes) {
     let all = (0..count).map(|number| Attributes { number, ..own }).collect();
     bench.send_to(QUEUE, count, all).unwrap();
@@ -41,10 +41,10 @@ fn a_lower_priority_has_its_share_of_the_deliveries() {
             bench.settle(&grant, Action::Acknowledge);
         }
     }
-    // 1, 4 and 10 of 15.
+    // The weights are 1, 4 and 10 out of 15.
     assert_eq!(got, BTreeMap::from([(0, 5), (1, 20), (2, 50)]));
     assert!(bench.state().leads.len() <= 3, "{:?}", bench.state());
-    // Where nothing else waits, it gets everything.
+    // With strict order, the highest priority gets all deliveries.
     bench.alter(QueueSettings { priority_order: PriorityOrder::Strict, ..weighted() });
     let first = bench.receive(50);
     assert!(first.iter().all(|grant| grant.offset.0 >= 200), "{first:?}");
@@ -72,13 +72,13 @@ fn one_group_with_much_does_not_delay_the_others() {
     send(&mut bench, 1, of(2));
     bench.send(1);
     send(&mut bench, 2, of(3));
-    // The first one has nothing in flight yet; then each other group comes, and what has no group.
+    // Group 1 is first, as it has no leases yet; then each other group and the ungrouped message.
     assert_eq!(bench.offsets(6), [0, 200, 201, 202, 1, 203]);
     assert_eq!(bench.state().passed, 1);
-    // A group that comes later comes next.
+    // A new group is served next.
     send(&mut bench, 1, of(4));
     assert_eq!(bench.offsets(1), [204]);
-    // With nobody else left, the one with much has everything.
+    // With no other groups left, the large group gets all deliveries.
     let rest = bench.offsets(500);
     assert_eq!(rest, (2..200).collect::<Vec<_>>());
     assert_eq!((bench.state().passed, bench.state().counts().available), (0, 0));
@@ -92,7 +92,7 @@ fn a_group_whose_messages_are_done_has_its_turn_again() {
     }
     let first = bench.receive(3);
     assert_eq!(first.iter().map(|grant| grant.offset.0).collect::<Vec<_>>(), [0, 3, 1]);
-    // Group 2 is done with what it had: now it has the fewest.
+    // After this acknowledgment, group 2 has the fewest leases.
     bench.settle(&first[1], Action::Acknowledge);
     assert_eq!(bench.offsets(3), [4, 5, 2]);
 }
@@ -116,7 +116,7 @@ fn shares_can_be_given_and_taken_away_at_run_time() {
     bench.alter(fair());
     send(&mut bench, 3, of(2));
     send(&mut bench, 3, of(3));
-    // Groups from before the change are not known.
+    // The groups of messages sent before the change are not recorded.
     assert_eq!(bench.offsets(5), [0, 1, 2, 3, 6]);
     assert_eq!(bench.offsets(1), [4]);
     bench.alter(QueueSettings::default());
@@ -144,7 +144,7 @@ fn a_purge_and_a_time_to_live_find_what_was_passed_over() {
     assert_eq!(bench.offsets(9), [15, 16, 17, 18, 19]);
 }
 
-/// A message of the group with the most in flight, while another one has none.
+/// Returns whether another group with available messages has fewer leases than `group`.
 fn is_unfair(in_flight: &BTreeMap<u64, u32>, waiting: &BTreeMap<u64, u32>, group: u64) -> bool {
     let own = in_flight.get(&group).copied().unwrap_or(0);
     let fewest = |(other, count): (&u64, &u32)| {
@@ -156,8 +156,8 @@ fn is_unfair(in_flight: &BTreeMap<u64, u32>, waiting: &BTreeMap<u64, u32>, group
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// As long as no more waits than is looked ahead, the group that is delivered has the fewest
-    /// in flight of all that have something.
+    /// While the backlog fits in the lookahead, each delivery goes to the group with the fewest
+    /// leases among those with available messages.
     #[test]
     fn nobody_is_before_a_group_with_fewer_in_flight(
         steps in prop::collection::vec((0..3_u8, 1..12_u32, 1..6_u64), 1..60),
