@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::Finding;
 use crate::repository::Text;
 
-/// For each crate of ours, those of ours that it may depend upon. What only its tests use counts
-/// too, except for [`FOR_TESTS`].
+/// For each workspace crate, the workspace crates that it may depend on. Dev-dependencies count
+/// too, except those in [`FOR_TESTS`].
 pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-records", &[]),
     ("kontiki-routing", &[]),
@@ -219,7 +219,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
     ("kontiki-tidy", &["kontiki-proto"]),
 ];
 
-/// What a crate's tests may use on top.
+/// Additional workspace crates that a crate may use as dev-dependencies.
 pub const FOR_TESTS: &[(&str, &[&str])] = &[
     ("kontiki-state-core", &["kontiki-state-fixtures"]),
     ("kontiki-catalog", &["kontiki-state-fixtures"]),
@@ -230,7 +230,7 @@ pub const FOR_TESTS: &[(&str, &[&str])] = &[
     ("kontiki-it", &["kontiki-storage", "kontiki-storage-rocks"]),
 ];
 
-/// Crates of others that only one of ours may name.
+/// Third-party crates, each with the only workspace crate that may depend on it.
 pub const WALLS: &[(&str, &str)] = &[
     ("rocksdb", "kontiki-storage-rocks"),
     ("librocksdb-sys", "kontiki-storage-rocks"),
@@ -243,8 +243,8 @@ pub const WALLS: &[(&str, &str)] = &[
     ("async-nats", "kontiki-bench"),
 ];
 
-/// What the pure crates may not depend upon, not even for their tests: their own clocks, sockets
-/// and random numbers would come with it.
+/// Dependencies that deterministic crates may not have, even in tests, because they provide clocks,
+/// sockets or random numbers.
 pub const BANNED: &[(&str, &[&str])] = &[
     ("kontiki-state-core", &["tokio", "rand", "tonic", "tracing", "futures-util"]),
     ("kontiki-catalog", &["tokio", "rand", "tonic", "tracing", "futures-util"]),

@@ -179,8 +179,8 @@ fn filters_between_exchanges_wait_for_their_feature_level() {
     let mut shard = catalog_at(FeatureLevel(1), Limits::default());
     let refusal = refused(&mut shard, filtered("all", "direct", "body.n > 1"));
     assert_eq!(refusal.code(), 3);
-    let said = "filter is one for exchange direct, expected none where the destination is an \
-                exchange, until the cluster's feature level, now 1, is 2";
+    let said = "filter is set for destination exchange direct, expected no filter on a binding to \
+                an exchange at feature level 1: upgrade all nodes and raise the feature level to 2";
     assert!(refusal.to_string().starts_with(said), "{refusal}");
     shard.apply(Command::SetFeatureLevel { level: FeatureLevel::EXCHANGE_FILTERS }, &[]).unwrap();
     assert!(changed(&mut shard, filtered("all", "direct", "body.n > 1")));
@@ -286,10 +286,10 @@ fn limits_are_those_that_were_set() {
     let mut shard = catalog_with(limits);
     let create = Command::CreateExchange(exchange("more", ExchangeKind::Direct));
     let refusal = refused(&mut shard, create);
-    assert!(refusal.to_string().contains("3 exchanges, and exchanges_max is 3"), "{refusal}");
+    assert!(refusal.to_string().contains("3 exchanges and exchanges_max is 3"), "{refusal}");
     assert!(changed(&mut shard, to_queue("direct", 1, "a")));
     let refusal = refused(&mut shard, to_queue("direct", 1, "b"));
-    assert!(refusal.to_string().contains("1 bindings, and bindings_max is 1"), "{refusal}");
+    assert!(refusal.to_string().contains("1 bindings and bindings_max is 1"), "{refusal}");
     let none = Limits { bindings_max: Some(0), ..limits };
     assert_eq!(refused(&mut shard, Command::SetLimits { limits: none }).code(), 3);
 }
@@ -325,7 +325,7 @@ fn suspended_subscriptions_are_set_apart_and_named_at_the_limit() {
     };
     assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(1) }), (1, 0));
     let refusal = refused(&mut shard, to_queue("direct", 3, "a")).to_string();
-    assert!(refusal.contains("2 bindings (1 of them SNS subscriptions"), "{refusal}");
+    assert!(refusal.contains("2 bindings (1 of them are SNS subscriptions"), "{refusal}");
     // A topic of the same name does not resume the subscription; nor does a queue with a policy.
     assert_eq!(counts_after(&mut shard, topic("jobs", None)), (1, 1));
     assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(4) }), (1, 0));

@@ -92,7 +92,7 @@ fn a_queue_has_one_at_a_time_and_one_of_an_empty_queue_is_done() {
     assert_eq!(bench.start(RedriveSpec::default()), Ok((2, RedriveStatus::Running)));
     let refused = bench.start(RedriveSpec::default()).unwrap_err();
     assert_eq!(refused.code(), 155, "{refused}");
-    assert!(refused.to_string().starts_with("redrive 2 of queue 7 is not finished"), "{refused}");
+    assert!(refused.to_string().starts_with("redrive 2 of queue 7 is still running"), "{refused}");
     assert_eq!(bench.cancel(2), RedriveStatus::Cancelling);
     assert_eq!(bench.start(RedriveSpec::default()).unwrap_err().code(), 155);
     assert_eq!(bench.cancel(2), RedriveStatus::Cancelling);
@@ -177,7 +177,7 @@ fn the_last_ten_are_remembered_and_those_whose_headers_are_needed() {
     }
     let (number, why) = refused.expect("the task limit is reached");
     assert_eq!(number, 36);
-    assert!(why.starts_with("redrive 16 of queue 7 is not finished"), "{why}");
+    assert!(why.starts_with("redrive 16 of queue 7 is still running"), "{why}");
     assert_eq!(bench.tasks().len(), 2 * redrive_limits::ENDED_MAX);
     // After the transfer, the task's header edits are no longer needed.
     bench

@@ -81,7 +81,7 @@ fn a_batch_of_which_something_is_leased_makes_no_room_and_stays() {
         assert_eq!((rest.len(), rest[0], rest[299]), (300, 1, 301));
         // All messages are now leased, and a rejected send drops nothing.
         let refused = bench.send_bytes(1, 400).unwrap_err().to_string();
-        assert!(refused.contains("has 700 bytes and no room for 400"), "{refused}");
+        assert!(refused.contains("has 700 bytes and cannot accept 400"), "{refused}");
         assert_eq!(bench.dropped(), 1);
     }
 }
@@ -91,7 +91,7 @@ fn what_can_never_fit_is_refused_and_drops_nothing() {
     let mut bench = Bench::new(dropping(1_000));
     bench.send_bytes(5, 500).unwrap();
     let refused = bench.send_bytes(1, 1_001).unwrap_err().to_string();
-    assert!(refused.contains("no room for 1001"), "{refused}");
+    assert!(refused.contains("cannot accept 1001"), "{refused}");
     assert_eq!((bench.state().unsettled, bench.dropped()), (5, 0));
 }
 

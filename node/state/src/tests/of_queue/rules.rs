@@ -227,7 +227,7 @@ fn what_has_had_its_attempts_goes_to_the_dead_letter_queue_once() {
     assert_eq!(bench.state().counts().moving, 1, "a local transfer takes one command");
     bench.enqueue(hand_over(0, 1)).unwrap();
     let overlapping = bench.enqueue(hand_over(0, 2)).unwrap_err();
-    assert!(overlapping.to_string().contains("hand over from 1 on"), "{overlapping}");
+    assert!(overlapping.to_string().contains("restart it at 1"), "{overlapping}");
     bench.enqueue(hand_over(1, 1)).unwrap();
     let dead = bench.shard.machine.queues().unwrap().get(DEAD).unwrap().clone();
     assert_eq!(dead.unsettled, 2);
@@ -359,7 +359,7 @@ fn a_full_queue_refuses_or_drops_its_head() {
     let mut bench = Bench::new(full.clone());
     bench.send(2);
     let refused = bench.send_to(QUEUE, 1, Vec::new()).unwrap_err();
-    assert!(refused.to_string().contains("has 2 messages and no room for 1 more"), "{refused}");
+    assert!(refused.to_string().contains("has 2 messages and cannot accept 1 more"), "{refused}");
 
     let mut bench = Bench::new(QueueSettings { overflow: Overflow::DropHead, ..full.clone() });
     bench.send(4);
@@ -407,7 +407,10 @@ fn a_queue_whose_messages_are_all_leased_refuses_whatever_its_policy() {
         bench.send(2);
         let grants = bench.receive(2);
         let refused = bench.send_to(QUEUE, 1, Vec::new()).unwrap_err();
-        assert!(refused.to_string().contains("has 2 messages and no room for 1 more"), "{refused}");
+        assert!(
+            refused.to_string().contains("has 2 messages and cannot accept 1 more"),
+            "{refused}"
+        );
         assert_eq!((bench.state().unsettled, bench.batches()), (2, 1));
         bench.settle(&grants[0], Action::Acknowledge);
         bench.send(3);
@@ -419,7 +422,7 @@ fn a_queue_whose_messages_are_all_leased_refuses_whatever_its_policy() {
     bench.send(1);
     let grants = bench.receive(2);
     let refused = bench.send_to(QUEUE, 1, Vec::new()).unwrap_err();
-    assert!(refused.to_string().contains("has 200 bytes and no room for 100"), "{refused}");
+    assert!(refused.to_string().contains("has 200 bytes and cannot accept 100"), "{refused}");
     bench.settle(&grants[0], Action::Acknowledge);
     bench.send(1);
     bench.send(1);
@@ -474,7 +477,7 @@ fn the_repetition_of_a_send_that_filled_the_queue_is_no_further_message() {
         bench.send_with(message(1)).unwrap();
         assert_eq!(bench.send_with(message(1)).unwrap().duplicates, [(0, 0)]);
         let refused = bench.send_with(message(2)).unwrap_err();
-        assert!(refused.to_string().contains("no room for"), "{refused}");
+        assert!(refused.to_string().contains("cannot accept"), "{refused}");
         assert_eq!((bench.state().unsettled, bench.batches()), (1, 1));
     }
 }
