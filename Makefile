@@ -1,22 +1,22 @@
-# Kontiki. Two commands do everything: `make run` and `make test`.
+# The main targets are `make run` and `make test`; `make help` lists all of them.
 #
-# Needs: a Rust toolchain (rustup reads rust-toolchain.toml). What else is missing is installed by
-# name with apt-get by scripts/prepare, which says so.
+# Requires a Rust toolchain (rustup reads rust-toolchain.toml). scripts/prepare installs any other
+# missing dependency with apt-get and prints the packages it installs.
 
-# Build products live outside of the clone, so that a second clone reuses the compiled dependencies.
+# Build output is kept outside the clone, so that a second clone reuses the compiled dependencies.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/kontiki/target
 
 # The build that `make run`, `make demo` and `make sim` use: dev or release.
 BUILD ?= dev
-# Links to the programs that were built last.
+# Symlinks to the most recently built binaries.
 BIN := $(CARGO_TARGET_DIR)/bin
 RELEASE := KONTIKI_BIN=$(CARGO_TARGET_DIR)/release/kontiki
 
-# Where `make run` keeps its data.
+# The data directory and cluster size of `make run`.
 DATA ?= data
 NODES ?= 3
 
-# What `make sim` runs: so many seeds, or new ones for so many MINUTES.
+# `make sim` runs SEEDS seeds or, if MINUTES is set, new seeds for that many minutes.
 SEEDS ?= 300
 PROFILE ?= swarm
 MINUTES ?=
@@ -25,7 +25,7 @@ MINUTES ?=
 BASE ?= HEAD
 
 .PHONY: help
-help: ## What there is
+help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: prepare
@@ -33,7 +33,7 @@ prepare: ## Install the system packages that the build needs
 	@scripts/prepare $(BUILD)
 
 .PHONY: run
-run: prepare ## A cluster of three nodes on this machine, data in ./data; BUILD=release for full speed
+run: prepare ## Run a local three-node cluster with data in ./data; BUILD=release for full speed
 	@scripts/build $(BUILD)
 	$(BIN)/kontiki dev --nodes $(NODES) --data-dir $(DATA)
 
@@ -43,44 +43,44 @@ build: ## Compile the fully optimized binary
 	@scripts/build release
 
 .PHONY: package
-package: build ## A .deb and a tarball of the compiled program
+package: build ## Build a .deb package and a tarball
 	@$(RELEASE) scripts/package
 
 .PHONY: image
-image: ## A container image, compiled in a container
+image: ## Build a container image (compiles inside a container)
 	@scripts/image
 
 .PHONY: check
-check: ## Format, lints and unit tests of the changed crates; BASE=HEAD
+check: ## Run the format check, lints and unit tests of changed crates; BASE=HEAD
 	@scripts/prepare test
 	@scripts/check $(BASE)
 
 .PHONY: test
-test: ## Format, lints, unit tests, real processes, other clients, simulation
+test: ## Run lints, unit, integration and client tests, and the simulation
 	@scripts/prepare test
 	@scripts/test
 
 .PHONY: test-all
-test-all: ## The same, then the release build, long simulation runs and cargo-deny
+test-all: ## Run `make test`, then release build tests, long simulations and cargo-deny
 	@scripts/prepare test
 	@scripts/test all
 
 .PHONY: lint
-lint: ## Format and lints only
+lint: ## Run only the format check and lints
 	@scripts/prepare test
 	@scripts/lint
 
 .PHONY: bench
-bench: build ## A short version of each benchmark, one table; SAVE=yes puts it into docs/performance.md
+bench: build ## Run a short version of each benchmark; SAVE=yes updates docs/performance.md
 	@$(RELEASE) scripts/bench $(if $(SAVE),--save)
 
 .PHONY: demo
-demo: prepare ## A file through a cluster while its leader is killed; both ends compared
+demo: prepare ## Send a file through a cluster, kill the leader, and verify the result
 	@scripts/build $(BUILD)
 	@KONTIKI_BIN=$(BIN)/kontiki scripts/demo
 
 .PHONY: sim
-sim: prepare ## Hundreds of seeds of a simulated cluster; SEEDS=300 PROFILE=swarm, or MINUTES=10
+sim: prepare ## Run the cluster simulation; SEEDS=300 PROFILE=swarm, or MINUTES=10
 	@scripts/build $(BUILD) kontiki-sim
 	$(BIN)/kontiki-sim run $(if $(MINUTES),--minutes $(MINUTES),--seeds $(SEEDS)) --profile $(PROFILE)
 
