@@ -1,4 +1,4 @@
-//! A cluster to be measured: child processes, in a folder that goes with them.
+//! A benchmark cluster: child processes with a temporary data directory.
 
 use std::fs;
 use std::net::TcpListener;
@@ -14,20 +14,21 @@ use super::connections::{Connections, Credentials};
 use crate::ReadinessProbe;
 use crate::stats::Cost;
 
-/// How long a cluster may take to be ready.
+/// Timeout for the cluster to become ready.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Clusters of this process so far: a workload may have several at a time.
+/// Number of clusters that this process has started. Keeps the directory names of concurrent
+/// clusters unique.
 static STARTED: AtomicU32 = AtomicU32::new(0);
 
-/// Nodes that run.
+/// A running cluster. Dropping it kills the nodes and removes their data.
 pub struct Cluster {
     folder: PathBuf,
     binary: PathBuf,
     config: Option<PathBuf>,
     credentials: Credentials,
     probe: ReadinessProbe,
-    /// Who founds it, as the nodes are told.
+    /// The value of `--initial-members`.
     members: String,
     nodes: Vec<Node>,
 }
@@ -43,7 +44,7 @@ struct Node {
 }
 
 impl Cluster {
-    /// Starts nodes and waits until they serve.
+    /// Starts `count` nodes and waits until they are ready.
     pub async fn start(
         binary: &Path,
         dir: &Path,
@@ -54,7 +55,8 @@ impl Cluster {
     ) -> anyhow::Result<Self> {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let folder = dir.join(format!(".kontiki-bench-{}-{number}", std::process::id()));
-        fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
+        fs::create_dir_all(&folder)
+            .with_context(|| format!("failed to create {}", folder.display()))?;
         let folder = fs::canonicalize(&folder)?;
         let ports = free_ports(5 * count as usize)?;
         let node = |(id, ports): (u32, &[u16])| Node {
@@ -77,7 +79,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts the nodes that don't run, and waits until all serve.
+    /// Starts all stopped nodes and waits until every node is ready.
     pub async fn start_again(&mut self) -> anyhow::Result<()> {
         for index in 0..self.nodes.len() {
             if self.nodes[index].child.is_none() {
@@ -100,11 +102,12 @@ impl Cluster {
             .args(["--peer-listen", &format!("127.0.0.1:{}", node.peer)])
             .args(["--http-listen", &format!("127.0.0.1:{}", node.http)])
             .args(["--initial-members", &self.members])
-            // Not an option: older releases, which may be compared with, would refuse it.
+            // Set through the environment: older releases used with `--compare` would reject these
+            // flags.
             .env("KONTIKI_KAFKA_LISTEN", format!("127.0.0.1:{}", node.kafka))
             .env("KONTIKI_SQS_LISTEN", format!("127.0.0.1:{}", node.sqs))
             .args(&self.credentials.settings)
-            // They end with this process, however it ends.
+            // Makes the node exit when this process does, even after SIGKILL.
             .args(["--parent-pid", &std::process::id().to_string()])
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
@@ -112,18 +115,18 @@ impl Cluster {
         if let Some(config) = &self.config {
             command.arg("--config").arg(config);
         }
-        command.spawn().with_context(|| format!("starting {}", self.binary.display()))
+        command.spawn().with_context(|| format!("failed to start {}", self.binary.display()))
     }
 
     async fn wait_ready(&mut self) -> anyhow::Result<()> {
         let begun = tokio::time::Instant::now();
         for node in &mut self.nodes {
             loop {
-                let child = node.child.as_mut().context("a node doesn't run")?;
+                let child = node.child.as_mut().context("node is not running")?;
                 if let Some(status) = child.try_wait()? {
                     let log = self.folder.join(format!("node-{}.log", node.id));
                     let text = fs::read_to_string(log).unwrap_or_default();
-                    bail!("node {} has ended with {status}:\n{text}", node.id);
+                    bail!("node {} exited with {status}:\n{text}", node.id);
                 }
                 let tls = self.credentials.tls.as_deref();
                 let Err(why) = (self.probe)(node.http, tls).await else { break };
@@ -138,12 +141,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// A client of all nodes.
+    /// Returns a client configured with the addresses of all nodes.
     pub fn client(&self) -> anyhow::Result<Client> {
         self.credentials.client(self.addresses())
     }
 
-    /// Where clients reach the nodes.
+    /// Returns the gRPC client addresses of the nodes.
     pub fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.client)).collect()
     }
@@ -153,14 +156,14 @@ impl Cluster {
         format!("127.0.0.1:{}", self.nodes.first().map_or(0, |node| node.http))
     }
 
-    /// Where SQS clients reach the nodes, beginning with the node `first`.
+    /// Returns the SQS addresses of the nodes, starting with the node whose id is `first`.
     pub fn sqs_addresses(&self, first: u32) -> Vec<String> {
         let mut nodes: Vec<&Node> = self.nodes.iter().collect();
         nodes.sort_by_key(|node| node.id != first);
         nodes.iter().map(|node| format!("127.0.0.1:{}", node.sqs)).collect()
     }
 
-    /// Where Kafka clients reach the nodes.
+    /// Returns the Kafka addresses of the nodes.
     #[cfg(feature = "kafka-bench")]
     pub fn kafka_addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.kafka)).collect()
@@ -178,26 +181,28 @@ impl Cluster {
         Ok(())
     }
 
-    /// Processes that run.
+    /// Returns the process ids of the running nodes.
     pub fn pids(&self) -> Vec<u32> {
         self.nodes.iter().filter_map(|node| node.child.as_ref().map(Child::id)).collect()
     }
 
-    /// What the nodes have cost so far.
+    /// Returns the total resource usage of the nodes so far.
     pub fn cost(&self) -> Cost {
         Cost::of_trees(&self.pids())
     }
 
-    /// SIGKILL to a node.
+    /// Kills a node with SIGKILL.
     pub fn kill(&mut self, id: u32) -> anyhow::Result<()> {
         let node = self.nodes.iter_mut().find(|node| node.id == id);
-        let mut child = node.and_then(|node| node.child.take()).context("there is no such node")?;
+        let mut child = node
+            .and_then(|node| node.child.take())
+            .context("node does not exist or is not running")?;
         child.kill()?;
         child.wait()?;
         Ok(())
     }
 
-    /// SIGKILL to all nodes.
+    /// Kills all nodes with SIGKILL.
     pub fn kill_all(&mut self) -> anyhow::Result<()> {
         let mut children: Vec<Child> =
             self.nodes.iter_mut().filter_map(|node| node.child.take()).collect();
@@ -210,7 +215,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for child in self.nodes.iter_mut().filter_map(|node| node.child.as_mut()) {
-            // They may have ended already.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -220,12 +225,12 @@ impl Drop for Cluster {
     }
 }
 
-/// Ports of loopback that nobody listens on at the moment.
+/// Returns `count` loopback ports that are currently unused.
 ///
 /// # Errors
-/// There are none.
+/// Fails if not enough ports are available.
 pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
-    // All are held until all are known, so that none is given twice.
+    // Keep all listeners open until the end, so that no port is returned twice.
     let held: Result<Vec<TcpListener>, _> =
         (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
     held?.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()

@@ -1,5 +1,5 @@
-//! How a measured cluster is talked to: in plain text, encrypted, or encrypted by a user whom rules
-//! permit what they do.
+//! Security modes of a benchmark cluster: plain text, TLS, or TLS with authentication and
+//! authorization.
 
 use std::fs;
 use std::path::Path;
@@ -11,27 +11,28 @@ use kontiki_client::{Client, Options, Security, v1};
 use kontiki_gateway::tls::Tls;
 use kontiki_server::authority;
 
-/// Who founds the cluster. It is on loopback, lives for a minute and holds noise.
+/// Name and password of the initial administrator. They need not be secret: the cluster is
+/// short-lived, listens on loopback and holds only random data.
 const ADMINISTRATOR: (&str, &str) = ("bench-administrator", "bench-administrator");
-/// Who is measured.
+/// Name and password of the user that runs the workload.
 const USER: (&str, &str) = ("bench", "bench-user");
 
-/// See the module.
+/// The security mode of a benchmark cluster's connections.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Connections {
-    /// Plain text, and nobody is asked who they are.
+    /// Plain text, without authentication.
     #[default]
     Plain,
     /// TLS between nodes, and between clients and nodes.
     Tls,
-    /// The same, and rules say what a user may do.
+    /// TLS, with authentication and permission checks.
     Users,
 }
 
 impl Connections {
     const ALL: [Self; 3] = [Self::Plain, Self::Tls, Self::Users];
 
-    /// In options and JSON.
+    /// Returns the name used on the command line and in JSON output.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "plain",
@@ -40,7 +41,7 @@ impl Connections {
         }
     }
 
-    /// In tables.
+    /// Returns the label used in tables.
     pub fn title(self) -> &'static str {
         match self {
             Self::Plain => "plain text",
@@ -49,25 +50,25 @@ impl Connections {
         }
     }
 
-    /// By its name in options.
+    /// Parses the name used on the command line.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|one| one.name() == name)
     }
 }
 
-/// What nodes and clients need for it.
+/// The settings, certificates and passwords that nodes and clients need for a security mode.
 #[derive(Default)]
 pub struct Credentials {
-    /// Arguments of each node.
+    /// Additional command-line arguments for each node.
     pub settings: Vec<String>,
-    /// For a look at the pages of the nodes.
+    /// TLS configuration for requests to the nodes' HTTP endpoints.
     pub tls: Option<Arc<Tls>>,
     client: Security,
     administrator: Option<Security>,
 }
 
 impl Credentials {
-    /// Makes certificates and secrets in a folder.
+    /// Creates the certificates and secrets for a security mode in a directory.
     pub fn make(connections: Connections, folder: &Path) -> anyhow::Result<Self> {
         if connections == Connections::Plain {
             return Ok(Self::default());
@@ -80,7 +81,7 @@ impl Credentials {
             let file = folder.join("administrator");
             let (name, password) = ADMINISTRATOR;
             fs::write(&file, format!("{name}:{password}\n"))
-                .with_context(|| format!("writing {}", file.display()))?;
+                .with_context(|| format!("failed to write {}", file.display()))?;
             credentials.settings.push("--set=access.enabled=true".to_owned());
             let file = format!("--set=access.administrator_file={}", file.display());
             credentials.settings.push(file);
@@ -90,16 +91,17 @@ impl Credentials {
         Ok(credentials)
     }
 
-    /// A client of these nodes.
+    /// Returns a client for the nodes at `addresses`.
     pub fn client(&self, addresses: Vec<String>) -> anyhow::Result<Client> {
         client(addresses, self.client.clone())
     }
 
-    /// Creates the user who is measured, if there is one, and waits until every node knows them.
+    /// Creates the benchmark user, if the mode has one, and waits until it is visible on every
+    /// node.
     pub async fn admit(&self, addresses: &[String], patience: Duration) -> anyhow::Result<()> {
         let Some(administrator) = &self.administrator else { return Ok(()) };
         let admin = client(addresses.to_vec(), administrator.clone())?.admin();
-        // The rule first: whoever knows the user knows it too.
+        // Add the rule first, so that a node that has the user also has the rule.
         let rule = v1::Rule {
             who: Some(v1::rule::Who::User(USER.0.to_owned())),
             rights: vec![v1::Right::All.into()],
@@ -118,7 +120,9 @@ impl Credentials {
             let admin = client(vec![address.clone()], administrator.clone())?.admin();
             while admin.list_users(v1::ListUsersRequest::default()).await?.users.is_empty() {
                 if begun.elapsed() > patience {
-                    bail!("the node at {address} doesn't know its user after {patience:?}");
+                    bail!(
+                        "benchmark user is not visible on the node at {address} after {patience:?}"
+                    );
                 }
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }

@@ -13,7 +13,7 @@ use crate::stats::{Cost, Latencies};
 /// Options of `bench consume`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ConsumeArgs {
-    /// Records of the backlog.
+    /// Number of records in the backlog.
     #[arg(long)]
     records: Option<u64>,
 }
@@ -41,13 +41,13 @@ pub async fn run(args: &BenchArgs, own: &ConsumeArgs) -> anyhow::Result<Report> 
     Ok(report)
 }
 
-/// Reads so many records, and checks their offsets.
+/// Reads at least `records` records and checks that their offsets are consecutive from 0.
 pub async fn read_all(consumer: &mut Consumer, records: u64) -> anyhow::Result<u64> {
     let mut read = 0;
     while read < records {
         let fetched = consumer.next().await?;
         for record in &fetched.records {
-            anyhow::ensure!(record.offset == read, "offset {} after {read}", record.offset);
+            anyhow::ensure!(record.offset == read, "expected offset {read}, got {}", record.offset);
             read += 1;
         }
     }

@@ -1,4 +1,5 @@
-//! The disk alone: what every write that is synced has to wait for.
+//! Measures the raw disk: the latency of an append and fdatasync, which every durable write
+//! includes.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
@@ -10,18 +11,18 @@ use anyhow::Context as _;
 use super::report::Report;
 use crate::stats::Latencies;
 
-/// Bytes of one append.
+/// The append sizes to measure, in bytes.
 const SIZES: [usize; 4] = [4 << 10, 16 << 10, 256 << 10, 1 << 20];
-/// The size whose rate others are divided by.
+/// The append size whose throughput is the reference for other workloads.
 const REFERENCE: usize = 256 << 10;
 
-/// One writer, one file: append, fdatasync, again.
+/// Measures each size with a single writer that repeatedly appends to one file and calls fdatasync.
 pub fn run(dir: &Path, short: bool) -> anyhow::Result<Vec<Report>> {
     let time = Duration::from_millis(if short { 1_000 } else { 5_000 });
     SIZES.iter().map(|size| one(dir, *size, time)).collect()
 }
 
-/// What the others are compared with.
+/// Returns the raw disk throughput that other workloads are compared with.
 pub fn reference_mb_per_s(reports: &[Report]) -> Option<f64> {
     let found = reports.iter().find(|report| report.record_bytes == REFERENCE);
     found.and_then(|report| report.mb_per_s)
@@ -30,7 +31,7 @@ pub fn reference_mb_per_s(reports: &[Report]) -> Option<f64> {
 fn one(dir: &Path, size: usize, time: Duration) -> anyhow::Result<Report> {
     let path = dir.join(format!(".kontiki-bench-disk-{}", std::process::id()));
     let opened = OpenOptions::new().create_new(true).write(true).open(&path);
-    let mut file = opened.with_context(|| format!("creating {}", path.display()))?;
+    let mut file = opened.with_context(|| format!("failed to create {}", path.display()))?;
     let block = vec![0x5a_u8; size];
     let mut latencies = Latencies::default();
     let mut written = 0_u64;
@@ -48,8 +49,8 @@ fn one(dir: &Path, size: usize, time: Duration) -> anyhow::Result<Report> {
     };
     let elapsed = begun.elapsed().as_secs_f64();
     drop(file);
-    fs::remove_file(&path).with_context(|| format!("removing {}", path.display()))?;
-    result.with_context(|| format!("writing {}", path.display()))?;
+    fs::remove_file(&path).with_context(|| format!("failed to remove {}", path.display()))?;
+    result.with_context(|| format!("failed to write {}", path.display()))?;
     let mut report = Report {
         workload: format!("disk, {} KiB", size >> 10),
         durability: "fsync",

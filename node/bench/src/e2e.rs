@@ -1,4 +1,4 @@
-//! From the producer to the consumer, at a steady rate.
+//! Measures end-to-end latency from producer to consumer at a constant rate.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ pub struct E2eArgs {
     /// Records per second.
     #[arg(long, default_value_t = 5_000)]
     rate: u64,
-    /// Seconds.
+    /// Duration of the run in seconds.
     #[arg(long)]
     seconds: Option<u64>,
 }
@@ -29,8 +29,8 @@ impl Default for E2eArgs {
     }
 }
 
-/// Each value begins with the time at which it was due, so that a producer that falls behind
-/// doesn't make the latencies look better than they are.
+/// Runs the workload. Each value starts with its scheduled send time, so that a producer that falls
+/// behind does not make latencies look lower than they are (coordinated omission).
 pub async fn run(args: &BenchArgs, own: &E2eArgs) -> anyhow::Result<Report> {
     let seconds = own.seconds.unwrap_or(if args.short { 5 } else { 30 });
     let records = own.rate * seconds;
@@ -55,7 +55,7 @@ pub async fn run(args: &BenchArgs, own: &E2eArgs) -> anyhow::Result<Report> {
             value.put_u64(u64::try_from(due.as_nanos()).unwrap_or(u64::MAX));
             value.extend_from_slice(noise.get(8..).unwrap_or_default());
             let record = NewRecord::new(Arc::clone(&topic), value.freeze()).partition(0);
-            // That it is consumed says that it was stored.
+            // The acknowledgement is not awaited: consuming the record shows that it was stored.
             drop(producer.send(record).await?);
         }
         producer.flush().await

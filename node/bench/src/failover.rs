@@ -1,5 +1,5 @@
-//! Producing while the leader is killed with SIGKILL: how long nothing is acknowledged, and whether
-//! everything that was is there, once.
+//! Kills the leader with SIGKILL while producing. Measures the longest gap between acknowledgements
+//! and checks that every acknowledged record is stored exactly once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::stats::Latencies;
 /// Options of `bench failover`.
 #[derive(Debug, Clone, Args)]
 pub struct FailoverArgs {
-    /// Records sent and not acknowledged, at most.
+    /// Maximum number of unacknowledged records.
     #[arg(long, default_value_t = 64)]
     in_flight: usize,
-    /// Kills, each on a cluster of its own.
+    /// Number of times to kill the leader, each time in a new cluster.
     #[arg(long, default_value_t = 1)]
     kills: u32,
 }
@@ -33,7 +33,7 @@ impl Default for FailoverArgs {
     }
 }
 
-/// The gap of each kill is one latency of the report.
+/// Runs the workload. Each kill adds its longest gap to the report as one latency sample.
 pub async fn run(args: &BenchArgs, own: &FailoverArgs) -> anyhow::Result<Report> {
     let mut report = Report::new("failover", args.nodes, args.record_bytes);
     report.in_flight = Some(own.in_flight);
@@ -99,11 +99,12 @@ async fn one(args: &BenchArgs, window: usize) -> anyhow::Result<Kill> {
 async fn kill_leader(cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
     let metadata = client.metadata(&[TOPIC]).await?;
     let partition = metadata.topics.first().and_then(|topic| topic.partitions.first());
-    let leader = partition.context("the topic has no partition")?.leader;
+    let leader = partition.context("topic has no partitions")?.leader;
     cluster.kill(leader)
 }
 
-/// Reads everything: what is missing, and what is there twice or elsewhere than was said.
+/// Reads the whole topic and returns the numbers of lost and duplicated records. A record at
+/// another offset than the acknowledged one counts as lost.
 async fn compare(
     client: &Client,
     acknowledged: &BTreeMap<u64, Option<u64>>,
@@ -116,7 +117,7 @@ async fn compare(
         let fetched = consumer.next().await?;
         for record in &fetched.records {
             let stamp = record.value.as_deref().and_then(|value| value.first_chunk::<8>());
-            let number = u64::from_be_bytes(*stamp.context("a record without its number")?);
+            let number = u64::from_be_bytes(*stamp.context("record has no sequence number")?);
             if found.insert(number, record.offset).is_some() {
                 duplicated += 1;
             }

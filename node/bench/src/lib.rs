@@ -1,10 +1,9 @@
-//! `kontiki bench`: what this release does on this machine, as figures that can be compared within
-//! one run.
+//! `kontiki bench`: measures this release on this machine. Results are comparable within one run.
 //!
-//! Each workload starts a cluster of its own processes on loopback and in a folder of its own, so
-//! that it can count what the nodes cost: CPU seconds, bytes written, resident memory. Absolute
-//! rates depend on the disk and on whatever else the machine does; the raw disk is measured in the
-//! same run, to be divided by.
+//! Each workload starts its own cluster of child processes on loopback, in a temporary directory,
+//! so that it can measure the nodes' CPU time, bytes written and resident memory. Absolute rates
+//! depend on the disk and on other load on the machine, so the raw disk is measured in the same run
+//! as a reference.
 
 mod aged;
 mod cluster;
@@ -69,43 +68,42 @@ impl Environment {
     }
 }
 
-/// Measure.
+/// Run benchmarks.
 #[derive(Debug, Clone, Args)]
 pub struct BenchArgs {
     #[command(subcommand)]
     workload: Workload,
-    /// Nodes of the cluster that is measured.
+    /// Number of nodes in the benchmark cluster.
     #[arg(long, global = true, default_value_t = 3)]
     nodes: u32,
-    /// Where the cluster's data goes; a folder below it is made, and removed afterwards. What is
-    /// measured is the disk that this is on.
+    /// Directory on the disk to measure. The cluster's data goes into a temporary subdirectory,
+    /// which is removed afterwards.
     #[arg(long, global = true, default_value = ".")]
     dir: PathBuf,
     /// Another kontiki binary to measure instead of this one.
     #[arg(long, global = true)]
     binary: Option<PathBuf>,
-    /// What to compare with: another kontiki binary, or the same one with other connections
-    /// (plain, tls, users). All of them are measured by turns, and the ratios of each turn are
-    /// shown. May be repeated.
+    /// Compare with another kontiki binary, or with another security mode (plain, tls, users). The
+    /// variants run alternately, and ratios are computed per repetition. May be repeated.
     #[arg(long, global = true, value_name = "OTHER_BINARY|CONNECTIONS")]
     compare: Vec<PathBuf>,
-    /// How often; a figure is then the median, with the range. Default: 3 with --compare and for
-    /// peers, otherwise 1.
+    /// Number of repetitions. Results show the median and the range. Default: 3 with --compare and
+    /// for peers, otherwise 1.
     #[arg(long, global = true, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     repetitions: Option<u32>,
-    /// Bytes of a record's value, or such as 4KiB.
+    /// Size of a record's value, in bytes or with a unit such as 4KiB.
     #[arg(long, global = true, default_value_t = 1024, value_parser = parse_bytes)]
     record_bytes: usize,
-    /// A run that takes seconds instead of a minute.
+    /// Use smaller workloads that take seconds instead of about a minute.
     #[arg(long, global = true)]
     short: bool,
-    /// A configuration file for the nodes.
+    /// Configuration file for the nodes.
     #[arg(long, global = true)]
     config: Option<PathBuf>,
-    /// Measure a user whose rights are checked, over TLS; --tls alone measures TLS.
+    /// Enable TLS, authentication and permission checks. Use --tls for TLS only.
     #[arg(long, global = true)]
     users: bool,
-    /// How the cluster is talked to.
+    /// The security mode, derived from `--tls` and `--users`.
     #[arg(skip)]
     connections: Connections,
     /// The probe of the [`Environment`], set by [`run`].
@@ -115,42 +113,43 @@ pub struct BenchArgs {
 
 #[derive(Debug, Clone, Subcommand)]
 enum Workload {
-    /// This disk alone: append and fdatasync, one writer, by size.
+    /// Measure the raw disk: append and fdatasync with one writer, at several write sizes.
     Disk,
-    /// Producing: one producer, every record acknowledged by a quorum that has synced it.
+    /// Produce with one producer. Every record is acknowledged after a quorum has synced it.
     Produce(produce::ProduceArgs),
-    /// Reading a backlog from the first record to the last.
+    /// Read a backlog from the first record to the last.
     Consume(consume::ConsumeArgs),
-    /// From the producer to the consumer, at a steady rate.
+    /// Measure end-to-end latency from producer to consumer at a constant rate.
     E2e(e2e::E2eArgs),
-    /// A work queue: send, receive, acknowledge.
+    /// Send, receive and acknowledge messages in a work queue.
     Queue(queue::QueueArgs),
-    /// Producing while the leader is killed with SIGKILL.
+    /// Kill the leader with SIGKILL while producing, and measure the interruption.
     Failover(failover::FailoverArgs),
-    /// All nodes are killed at once and started again.
+    /// Kill all nodes at once, restart them and measure the recovery time.
     Restart(restart::RestartArgs),
-    /// Many topics that do nothing.
+    /// Create many topics and measure their cost while idle.
     Partitions(partitions::PartitionsArgs),
-    /// The same work on RabbitMQ and NATS JetStream, three nodes each, by turns with ours: one
-    /// table with ratios. Not part of `all`.
+    /// Compare Kontiki with RabbitMQ and NATS JetStream on the same workloads, with three nodes
+    /// each, run alternately. Not part of `all`.
     #[cfg(feature = "peers")]
     Peers(peers::PeersArgs),
-    /// Kafka's protocol through librdkafka, beside gRPC on the same cluster. Not part of `all`.
+    /// Compare the Kafka protocol (librdkafka) with gRPC on the same cluster. Not part of `all`.
     #[cfg(feature = "kafka-bench")]
     Kafka(kafka::KafkaArgs),
-    /// The protocol of SQS beside gRPC on the same queue, and idle long polls. Not part of `all`.
+    /// Compare the SQS protocol with gRPC on the same queue, and measure idle long polls. Not part
+    /// of `all`.
     Sqs(sqs::SqsArgs),
-    /// A cluster with a long history beside a fresh one, and the cost of idle consumers. Fails if
-    /// history leaves rows or bytes behind. Not part of `all`.
+    /// Compare a cluster that has a long history with a fresh one, and measure idle consumers.
+    /// Fails if the history leaves too many rows or bytes in storage. Not part of `all`.
     Aged(aged::AgedArgs),
-    /// All of these, and one table.
+    /// Run all standard workloads and print one table.
     All,
 }
 
-/// Runs a workload and prints what came of it.
+/// Runs a workload and prints the results.
 ///
 /// # Errors
-/// The cluster doesn't start, or the disk can't be written.
+/// Fails if the cluster does not start or the disk is not writable.
 pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Result<()> {
     if profile::IS_DEVELOPMENT {
         eprintln!("warning: {}", profile::DEVELOPMENT_NOTICE);
@@ -163,10 +162,10 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
     };
     #[cfg(feature = "peers")]
     if let Workload::Peers(own) = &args.workload {
-        // It has a table of its own.
+        // `peers` prints its own table.
         anyhow::ensure!(
             args.compare.is_empty() && args.connections == Connections::Plain,
-            "--compare, --tls and --users are for our own workloads, not for peers"
+            "bench peers does not support --compare, --tls or --users"
         );
         return peers::run(&args, own, environment).await;
     }
@@ -205,11 +204,11 @@ async fn once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
         Workload::Restart(own) => vec![restart::run(args, own).await?],
         Workload::Partitions(own) => vec![partitions::run(args, own).await?],
         #[cfg(feature = "peers")]
-        Workload::Peers(_) => unreachable!("it is not one of ours"),
+        Workload::Peers(_) => unreachable!("`run` handles the peers workload"),
         #[cfg(feature = "kafka-bench")]
         Workload::Kafka(own) => kafka::run(args, own).await?,
         Workload::Sqs(own) => Box::pin(sqs::run(args, own)).await?,
-        Workload::Aged(_) => unreachable!("it has a table of its own"),
+        Workload::Aged(_) => unreachable!("`run` handles the aged workload"),
         Workload::All => all(args).await?,
     })
 }
@@ -255,7 +254,7 @@ impl BenchArgs {
         Cluster::start(&binary, &self.dir, self.nodes, config, self.connections, probe).await
     }
 
-    /// What is measured by turns: this, and what it is compared with.
+    /// Returns the configurations to measure: this one, then one for each `--compare`.
     fn systems(&self) -> Vec<Self> {
         let other = |other: &PathBuf| match other.to_str().and_then(Connections::named) {
             Some(connections) => Self { connections, ..self.clone() },
@@ -264,11 +263,11 @@ impl BenchArgs {
         std::iter::once(self.clone()).chain(self.compare.iter().map(other)).collect()
     }
 
-    /// The binary that is measured.
+    /// Returns the path of the binary to measure.
     fn binary(&self) -> anyhow::Result<PathBuf> {
         match &self.binary {
             Some(binary) => Ok(binary.clone()),
-            None => std::env::current_exe().context("where this binary is"),
+            None => std::env::current_exe().context("failed to locate the current executable"),
         }
     }
 
@@ -280,7 +279,7 @@ impl BenchArgs {
         self.repetitions.unwrap_or(if is_compared { 3 } else { 1 })
     }
 
-    /// A number of records that takes seconds, or the better part of a minute.
+    /// Returns the requested number of records, or else the default for a short or a full run.
     fn records(&self, asked: Option<u64>, short: u64, long: u64) -> u64 {
         asked.unwrap_or(if self.short { short } else { long })
     }

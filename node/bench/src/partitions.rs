@@ -1,4 +1,4 @@
-//! Many topics or queues that do nothing: what they cost to create, and to have.
+//! Measures the cost of creating many topics or queues and of keeping them idle.
 
 use std::time::{Duration, Instant};
 
@@ -10,25 +10,25 @@ use super::BenchArgs;
 use super::report::Report;
 use crate::stats::Latencies;
 
-/// Topics created at a time.
+/// Number of topics created concurrently.
 const AT_ONCE: usize = 32;
 
 /// Options of `bench partitions`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PartitionsArgs {
-    /// Topics, of one partition each.
+    /// Number of topics, each with one partition.
     #[arg(long)]
     topics: Option<u64>,
-    /// Queues in place of topics, each of which is used once: a message is sent, received and
+    /// Create queues instead of topics. Each queue is used once: a message is sent, received and
     /// acknowledged.
     #[arg(long)]
     queues: bool,
-    /// Seconds for which the idle cluster is watched.
+    /// Time to measure the idle cluster, in seconds.
     #[arg(long)]
     seconds: Option<u64>,
 }
 
-/// Creates topics, then watches.
+/// Creates the topics or queues, then measures the idle cluster.
 pub async fn run(args: &BenchArgs, own: &PartitionsArgs) -> anyhow::Result<Report> {
     let topics = args.records(own.topics, 1_000, 10_000);
     let seconds = own.seconds.unwrap_or(if args.short { 5 } else { 30 });
@@ -57,7 +57,7 @@ pub async fn run(args: &BenchArgs, own: &PartitionsArgs) -> anyhow::Result<Repor
         latencies.note(latency);
     }
     let elapsed = begun.elapsed().as_secs_f64();
-    // What creation has left to be done in the background is not idleness.
+    // Let the background work caused by creation finish, so that it is not counted as idle cost.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let before = cluster.cost();
     tokio::time::sleep(Duration::from_secs(seconds)).await;
@@ -71,7 +71,7 @@ pub async fn run(args: &BenchArgs, own: &PartitionsArgs) -> anyhow::Result<Repor
     Ok(report)
 }
 
-/// Creates a queue, and uses it once.
+/// Creates a queue, then sends, receives and acknowledges one message.
 async fn queue(admin: &Admin, queue: String) -> anyhow::Result<()> {
     let request = v1::CreateQueueRequest { queue: queue.clone(), ..Default::default() };
     admin.create_queue(request).await?;
@@ -80,11 +80,11 @@ async fn queue(admin: &Admin, queue: String) -> anyhow::Result<()> {
     let request =
         v1::ReceiveRequest { queue: queue.clone(), wait_ms: 10_000, ..Default::default() };
     let received = admin.receive(request).await?.messages;
-    anyhow::ensure!(received.len() == 1, "{queue} has not delivered its message");
+    anyhow::ensure!(received.len() == 1, "no message received from queue {queue}");
     let receipts = received.into_iter().map(|message| message.receipt).collect();
     let answer =
         admin.acknowledge(v1::AcknowledgeRequest { queue, receipts, even_if_ended: false }).await?;
     let refused = answer.results.into_iter().find_map(|result| result.error);
-    anyhow::ensure!(refused.is_none(), "not acknowledged: {refused:?}");
+    anyhow::ensure!(refused.is_none(), "failed to acknowledge a message: {refused:?}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! One producer, a bounded number of records without an acknowledgement.
+//! Measures one producer with a bounded number of unacknowledged records.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,28 +12,29 @@ use super::BenchArgs;
 use super::report::Report;
 use crate::stats::{Cost, Latencies};
 
-/// The topic that is written to.
+/// The topic that the workloads produce to.
 pub const TOPIC: &str = "bench";
 
 /// Options of `bench produce`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ProduceArgs {
-    /// Records sent and not acknowledged, at most; may be given several times. Default 1, 64, 1024
-    /// and 8192, one run each.
+    /// Maximum number of unacknowledged records. May be repeated, with one run for each value.
+    /// Default: 1, 64, 1024 and 8192.
     #[arg(long)]
     in_flight: Vec<usize>,
-    /// Records of each run.
+    /// Number of records per run.
     #[arg(long)]
     records: Option<u64>,
-    /// Partitions of the topic, written to by turns.
+    /// Number of partitions, written to in round-robin order.
     #[arg(long, default_value_t = 1)]
     partitions: u32,
-    /// How long a record may wait for others, in milliseconds or such as 5ms.
+    /// Maximum time that the producer waits to fill a batch, in milliseconds or with a unit such as
+    /// 5ms.
     #[arg(long, value_parser = crate::parse_ms)]
     linger_ms: Option<u64>,
 }
 
-/// Runs one measurement for each window, all on one cluster.
+/// Runs one measurement for each `--in-flight` value, all on the same cluster.
 pub async fn run(args: &BenchArgs, own: &ProduceArgs) -> anyhow::Result<Vec<Report>> {
     let windows = match own.in_flight.as_slice() {
         [] => vec![1, 64, 1_024, 8_192],
@@ -72,7 +73,7 @@ pub async fn run(args: &BenchArgs, own: &ProduceArgs) -> anyhow::Result<Vec<Repo
     Ok(reports)
 }
 
-/// A producer and what it sends.
+/// A load generator: a producer and the value that it sends.
 pub struct Load {
     producer: Producer,
     topic: Arc<str>,
@@ -82,7 +83,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Values that no compression would help with, all the same.
+    /// Creates a producer that sends the same incompressible value in every record.
     pub async fn start(
         client: &Client,
         partitions: u32,
@@ -98,7 +99,7 @@ impl Load {
         Ok(Self { producer, topic: TOPIC.into(), partitions, value, sent: 0 })
     }
 
-    /// Sends records, at most `window` without an acknowledgement, and waits for all of them.
+    /// Sends `records` records, at most `window` in flight, and waits until all are acknowledged.
     pub async fn send(
         &mut self,
         records: u64,
@@ -124,7 +125,7 @@ impl Load {
     }
 }
 
-/// Waits for the oldest record.
+/// Waits for the acknowledgement of the oldest pending record and records its latency.
 async fn landed(
     waiting: &mut VecDeque<(Instant, Delivery)>,
     latencies: &mut Latencies,
@@ -135,7 +136,7 @@ async fn landed(
     Ok(())
 }
 
-/// Bytes that don't compress, the same at every call (xorshift).
+/// Returns incompressible bytes (xorshift). Every call returns the same sequence.
 pub fn noise(bytes: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = || {

@@ -1,4 +1,4 @@
-//! A work queue: messages are sent, received and acknowledged.
+//! Measures a work queue in which messages are sent, received and acknowledged.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,40 +16,40 @@ use super::report::Report;
 use crate::stats::{Cost, Latencies};
 
 const QUEUE: &str = "bench";
-/// How long a receive waits.
+/// Maximum time that a receive waits for messages.
 const WAIT_MS: u32 = 2_000;
-/// Messages in one send while a backlog is made.
+/// Number of messages per send while the backlog is created.
 const BACKLOG_BATCH: u32 = 500;
 
 /// Options of `bench queue`.
 #[derive(Debug, Clone, Args)]
 pub struct QueueArgs {
-    /// Messages.
+    /// Number of messages.
     #[arg(long)]
     messages: Option<u64>,
-    /// Sends under way at a time.
+    /// Number of concurrent sends.
     #[arg(long, default_value_t = 64)]
     senders: usize,
-    /// Messages in one send.
+    /// Number of messages per send.
     #[arg(long, default_value_t = 16)]
     send_batch: u32,
-    /// Send with calls, each of which is a stream of HTTP/2, and not over one stream of requests.
+    /// Send with unary gRPC calls (one HTTP/2 stream each) instead of one request stream.
     #[arg(long)]
     calls: bool,
-    /// Receivers; each settles what it has received before it receives more.
+    /// Number of receivers. Each acknowledges its messages before it receives more.
     #[arg(long, default_value_t = 16)]
     receivers: usize,
-    /// Messages that one receive takes at most.
+    /// Maximum number of messages per receive.
     #[arg(long, default_value_t = 64)]
     receive_batch: u32,
-    /// Messages per second; 0: as many as go.
+    /// Messages per second; 0: unlimited.
     #[arg(long, default_value_t = 0)]
     rate: u64,
-    /// Messages that wait in the queue before and behind which the others are sent and received.
+    /// Number of messages to enqueue as a backlog before the measurement starts.
     #[arg(long, default_value_t = 0)]
     depth: u64,
-    /// All messages are due in the same moment, so many seconds from the beginning; they have to
-    /// be sent by then. Latencies are counted from that moment.
+    /// Schedule all messages for the same time, this many seconds after the start. Sending must
+    /// finish by then. Latencies are measured from that time.
     #[arg(long, conflicts_with_all = ["rate", "depth"])]
     due_in: Option<u64>,
 }
@@ -70,7 +70,7 @@ impl Default for QueueArgs {
     }
 }
 
-/// When all messages are due: from the beginning, and by the clock.
+/// The delivery time of all messages, relative to the start and as Unix time.
 #[derive(Debug, Clone, Copy)]
 struct Due {
     after: Duration,
@@ -85,10 +85,11 @@ impl Due {
     }
 }
 
-/// Each body begins with the time at which its message was due to be sent.
+/// State shared by the senders and receivers. Each message body starts with its scheduled send
+/// time.
 struct Load {
     client: Client,
-    /// Absent: by calls.
+    /// The streaming sender, or `None` to send with unary calls.
     sender: Option<Sender>,
     epoch: Instant,
     noise: Bytes,
@@ -145,7 +146,7 @@ pub async fn run(args: &BenchArgs, own: &QueueArgs) -> anyhow::Result<Report> {
     let mut report = Report::new(name, args.nodes, args.record_bytes);
     report.in_flight = Some(own.senders * own.send_batch as usize);
     report.rate(messages, elapsed);
-    // Behind a backlog, what is received was sent long before.
+    // With a backlog, latencies would only show the time that messages spent in the queue.
     if own.depth == 0 {
         report.latencies(&*load.latencies.lock().await);
     }
@@ -175,7 +176,10 @@ async fn send(load: Arc<Load>, batch: u32) -> anyhow::Result<()> {
         if let Some(Due { after, .. }) = load.due
             && load.epoch.elapsed() > after
         {
-            anyhow::bail!("{first} messages were sent when they were due: give it more --due-in");
+            anyhow::bail!(
+                "only {first} messages were sent before the scheduled delivery time: increase \
+                 --due-in"
+            );
         }
         let last = load.messages.min(first + u64::from(batch));
         let mut due = load.epoch.elapsed();
@@ -232,7 +236,7 @@ async fn receive(load: Arc<Load>, batch: u32) -> anyhow::Result<()> {
             v1::AcknowledgeRequest { queue: QUEUE.to_owned(), receipts, even_if_ended: false };
         let answer = admin.acknowledge(request).await?;
         if let Some(error) = answer.results.into_iter().find_map(|result| result.error) {
-            anyhow::bail!("a message was not acknowledged: {}", error.message);
+            anyhow::bail!("failed to acknowledge a message: {}", error.message);
         }
         load.received.fetch_add(count, Ordering::Relaxed);
     }

@@ -1,82 +1,82 @@
-//! What a workload found, as one JSON object or as a row of a table.
+//! The results of a workload, as a JSON object or as a table row.
 
 use serde::{Serialize, Serializer};
 
 use super::connections::Connections;
 use crate::stats::{Cost, Latencies, Spread, markdown};
 
-/// The figures of one run. What a workload doesn't measure is absent.
+/// The metrics of one run. Metrics that the workload does not measure are `None`.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Report {
-    /// Which one, with what tells its runs apart.
+    /// The workload's name, including its parameters.
     pub workload: String,
-    /// Nodes of the cluster; 0 without one.
+    /// Number of nodes; 0 if the workload uses no cluster.
     pub nodes: u32,
-    /// What an acknowledgement means.
+    /// The durability that an acknowledgement guarantees.
     pub durability: &'static str,
-    /// Bytes of a record's value.
+    /// Size of a record's value in bytes.
     pub record_bytes: usize,
-    /// Records sent and not acknowledged, at most.
+    /// Maximum number of unacknowledged records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight: Option<usize>,
     /// Records (or topics) per second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub records_per_s: Option<f64>,
-    /// Values per second, in 10^6 bytes.
+    /// Throughput of record values, in MB/s (10^6 bytes).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mb_per_s: Option<f64>,
-    /// Half of the latencies are below it.
+    /// Median latency.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub p50_ms: Option<f64>,
-    /// 99 of 100 are.
+    /// 99th percentile latency.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub p99_ms: Option<f64>,
-    /// 999 of 1,000 are.
+    /// 99.9th percentile latency.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub p999_ms: Option<f64>,
-    /// The longest.
+    /// Maximum latency.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_ms: Option<f64>,
-    /// CPU seconds of all nodes for a million records.
+    /// CPU seconds of all nodes per million records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_cpu_s_per_million: Option<f64>,
-    /// CPU seconds of the client for a million records.
+    /// CPU seconds of the client per million records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_cpu_s_per_million: Option<f64>,
-    /// Share of one core that all nodes use together.
+    /// Total CPU use of all nodes, as a fraction of one core.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_cpu_share: Option<f64>,
-    /// Bytes that all nodes wrote for a byte of a value.
+    /// Bytes written by all nodes per byte of record value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_bytes_per_payload_byte: Option<f64>,
-    /// Resident memory of all nodes, 2^20 bytes, at the end.
+    /// Total resident memory of all nodes at the end of the run, in MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rss_mb_max: Option<f64>,
     /// The longest time without an acknowledgement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub longest_gap_ms: Option<f64>,
-    /// Records acknowledged and not found.
+    /// Number of acknowledged records that were not found afterwards.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost: Option<u64>,
-    /// Records found more than once.
+    /// Number of records found more than once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub duplicated: Option<u64>,
-    /// CPU of the nodes, divided by that for the same work over gRPC.
+    /// CPU time of the nodes relative to the same workload over gRPC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_of_grpc: Option<f64>,
-    /// Partitions that members of a group had to give up.
+    /// Number of partitions revoked from group members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revoked: Option<f64>,
-    /// Resident memory for each idle connection or group, 2^10 bytes.
+    /// Resident memory per idle connection or group, in KiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kib_each: Option<f64>,
-    /// What the disk alone does, append and fdatasync of 256 KiB, 10^6 bytes per second.
+    /// Raw disk throughput with 256 KiB appends and fdatasync, in MB/s (10^6 bytes).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub raw_disk_mb_per_s: Option<f64>,
 }
 
 impl Report {
-    /// An empty report of a cluster's workload.
+    /// Creates an empty report for a workload that runs on a cluster.
     pub fn new(workload: impl Into<String>, nodes: u32, record_bytes: usize) -> Self {
         Self {
             workload: workload.into(),
@@ -87,14 +87,14 @@ impl Report {
         }
     }
 
-    /// Adds a number of records in a time.
+    /// Sets the throughput from a number of records and the elapsed time.
     pub fn rate(&mut self, records: u64, seconds: f64) {
         let per_second = records as f64 / seconds;
         self.records_per_s = Some(per_second);
         self.mb_per_s = Some(per_second * self.record_bytes as f64 / 1e6);
     }
 
-    /// Adds latencies.
+    /// Sets the latency percentiles and the maximum latency.
     pub fn latencies(&mut self, latencies: &Latencies) {
         self.p50_ms = latencies.ms(0.5);
         self.p99_ms = latencies.ms(0.99);
@@ -102,7 +102,7 @@ impl Report {
         self.max_ms = latencies.max_ms();
     }
 
-    /// Adds what the nodes and the client spent on a number of records.
+    /// Sets the CPU and memory metrics from the resource usage for `records` records.
     pub fn costs(&mut self, records: u64, cluster: Cost, client: Cost) {
         let millions = records as f64 / 1e6;
         self.cluster_cpu_s_per_million = Some(cluster.cpu_s / millions);
@@ -110,32 +110,32 @@ impl Report {
         self.rss_mb_max = Some(cluster.rss_bytes as f64 / f64::from(1 << 20));
     }
 
-    /// Whether it is of the same workload, with the same window.
+    /// Whether both reports have the same workload and in-flight limit.
     fn is_like(&self, other: &Self) -> bool {
         self.workload == other.workload && self.in_flight == other.in_flight
     }
 
-    /// Adds what the nodes wrote for a number of records.
+    /// Sets the write amplification from the bytes that the nodes wrote for `records` records.
     pub fn written(&mut self, records: u64, cluster: Cost) {
         let payload = records as f64 * self.record_bytes as f64;
         self.disk_bytes_per_payload_byte = Some(cluster.written_bytes as f64 / payload);
     }
 }
 
-/// One of the runs of a workload.
+/// One run of a workload.
 #[derive(Debug, Clone, Serialize)]
 pub struct Run {
-    /// Counted from 1.
+    /// The repetition number, starting at 1.
     pub repetition: u32,
-    /// 0, or the number of what is compared with.
+    /// 0 for the primary configuration, or n for the nth `--compare` value.
     #[serde(skip)]
     pub system: usize,
-    /// What was measured.
+    /// Path of the measured binary.
     pub binary: String,
-    /// How it was talked to.
+    /// The security mode of the cluster.
     #[serde(serialize_with = "by_name")]
     pub connections: Connections,
-    /// What was found.
+    /// The results.
     #[serde(flatten)]
     pub report: Report,
 }
@@ -144,7 +144,7 @@ fn by_name<S: Serializer>(connections: &Connections, serializer: S) -> Result<S:
     serializer.serialize_str(connections.name())
 }
 
-/// What a column shows of a report, and with how many digits.
+/// A table column: its heading, its number of decimals, and a function that extracts its value.
 type Column = (&'static str, usize, fn(&Report) -> Option<f64>);
 
 const COLUMNS: [Column; 11] = [
@@ -161,7 +161,7 @@ const COLUMNS: [Column; 11] = [
     ("RSS MiB", 0, |report| report.rss_mb_max),
 ];
 
-/// Figures of few workloads, with the text that follows them.
+/// Metrics that few workloads have. They are shown in the notes column, each followed by its text.
 const NOTES: [Column; 4] = [
     ("% of one core", 1, |report| report.cluster_cpu_share.map(|share| share * 100.0)),
     ("x the CPU of gRPC", 2, |report| report.cpu_of_grpc),
@@ -169,8 +169,8 @@ const NOTES: [Column; 4] = [
     (" KiB each", 1, |report| report.kib_each),
 ];
 
-/// One table, in Markdown: a row for each workload; for all that it is compared with, a row and one
-/// with the ratios.
+/// Formats the runs as a Markdown table. Each workload has one row, plus a result row and a ratio
+/// row for each `--compare` value.
 pub fn table(runs: &[Run]) -> String {
     let mut rows = vec![vec!["workload".to_owned()]];
     rows[0].extend(COLUMNS.map(|(heading, _, _)| heading.to_owned()));
@@ -234,7 +234,8 @@ fn row(label: &str, reports: &[&Report]) -> Vec<String> {
     cells
 }
 
-/// Repetition by repetition, so that a machine that is slower for a while slows both.
+/// Returns the row of ratios. They are computed per repetition, so that a temporary slowdown of the
+/// machine affects both sides.
 fn ratios(label: &str, ours: &[&Report], others: &[&Report]) -> Vec<String> {
     let mut cells = vec![label.to_owned()];
     cells.extend(COLUMNS.map(|(_, _, figure)| {
@@ -243,7 +244,7 @@ fn ratios(label: &str, ours: &[&Report], others: &[&Report]) -> Vec<String> {
         Spread::of(ratios.filter(|ratio| ratio.is_finite()))
             .map_or_else(String::new, |spread| format!("{}x", spread.show(2)))
     }));
-    // The window is the same.
+    // Omit the ratio of the in-flight column, which is always 1.
     cells[1].clear();
     cells.push(String::new());
     cells
@@ -316,7 +317,7 @@ mod tests {
     #[test]
     fn absent_figures_are_absent() {
         let run = run(0, 1, 1, None);
-        let json = serde_json::to_string(&run).expect("it is plain data");
+        let json = serde_json::to_string(&run).expect("a run is serializable");
         assert!(!json.contains("p50_ms"), "{json}");
         assert!(json.contains("\"workload\":\"x\"") && json.contains("\"repetition\":1"), "{json}");
         let table = table(&[run]);

@@ -1,5 +1,5 @@
-//! All nodes are killed with SIGKILL at once, as by a power cut, and started again on what they
-//! have stored: how long until a record is acknowledged again.
+//! Kills all nodes at once with SIGKILL, restarts them on their existing data, and measures the
+//! time until a record is acknowledged again.
 
 use std::time::Instant;
 
@@ -13,13 +13,13 @@ use crate::stats::Latencies;
 /// Options of `bench restart`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct RestartArgs {
-    /// Records that are stored before.
+    /// Number of records to store before the restart.
     #[arg(long)]
     records: Option<u64>,
 }
 
-/// Produces, kills, starts. The one latency of the report is from the start to the first
-/// acknowledgement.
+/// Produces records, then kills and restarts all nodes. The report has one latency sample: the time
+/// from the restart to the first acknowledgement.
 pub async fn run(args: &BenchArgs, own: &RestartArgs) -> anyhow::Result<Report> {
     let records = args.records(own.records, 250_000, 1_000_000);
     let mut cluster = args.cluster().await?;

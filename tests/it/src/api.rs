@@ -1,7 +1,7 @@
-//! Calls of `kontiki.v1`, to one node or to any that answers.
+//! Thin `kontiki.v1` gRPC clients, for one node or for any available node.
 //!
-//! It is deliberately thin: what the Rust client does for its user (finding leaders, retries,
-//! batching) is not done here, so that the tests see what the nodes themselves answer.
+//! Unlike the Rust client, they do no leader discovery or batching, and retry only on request, so
+//! that tests see the nodes' own responses.
 
 use std::fmt::Display;
 use std::future::Future;
@@ -20,27 +20,29 @@ use tonic::{Code, Status};
 
 use crate::wait;
 
-/// Timeout of a call that is then retried at another node: a stopped process never responds.
+/// Timeout before a call is retried at another node. Needed because a process paused by SIGSTOP
+/// never responds.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Larger than anything that a node answers.
+/// Larger than any response that a node sends.
 const MESSAGE_BYTES_MAX: usize = 80 << 20;
 
-/// Why a call, or one part of it, failed.
+/// The error of a call, or of one item in its response.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{kind:?} {code}: {message} (gRPC {status:?})")]
 pub struct CallError {
-    /// `kontiki.v1.ErrorKind`; unspecified where the answer didn't come from a node's code.
+    /// The `kontiki.v1.ErrorKind`; `Unspecified` if the error came from the transport and not from
+    /// Kontiki.
     pub kind: ErrorKind,
-    /// The stable number.
+    /// The stable error code.
     pub code: u32,
-    /// For people.
+    /// The human-readable message.
     pub message: String,
-    /// The status of the call; `Ok` for the error of one part of an answer.
+    /// The gRPC status of the call; `Ok` if only one item of the response failed.
     pub status: Code,
 }
 
 impl CallError {
-    /// Whether asking again, later or elsewhere, may help an idempotent caller.
+    /// Whether an idempotent caller may succeed by retrying later or at another node.
     #[must_use]
     pub fn is_passing(&self) -> bool {
         match self.kind {
@@ -48,7 +50,7 @@ impl CallError {
             | ErrorKind::Throttled
             | ErrorKind::Unavailable
             | ErrorKind::Unknown => true,
-            // No node's code answered: the connection failed, or time was up.
+            // A transport error: the connection failed or the call timed out.
             ErrorKind::Unspecified => {
                 matches!(self.status, Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled)
                     || matches!(self.status, Code::Unknown | Code::Internal)
@@ -85,76 +87,79 @@ impl From<v1::Error> for CallError {
     }
 }
 
-/// The error of a part of an answer, as a result.
+/// Converts the `error` field of one response item into a `Result`.
 ///
 /// # Errors
-/// The error that is in there.
+/// Returns the item's error, if it has one.
 pub fn part(error: Option<v1::Error>) -> Result<(), CallError> {
     error.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// The stubs of one node.
+/// The gRPC clients for one node.
 #[derive(Debug, Clone)]
 pub struct Api {
-    /// Where the node is.
+    /// The node's client address.
     pub address: SocketAddrV4,
     channel: Channel,
     timeout: Duration,
 }
 
 impl Api {
-    /// To the node at this address; connects when it is first used, and again when it has to.
+    /// Creates clients for the node at `address`. They connect on first use and reconnect as
+    /// needed.
     ///
     /// # Panics
-    /// Never: the address is a valid one.
+    /// Never: a socket address always forms a valid URI.
     #[must_use]
     pub fn to(address: SocketAddrV4) -> Self {
         Self::with_timeout(address, wait::PATIENCE)
     }
 
     fn with_timeout(address: SocketAddrV4, timeout: Duration) -> Self {
-        let endpoint = Endpoint::try_from(format!("http://{address}")).expect("a valid address");
+        let endpoint = Endpoint::try_from(format!("http://{address}"))
+            .expect("a socket address forms a valid URI");
         let endpoint = endpoint.connect_timeout(timeout).timeout(timeout);
         Self { address, channel: endpoint.connect_lazy(), timeout }
     }
 
-    /// `kontiki.v1.Log`.
+    /// Returns a client for `kontiki.v1.Log`.
     #[must_use]
     pub fn log(&self) -> LogClient<Channel> {
         let client = LogClient::new(self.channel.clone());
         client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(usize::MAX)
     }
 
-    /// `kontiki.v1.Topics`.
+    /// Returns a client for `kontiki.v1.Topics`.
     #[must_use]
     pub fn topics(&self) -> TopicsClient<Channel> {
         TopicsClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// `kontiki.v1.Queue`.
+    /// Returns a client for `kontiki.v1.Queue`.
     #[must_use]
     pub fn queues(&self) -> QueueClient<Channel> {
         QueueClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// `kontiki.v1.Cluster`.
+    /// Returns a client for `kontiki.v1.Cluster`.
     #[must_use]
     pub fn cluster(&self) -> ClusterClient<Channel> {
         ClusterClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// Produces to one partition, asking for a quorum.
+    /// Produces to one partition with quorum acknowledgement.
     ///
     /// # Errors
-    /// Of the call or of the partition.
+    /// Returns the error of the call or of the partition.
     pub async fn produce(
         &self,
         records: v1::PartitionRecords,
     ) -> Result<v1::ProduceResult, CallError> {
         let request = v1::ProduceRequest {
             acks: v1::Acks::Quorum.into(),
-            // Shorter than the call's, so that the node reports why it failed.
-            timeout_ms: u32::try_from(self.timeout.as_millis() * 4 / 5).expect("at most a minute"),
+            // Shorter than the call's timeout, so that the node can report why the request failed.
+            timeout_ms: u32::try_from(self.timeout.as_millis() * 4 / 5)
+                .expect("the timeout is at most a minute"),
             partitions: vec![records],
             ..Default::default()
         };
@@ -165,10 +170,10 @@ impl Api {
         Ok(result)
     }
 
-    /// Fetches from one partition, waiting at most this long.
+    /// Fetches from one partition, waiting at most `max_wait_ms` for records.
     ///
     /// # Errors
-    /// Of the call or of the partition.
+    /// Returns the error of the call or of the partition.
     pub async fn fetch(
         &self,
         topic: &str,
@@ -185,16 +190,16 @@ impl Api {
             ..Default::default()
         };
         let mut fetched = self.log().fetch(request).await?.into_inner().partitions;
-        assert_eq!(fetched.len(), 1, "one answer per partition");
+        assert_eq!(fetched.len(), 1, "one result per partition");
         let mut fetched = fetched.remove(0);
         part(fetched.error.take())?;
         Ok(fetched)
     }
 
-    /// The earliest and the latest offset of a partition.
+    /// Returns the earliest and the latest offset of a partition.
     ///
     /// # Errors
-    /// Of the call or of the partition.
+    /// Returns the error of the call or of the partition.
     pub async fn offsets(&self, topic: &str, partition: u32) -> Result<(u64, u64), CallError> {
         use v1::list_offsets_request::{Query, query::At};
         let query = |at| Query { topic: topic.to_owned(), partition, at: Some(at) };
@@ -211,7 +216,7 @@ impl Api {
     }
 }
 
-/// Several nodes, of which any will do.
+/// A client that uses one of several nodes and fails over to the next.
 #[derive(Debug, Clone)]
 pub struct AnyNode {
     nodes: Arc<Vec<Api>>,
@@ -219,10 +224,10 @@ pub struct AnyNode {
 }
 
 impl AnyNode {
-    /// Those at these addresses.
+    /// Creates a client for the nodes at `addresses`.
     ///
     /// # Panics
-    /// Where there are none.
+    /// Panics if `addresses` is empty.
     pub fn of(addresses: impl IntoIterator<Item = SocketAddrV4>) -> Self {
         let connect = |address| Api::with_timeout(address, FAILOVER_TIMEOUT);
         let nodes: Vec<Api> = addresses.into_iter().map(connect).collect();
@@ -230,22 +235,22 @@ impl AnyNode {
         Self { nodes: Arc::new(nodes), turn: Arc::default() }
     }
 
-    /// The one whose turn it is.
+    /// Returns the currently selected node.
     #[must_use]
     pub fn current(&self) -> Api {
         self.nodes[self.turn.load(Ordering::Relaxed) % self.nodes.len()].clone()
     }
 
-    /// Passes the turn on, because the current one did not answer well.
+    /// Selects the next node, typically after the current one has failed.
     pub fn next(&self) {
         self.turn.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Asks one node after another until one answers well.
+    /// Runs `call` against one node after another until it succeeds. `what` names the operation in
+    /// panic messages.
     ///
     /// # Panics
-    /// At an error that asking again can't cure, and when nobody has answered well for
-    /// [`wait::PATIENCE`].
+    /// Panics on a non-retryable error, or if no node succeeds within [`wait::PATIENCE`].
     pub async fn ask<T, F>(&self, what: &str, call: impl Fn(Api) -> F) -> T
     where
         F: Future<Output = Result<T, CallError>>,
@@ -255,7 +260,7 @@ impl AnyNode {
             let address = api.address;
             let answer = call(api).await;
             if let Err(error) = &answer {
-                assert!(error.is_passing(), "{what}, asked of {address}: {error}");
+                assert!(error.is_passing(), "request for {what} failed at {address}: {error}");
                 self.next();
             }
             answer.map_err(|error| at(address, &error))

@@ -1,4 +1,4 @@
-//! Several nodes on loopback.
+//! A test cluster of node processes on loopback.
 
 use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
@@ -15,50 +15,51 @@ use crate::wait;
 /// nextest.
 static CLUSTERS: Semaphore = Semaphore::const_new(3);
 
-/// An election needs a stall of both timeouts together, and the first election takes that long too.
+/// Long election timeouts: only a stall longer than the sum of both triggers an election. The first
+/// election also takes that long.
 const STABLE_LEADERS: &str =
     "[raft]\nelection_timeout_ms_min = 2000\nelection_timeout_ms_max = 2200\n";
 
-/// How the nodes of a cluster are started.
+/// Options for starting the nodes of a cluster.
 #[derive(Debug, Clone, Default)]
 pub struct Launch {
-    /// A configuration file, in TOML.
+    /// The contents of a TOML configuration file.
     pub config: Option<String>,
-    /// A disk of this size for every node, instead of the machine's.
+    /// If set, each node gets its own file system of this size instead of the machine's disk.
     pub disk_bytes: Option<u64>,
-    /// What the nodes find: an archive of their data folders, `node-1` and so on.
+    /// An archive of initial data directories, named `node-1`, `node-2` and so on.
     pub data: Option<PathBuf>,
 }
 
-/// A cluster.
+/// A running test cluster.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Its nodes; those that joined later are at the end.
+    /// The nodes, in the order in which they were added.
     pub nodes: Vec<Node>,
     launch: Launch,
     members: String,
-    // Before the permit, so that the files are gone when the next cluster starts.
+    // Declared before the permit, so that the files are removed before the next cluster starts.
     scratch: Scratch,
     _permit: SemaphorePermit<'static>,
 }
 
 impl Cluster {
-    /// Three nodes, ready.
+    /// Starts three nodes and waits until they are ready.
     pub async fn of_three(name: &str) -> Self {
         Self::launch(name, 3, Launch::default()).await
     }
 
-    /// Three nodes, ready, for tests that stop none of them. A stall of the machine does not cause
-    /// an election, which would fail calls that are not retried.
+    /// Starts three nodes with long election timeouts, for tests that stop no node. A short stall
+    /// of the machine then causes no election, which would fail calls that are not retried.
     pub async fn stable(name: &str) -> Self {
         let config = Some(STABLE_LEADERS.to_owned());
         Self::launch(name, 3, Launch { config, ..Launch::default() }).await
     }
 
-    /// Starts this many nodes and waits until they serve.
+    /// Starts `count` nodes and waits until they are ready.
     ///
     /// # Panics
-    /// Where they don't in a minute.
+    /// Panics if a node is not ready within a minute.
     pub async fn launch(name: &str, count: u32, launch: Launch) -> Self {
         let permit = CLUSTERS.acquire().await.expect("the semaphore is never closed");
         let scratch = Scratch::new(name);
@@ -81,16 +82,16 @@ impl Cluster {
         cluster
     }
 
-    /// Where the logs and the data are.
+    /// Returns the directory with the nodes' logs and data.
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.scratch.path()
     }
 
-    /// Starts one more node, which joins, and returns its id.
+    /// Starts an additional node, waits until it has joined and returns its id.
     ///
     /// # Panics
-    /// Where it doesn't serve in a minute.
+    /// Panics if the node is not ready within a minute.
     pub async fn add_node(&mut self) -> u32 {
         let id = self.nodes.iter().map(|node| node.spec.id).max().unwrap_or_default() + 1;
         let mut spec = NodeSpec::new(id, self.scratch.path());
@@ -102,38 +103,38 @@ impl Cluster {
         id
     }
 
-    /// Waits until every node serves.
+    /// Waits until every node is ready.
     ///
     /// # Panics
-    /// Where one doesn't in a minute.
+    /// Panics if a node is not ready within a minute.
     pub async fn ready(&mut self) {
         for node in &mut self.nodes {
             node.ready().await;
         }
     }
 
-    /// The node of this id.
+    /// Returns the node with this id.
     ///
     /// # Panics
-    /// Where there is none.
+    /// Panics if the node does not exist.
     pub fn node(&mut self, id: u32) -> &mut Node {
         let found = self.nodes.iter_mut().find(|node| node.spec.id == id);
-        found.unwrap_or_else(|| panic!("there is no node {id}"))
+        found.unwrap_or_else(|| panic!("node {id} does not exist"))
     }
 
-    /// Where clients reach the nodes.
+    /// Returns the client addresses of the nodes.
     #[must_use]
     pub fn addresses(&self) -> Vec<SocketAddrV4> {
         self.nodes.iter().map(|node| node.spec.client).collect()
     }
 
-    /// Any node that answers.
+    /// Returns a client that fails over between all nodes.
     #[must_use]
     pub fn any(&self) -> AnyNode {
         AnyNode::of(self.addresses())
     }
 
-    /// One node, by id.
+    /// Returns a client for the node with this id.
     pub fn api(&mut self, id: u32) -> Api {
         Api::to(self.node(id).spec.client)
     }
@@ -141,14 +142,14 @@ impl Cluster {
     /// Creates a topic.
     ///
     /// # Panics
-    /// Where it can't be created.
+    /// Panics if the topic cannot be created.
     pub async fn create_topic(&self, topic: &str, partitions: u32) {
         self.any()
-            .ask("a topic", |api| async move {
+            .ask("topic creation", |api| async move {
                 let request = v1::CreateTopicRequest {
                     topic: topic.to_owned(),
                     partitions,
-                    // The first answer may be lost with the node that gave it.
+                    // Makes a retry safe if the first response is lost.
                     if_not_exists: true,
                     ..Default::default()
                 };
@@ -157,10 +158,10 @@ impl Cluster {
             .await;
     }
 
-    /// The shard and the leader of a partition, as soon as there is one.
+    /// Waits until a partition has a leader, and returns its shard and the leader's node id.
     ///
     /// # Panics
-    /// Where there is none for a minute.
+    /// Panics if the partition has no leader within a minute.
     pub async fn leader(&self, topic: &str, partition: u32) -> (u32, u32) {
         let any = self.any();
         wait::until("a leader", || {
@@ -185,22 +186,23 @@ impl Cluster {
         .await
     }
 
-    /// How the cluster sees itself.
+    /// Returns the `DescribeCluster` response of any node.
     pub async fn describe(&self) -> v1::DescribeClusterResponse {
         self.any()
-            .ask("the cluster", |api| async move {
+            .ask("the cluster description", |api| async move {
                 let request = v1::DescribeClusterRequest {};
                 Ok(api.cluster().describe_cluster(request).await?.into_inner())
             })
             .await
     }
 
-    /// Waits until every shard has a leader, this many voters, and nothing on its way.
+    /// Waits until every shard has a leader, exactly `voters` voters, and no replica move in
+    /// progress.
     ///
     /// # Panics
-    /// Where that isn't so in two minutes.
+    /// Panics if that takes longer than two minutes.
     pub async fn settled(&self, voters: usize) {
-        wait::until_within(wait::PATIENCE * 2, "a settled cluster", || async {
+        wait::until_within(wait::PATIENCE * 2, "a stable cluster", || async {
             let answer = self.describe().await;
             let unsettled: Vec<String> = answer
                 .shards
@@ -218,13 +220,13 @@ impl Cluster {
         .await;
     }
 
-    /// Makes a node the leader of a shard.
+    /// Transfers the leadership of a shard to a node and waits until it takes effect.
     ///
     /// # Panics
-    /// Where it isn't in a minute.
+    /// Panics if the node is not the leader within a minute.
     pub async fn lead(&mut self, shard: u32, to_node: u32) {
         let any = self.any();
-        wait::until("a leader of choice", || {
+        wait::until("the leadership transfer", || {
             let any = any.clone();
             async move {
                 let api = any.current();
@@ -236,7 +238,7 @@ impl Cluster {
                 let found = described.shards.iter().find(|found| found.shard == shard);
                 match found {
                     Some(found) if found.leader == to_node => Ok(()),
-                    other => Err(format!("{other:?}, asked: {asked:?}")),
+                    other => Err(format!("{other:?}, transfer result: {asked:?}")),
                 }
             }
         })
@@ -248,7 +250,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
             for node in &self.nodes {
-                eprintln!("node {} wrote last:\n{}", node.spec.id, node.log_end());
+                eprintln!("end of node {}'s log:\n{}", node.spec.id, node.log_end());
             }
         }
     }

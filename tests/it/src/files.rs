@@ -1,11 +1,12 @@
-//! A node's files, as somebody who damages or fills a disk sees them.
+//! File operations for fault injection: corrupting a node's files and filling its disk.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// All files below a folder. Files that go away meanwhile are passed over.
+/// Lists all files under a directory, recursively and sorted. Directories that disappear during the
+/// scan are skipped.
 #[must_use]
 pub fn below(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
@@ -25,20 +26,20 @@ pub fn below(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Where these bytes stand in a file, the first time.
+/// Returns the offset of the first occurrence of `bytes` in a file.
 ///
 /// # Errors
-/// Where the file can't be read.
+/// Fails if the file cannot be read.
 pub fn position(path: &Path, bytes: &[u8]) -> io::Result<Option<u64>> {
     let all = fs::read(path)?;
     let found = all.windows(bytes.len()).position(|window| window == bytes);
     Ok(found.map(|at| at as u64))
 }
 
-/// Flips the lowest bit of one byte.
+/// Flips the lowest bit of the byte at offset `at`.
 ///
 /// # Errors
-/// Where the file can't be changed.
+/// Fails if the file cannot be read or written.
 pub fn flip(path: &Path, at: u64) -> io::Result<()> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let mut byte = [0];
@@ -48,10 +49,11 @@ pub fn flip(path: &Path, at: u64) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Fills the disk that a folder is on, but for about this much, with a file that is named.
+/// Writes a filler file into a directory until about `leave_bytes` are free on its disk. Returns
+/// the file's path.
 ///
 /// # Errors
-/// Where the file can't be made at all.
+/// Fails if the file cannot be created or written.
 pub fn fill(folder: &Path, leave_bytes: u64) -> io::Result<PathBuf> {
     let path = folder.join("filler");
     let mut file = File::create(&path)?;

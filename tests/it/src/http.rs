@@ -1,4 +1,4 @@
-//! One HTTP request, for the nodes' own pages (`/readyz`, `/livez`, `/metrics`).
+//! A minimal HTTP client for the nodes' endpoints (`/readyz`, `/livez`, `/metrics`).
 
 use std::net::SocketAddrV4;
 
@@ -7,10 +7,10 @@ use tokio::net::TcpStream;
 
 use crate::wait::PATIENCE;
 
-/// Status and body of a page.
+/// Sends a GET request and returns the response's status and body.
 ///
 /// # Errors
-/// In words, where there was no answer within [`PATIENCE`] or none that is HTTP.
+/// Returns a message if there is no valid HTTP response within [`PATIENCE`].
 pub async fn get(address: SocketAddrV4, path: &str) -> Result<(u16, String), String> {
     let exchange = async {
         let mut stream = TcpStream::connect(address).await?;
@@ -23,17 +23,17 @@ pub async fn get(address: SocketAddrV4, path: &str) -> Result<(u16, String), Str
     };
     let answer = tokio::time::timeout(PATIENCE, exchange)
         .await
-        .map_err(|_| format!("http://{address}{path}: no answer in {PATIENCE:?}"))?
+        .map_err(|_| format!("http://{address}{path}: no response within {PATIENCE:?}"))?
         .map_err(|e| format!("http://{address}{path}: {e}"))?;
     let text = String::from_utf8_lossy(&answer);
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
     let status = head.split(' ').nth(1).and_then(|word| word.parse().ok());
-    let status = status.ok_or_else(|| format!("http://{address}{path}: not HTTP: {head:?}"))?;
+    let status =
+        status.ok_or_else(|| format!("http://{address}{path}: invalid HTTP response: {head:?}"))?;
     Ok((status, body.to_owned()))
 }
 
-/// The sum of all samples of a metric on a page in Prometheus' text format; `None` where it has
-/// none.
+/// Returns the sum of a metric's samples in a Prometheus text exposition, or `None` if it has none.
 #[must_use]
 pub fn metric(page: &str, name: &str) -> Option<f64> {
     let samples = page.lines().filter_map(|line| {

@@ -1,8 +1,8 @@
-//! What was sent, what was acknowledged, what was read, and what must hold between them.
+//! Tracks sent and acknowledged records, and checks them against the records read back.
 //!
-//! It holds for producers that are idempotent and never give up: their records are in the log in
-//! the order in which they were sent, each once, and up to some record without a gap. What was
-//! acknowledged is where the acknowledgement said.
+//! The invariants assume idempotent producers that retry forever: each producer's records are in
+//! the log in send order, exactly once and without gaps, and every acknowledged record is at its
+//! acknowledged offset.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,14 +10,14 @@ use std::sync::{Mutex, MutexGuard};
 
 use crate::payload::RecordName;
 
-/// How many records, for the test's last line.
+/// Record counts for a test's summary line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Handed to a producer.
+    /// Records passed to a producer.
     pub sent: u64,
-    /// Acknowledged to it.
+    /// Records acknowledged to a producer.
     pub acknowledged: u64,
-    /// Found in the log.
+    /// Records found in the log.
     pub read: u64,
 }
 
@@ -31,38 +31,38 @@ impl fmt::Display for Counts {
     }
 }
 
-/// One record as it was read.
+/// A record that was read from the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Read {
-    /// Its offset.
+    /// The record's offset.
     pub offset: u64,
-    /// Which it is.
+    /// The record's writer and sequence number.
     pub name: RecordName,
 }
 
 #[derive(Debug, Default)]
 struct Written {
     sent: u64,
-    /// Offset by number of the record.
+    /// Acknowledged offsets by record number.
     acknowledged: BTreeMap<u64, u64>,
 }
 
-/// The ledger of one topic. Shared by reference between the tasks of a test.
+/// The sent and acknowledged records of one topic. Shared between the tasks of a test.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// By partition and writer.
+    /// Keyed by partition and writer.
     written: Mutex<BTreeMap<(u32, u32), Written>>,
 }
 
 impl Ledger {
-    /// An empty one.
+    /// Creates an empty ledger.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A writer is about to send its next `count` records to a partition; returns the number of
-    /// the first.
+    /// Records that a writer is about to send its next `count` records to a partition. Returns the
+    /// number of the first one.
     pub fn sending(&self, partition: u32, writer: u32, count: u64) -> u64 {
         let mut written = self.lock();
         let written = written.entry((partition, writer)).or_default();
@@ -70,10 +70,11 @@ impl Ledger {
         written.sent - count
     }
 
-    /// Records `first..first + count` of a writer were acknowledged from this offset on.
+    /// Records that a writer's records `first..first + count` were acknowledged, starting at offset
+    /// `base`.
     ///
     /// # Panics
-    /// Where one of them was acknowledged at another offset before.
+    /// Panics if one of them was never sent, or was already acknowledged at a different offset.
     pub fn acknowledged(&self, partition: u32, writer: u32, first: u64, count: u64, base: u64) {
         let mut written = self.lock();
         let written = written.entry((partition, writer)).or_default();
@@ -89,7 +90,7 @@ impl Ledger {
         }
     }
 
-    /// How many of a partition's records are acknowledged.
+    /// Returns the number of acknowledged records in a partition.
     #[must_use]
     pub fn acknowledged_count(&self, partition: u32) -> u64 {
         let written = self.lock();
@@ -97,16 +98,15 @@ impl Ledger {
         of_partition.map(|(_, written)| written.acknowledged.len() as u64).sum()
     }
 
-    /// Compares what was read from a partition, from its first offset to its last, with what was
-    /// written to it.
+    /// Checks the complete contents of a partition against the records written to it.
     ///
     /// # Panics
-    /// With everything that is wrong.
+    /// Panics with a list of the violations, if there are any.
     pub fn check(&self, partition: u32, read: &[Read]) -> Counts {
         self.check_from(&self.acknowledgements(), partition, read)
     }
 
-    /// What is acknowledged at this moment, for [`check_from`](Self::check_from).
+    /// Returns a snapshot of the acknowledgements so far, for [`check_from`](Self::check_from).
     #[must_use]
     pub fn acknowledgements(&self) -> Acknowledgements {
         let written = self.lock();
@@ -114,15 +114,15 @@ impl Ledger {
         Acknowledgements(written.iter().map(copy).collect())
     }
 
-    /// [`check`](Self::check) while writers go on: what was acknowledged before the reading began
-    /// must be there.
+    /// Like [`check`](Self::check), but for use while writers are running: only the records in
+    /// `known`, a snapshot taken before the read started, must be present.
     ///
     /// # Panics
-    /// With everything that is wrong.
+    /// Panics with a list of the violations, if there are any.
     pub fn check_from(&self, known: &Acknowledgements, partition: u32, read: &[Read]) -> Counts {
         let faults = self.faults(known, partition, read);
         let shown = faults.iter().take(20).cloned().collect::<Vec<_>>().join("\n");
-        assert!(faults.is_empty(), "partition {partition}: {} faults:\n{shown}", faults.len());
+        assert!(faults.is_empty(), "partition {partition}: {} violations:\n{shown}", faults.len());
         let mut counts = Counts { read: read.len() as u64, ..Counts::default() };
         for ((p, _), written) in self.lock().iter() {
             if *p == partition {
@@ -133,13 +133,13 @@ impl Ledger {
         counts
     }
 
-    /// Everything that is wrong with what was read, in words.
+    /// Returns a description of each invariant that the records in `read` violate.
     #[must_use]
     pub fn faults(&self, known: &Acknowledgements, partition: u32, read: &[Read]) -> Vec<String> {
         let mut faults = Vec::new();
         for (place, record) in read.iter().enumerate() {
             if record.offset != place as u64 {
-                faults.push(format!("offset {} stands at place {place}", record.offset));
+                faults.push(format!("offset {} found at position {place}", record.offset));
             }
         }
         let mut offsets: BTreeMap<RecordName, u64> = BTreeMap::new();
@@ -154,7 +154,10 @@ impl Ledger {
             if record.name.number < *next {
                 faults.push(format!("{mark} at {} comes after {next}", record.offset));
             } else if record.name.number > *next {
-                faults.push(format!("before {mark} at {} number {next} is missing", record.offset));
+                faults.push(format!(
+                    "record number {next} is missing before {mark} at {}",
+                    record.offset
+                ));
             }
             *next = record.name.number + 1;
         }
@@ -170,11 +173,11 @@ impl Ledger {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(u32, u32), Written>> {
-        self.written.lock().expect("no holder panics halfway")
+        self.written.lock().expect("the mutex is not poisoned")
     }
 }
 
-/// What was acknowledged at some moment: offsets by number, by partition and writer.
+/// A snapshot of acknowledged offsets, keyed by partition and writer, then by record number.
 #[derive(Debug, Clone)]
 pub struct Acknowledgements(BTreeMap<(u32, u32), BTreeMap<u64, u64>>);
 

@@ -1,4 +1,4 @@
-//! The ledger notices each kind of fault that it is there for.
+//! Tests that the ledger detects each kind of violation.
 
 use super::*;
 
@@ -7,7 +7,8 @@ fn read(records: &[(u64, u32, u64)]) -> Vec<Read> {
     records.iter().map(name).collect()
 }
 
-/// Writer 0 sent three records, two of them acknowledged at 0 and 1; writer 1 sent one.
+/// Returns a ledger in which writer 0 sent three records, two of them acknowledged at offsets 0 and
+/// 1, and writer 1 sent one.
 fn ledger() -> Ledger {
     let ledger = Ledger::new();
     assert_eq!(ledger.sending(0, 0, 2), 0);
@@ -21,7 +22,7 @@ fn ledger() -> Ledger {
 fn what_is_right_passes() {
     let counts = ledger().check(0, &read(&[(0, 0, 0), (1, 0, 1), (2, 1, 0), (3, 0, 2)]));
     assert_eq!(counts, Counts { sent: 4, acknowledged: 2, read: 4 });
-    // What was not acknowledged may be missing.
+    // Unacknowledged records may be missing.
     assert_eq!(ledger().check(0, &read(&[(0, 0, 0), (1, 0, 1)])).read, 2);
 }
 
@@ -34,7 +35,7 @@ fn each_fault_is_noticed() {
         ("acknowledged at 0, read at 1", &[(0, 1, 0), (1, 0, 0), (2, 0, 1)]),
         ("comes after", &[(0, 0, 1), (1, 0, 0)]),
         ("number 1 is missing", &[(0, 0, 0), (1, 0, 2)]),
-        ("offset 3 stands at place 2", &[(0, 0, 0), (1, 0, 1), (3, 1, 0)]),
+        ("offset 3 found at position 2", &[(0, 0, 0), (1, 0, 1), (3, 1, 0)]),
         ("never sent", &[(0, 0, 0), (1, 0, 1), (2, 7, 0)]),
     ];
     for (expected, records) in cases {

@@ -1,22 +1,22 @@
-//! What the integration tests stand on: clusters of real `kontiki` processes on loopback, and a
-//! ledger that knows what was sent, acknowledged and read.
+//! Support code for the integration tests: clusters of real `kontiki` processes on loopback, and a
+//! ledger that checks records that were sent, acknowledged and read.
 //!
-//! | module | what it holds |
+//! | module | contents |
 //! |---|---|
-//! | [`process`] | one node: its process, its files, its signals |
-//! | [`cluster`] | several nodes, their leaders, their health |
-//! | [`api`] | calls of `kontiki.v1` to any node that answers |
-//! | [`files`] | the files of a node, to be damaged |
-//! | [`ledger`] | sent, acknowledged, read; what must hold between them |
-//! | [`payload`] | record values that say whose they are and that can be checked byte for byte |
-//! | [`writer`] | an idempotent producer that never gives up |
-//! | [`reader`] | a partition from its first record to its last |
-//! | [`requests`], [`raw`] | a call of every method there is |
-//! | [`scene`] | a cluster with running writers, and the final comparison |
-//! | [`wait`] | conditions instead of sleeps |
-//! | [`s3`] | a store for backups |
+//! | [`process`] | one node: its process, files and signals |
+//! | [`cluster`] | a cluster of nodes, with leader and health queries |
+//! | [`api`] | `kontiki.v1` clients for one node or any available node |
+//! | [`files`] | corrupting a node's files and filling its disk |
+//! | [`ledger`] | invariants between sent, acknowledged and read records |
+//! | [`payload`] | self-identifying record values that can be verified byte for byte |
+//! | [`writer`] | an idempotent producer that retries until it is acknowledged |
+//! | [`reader`] | reading and verifying a whole partition |
+//! | [`requests`], [`raw`] | generating and sending a request for every gRPC method |
+//! | [`scene`] | a cluster with running writers, and the final check |
+//! | [`wait`] | polling for conditions instead of sleeping |
+//! | [`s3`] | a mock S3 server for backups |
 //!
-//! [`process::binary`] says which executable the tests start.
+//! [`process::binary`] selects the executable under test.
 
 pub mod api;
 pub mod cluster;

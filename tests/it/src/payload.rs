@@ -1,23 +1,23 @@
-//! Record values that say who wrote them and which they are, and that are filled with bytes that
-//! follow from that: a reader can check every one of them, and a test can find one on disk.
+//! Record values derived from their writer and sequence number, so that a reader can verify every
+//! byte and a test can find a record on disk.
 
-/// Which record it is.
+/// The identity of a test record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordName {
-    /// Who wrote it.
+    /// The id of the writer.
     pub writer: u32,
-    /// The how many-th record of this writer it is, from 0.
+    /// The record's sequence number within its writer, starting at 0.
     pub number: u64,
 }
 
 impl RecordName {
-    /// The letters that its value is made of, again and again.
+    /// Returns the text that is repeated to form the record's value.
     #[must_use]
     pub fn mark(self) -> String {
         format!("<w{}#{:010}>", self.writer, self.number)
     }
 
-    /// A value of this length, or of the length of one mark where that is more.
+    /// Returns the record's value: `bytes` long, but at least as long as one marker.
     #[must_use]
     pub fn value(self, bytes: usize) -> Vec<u8> {
         let mark = self.mark().into_bytes();
@@ -25,19 +25,19 @@ impl RecordName {
         mark.iter().copied().cycle().take(length).collect()
     }
 
-    /// Reads a value and checks every byte of it.
+    /// Parses a value and verifies every byte of it.
     ///
     /// # Errors
-    /// In words, where it is no such value, or where a byte is wrong.
+    /// Returns a message if the value has the wrong format or a corrupt byte.
     pub fn of_value(value: &[u8]) -> Result<Self, String> {
         let shown = || String::from_utf8_lossy(&value[..value.len().min(40)]).into_owned();
         let end = value.iter().position(|byte| *byte == b'>');
         let mark = end.and_then(|end| std::str::from_utf8(&value[..end]).ok());
         let parts = mark.and_then(|mark| mark.strip_prefix("<w")?.split_once('#'));
         let (writer, number) =
-            parts.ok_or_else(|| format!("not a value of ours: {:?}", shown()))?;
+            parts.ok_or_else(|| format!("not a test record value: {:?}", shown()))?;
         let (Ok(writer), Ok(number)) = (writer.parse(), number.parse()) else {
-            return Err(format!("not a value of ours: {:?}", shown()));
+            return Err(format!("not a test record value: {:?}", shown()));
         };
         let name = Self { writer, number };
         let wrong = value.iter().zip(name.value(value.len())).position(|(got, want)| *got != want);

@@ -1,40 +1,41 @@
-//! Loopback ports that nobody listens on.
+//! Allocates unused loopback ports.
 //!
-//! They are taken from below the range that the kernel gives to outgoing connections, so that a
-//! node that restarts finds its port free whatever the others have connected to meanwhile.
+//! The ports are below the kernel's ephemeral range, so that no outgoing connection can take a
+//! node's port while the node restarts.
 
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, UdpSocket};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Above the default ports, which any node on this machine may take at any time.
+/// Start of the range. It is above Kontiki's default ports, which another node on this machine may
+/// bind at any time.
 const FIRST: u16 = 16_000;
 const COUNT: u16 = 14_000;
 
 /// A UDP socket on the same port number reserves a TCP port against other test processes, also
 /// while its node is stopped.
 static RESERVATIONS: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
-/// Under `cargo test` all tests share one process, and its limit of open files.
+/// Bounded, because under `cargo test` all tests share one process and its open file limit.
 const RESERVATIONS_MAX: usize = 256;
 
 static NEXT: AtomicU16 = AtomicU16::new(0);
 
-/// A port that was free a moment ago and that no other test gets.
+/// Returns an unused port, reserved against other tests.
 ///
 /// # Panics
-/// Where none is free.
+/// Panics if no port is free.
 #[must_use]
 pub fn free() -> SocketAddrV4 {
     block(1)
 }
 
-/// The first of so many such ports in a row.
+/// Reserves `length` consecutive unused ports and returns the first.
 ///
 /// # Panics
-/// Where there is no such row.
+/// Panics if no such range is free.
 #[must_use]
 pub fn block(length: u16) -> SocketAddrV4 {
-    // Processes begin at different places, so that they seldom try the same ports.
+    // Derive the start from the process id, so that concurrent processes rarely try the same ports.
     let start = u16::try_from(std::process::id() % u32::from(COUNT)).expect("below COUNT");
     let address = |port| SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
     for _ in 0..COUNT {
@@ -43,7 +44,7 @@ pub fn block(length: u16) -> SocketAddrV4 {
         let first = FIRST + u16::try_from(place).expect("below COUNT");
         let sockets: Option<Vec<_>> = (first..first + length).map(address).map(reserve).collect();
         if let Some(sockets) = sockets {
-            let mut reservations = RESERVATIONS.lock().expect("no panic while locked");
+            let mut reservations = RESERVATIONS.lock().expect("the mutex is not poisoned");
             reservations.extend(sockets);
             let oldest = reservations.len().saturating_sub(RESERVATIONS_MAX);
             reservations.drain(..oldest);

@@ -1,4 +1,5 @@
-//! One node of a cluster: a `kontiki server` process that is started, signalled and started again.
+//! One node of a test cluster: a `kontiki server` process that can be started, signaled and
+//! restarted.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -28,42 +29,42 @@ pub fn binary() -> PathBuf {
 /// `CARGO_BIN_EXE_*` is not set when a library is compiled, so the path is derived from that of the
 /// test, `<profile>/deps/<test>`.
 fn own_binary() -> PathBuf {
-    let test = std::env::current_exe().expect("a test knows its own executable");
+    let test = std::env::current_exe().expect("the test's executable has a path");
     let profile = test.ancestors().nth(2).expect("a test is inside the target directory");
     profile.join("kontiki-under-test")
 }
 
-/// What stays the same of a node through all of its lives.
+/// The settings of a node that stay the same across restarts.
 #[derive(Debug, Clone)]
 pub struct NodeSpec {
-    /// Its id in the cluster, from 1.
+    /// The node id, starting at 1.
     pub id: u32,
-    /// Where clients reach it.
+    /// The gRPC client address.
     pub client: SocketAddrV4,
-    /// Where the other nodes reach it.
+    /// The address for connections from other nodes.
     pub peer: SocketAddrV4,
-    /// Its pages.
+    /// The address of the HTTP endpoints.
     pub http: SocketAddrV4,
-    /// Where Kafka clients reach it.
+    /// The Kafka address.
     pub kafka: SocketAddrV4,
-    /// Where clients of SQS reach it.
+    /// The SQS address.
     pub sqs: SocketAddrV4,
-    /// Where AMQP clients reach it.
+    /// The AMQP address.
     pub amqp: SocketAddrV4,
-    /// Where its management API is.
+    /// The address of the management API.
     pub management: SocketAddrV4,
-    /// Its data.
+    /// The data directory.
     pub data: PathBuf,
-    /// What it writes to standard output and error, of all its lives.
+    /// The file that collects standard output and standard error across restarts.
     pub log: PathBuf,
-    /// A file system of its own and of this size, in memory, instead of the data folder.
+    /// If set, a private tmpfs of this size is mounted at the data directory.
     pub disk_bytes: Option<u64>,
-    /// Its hard `RLIMIT_NOFILE`, instead of that of the test.
+    /// If set, the node's hard `RLIMIT_NOFILE`. Otherwise it inherits the test's limit.
     pub open_files_max: Option<u32>,
 }
 
 impl NodeSpec {
-    /// A node with ports of its own and its files below `folder`.
+    /// Creates a spec with newly reserved ports and with files under `directory`.
     #[must_use]
     pub fn new(id: u32, folder: &Path) -> Self {
         Self {
@@ -83,20 +84,20 @@ impl NodeSpec {
     }
 }
 
-/// A node.
+/// A node and its process, if it has been started.
 #[derive(Debug)]
 pub struct Node {
-    /// What stays the same.
+    /// The settings that stay the same across restarts.
     pub spec: NodeSpec,
     arguments: Vec<String>,
     child: Option<Child>,
 }
 
 impl Node {
-    /// A node that doesn't run yet, with the text of its configuration file where it has one.
+    /// Creates a node without starting it. `config` is the text of its configuration file, if any.
     ///
     /// # Panics
-    /// Where the configuration can't be written.
+    /// Panics if the configuration file cannot be written.
     #[must_use]
     pub fn new(spec: NodeSpec, members: &str, config: Option<&str>) -> Self {
         let mut arguments = vec![
@@ -120,13 +121,13 @@ impl Node {
         Self { spec, arguments, child: None }
     }
 
-    /// Starts the process. Returns at once.
+    /// Starts the process without waiting for it to be ready.
     ///
     /// # Panics
-    /// Where it can't be started, or runs already.
+    /// Panics if the process cannot be started or is already running.
     pub fn start(&mut self) {
-        assert!(self.child.is_none(), "node {} runs already", self.spec.id);
-        fs::create_dir_all(&self.spec.data).expect("the data folder can be made");
+        assert!(self.child.is_none(), "node {} is already running", self.spec.id);
+        fs::create_dir_all(&self.spec.data).expect("the data directory can be created");
         let log = OpenOptions::new().create(true).append(true).open(&self.spec.log);
         let log = log.expect("the log can be opened");
         let mut command = match self.spec.disk_bytes {
@@ -141,47 +142,47 @@ impl Node {
         }
         command.args(&self.arguments);
         command.stdin(Stdio::null());
-        command.stdout(log.try_clone().expect("a descriptor can be copied")).stderr(log);
+        command.stdout(log.try_clone().expect("the file descriptor can be duplicated")).stderr(log);
         let child = command.spawn().unwrap_or_else(|e| panic!("{command:?}: {e}"));
         self.child = Some(child);
     }
 
-    /// Whether it has a process (that may be stopped by a signal).
+    /// Whether the node's process exists. A process paused by a signal counts as running.
     pub fn is_running(&mut self) -> bool {
         let Some(child) = &mut self.child else { return false };
         matches!(child.try_wait(), Ok(None))
     }
 
-    /// Its process.
+    /// Returns the process id.
     ///
     /// # Panics
-    /// Where it has none.
+    /// Panics if the node has not been started.
     #[must_use]
     pub fn pid(&self) -> Pid {
         let child = self.child.as_ref().expect("the node was started");
         Pid::from_child(child)
     }
 
-    /// Sends a signal.
+    /// Sends a signal to the process.
     ///
     /// # Panics
-    /// Where it has no process.
+    /// Panics if the node has no process.
     pub fn signal(&self, signal: Signal) {
         rustix::process::kill_process(self.pid(), signal).expect("the process is a child");
     }
 
-    /// SIGKILL: no last words. Returns when the process is gone.
+    /// Kills the process with SIGKILL and waits for it to exit.
     pub fn kill(&mut self) {
         let Some(mut child) = self.child.take() else { return };
-        // A process that is stopped by a signal dies of this one too.
+        // SIGKILL also terminates a process that is paused by SIGSTOP.
         let _ = child.kill();
         let _ = child.wait();
     }
 
-    /// SIGTERM, then waits for the process to end by itself.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Panics
-    /// Where it is still there after a minute.
+    /// Panics if the process does not exit within a minute.
     pub async fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         let status = self.exited().await;
@@ -189,50 +190,50 @@ impl Node {
         status
     }
 
-    /// Waits for the process to end by itself.
+    /// Waits for the process to exit on its own.
     ///
     /// # Panics
-    /// Where it is still there after a minute.
+    /// Panics if the process does not exit within a minute.
     pub async fn exited(&mut self) -> ExitStatus {
         let id = self.spec.id;
         let child = self.child.as_mut().expect("the node was started");
-        wait::until("a node's end", move || {
-            let status = child.try_wait().expect("a child can be waited for");
-            async move { status.ok_or(format!("node {id} still runs")) }
+        wait::until("the node to exit", move || {
+            let status = child.try_wait().expect("the child's status can be read");
+            async move { status.ok_or(format!("node {id} is still running")) }
         })
         .await
     }
 
-    /// Removes all of its data, as a replaced disk would.
+    /// Deletes the node's data, simulating a replaced disk.
     ///
     /// # Panics
-    /// Where it runs.
+    /// Panics if the node is running.
     pub fn wipe(&mut self) {
-        assert!(!self.is_running(), "node {} runs: kill it first", self.spec.id);
+        assert!(!self.is_running(), "node {} is running: kill it first", self.spec.id);
         fs::remove_dir_all(&self.spec.data).expect("the data can be removed");
     }
 
-    /// Waits until the node says that it serves.
+    /// Waits until `/readyz` reports that the node is ready.
     ///
     /// # Panics
-    /// After a minute, or where its process has ended, with the end of its log.
+    /// Panics with the end of the node's log if it exits or is not ready within a minute.
     pub async fn ready(&mut self) {
         let start = tokio::time::Instant::now();
         loop {
             let why = match http::get(self.spec.http, "/readyz").await {
                 Ok((200, _)) => return,
-                Ok((status, body)) => format!("/readyz answers {status}: {body}"),
+                Ok((status, body)) => format!("/readyz returned {status}: {body}"),
                 Err(why) => why,
             };
             let id = self.spec.id;
-            assert!(self.is_running(), "node {id} has ended:\n{}", self.log_end());
+            assert!(self.is_running(), "node {id} exited:\n{}", self.log_end());
             let waited = start.elapsed();
             assert!(waited < wait::PATIENCE, "node {id} not ready: {why}\n{}", self.log_end());
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
-    /// The last lines that it wrote.
+    /// Returns the last 4 KiB of the node's log.
     #[must_use]
     pub fn log_end(&self) -> String {
         const BYTES_MAX: u64 = 4_096;
@@ -247,28 +248,28 @@ impl Node {
         read().unwrap_or_else(|e| format!("{}: {e}", self.spec.log.display()))
     }
 
-    /// Its data folder as the process sees it: one on a disk of its own is only to be seen through
-    /// the process.
+    /// Returns a path through which the test can access the data directory. A private tmpfs is only
+    /// reachable through `/proc/<pid>/root`.
     #[must_use]
     pub fn visible_data(&self) -> PathBuf {
         match self.spec.disk_bytes {
             None => self.spec.data.clone(),
             Some(_) => {
                 let pid = self.pid().as_raw_nonzero();
-                let data = self.spec.data.strip_prefix("/").expect("an absolute path");
+                let data = self.spec.data.strip_prefix("/").expect("the data path is absolute");
                 Path::new("/proc").join(pid.to_string()).join("root").join(data)
             }
         }
     }
 
-    /// Resident memory of its process, bytes.
+    /// Returns the resident memory of the process in bytes.
     ///
     /// # Panics
-    /// Where it doesn't run.
+    /// Panics if the node is not running.
     #[must_use]
     pub fn resident_bytes(&self) -> u64 {
         let path = format!("/proc/{}/status", self.pid().as_raw_nonzero());
-        let status = fs::read_to_string(path).expect("the process runs");
+        let status = fs::read_to_string(path).expect("the process is running");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
         kib.and_then(|kib| kib.parse::<u64>().ok()).expect("VmRSS is in kB") * 1024
@@ -281,8 +282,8 @@ impl Drop for Node {
     }
 }
 
-/// A program on a file system in memory of its own, mounted where its data goes, in a mount
-/// namespace that ends with the process. Needs no rights where users may make namespaces.
+/// Returns a command that runs `program` with a tmpfs of `bytes` mounted at `data`, in a private
+/// mount namespace. It needs no privileges if user namespaces are enabled.
 #[must_use]
 pub fn on_small_disk(bytes: u64, data: &Path, program: &Path) -> Command {
     let mut command = Command::new("unshare");
@@ -292,7 +293,7 @@ pub fn on_small_disk(bytes: u64, data: &Path, program: &Path) -> Command {
     command
 }
 
-/// Whether [`NodeSpec::disk_bytes`] can be had on this machine.
+/// Whether this machine supports [`NodeSpec::disk_bytes`].
 #[must_use]
 pub fn has_small_disks() -> bool {
     let mut command = on_small_disk(1 << 20, &std::env::temp_dir(), Path::new("true"));
@@ -300,8 +301,8 @@ pub fn has_small_disks() -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
-/// Raises the number of files that this process and the nodes it starts may open as far as the
-/// system lets it, and returns that number.
+/// Raises the open file limit of this process, which its nodes inherit, to the hard limit. Returns
+/// the new limit.
 #[must_use]
 pub fn raise_open_files() -> u64 {
     let limit = rustix::process::getrlimit(Resource::Nofile);

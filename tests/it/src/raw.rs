@@ -1,4 +1,4 @@
-//! Calls whose messages are bytes, to any method.
+//! Calls any gRPC method with an already encoded request.
 
 use std::time::Duration;
 
@@ -11,30 +11,30 @@ use tonic::{Request, Status};
 
 use crate::requests::Method;
 
-/// How long an answer is waited for; a stream that says nothing has been let in.
+/// Time to wait for a response. A stream that stays silent this long counts as accepted.
 const WITHIN: Duration = Duration::from_millis(700);
 
-/// What came back first.
+/// The first response to a call.
 #[derive(Debug)]
 pub enum Answer {
-    /// A message, or nothing in time.
+    /// An encoded message; empty if none arrived before the timeout.
     Bytes(Bytes),
-    /// A failure.
+    /// The call's error status.
     Failed(Status),
 }
 
-/// Calls a method, with a header that says who calls.
+/// Calls a method, with an optional `authorization` header.
 pub async fn call(channel: Channel, method: &Method, authorization: Option<&str>) -> Answer {
     let mut request = Request::new(tokio_stream::once(Bytes::from(method.request.clone())));
     request.set_timeout(WITHIN);
     if let Some(header) = authorization {
-        let value: MetadataValue<_> = header.parse().expect("it is ASCII");
+        let value: MetadataValue<_> = header.parse().expect("the header is ASCII");
         request.metadata_mut().insert("authorization", value);
     }
     let answered = async {
         let mut grpc = Grpc::new(channel);
         grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        let path = method.path.parse().expect("it is a path");
+        let path = method.path.parse().expect("the method path is valid");
         let mut answers = grpc.streaming(request, path, Raw).await?.into_inner();
         Ok::<_, Status>(answers.message().await?.unwrap_or_default())
     };

@@ -1,5 +1,5 @@
-//! Requests for every method of the contract, made from the descriptors: no method can be
-//! forgotten.
+//! Generates a request for every gRPC method from the protobuf descriptors, so that no method is
+//! missed.
 
 use bytes::{BufMut as _, BytesMut};
 use kontiki_proto::DESCRIPTORS;
@@ -8,25 +8,25 @@ use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
 const PACKAGE: &str = "kontiki.v1";
-/// Messages in messages are filled down to here.
+/// Maximum nesting depth to which message fields are filled.
 const DEPTH: usize = 3;
 
-/// A method with a request that names a thing called `x`.
+/// A gRPC method and a sample request in which every name is `x`.
 #[derive(Debug, Clone)]
 pub struct Method {
-    /// As in `/kontiki.v1.Topics/CreateTopic`.
+    /// The method's path, such as `/kontiki.v1.Topics/CreateTopic`.
     pub path: String,
-    /// The request, encoded.
+    /// The encoded request.
     pub request: Vec<u8>,
 }
 
-/// All of them.
+/// Returns every method of `kontiki.v1`.
 ///
 /// # Panics
-/// Where the descriptors can't be read.
+/// Panics if the descriptors cannot be decoded.
 #[must_use]
 pub fn all() -> Vec<Method> {
-    let set = FileDescriptorSet::decode(DESCRIPTORS).expect("they are encoded by a test");
+    let set = FileDescriptorSet::decode(DESCRIPTORS).expect("the embedded descriptors are valid");
     let files: Vec<_> = set.file.iter().filter(|file| file.package() == PACKAGE).collect();
     let messages: Vec<(String, &DescriptorProto)> = files
         .iter()
@@ -49,7 +49,7 @@ pub fn all() -> Vec<Method> {
     all
 }
 
-/// A message with something in each of its fields.
+/// Encodes the message type `name` with sample values in its fields.
 fn filled(name: &str, messages: &[(String, &DescriptorProto)], depth: usize) -> Vec<u8> {
     let Some((_, message)) = messages.iter().find(|(known, _)| known == name) else {
         return Vec::new();
@@ -57,11 +57,11 @@ fn filled(name: &str, messages: &[(String, &DescriptorProto)], depth: usize) -> 
     let mut bytes = BytesMut::new();
     let mut chosen = Vec::new();
     for field in &message.field {
-        // Only some kinds of exchanges have one.
+        // Only valid for some kinds of exchange.
         if field.name() == "hash_header" {
             continue;
         }
-        // Of a oneof, the first.
+        // Set only the first field of a oneof.
         if let Some(oneof) = field.oneof_index.filter(|_| !field.proto3_optional()) {
             if chosen.contains(&oneof) {
                 continue;
@@ -79,7 +79,7 @@ fn put(
     depth: usize,
     bytes: &mut BytesMut,
 ) {
-    let number = u64::try_from(field.number()).expect("numbers begin with 1") << 3;
+    let number = u64::try_from(field.number()).expect("field numbers are positive") << 3;
     let mut text = |value: &[u8]| {
         put_varint(number | 2, bytes);
         put_varint(value.len() as u64, bytes);
@@ -88,11 +88,11 @@ fn put(
     match field.r#type() {
         Type::Message if depth > 0 => text(&filled(field.type_name(), messages, depth - 1)),
         Type::String if field.name().ends_with("address") => text(b"127.0.0.1:1"),
-        // Long enough for a password.
+        // Meets the minimum password length.
         Type::String if field.name().ends_with("password") => text(b"xxxxxxxxxxxx"),
         Type::String | Type::Bytes if field.name() == "backup_id" => text(&[b'x'; 16]),
         Type::String | Type::Bytes => text(b"x"),
-        // A list of numbers is one piece of bytes.
+        // Repeated numbers are packed into one length-delimited field.
         Type::Uint32 | Type::Uint64 | Type::Int64 | Type::Enum
             if field.label() == Label::Repeated =>
         {
@@ -106,12 +106,12 @@ fn put(
             put_varint(number | 5, bytes);
             bytes.put_u32_le(1);
         }
-        // A choice that is made by saying yes.
+        // A boolean in a oneof selects that case when it is true.
         Type::Bool if field.oneof_index.is_some() => {
             put_varint(number, bytes);
             bytes.put_u8(1);
         }
-        // No, and nothing further down.
+        // Leave booleans false, and omit messages beyond the depth limit.
         Type::Bool | Type::Message => {}
         other @ (Type::Double
         | Type::Float
@@ -120,14 +120,16 @@ fn put(
         | Type::Sfixed32
         | Type::Sfixed64
         | Type::Sint32
-        | Type::Sint64) => panic!("{} is a {other:?}: say here what it may be", field.name()),
+        | Type::Sint64) => {
+            panic!("field {} has type {other:?}: add a sample value for that type", field.name())
+        }
     }
 }
 
 fn put_varint(mut value: u64, bytes: &mut BytesMut) {
     while value >= 0x80 {
-        bytes.put_u8(u8::try_from(value & 0x7f).expect("seven bits") | 0x80);
+        bytes.put_u8(u8::try_from(value & 0x7f).expect("the value fits in seven bits") | 0x80);
         value >>= 7;
     }
-    bytes.put_u8(u8::try_from(value).expect("seven bits"));
+    bytes.put_u8(u8::try_from(value).expect("the value fits in seven bits"));
 }

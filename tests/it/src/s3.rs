@@ -1,5 +1,5 @@
-//! A store on loopback that speaks as much of S3 as backups need: puts, gets and lists, and nothing
-//! without the right credentials. It looks at what it gets, and can damage what it has.
+//! A mock S3 server on loopback with the operations that backups need: put, get and list. It checks
+//! credentials and body digests, and can corrupt stored objects.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,14 +14,14 @@ use tokio::sync::watch;
 
 use crate::ports;
 
-/// Of whoever may use it.
+/// The only access key id that the server accepts.
 pub const KEY_ID: &str = "KEYOFATEST";
-/// What goes with it, and is to be seen nowhere.
+/// The secret access key. Tests check that it never appears in output.
 pub const SECRET: &str = "secret-of-a-test-9f27c1";
-/// Its only bucket.
+/// The name of the only bucket.
 pub const BUCKET: &str = "backups";
 
-/// A store. It ends with the runtime.
+/// A mock S3 server. It runs until the tokio runtime shuts down.
 #[derive(Debug, Clone)]
 pub struct Store {
     address: SocketAddrV4,
@@ -31,7 +31,7 @@ pub struct Store {
 #[derive(Debug)]
 struct Shared {
     objects: Mutex<BTreeMap<String, Vec<u8>>>,
-    /// Puts of keys that end so are not answered, and whether there was one.
+    /// If set, PUT requests for keys with this suffix never get a response.
     silent: Mutex<Option<String>>,
     reached: watch::Sender<bool>,
 }
@@ -45,13 +45,13 @@ struct Request {
 }
 
 impl Store {
-    /// An empty one.
+    /// Starts a server with an empty bucket.
     ///
     /// # Panics
-    /// Where no port is free.
+    /// Panics if no port is free.
     pub async fn start() -> Self {
         let address = ports::free();
-        let listener = TcpListener::bind(address).await.expect("the port was free a moment ago");
+        let listener = TcpListener::bind(address).await.expect("the port is reserved");
         let shared = Shared {
             objects: Mutex::default(),
             silent: Mutex::default(),
@@ -68,7 +68,7 @@ impl Store {
         store
     }
 
-    /// Lets a command use it.
+    /// Sets the environment variables that make a command use this server.
     pub fn admit(&self, command: &mut Command) {
         let endpoint = format!("http://{}", self.address);
         command.env("AWS_ENDPOINT_URL", endpoint).env("AWS_REGION", "eu-north-1");
@@ -76,36 +76,37 @@ impl Store {
     }
 
     fn objects(&self) -> MutexGuard<'_, BTreeMap<String, Vec<u8>>> {
-        self.shared.objects.lock().expect("no holder panics")
+        self.shared.objects.lock().expect("the mutex is not poisoned")
     }
 
-    /// Flips a bit of the largest object whose key has this in it, and returns the key. The same
-    /// again repairs it.
+    /// Flips a bit in the largest object whose key contains `part`, and returns the key. Calling it
+    /// again restores the object.
     ///
     /// # Panics
-    /// Where there is none.
+    /// Panics if no key contains `part`.
     #[must_use]
     pub fn flip(&self, part: &str) -> String {
         let mut objects = self.objects();
         let found = objects.iter_mut().filter(|(key, _)| key.contains(part));
-        let (key, object) = found.max_by_key(|(_, object)| object.len()).expect("there is one");
+        let (key, object) =
+            found.max_by_key(|(_, object)| object.len()).expect("a matching object exists");
         let middle = object.len() / 2;
         object[middle] ^= 4;
         key.clone()
     }
 
-    /// Puts of keys that end so are not answered from now on; nothing: all are.
+    /// Makes PUT requests for keys with this suffix hang without a response. `None` turns this off.
     pub fn be_silent(&self, end: Option<&str>) {
-        *self.shared.silent.lock().expect("no holder panics") = end.map(str::to_owned);
+        *self.shared.silent.lock().expect("the mutex is not poisoned") = end.map(str::to_owned);
     }
 
-    /// Waits for a put that isn't answered.
+    /// Waits until a PUT request hangs because of [`be_silent`](Self::be_silent).
     ///
     /// # Panics
-    /// Never: the store is there.
+    /// Never: `self` keeps the channel open.
     pub async fn reached(&self) {
         let mut reached = self.shared.reached.subscribe();
-        reached.wait_for(|reached| *reached).await.expect("the store is there");
+        reached.wait_for(|reached| *reached).await.expect("`self` keeps the channel open");
     }
 
     async fn serve(&self, mut connection: TcpStream) {
@@ -133,7 +134,7 @@ impl Store {
         let Some(key) = key else { return ("404 Not Found", Vec::new()) };
         match request.method.as_str() {
             "PUT" => {
-                let silent = self.shared.silent.lock().expect("no holder panics").clone();
+                let silent = self.shared.silent.lock().expect("the mutex is not poisoned").clone();
                 if silent.is_some_and(|end| key.ends_with(&end)) {
                     self.shared.reached.send_replace(true);
                     std::future::pending::<()>().await;
@@ -150,7 +151,7 @@ impl Store {
         }
     }
 
-    /// The folders below a prefix.
+    /// Returns a `ListBucketResult` with the common prefixes under the query's prefix.
     fn list(&self, query: &str) -> String {
         let prefix = query.split('&').find_map(|pair| pair.strip_prefix("prefix="));
         let prefix = prefix.unwrap_or_default().replace("%2F", "/");
@@ -170,7 +171,8 @@ impl Store {
     }
 }
 
-/// Whether the request is signed with the right key, and brings what was signed.
+/// Whether the request has the expected key id and region, and a body that matches its SHA-256
+/// header. The signature itself is not verified.
 fn is_signed(request: &Request) -> bool {
     let header = |name: &str| request.headers.get(name).map(String::as_str).unwrap_or_default();
     let credential = format!("AWS4-HMAC-SHA256 Credential={KEY_ID}/");

@@ -1,35 +1,36 @@
-//! What most of these tests begin and end with: a cluster that is written to, and the comparison
-//! of what was written with what is there.
+//! The fixture of most tests: a cluster with running writers, and a final check of the stored
+//! records against the written ones.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::{Cluster, Launch, Ledger, Writer, WriterOptions, read_all};
 
-/// A cluster with a topic of one partition and writers that have begun.
+/// A cluster with a single-partition topic and running writers.
 pub struct Scene {
-    /// The nodes.
+    /// The cluster under test.
     pub cluster: Cluster,
-    /// What is sent and acknowledged.
+    /// The records that the writers have sent and had acknowledged.
     pub ledger: Arc<Ledger>,
     writers: Vec<Writer>,
 }
 
-/// The topic that is written to.
+/// The topic that the writers produce to.
 pub const TOPIC: &str = "orders";
 
 impl Scene {
-    /// Three nodes and two writers.
+    /// Starts three nodes and two writers.
     pub async fn set(name: &str) -> Self {
         Self::on(Cluster::of_three(name).await).await
     }
 
-    /// The same with nodes of this kind.
+    /// Starts three nodes with the given options, and two writers.
     pub async fn launch(name: &str, launch: Launch) -> Self {
         Self::on(Cluster::launch(name, 3, launch).await).await
     }
 
-    /// Two writers: one of batches that are stored in the Raft log, one of batches that are not.
+    /// Starts two writers on `cluster`: one with small batches, which are stored in the Raft log,
+    /// and one with large batches, which are stored in segments.
     pub async fn on(cluster: Cluster) -> Self {
         cluster.create_topic(TOPIC, 1).await;
         let ledger = Arc::new(Ledger::new());
@@ -44,26 +45,27 @@ impl Scene {
         scene
     }
 
-    /// Both writers get on.
+    /// Waits until each writer has had 200 more records acknowledged.
     pub async fn progress(&mut self) {
         for writer in &mut self.writers {
             writer.progress(200).await;
         }
     }
 
-    /// Node id of the leader of the partition.
+    /// Returns the node id of the partition's leader.
     pub async fn leader(&self) -> u32 {
         self.cluster.leader(TOPIC, 0).await.1
     }
 
-    /// Reads everything and compares while the writers go on.
+    /// Reads the partition and checks it against the ledger while the writers keep running.
     pub async fn check_now(&self) {
         let known = self.ledger.acknowledgements();
         let read = read_all(&self.cluster.any(), TOPIC, 0).await;
         self.ledger.check_from(&known, 0, &read);
     }
 
-    /// Stops the writers, reads everything, compares, and says what it counted.
+    /// Stops the writers, checks the partition against the ledger and prints a summary labeled
+    /// `what`.
     pub async fn check(mut self, what: &str) {
         let mut longest = Duration::ZERO;
         for writer in self.writers.drain(..) {

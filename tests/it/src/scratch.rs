@@ -1,4 +1,4 @@
-//! A folder for one test. It is removed when the test has passed and kept when it has failed.
+//! A temporary directory for one test. It is removed if the test passes and kept if it fails.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,17 +7,17 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// A folder of one's own.
+/// A temporary directory that is removed on drop, unless the test is panicking.
 #[derive(Debug)]
 pub struct Scratch {
     path: PathBuf,
 }
 
 impl Scratch {
-    /// A new, empty folder in the system's place for temporary files.
+    /// Creates an empty directory under the system's temporary directory.
     ///
     /// # Panics
-    /// Where it can't be made.
+    /// Panics if the directory cannot be created.
     #[must_use]
     pub fn new(name: &str) -> Self {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -28,17 +28,21 @@ impl Scratch {
         Self { path }
     }
 
-    /// Unpacks an archive (`.tar.gz`) here.
+    /// Extracts a `.tar.gz` archive into the directory.
     ///
     /// # Panics
-    /// Where it can't be unpacked.
+    /// Panics if the archive cannot be extracted.
     pub fn unpack(&self, archive: &Path) {
         let mut tar = Command::new("tar");
         let status = tar.arg("-xzf").arg(archive).arg("-C").arg(&self.path).status();
-        assert!(status.is_ok_and(|status| status.success()), "{} is no archive", archive.display());
+        assert!(
+            status.is_ok_and(|status| status.success()),
+            "failed to extract {}",
+            archive.display()
+        );
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -48,7 +52,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("kept: the nodes' data and logs are in {}", self.path.display());
+            eprintln!("the nodes' data and logs are kept in {}", self.path.display());
         } else {
             let _ = fs::remove_dir_all(&self.path);
         }

@@ -1,4 +1,4 @@
-//! Waiting for conditions, each with a limit and with the last reason why it didn't hold.
+//! Polls for a condition with a timeout, and reports the last reason why it did not hold.
 
 use std::fmt::Display;
 use std::future::Future;
@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long a cluster may take for anything that it does by itself: elections, catching up. Far
-/// longer than it does take, so that a slow machine is not taken for a fault.
+/// Timeout for anything that a cluster does on its own, such as an election or catching up. It is
+/// generous, so that a slow machine does not fail tests.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Asks again and again until the answer is `Ok`.
+/// Polls until the closure returns `Ok`. `what` names the awaited condition in the panic message.
 ///
 /// # Panics
-/// After [`PATIENCE`], with the last answer.
+/// Panics with the last error after [`PATIENCE`].
 pub async fn until<T, E: Display, F>(what: &str, ask: impl FnMut() -> F) -> T
 where
     F: Future<Output = Result<T, E>>,
@@ -21,10 +21,10 @@ where
     until_within(PATIENCE, what, ask).await
 }
 
-/// [`until`] with a limit of its own.
+/// Like [`until`], with a custom timeout.
 ///
 /// # Panics
-/// After `limit`, with the last answer.
+/// Panics with the last error after `limit`.
 pub async fn until_within<T, E: Display, F>(
     limit: Duration,
     what: &str,
@@ -39,7 +39,7 @@ where
             Ok(answer) => return answer,
             Err(why) => why,
         };
-        assert!(start.elapsed() < limit, "{what}: still not after {limit:?}: {why}");
+        assert!(start.elapsed() < limit, "timed out after {limit:?} waiting for {what}: {why}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

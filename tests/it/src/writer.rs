@@ -1,5 +1,5 @@
-//! An idempotent producer that never gives up: it sends one batch at a time and sends it again,
-//! with the same sequence number, to one node after another until it is acknowledged.
+//! An idempotent test producer. It sends one batch at a time and retries it with the same sequence
+//! number, on one node after another, until it is acknowledged.
 
 use std::net::SocketAddrV4;
 use std::sync::Arc;
@@ -16,25 +16,25 @@ use crate::ledger::Ledger;
 use crate::payload::RecordName;
 use crate::wait;
 
-/// What a writer writes.
+/// The destination and batch shape of a writer.
 #[derive(Debug, Clone)]
 pub struct WriterOptions {
-    /// The topic, which is there already.
+    /// The topic, which must already exist.
     pub topic: String,
-    /// The partition.
+    /// The partition to write to.
     pub partition: u32,
-    /// Tells it from other writers of the same partition.
+    /// An id that is unique among the writers of the partition.
     pub writer: u32,
-    /// Records in one batch.
+    /// Number of records per batch.
     pub batch_records: u32,
-    /// Bytes of a record's value; a batch of 4 KiB and more is stored outside of the Raft log.
+    /// Size of a record's value. Batches of 4 KiB or more are stored outside the Raft log.
     pub value_bytes: usize,
-    /// A pause after every batch, so that a test doesn't only measure the disk.
+    /// Delay after each batch, so that the writer does not saturate the disk.
     pub pause: Duration,
 }
 
 impl WriterOptions {
-    /// Batches of ten records of 600 bytes.
+    /// Returns options for batches of ten 600-byte records.
     #[must_use]
     pub fn new(topic: &str, partition: u32, writer: u32) -> Self {
         Self {
@@ -48,7 +48,7 @@ impl WriterOptions {
     }
 }
 
-/// A writer at work.
+/// A handle to a writer that runs in a background task.
 #[derive(Debug)]
 pub struct Writer {
     task: JoinHandle<()>,
@@ -58,14 +58,14 @@ pub struct Writer {
 
 #[derive(Debug, Clone, Copy)]
 struct Progress {
-    /// Records acknowledged.
+    /// Number of acknowledged records.
     acknowledged: u64,
-    /// The longest time from one acknowledgement to the next, since the mark was set.
+    /// The longest time between two acknowledgements.
     longest_gap: Duration,
 }
 
 impl Writer {
-    /// Begins to write through the nodes at these addresses.
+    /// Starts writing through the nodes at `addresses`.
     #[must_use]
     pub fn start(
         addresses: Vec<SocketAddrV4>,
@@ -80,34 +80,39 @@ impl Writer {
         Self { task, stop, progress }
     }
 
-    /// Waits until this many more records are acknowledged than are now.
+    /// Waits until `records` more records have been acknowledged.
     ///
     /// # Panics
-    /// After a minute, and where the writer has met an error that can't be cured.
+    /// Panics after a minute, or if the writer fails with a non-retryable error.
     pub async fn progress(&mut self, records: u64) {
         let goal = self.progress.borrow().acknowledged + records;
         let reached = self.progress.wait_for(|progress| progress.acknowledged >= goal);
         match tokio::time::timeout(wait::PATIENCE, reached).await {
             Ok(Ok(_)) => {}
-            Ok(Err(_)) => panic!("the writer has ended before {records} more acknowledgements"),
-            Err(_) => panic!("no {records} more acknowledgements in {:?}", wait::PATIENCE),
+            Ok(Err(_)) => {
+                panic!("the writer stopped before {records} more records were acknowledged")
+            }
+            Err(_) => {
+                panic!("{records} more records were not acknowledged within {:?}", wait::PATIENCE)
+            }
         }
     }
 
-    /// The longest time that the writer had to wait for an acknowledgement so far.
+    /// Returns the longest time between two acknowledgements so far.
     #[must_use]
     pub fn longest_gap(&self) -> Duration {
         self.progress.borrow().longest_gap
     }
 
-    /// Lets it finish the batch that it is at.
+    /// Stops the writer after its current batch, and returns the longest time between two
+    /// acknowledgements.
     ///
     /// # Panics
-    /// Where that isn't acknowledged in a minute, or an error can't be cured.
+    /// Panics if the batch is not acknowledged within a minute, or on a non-retryable error.
     pub async fn stop(self) -> Duration {
         let _ = self.stop.send(true);
         let ended = tokio::time::timeout(wait::PATIENCE, self.task).await;
-        ended.expect("the last batch is acknowledged in time").expect("the writer met no error");
+        ended.expect("the last batch is acknowledged in time").expect("the writer did not fail");
         self.progress.borrow().longest_gap
     }
 }
@@ -131,12 +136,12 @@ async fn write(
         let first = ledger.sending(options.partition, options.writer, count);
         let batch = batch(&options, &producer, first);
         let result = nodes
-            .ask("a batch", |api| {
+            .ask("producing a batch", |api| {
                 let batch = batch.clone();
                 async move { api.produce(batch).await }
             })
             .await;
-        assert!(result.offset_known, "a quorum's answer has an offset");
+        assert!(result.offset_known, "a quorum acknowledgement must include the offset");
         ledger.acknowledged(options.partition, options.writer, first, count, result.base_offset);
         report.send_modify(|progress| {
             progress.acknowledged += count;

@@ -1,4 +1,5 @@
-//! Counts of a cluster's state. Unlike times, they are the same on every machine, and have limits.
+//! Counts of a cluster's stored state. Unlike timings, they do not depend on the machine, so the
+//! benchmark enforces limits on them.
 
 use anyhow::Context as _;
 use kontiki_client::v1;
@@ -9,23 +10,24 @@ use super::{Row, Scale, Target};
 
 const APPLIED: &str = "kontiki_raft_applied_entries";
 
-/// An abandoned producer leaves its record and its sequence, a group its offset, until they expire.
+/// Rows allowed for each abandoned producer and group. The producer's record and sequence number
+/// and the group's offset remain until they expire.
 const ROWS_PER_ABANDONED: u64 = 6;
 const BYTES_PER_ABANDONED: u64 = 1 << 10;
-/// For state that does not grow with history, such as the batch of the leased message.
+/// Allowance for state that does not grow with history, such as the batch of the leased message.
 const SPARE_ROWS: u64 = 100;
 const SPARE_BYTES: u64 = 1 << 20;
 
-/// The state of all shards, counted once and not for each replica.
+/// The size of the state of all shards, counting one replica of each.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Counts {
     rows: u64,
-    /// Of keys, values and payloads.
+    /// Total size of keys, values and payloads.
     bytes: u64,
 }
 
 impl Counts {
-    /// Reads a backup, which has every row.
+    /// Counts a cluster's rows and bytes by reading a backup, which contains every row.
     pub async fn of(cluster: &Target) -> anyhow::Result<Self> {
         let admin = cluster.client.admin();
         let backup = admin.begin_backup(v1::BeginBackupRequest::default()).await?;
@@ -48,7 +50,8 @@ impl Counts {
     }
 }
 
-/// Temporary queues and settled messages may leave nothing.
+/// Returns the table rows for stored rows and bytes. Their limits allow nothing for temporary
+/// queues and settled messages.
 pub fn rows([fresh, aged]: [Counts; 2], scale: Scale) -> [Row; 2] {
     let rows_max = fresh.rows + scale.abandoned * ROWS_PER_ABANDONED + SPARE_ROWS;
     let bytes_max = fresh.bytes + scale.abandoned * BYTES_PER_ABANDONED + SPARE_BYTES;
@@ -58,12 +61,12 @@ pub fn rows([fresh, aged]: [Counts; 2], scale: Scale) -> [Row; 2] {
     ]
 }
 
-/// The log entries that one node has applied so far, in all shards.
+/// Returns the number of log entries that one node has applied, summed over all shards.
 pub async fn log_entries(cluster: &Target) -> anyhow::Result<u64> {
     let mut stream = TcpStream::connect(&cluster.http_address).await?;
     stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").await?;
     let mut metrics = String::new();
     stream.read_to_string(&mut metrics).await?;
     let value = metrics.lines().find_map(|line| line.strip_prefix(APPLIED)?.trim().parse().ok());
-    value.with_context(|| format!("the metrics at {} lack {APPLIED}", cluster.http_address))
+    value.with_context(|| format!("metric {APPLIED} not found at {}", cluster.http_address))
 }

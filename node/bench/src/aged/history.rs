@@ -1,4 +1,4 @@
-//! The live data of both clusters, and the history of the aged one.
+//! Creates the live data of both clusters and the history of the aged cluster.
 
 use anyhow::ensure;
 use bytes::Bytes;
@@ -9,14 +9,14 @@ use super::operations::{
 };
 use super::{Scale, Target};
 
-/// The longest lease: 7 days.
+/// The maximum lease duration: 7 days.
 const LEASE_MS_MAX: u64 = 604_800_000;
-/// Small, because the number of messages is what ages a cluster.
+/// A small body: aging depends on the number of messages, not on their size.
 const BODY: Bytes = Bytes::from_static(&[b'x'; 100]);
 const BATCH: u32 = 500;
 const CONCURRENCY: usize = 64;
 
-/// A topic, and a queue whose oldest message stays leased.
+/// Creates a topic, and a queue whose oldest message stays leased.
 pub async fn create_live_data(cluster: &Target, body: &Bytes) -> anyhow::Result<()> {
     let admin = &cluster.client.admin();
     let topic = TOPIC.to_owned();
@@ -46,7 +46,7 @@ pub async fn age(
     .await
 }
 
-/// As a reply queue is used.
+/// Creates a queue, passes one message through it and deletes it, like a temporary reply queue.
 async fn use_temporary_queue(admin: &Admin, number: u64) -> anyhow::Result<()> {
     let queue = format!("temporary-{number}");
     create_queue(admin, &queue).await?;
@@ -55,7 +55,8 @@ async fn use_temporary_queue(admin: &Admin, number: u64) -> anyhow::Result<()> {
     delete_queue(admin, &queue).await
 }
 
-/// A producer writes one record and a group commits one offset; neither returns.
+/// Writes one record with a new producer and commits one offset for a new group. Neither is used
+/// again.
 async fn abandon(admin: &Admin, number: u64) -> anyhow::Result<()> {
     let v1::InitProducerResponse { producer_id, producer_epoch } =
         admin.init_producer(v1::InitProducerRequest::default()).await?;
@@ -65,6 +66,6 @@ async fn abandon(admin: &Admin, number: u64) -> anyhow::Result<()> {
     let group = format!("abandoned-{number}");
     let request = v1::ResetOffsetsRequest { group, offsets, ..Default::default() };
     let failures = admin.reset_offsets(request).await?.failures;
-    ensure!(failures.is_empty(), "an offset was not committed: {failures:?}");
+    ensure!(failures.is_empty(), "failed to commit an offset: {failures:?}");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The latency of another client, with and without idle consumers.
+//! Measures the latency of an active client with and without idle consumers.
 
 use std::time::Duration;
 
@@ -14,17 +14,18 @@ use super::operations::{QUEUE, concurrently, create_queue, send, settle};
 use super::{Row, Scale, TURNS, Target, counts};
 use crate::stats::Latencies;
 
-/// The consumers share this many empty queues.
+/// Number of empty queues that the idle consumers share.
 const QUEUES: u64 = 100;
-/// Fewer than the streams that a node allows on a connection.
+/// Must stay below a node's limit of streams per connection.
 const CONSUMERS_PER_CONNECTION: u64 = 200;
-/// For the consumers to start or end, and for counting log entries.
+/// Time allowed for consumers to start or stop; also the interval over which log entries are
+/// counted.
 const PAUSE: Duration = Duration::from_secs(3);
 
 /// One measurement.
 struct Sample {
     latencies: Latencies,
-    /// Committed during a pause.
+    /// Log entries committed during one `PAUSE` without client activity.
     log_entries: u64,
 }
 
@@ -50,7 +51,7 @@ pub async fn measure(cluster: &Target, scale: Scale, body: &Bytes) -> anyhow::Re
         Row::measured(format!("{name}: {label} ms of another client"), 2, &turns).with_target(1.2)
     };
     let entries = [0, 1].map(|side| turns.iter().map(|turn| turn[side].log_entries).sum());
-    // One periodic command for each queue, let alone each consumer, would exceed this.
+    // One periodic command per queue, let alone per consumer, would exceed this limit.
     let entries_max = entries[0] + QUEUES * TURNS as u64 / 2;
     let entries = Row::counted(format!("{name}: log entries"), entries, entries_max);
     Ok([latency("p50", 0.5), latency("p99", 0.99), entries])
@@ -60,7 +61,8 @@ fn queue(number: u64) -> String {
     format!("idle-{}", number % QUEUES)
 }
 
-/// Sends, receives and acknowledges one message at a time.
+/// Counts the log entries of the idle cluster, then times sending, receiving and acknowledging one
+/// message at a time.
 async fn sample(cluster: &Target, scale: Scale, body: &Bytes) -> anyhow::Result<Sample> {
     sleep(PAUSE).await;
     let before = counts::log_entries(cluster).await?;
@@ -76,7 +78,8 @@ async fn sample(cluster: &Target, scale: Scale, body: &Bytes) -> anyhow::Result<
     Ok(Sample { latencies, log_entries })
 }
 
-/// Opens streams at all nodes in turn, whichever leads their queue. A task ends only with an error.
+/// Starts `count` idle consumers, spread over all nodes regardless of which node leads their queue.
+/// Their tasks finish only on error.
 async fn start(cluster: &Target, count: u64) -> anyhow::Result<JoinSet<anyhow::Result<()>>> {
     let mut consumers = JoinSet::new();
     let firsts =
@@ -89,11 +92,12 @@ async fn start(cluster: &Target, count: u64) -> anyhow::Result<JoinSet<anyhow::R
             let request = v1::StreamingReceiveRequest { queue, credit: 1, ..Default::default() };
             let requests = stream::iter([request]).chain(stream::pending());
             let opened = client.streaming_receive(requests).await;
-            let mut responses =
-                opened.with_context(|| format!("starting idle consumer {number}"))?.into_inner();
+            let mut responses = opened
+                .with_context(|| format!("failed to start idle consumer {number}"))?
+                .into_inner();
             consumers.spawn(async move {
                 let response = responses.message().await;
-                bail!("idle consumer {number} got {response:?}")
+                bail!("unexpected response to idle consumer {number}: {response:?}")
             });
         }
     }

@@ -1,7 +1,7 @@
-//! `kontiki bench aged`: the cost of history and of idle consumers. No part of a node.
+//! `kontiki bench aged`: measures the cost of a long history and of idle consumers.
 //!
-//! Two clusters have the same live data, and one of them gets a history. Both are then measured by
-//! turns, so that a machine that is slower for a while slows both.
+//! Two clusters hold the same live data, and one of them is aged with past activity. They are then
+//! measured alternately, so that a temporary slowdown of the machine affects both.
 
 mod counts;
 mod history;
@@ -24,22 +24,25 @@ use crate::produce::noise;
 use crate::stats::Cost;
 use crate::{BenchArgs, Environment, progress};
 
-/// Turns of each measurement; a figure is their median.
+/// Number of rounds of each measurement. The median is reported.
 const TURNS: usize = 5;
 
 /// Options of `bench aged`.
 #[derive(Debug, Clone, Args)]
 pub struct AgedArgs {
-    /// Temporary queues that the aged cluster has seen. Default: 100,000; with --short 3,000.
+    /// Number of temporary queues to create and delete in the aged cluster. Default: 100,000; with
+    /// --short: 3,000.
     #[arg(long)]
     queues: Option<u64>,
-    /// Abandoned groups, and as many abandoned producers. Default: 10,000; with --short 200.
+    /// Number of abandoned consumer groups, and of abandoned producers. Default: 10,000; with
+    /// --short: 200.
     #[arg(long)]
     abandoned: Option<u64>,
-    /// Messages that were settled behind a leased one. Default: 5,000,000; with --short 200,000.
+    /// Number of messages to send and acknowledge while an older message stays leased. Default:
+    /// 5,000,000; with --short: 200,000.
     #[arg(long)]
     settled: Option<u64>,
-    /// Idle consumers, spread over all nodes. Default: 10,000; with --short 4,000.
+    /// Number of idle consumers, spread over all nodes. Default: 10,000; with --short: 4,000.
     #[arg(long)]
     idle_consumers: Option<u64>,
 }
@@ -50,8 +53,8 @@ pub async fn run(args: &BenchArgs, own: &AgedArgs, environment: Environment) -> 
         args.compare.is_empty()
             && args.repetitions.is_none()
             && args.connections == Connections::Plain,
-        "bench aged compares two clusters itself: leave out --compare, --repetitions, --tls and \
-         --users, and name another binary with --binary"
+        "bench aged does not support --compare, --repetitions, --tls or --users; use --binary to \
+         measure another binary"
     );
     let target = |cluster: &Cluster| {
         let client = cluster.client()?;
@@ -68,13 +71,13 @@ pub async fn run(args: &BenchArgs, own: &AgedArgs, environment: Environment) -> 
 /// A running cluster.
 #[derive(Debug)]
 pub struct Target {
-    /// A client of all nodes.
+    /// A client configured with the addresses of all nodes.
     pub client: Client,
     /// The client address of each node, without TLS.
     pub addresses: Vec<String>,
     /// The HTTP address of one node.
     pub http_address: String,
-    /// The processes of the nodes.
+    /// The process ids of the nodes.
     pub pids: Vec<u32>,
 }
 
@@ -91,9 +94,9 @@ struct Scale {
     abandoned: u64,
     settled: u64,
     idle_consumers: u64,
-    /// Calls of each operation in a turn.
+    /// Calls of each operation per round.
     calls: u64,
-    /// How long background work may catch up before anything is measured.
+    /// Time for background work to catch up before measuring starts.
     pause: Duration,
 }
 
@@ -110,10 +113,10 @@ impl AgedArgs {
         }
     }
 
-    /// Ages the second cluster and compares it with the first. `progress` gets a line per phase.
+    /// Ages the second cluster and compares it with the first. Calls `progress` once per phase.
     ///
     /// # Errors
-    /// A call to a cluster fails.
+    /// Fails if a request to either cluster fails.
     pub async fn run(
         &self,
         clusters: [&Target; 2],
@@ -128,7 +131,7 @@ impl AgedArgs {
         history::age(aged, scale, progress).await?;
         tokio::time::sleep(scale.pause).await;
         let counts = [Counts::of(fresh).await?, Counts::of(aged).await?];
-        progress("measuring both clusters by turns");
+        progress("measuring both clusters alternately");
         let mut rows = compare(clusters, scale, body).await?;
         rows.extend(counts::rows(counts, scale));
         progress("measuring idle consumers");
@@ -137,7 +140,7 @@ impl AgedArgs {
     }
 }
 
-/// CPU time of each operation, and memory.
+/// Compares the two clusters' CPU time per operation and their memory use.
 async fn compare(clusters: [&Target; 2], scale: Scale, body: &Bytes) -> anyhow::Result<Vec<Row>> {
     let mut cpu = Operation::ALL.map(|_| Vec::new());
     let mut memory = Vec::new();

@@ -1,4 +1,4 @@
-//! The calls that are measured, and that make a history.
+//! The operations that are measured, and that are used to age a cluster.
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use kontiki_client::{Admin, v1};
 
 use super::Target;
 
-/// The queue and the topic that both clusters have.
+/// Names of the queue and the topic that exist in both clusters.
 pub const QUEUE: &str = "work";
 pub const TOPIC: &str = "records";
 
@@ -24,7 +24,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// `Receive` takes the messages of `Send`.
+    /// The order matters: `Receive` consumes the messages that `Send` enqueues.
     pub const ALL: [Self; 4] = [Self::Declare, Self::Send, Self::Receive, Self::Produce];
 
     pub fn name(self) -> &'static str {
@@ -54,7 +54,7 @@ impl Operation {
     }
 }
 
-/// Runs `call` for each number below `count`, `limit` at a time.
+/// Runs `call` for each number in `0..count`, with at most `limit` calls in flight.
 pub async fn concurrently<F>(
     count: u64,
     limit: usize,
@@ -68,13 +68,13 @@ where
 
 pub async fn create_queue(admin: &Admin, queue: &str) -> anyhow::Result<()> {
     let request = v1::CreateQueueRequest { queue: queue.to_owned(), ..Default::default() };
-    admin.create_queue(request).await.with_context(|| format!("creating {queue}"))?;
+    admin.create_queue(request).await.with_context(|| format!("failed to create queue {queue}"))?;
     Ok(())
 }
 
 pub async fn delete_queue(admin: &Admin, queue: &str) -> anyhow::Result<()> {
     let request = v1::DeleteQueueRequest { queue: queue.to_owned() };
-    admin.delete_queue(request).await.with_context(|| format!("deleting {queue}"))?;
+    admin.delete_queue(request).await.with_context(|| format!("failed to delete queue {queue}"))?;
     Ok(())
 }
 
@@ -82,7 +82,7 @@ pub async fn send(admin: &Admin, queue: &str, count: u32, body: &Bytes) -> anyho
     let message = v1::OutgoingMessage { body: body.clone(), ..Default::default() };
     let messages = vec![message; count as usize];
     let request = v1::SendRequest { queue: queue.to_owned(), messages, ..Default::default() };
-    admin.send(request).await.with_context(|| format!("sending to {queue}"))?;
+    admin.send(request).await.with_context(|| format!("failed to send to queue {queue}"))?;
     Ok(())
 }
 
@@ -97,7 +97,7 @@ pub async fn receive(
     let request =
         v1::ReceiveRequest { queue: name, max_messages, lease_ms, wait_ms, ..Default::default() };
     let messages = admin.receive(request).await?.messages;
-    ensure!(!messages.is_empty(), "{queue} delivered no message within {WAIT_MS} ms");
+    ensure!(!messages.is_empty(), "no message received from queue {queue} within {WAIT_MS} ms");
     Ok(messages.into_iter().map(|message| message.receipt).collect())
 }
 
@@ -110,7 +110,7 @@ pub async fn settle(admin: &Admin, queue: &str, mut count: u32) -> anyhow::Resul
             v1::AcknowledgeRequest { queue: queue.to_owned(), receipts, even_if_ended: false };
         let results = admin.acknowledge(request).await?.results;
         let error = results.into_iter().find_map(|result| result.error);
-        ensure!(error.is_none(), "a message of {queue} was not acknowledged: {error:?}");
+        ensure!(error.is_none(), "failed to acknowledge a message of queue {queue}: {error:?}");
     }
     Ok(())
 }
@@ -126,6 +126,6 @@ pub async fn produce(
     let partitions = vec![v1::PartitionRecords { topic: TOPIC.to_owned(), partition: 0, data }];
     let response = admin.produce(v1::ProduceRequest { partitions, ..Default::default() }).await?;
     let error = response.results.into_iter().find_map(|result| result.error);
-    ensure!(error.is_none(), "a record was not stored: {error:?}");
+    ensure!(error.is_none(), "failed to produce a record: {error:?}");
     Ok(())
 }

@@ -1,23 +1,23 @@
-//! The result of a run: a table, and whether its counts are within their limits.
+//! The results of `bench aged`: a table, and a check that the counts are within their limits.
 
 use anyhow::ensure;
 use serde::Serialize;
 
 use crate::stats::{Spread, markdown};
 
-/// One figure of a baseline and of what is compared with it.
+/// One metric, measured for a baseline and for the case that is compared with it.
 #[derive(Debug, Clone, Serialize)]
 pub struct Row {
     figure: String,
-    /// The fresh cluster, or the aged one without idle consumers.
+    /// The value for the fresh cluster, or for the aged cluster without idle consumers.
     baseline: Option<Spread>,
-    /// The aged cluster, or the same with idle consumers.
+    /// The value for the aged cluster, or for the aged cluster with idle consumers.
     compared: Option<Spread>,
-    /// Turn by turn; absent for counts.
+    /// `compared / baseline`, computed per round. `None` for counts.
     ratio: Option<Spread>,
-    /// The highest ratio that is aimed at. A miss is no error, because times vary.
+    /// The highest desired ratio. Exceeding it is not an error, because timings vary.
     target: Option<f64>,
-    /// The highest count that passes.
+    /// The highest allowed count. Exceeding it fails the run.
     limit: Option<u64>,
     #[serde(skip)]
     digits: usize,
@@ -64,7 +64,7 @@ impl Row {
     }
 }
 
-/// The rows as a Markdown table.
+/// Formats the rows as a Markdown table.
 #[must_use]
 pub fn table(rows: &[Row]) -> String {
     let headings = ["figure", "fresh, or without", "aged, or with", "ratio", "at most"];
@@ -73,14 +73,14 @@ pub fn table(rows: &[Row]) -> String {
     markdown(&cells)
 }
 
-/// Checks the counts.
+/// Checks that every count is within its limit.
 ///
 /// # Errors
-/// Names those that exceed their limits.
+/// Fails with the names of the counts that exceed their limits.
 pub fn check(rows: &[Row]) -> anyhow::Result<()> {
     let exceeded: Vec<&str> =
         rows.iter().filter(|row| row.exceeds_limit()).map(|row| row.figure.as_str()).collect();
-    ensure!(exceeded.is_empty(), "counts above their limits: {}", exceeded.join("; "));
+    ensure!(exceeded.is_empty(), "counts exceed their limits: {}", exceeded.join("; "));
     Ok(())
 }
 
@@ -96,6 +96,6 @@ mod tests {
         assert_eq!(rows[0].cells()[3..], ["2.00x", "1.2x, missed"]);
         assert_eq!(rows[1].cells(), ["rows", "5", "10", "", "10"]);
         let error = check(&[Row::counted("bytes", [5, 11], 10)]).unwrap_err();
-        assert_eq!(error.to_string(), "counts above their limits: bytes");
+        assert_eq!(error.to_string(), "counts exceed their limits: bytes");
     }
 }

@@ -1,4 +1,5 @@
-//! A group in each protocol: it reads a backlog, gets another member, loses its coordinator.
+//! Consumer group workloads for each protocol: reading a backlog, rebalancing when a member joins,
+//! and coordinator failover.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,7 +17,7 @@ use crate::report::Report;
 use crate::stats::Latencies;
 
 const PARTITIONS_EACH: u32 = 10;
-/// Kafka's clients send a heartbeat so often, unless they are told otherwise.
+/// The default heartbeat interval of Kafka clients.
 const HEARTBEAT: Duration = Duration::from_secs(3);
 
 pub(super) async fn read(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
@@ -43,14 +44,15 @@ pub(super) async fn rebalance(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> 
         let (mut latencies, mut revoked) = (Latencies::default(), 0);
         for arrival in 0..arrivals {
             group.settle().await?;
-            // The wait depends on when the others send their next heartbeat.
+            // Vary the join time: rebalance latency depends on when the other members send their
+            // next heartbeat.
             sleep(HEARTBEAT * arrival / arrivals).await;
             let (before, begun) = (group.revoked(), Instant::now());
             group.members.push(Member::join(bench, protocol)?);
             group.settle().await?;
             latencies.note(begun.elapsed());
             revoked = revoked.max(group.revoked() - before);
-            group.members.pop().expect("it has arrived").leave().await?;
+            group.members.pop().expect("a member was just added").leave().await?;
         }
         reports.push(timed(bench, "rebalance", protocol, &latencies, revoked));
         group.leave().await?;
@@ -75,7 +77,7 @@ pub(super) async fn failover(bench: &mut Bench<'_>) -> anyhow::Result<Vec<Report
             group.commit().await?;
             latencies.note(begun.elapsed());
             bench.cluster.start_again().await?;
-            // Members would hear of a rebalance by then.
+            // Wait one heartbeat interval, so that members notice any rebalance.
             sleep(HEARTBEAT).await;
         }
         reports.push(timed(bench, "failover", protocol, &latencies, group.revoked() - before));
@@ -94,10 +96,10 @@ async fn topic(bench: &Bench<'_>) -> anyhow::Result<u32> {
 async fn coordinator(bench: &Bench<'_>, group: &str) -> anyhow::Result<u32> {
     let admin = bench.cluster.client()?.admin();
     let shards = admin.describe_cluster(v1::DescribeClusterRequest::default()).await?.shards;
-    // The catalog has no groups.
+    // Exclude the catalog shard, which stores no groups.
     let count = u32::try_from(shards.len().saturating_sub(1))?;
     let id = kontiki_state::group::shard_of(group, count);
-    Ok(shards.iter().find(|one| one.shard == id.0).context("the group has no shard")?.leader)
+    Ok(shards.iter().find(|one| one.shard == id.0).context("group's shard not found")?.leader)
 }
 
 fn timed(
@@ -132,7 +134,7 @@ impl Group {
         self.sum(|counts| &counts.revoked)
     }
 
-    /// Waits until each partition has a reader, and each member its share.
+    /// Waits until every partition is assigned and every member has its share.
     async fn settle(&mut self) -> anyhow::Result<()> {
         let share = self.partitions / self.members.len();
         let has_share = |member: &Member| member.counts.partitions.load(Relaxed) >= share;
@@ -140,7 +142,7 @@ impl Group {
             group.sum(|counts| &counts.partitions) == group.partitions
                 && group.members.iter().all(has_share)
         };
-        self.until("shared its partitions", is_settled).await
+        self.until("assigned all partitions", is_settled).await
     }
 
     async fn commit(&mut self) -> anyhow::Result<()> {
@@ -155,7 +157,7 @@ impl Group {
             if let Some(failed) = self.members.iter().position(Member::has_failed) {
                 self.members.remove(failed).leave().await?;
             }
-            anyhow::ensure!(begun.elapsed() < PATIENCE, "the group hasn't {what} in {PATIENCE:?}");
+            anyhow::ensure!(begun.elapsed() < PATIENCE, "group has not {what} within {PATIENCE:?}");
             sleep(Duration::from_millis(2)).await;
         }
         Ok(())

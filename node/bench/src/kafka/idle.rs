@@ -1,4 +1,4 @@
-//! What groups and connections cost while they do nothing.
+//! Measures the CPU and memory cost of idle groups and idle connections.
 
 use std::time::Duration;
 
@@ -15,14 +15,15 @@ use crate::produce::{Load, TOPIC};
 use crate::report::Report;
 use crate::stats::Latencies;
 
-/// Groups or connections that are made at a time.
+/// Number of groups or connections created concurrently.
 const AT_ONCE: usize = 64;
-/// Coordinators of groups without members have ended by then.
+/// Delay before measuring: long enough for the coordinators of empty groups to stop.
 const SETTLE: Duration = Duration::from_secs(6);
-/// A frame with `ApiVersions` in version 0, without a client id.
+/// An `ApiVersions` v0 request frame without a client id.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
 
-/// The same cluster without groups, and with them. Each group is behind, at an offset of its own.
+/// Measures the same cluster without groups, then with idle groups. Each group has a different
+/// committed offset and a nonzero lag.
 pub(super) async fn groups(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
     let (client, count) = (bench.cluster.client()?, bench.own.idle);
     bench.cluster.topic(&client, TOPIC, 1).await?;
@@ -35,21 +36,22 @@ pub(super) async fn groups(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
         let offsets = vec![v1::GroupOffset { topic, offset: number.into(), ..Default::default() }];
         let request = v1::ResetOffsetsRequest { group, offsets, ..Default::default() };
         let failures = admin.reset_offsets(request).await?.failures;
-        anyhow::ensure!(failures.is_empty(), "not committed: {failures:?}");
+        anyhow::ensure!(failures.is_empty(), "failed to commit an offset: {failures:?}");
         Ok(())
     };
     stream::iter(0..count).map(create).buffer_unordered(AT_ONCE).try_collect::<()>().await?;
     Ok(vec![without, watch(bench, format!("{count} groups, idle"), Some(before)).await])
 }
 
-/// All of them to one node.
+/// Measures idle connections, all to the same node.
 pub(super) async fn connections(bench: &Bench<'_>) -> anyhow::Result<Report> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     let (addresses, count) = (bench.cluster.kafka_addresses(), bench.own.idle);
     let before = bench.cluster.cost().rss_bytes;
     let opened = stream::iter(0..count).map(|_| connect(&addresses[0])).buffer_unordered(AT_ONCE);
-    let failed = || format!("opening {count} connections: lower --idle, or raise `ulimit -n`");
+    let failed =
+        || format!("failed to open {count} connections: lower --idle or raise `ulimit -n`");
     let _open: Vec<TcpStream> = opened.try_collect().await.with_context(failed)?;
     Ok(watch(bench, format!("{count} connections, idle"), Some(before)).await)
 }

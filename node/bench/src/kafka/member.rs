@@ -1,4 +1,5 @@
-//! A member of a group that reads in the background and counts what happens to it.
+//! A consumer group member that reads in the background and counts records, assignments and
+//! revocations.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,12 +17,12 @@ use tokio::task::JoinHandle;
 use super::Bench;
 use crate::produce::TOPIC;
 
-/// How long a member waits for records before it looks at its flags.
+/// Poll timeout: the longest time between two checks of a member's flags.
 const POLL: Duration = Duration::from_millis(20);
-/// The first release of librdkafka in which KIP-848 is complete: 2.12.
+/// The first librdkafka release with complete support for KIP-848: 2.12.
 const KIP_848_SINCE: i32 = 0x020c_0000;
 
-/// How members talk to their coordinator.
+/// The group protocol that members use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protocol {
     Grpc,
@@ -30,13 +31,13 @@ pub(super) enum Protocol {
 }
 
 impl Protocol {
-    /// Those that the installed librdkafka has, after gRPC.
+    /// Returns gRPC, followed by the Kafka protocols that the installed librdkafka supports.
     pub(super) fn available() -> Vec<Self> {
         let is_recent = rdkafka::util::get_rdkafka_version().0 >= KIP_848_SINCE;
         [Self::Grpc, Self::Classic].into_iter().chain(is_recent.then_some(Self::Kip848)).collect()
     }
 
-    /// In tables, and as the name of its group.
+    /// Returns the name shown in tables, which is also used as the group id.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Grpc => "gRPC",
@@ -46,7 +47,7 @@ impl Protocol {
     }
 }
 
-/// What a member and the benchmark tell each other.
+/// Counters and flags shared between a member and the benchmark.
 #[derive(Default)]
 pub(super) struct Counts {
     pub(super) records: AtomicUsize,
@@ -68,7 +69,7 @@ impl Counts {
     }
 }
 
-/// See the module.
+/// A group member that runs in a background task.
 pub(super) struct Member {
     pub(super) counts: Arc<Counts>,
     task: JoinHandle<anyhow::Result<()>>,
@@ -84,7 +85,7 @@ impl Member {
         }
         let mut config = bench.consumer_config(protocol.name());
         if protocol == Protocol::Kip848 {
-            // The coordinator decides these, and librdkafka refuses them.
+            // With KIP-848 the coordinator controls these settings, and librdkafka rejects them.
             config.remove("heartbeat.interval.ms").remove("session.timeout.ms");
             config.remove("partition.assignment.strategy").set("group.protocol", "consumer");
         }
@@ -95,7 +96,7 @@ impl Member {
         self.task.is_finished()
     }
 
-    /// Leaves the group, or says why it has failed.
+    /// Leaves the group. Returns the member's error if it has failed.
     pub(super) async fn leave(mut self) -> anyhow::Result<()> {
         self.counts.must_leave.store(true, Relaxed);
         (&mut self.task).await?
@@ -135,7 +136,7 @@ async fn over_grpc(client: Client, counts: Arc<Counts>) -> anyhow::Result<()> {
 
 struct Rebalances(Arc<Counts>);
 
-/// Connections fail on purpose here.
+/// Suppresses the logging of connection failures, which the failover workload causes on purpose.
 impl ClientContext for Rebalances {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         if facility != "FAIL" {
@@ -144,7 +145,7 @@ impl ClientContext for Rebalances {
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        tracing::debug!(%error, reason, "librdkafka tries again");
+        tracing::debug!(%error, reason, "librdkafka error, retrying");
     }
 }
 

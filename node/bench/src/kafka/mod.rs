@@ -1,9 +1,10 @@
-//! Kafka's protocol through librdkafka, beside the same work over gRPC on the same cluster.
+//! Benchmarks the Kafka protocol with librdkafka against the same workloads over gRPC, on the same
+//! cluster.
 //!
-//! * `records`: producing, and reading a backlog; `producer`: librdkafka's side of the first
-//! * `groups`: reading in a group, a member's arrival, the coordinator's death
-//! * `member`: a member of a group, in each protocol
-//! * `idle`: groups and connections that do nothing
+//! * `records`: producing, and reading a backlog; `producer`: the librdkafka producer
+//! * `groups`: reading in a group, rebalancing, coordinator failover
+//! * `member`: a group member for each protocol
+//! * `idle`: idle groups and connections
 
 mod groups;
 mod idle;
@@ -23,60 +24,61 @@ use super::connections::Connections;
 use super::report::Report;
 use crate::stats::Cost;
 
-/// A step that takes longer has failed.
+/// Timeout for each step of a workload.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Options of `bench kafka`.
 #[derive(Debug, Clone, Args)]
 pub struct KafkaArgs {
-    /// What to measure. Default: all of it.
+    /// Workloads to run. Default: all.
     parts: Vec<Part>,
-    /// Records of each run.
+    /// Number of records per run.
     #[arg(long)]
     records: Option<u64>,
-    /// Records sent and not acknowledged, at most; may be given several times.
+    /// Maximum number of unacknowledged records. May be repeated.
     #[arg(long, default_values_t = [1_024, 8_192])]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000))]
     in_flight: Vec<u32>,
-    /// Members of the group; its topic has ten partitions for each.
+    /// Number of group members. The topic has ten partitions per member.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     members: u32,
-    /// Idle groups, and idle connections.
+    /// Number of idle groups, and of idle connections.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     idle: u32,
-    /// A property of librdkafka, such as heartbeat.interval.ms=500; may be repeated.
+    /// A librdkafka property, such as heartbeat.interval.ms=500. May be repeated.
     #[arg(short = 'X', long, value_name = "NAME=VALUE")]
     property: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// One idempotent producer.
+    /// Produce with one idempotent producer.
     Produce,
-    /// One consumer reads a backlog.
+    /// Read a backlog with one consumer.
     Consume,
-    /// The members of a group read a backlog.
+    /// Read a backlog with a consumer group.
     Group,
-    /// From a member's arrival until each member has its share.
+    /// Measure the time from a member joining until all partitions are reassigned.
     Rebalance,
-    /// From SIGKILL of a group's coordinator until each member has committed again.
+    /// Measure the time from SIGKILL of the group coordinator until every member has committed
+    /// again.
     Failover,
-    /// Groups with an offset and without members.
+    /// Measure the cost of groups that have a committed offset but no members.
     IdleGroups,
-    /// Connections that have asked for versions, and nothing since.
+    /// Measure the cost of connections that are idle after one ApiVersions request.
     IdleConnections,
 }
 
-/// Runs each part on a cluster of its own.
+/// Runs each selected workload on a new cluster.
 pub async fn run(args: &BenchArgs, own: &KafkaArgs) -> anyhow::Result<Vec<Report>> {
     anyhow::ensure!(
         args.connections == Connections::Plain,
-        "`bench kafka` measures plain text: leave --tls and --users out"
+        "bench kafka does not support --tls or --users"
     );
     let parts = if own.parts.is_empty() { Part::value_variants() } else { &own.parts };
     anyhow::ensure!(
         args.nodes >= 3 || !parts.contains(&Part::Failover),
-        "failover needs 3 nodes or more: raise --nodes, or name the other parts"
+        "failover requires at least 3 nodes: raise --nodes or select other workloads"
     );
     let mut reports = Vec::new();
     for part in parts {
@@ -94,7 +96,7 @@ pub async fn run(args: &BenchArgs, own: &KafkaArgs) -> anyhow::Result<Vec<Report
     Ok(reports)
 }
 
-/// What every part needs.
+/// The arguments, cluster and librdkafka configuration that a workload runs with.
 struct Bench<'a> {
     args: &'a BenchArgs,
     own: &'a KafkaArgs,
@@ -102,7 +104,7 @@ struct Bench<'a> {
     config: ClientConfig,
 }
 
-/// What some rounds of the same work took together.
+/// Elapsed time and resource usage, summed over several rounds of a workload.
 #[derive(Default)]
 struct Spent {
     seconds: f64,
@@ -114,7 +116,7 @@ impl<'a> Bench<'a> {
     async fn start(args: &'a BenchArgs, own: &'a KafkaArgs) -> anyhow::Result<Self> {
         let mut config = ClientConfig::new();
         for property in &own.property {
-            let wrong = || format!("--property {property}: expected NAME=VALUE");
+            let wrong = || format!("invalid --property {property}: expected NAME=VALUE");
             let (name, value) = property.split_once('=').with_context(wrong)?;
             config.set(name, value);
         }
@@ -123,7 +125,8 @@ impl<'a> Bench<'a> {
         Ok(Self { args, own, cluster, config })
     }
 
-    /// Properties of a client; those of the command line take precedence.
+    /// Returns a client configuration with `defaults`. Properties from the command line take
+    /// precedence.
     fn config(&self, defaults: &[(&str, &str)]) -> ClientConfig {
         let mut config = self.config.clone();
         for (name, value) in defaults.iter().filter(|(name, _)| self.config.get(name).is_none()) {
@@ -136,7 +139,7 @@ impl<'a> Bench<'a> {
         self.config(&[
             ("group.id", group),
             ("auto.offset.reset", "earliest"),
-            // librdkafka pauses for a second whenever its queue is full.
+            // Large prefetch limits: librdkafka pauses for a second whenever its queue is full.
             ("queued.min.messages", "1000000"),
             ("queued.max.messages.kbytes", "1000000"),
         ])
@@ -146,7 +149,7 @@ impl<'a> Bench<'a> {
         self.args.records(self.own.records, 200_000, 1_000_000)
     }
 
-    /// Does some work, and adds what it took.
+    /// Runs `work` and adds its elapsed time and resource usage to the totals.
     async fn measure<T>(
         &self,
         spent: &mut Spent,
@@ -169,7 +172,7 @@ impl<'a> Bench<'a> {
     }
 }
 
-/// Relates the CPU of each report to that of the first one, which is of gRPC.
+/// Sets each report's CPU ratio relative to the first report, which is the gRPC baseline.
 fn compared(mut reports: Vec<Report>) -> Vec<Report> {
     if let [grpc, others @ ..] = reports.as_mut_slice() {
         let base = grpc.cluster_cpu_s_per_million.filter(|cpu| *cpu > 0.0);

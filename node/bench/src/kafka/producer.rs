@@ -1,4 +1,4 @@
-//! librdkafka's producer, with a bounded number of records without an acknowledgement.
+//! A librdkafka producer with a bounded number of unacknowledged records.
 
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::time::Instant;
@@ -12,9 +12,9 @@ use super::PATIENCE;
 use crate::produce::{TOPIC, noise};
 use crate::stats::Latencies;
 
-/// A producer and what it sends.
+/// A load generator: a librdkafka producer and the value that it sends.
 pub(super) struct KafkaLoad {
-    /// When each acknowledged record was sent.
+    /// Delivery results, each with the time at which the record was sent.
     delivered: Receiver<KafkaResult<Instant>>,
     producer: ThreadedProducer<Deliveries>,
     window: usize,
@@ -29,7 +29,7 @@ impl ProducerContext for Deliveries {
     type DeliveryOpaque = Box<Instant>;
 
     fn delivery(&self, result: &DeliveryResult<'_>, sent: Self::DeliveryOpaque) {
-        // Nobody listens after a failure.
+        // The receiver may have been dropped after an earlier failure.
         let _ = self.0.send(result.as_ref().map(|_| *sent).map_err(|(error, _)| error.clone()));
     }
 }
@@ -52,8 +52,10 @@ impl KafkaLoad {
                 self.producer.send(record).map_err(|(error, _)| error)?;
                 (unsent, in_flight) = (unsent - 1, in_flight + 1);
             } else {
-                let sent =
-                    self.delivered.recv_timeout(PATIENCE).context("no acknowledgement")??;
+                let sent = self
+                    .delivered
+                    .recv_timeout(PATIENCE)
+                    .context("timed out waiting for an acknowledgement")??;
                 latencies.note(sent.elapsed());
                 in_flight -= 1;
             }

@@ -1,5 +1,5 @@
-//! Producing and reading a backlog. Both clients take turns, so that a machine that is slower for a
-//! while slows both.
+//! Measures producing and reading a backlog. The gRPC and Kafka clients run alternately, so that a
+//! temporary slowdown of the machine affects both.
 
 use anyhow::Context as _;
 use kontiki_client::{ConsumerOptions, Position};
@@ -53,12 +53,12 @@ pub(super) async fn consume(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
         consumer.assign(TOPIC, 0, Position::Earliest).await?;
         read_all(&mut consumer, records).await
     };
-    // The first reader would pay for filling the page cache.
+    // Warm up the page cache, so that the first measured read is not slower than the others.
     over_grpc().await?;
     let (mut grpc, mut kafka) = (Spent::default(), Spent::default());
     for _ in 0..ROUNDS {
         bench.measure(&mut grpc, over_grpc()).await?;
-        // It is closed after the measurement.
+        // Created outside `measure`, so that closing the consumer is not measured.
         let consumer = bench.consumer_config("bench").create()?;
         bench.measure(&mut kafka, async { block_in_place(|| read(&consumer, records)) }).await?;
     }
@@ -68,7 +68,7 @@ pub(super) async fn consume(bench: &Bench<'_>) -> anyhow::Result<Vec<Report>> {
     ]))
 }
 
-/// Writes the records of a run to so many partitions.
+/// Produces the configured number of records, spread over `partitions` partitions.
 pub(super) async fn backlog(bench: &Bench<'_>, partitions: u32) -> anyhow::Result<()> {
     let client = bench.cluster.client()?;
     let mut load = Load::start(&client, partitions, bench.args.record_bytes, None).await?;
@@ -80,8 +80,8 @@ fn read(consumer: &BaseConsumer, records: u64) -> anyhow::Result<()> {
     partitions.add_partition_offset(TOPIC, 0, Offset::Offset(0))?;
     consumer.assign(&partitions)?;
     for expected in 0..records.cast_signed() {
-        let offset = consumer.poll(PATIENCE).context("no record in time")??.offset();
-        anyhow::ensure!(offset == expected, "offset {offset} in place of {expected}");
+        let offset = consumer.poll(PATIENCE).context("timed out waiting for a record")??.offset();
+        anyhow::ensure!(offset == expected, "expected offset {expected}, got {offset}");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The processes of one cluster: started in a folder of their own, and ended with it, by their ids.
+//! The child processes of one cluster and their temporary directory.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,13 +10,13 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, bail};
 use rustix::process::{Pid, Signal, kill_process_group};
 
-/// Has a child killed by the kernel when its parent dies, however that comes to pass.
+/// Used to make the kernel kill a child when its parent exits for any reason.
 const SETPRIV: &str = "/usr/bin/setpriv";
-/// How much of a log is shown when its process has failed, in bytes from its end.
+/// Number of bytes shown from the end of a failed process's log.
 const LOG_SHOWN_BYTES: usize = 4_000;
 
-/// Processes that run, by name, and their folder. Both go when this is dropped, unless
-/// `KONTIKI_BENCH_KEEP` is set: then the folder stays.
+/// Running processes by name, and their directory. Dropping this value kills the processes and,
+/// unless `KONTIKI_BENCH_KEEP` is set, removes the directory.
 #[derive(Debug)]
 pub struct Children {
     folder: PathBuf,
@@ -24,28 +24,29 @@ pub struct Children {
 }
 
 impl Children {
-    /// None yet, and a folder below `dir`.
+    /// Creates an empty set of processes with a new directory under `dir`.
     ///
     /// # Errors
-    /// The folder can't be made.
+    /// Fails if the directory cannot be created.
     pub fn in_folder(dir: &Path, name: &str) -> anyhow::Result<Self> {
         let folder = dir.join(format!(".kontiki-peers-{}-{name}", std::process::id()));
-        fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
+        fs::create_dir_all(&folder)
+            .with_context(|| format!("failed to create {}", folder.display()))?;
         let folder = fs::canonicalize(&folder)?;
         Ok(Self { folder, running: BTreeMap::new() })
     }
 
-    /// Where their data goes.
+    /// Returns the directory for the processes' data and logs.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Starts a program; what it prints goes to a file that is named after `name`. It leads a
-    /// process group, so that what it starts can be ended with it.
+    /// Starts a program with its output redirected to `{name}.log`. The program gets its own
+    /// process group, so that its descendants can be killed with it.
     ///
     /// # Errors
-    /// The program can't be started.
+    /// Fails if the program cannot be started.
     pub fn start(
         &mut self,
         name: &str,
@@ -62,21 +63,22 @@ impl Children {
         };
         prepare(&mut command);
         command.process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let child = command.spawn().with_context(|| format!("starting {}", program.display()))?;
+        let child =
+            command.spawn().with_context(|| format!("failed to start {}", program.display()))?;
         self.running.insert(name.to_owned(), child);
         Ok(())
     }
 
-    /// The ids of those that run.
+    /// Returns the ids of the running processes.
     #[must_use]
     pub fn pids(&self) -> Vec<u32> {
         self.running.values().map(Child::id).collect()
     }
 
-    /// That all still run.
+    /// Checks that all processes are still running.
     ///
     /// # Errors
-    /// One has ended; its last words.
+    /// Fails with the end of its log if a process has exited.
     pub fn check(&mut self) -> anyhow::Result<()> {
         let mut ended = None;
         for (name, child) in &mut self.running {
@@ -85,10 +87,10 @@ impl Children {
             }
         }
         let Some((name, status)) = ended else { return Ok(()) };
-        bail!("{name} has ended with {status}:\n{}", self.last_words(&name));
+        bail!("{name} exited with {status}:\n{}", self.last_words(&name));
     }
 
-    /// The end of what a process has printed.
+    /// Returns the end of a process's log.
     #[must_use]
     pub fn last_words(&self, name: &str) -> String {
         let text = fs::read(self.log_path(name)).unwrap_or_default();
@@ -96,14 +98,14 @@ impl Children {
         String::from_utf8_lossy(&text[from..]).into_owned()
     }
 
-    /// SIGKILL to one and to what it has started.
+    /// Kills a process and its descendants with SIGKILL.
     ///
     /// # Errors
-    /// There is none of this name, or it can't be killed.
+    /// Fails if no process has this name, or if it cannot be killed.
     pub fn kill(&mut self, name: &str) -> anyhow::Result<()> {
         let child = self.running.remove(name);
-        let child = child.with_context(|| format!("there is no process {name}"))?;
-        end(child).with_context(|| format!("killing {name}"))
+        let child = child.with_context(|| format!("process {name} does not exist"))?;
+        end(child).with_context(|| format!("failed to kill {name}"))
     }
 
     fn log_path(&self, name: &str) -> PathBuf {
@@ -114,7 +116,7 @@ impl Children {
 /// Kills a child with its process group, and waits for it.
 fn end(mut child: Child) -> io::Result<()> {
     if let Some(group) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
-        // Nobody is left in it where it has ended by itself.
+        // The group may be empty if the process has exited already.
         let _ = kill_process_group(group, Signal::KILL);
     }
     child.wait()?;
@@ -124,7 +126,7 @@ fn end(mut child: Child) -> io::Result<()> {
 impl Drop for Children {
     fn drop(&mut self) {
         for child in std::mem::take(&mut self.running).into_values() {
-            // It may have ended already.
+            // The process may have exited already.
             let _ = end(child);
         }
         if std::env::var_os("KONTIKI_BENCH_KEEP").is_none() {
@@ -143,21 +145,22 @@ mod tests {
         let start = children.start("one", shell, |command| {
             command.args(["-c", "echo hello; sleep 600; sleep 601"]);
         });
-        start.expect("there is a shell");
+        start.expect("/bin/sh exists");
     }
 
     #[test]
     fn processes_and_their_folder_go_together() {
-        let mut children = Children::in_folder(&std::env::temp_dir(), "go").expect("a folder");
+        let mut children = Children::in_folder(&std::env::temp_dir(), "go")
+            .expect("temporary directory is writable");
         sleeper(&mut children);
-        // A process that is still in exec may show no resident memory.
+        // Wait for output: a process that is still in exec may show no resident memory.
         while !children.last_words("one").contains("hello") {
-            children.check().expect("it runs");
+            children.check().expect("process is running");
             std::thread::yield_now();
         }
         let (folder, pids) = (children.folder().to_owned(), children.pids());
         assert!(Cost::of_trees(&pids).rss_bytes > 0);
-        children.check().expect("it runs");
+        children.check().expect("process is running");
         drop(children);
         assert!(!folder.exists());
         assert_eq!(Cost::of_trees(&pids), Cost::default());
@@ -165,26 +168,28 @@ mod tests {
 
     #[test]
     fn one_that_has_ended_is_told_with_its_last_words() {
-        let mut children = Children::in_folder(&std::env::temp_dir(), "words").expect("a folder");
+        let mut children = Children::in_folder(&std::env::temp_dir(), "words")
+            .expect("temporary directory is writable");
         let shell = Path::new("/bin/sh");
         let start = children.start("two", shell, |command| {
             command.args(["-c", "echo no disk >&2; exit 3"]);
         });
-        start.expect("there is a shell");
+        start.expect("/bin/sh exists");
         let error = loop {
             if let Err(error) = children.check() {
                 break error.to_string();
             }
             std::thread::yield_now();
         };
-        assert!(error.contains("two has ended") && error.contains("no disk"), "{error}");
+        assert!(error.contains("two exited") && error.contains("no disk"), "{error}");
     }
 
     #[test]
     fn who_is_killed_is_no_longer_there() {
-        let mut children = Children::in_folder(&std::env::temp_dir(), "kill").expect("a folder");
+        let mut children = Children::in_folder(&std::env::temp_dir(), "kill")
+            .expect("temporary directory is writable");
         sleeper(&mut children);
-        children.kill("one").expect("it runs");
+        children.kill("one").expect("process is running");
         assert!(children.pids().is_empty());
         assert!(children.kill("one").is_err());
     }

@@ -1,25 +1,26 @@
-//! How the others are configured: as their own documentation has it for three nodes, on loopback,
-//! with nothing switched off that a user would have on but what isn't used (plugins, TLS).
+//! Configuration of RabbitMQ and NATS: three nodes on loopback, set up as their documentation
+//! recommends. Only unused features (plugins, TLS) are disabled.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// Where one node listens.
+/// The listening ports of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ports {
-    /// For clients.
+    /// The port for client connections.
     pub client: u16,
-    /// For the other nodes.
+    /// The port for connections from other nodes.
     pub peer: u16,
 }
 
-/// The name of a RabbitMQ node, from 1. It tells this cluster from any other on this machine.
+/// Returns the name of RabbitMQ node `number`, counted from 1. `cluster` makes the name unique on
+/// this machine.
 #[must_use]
 pub fn rabbitmq_node(cluster: u32, number: usize) -> String {
     format!("kontikipeer{cluster}n{number}@localhost")
 }
 
-/// `rabbitmq.conf` of one node of a cluster of `nodes`.
+/// Returns the `rabbitmq.conf` for one node of a cluster with `nodes` nodes.
 #[must_use]
 pub fn rabbitmq(ports: Ports, cluster: u32, nodes: usize) -> String {
     let mut text = format!(
@@ -35,8 +36,8 @@ pub fn rabbitmq(ports: Ports, cluster: u32, nodes: usize) -> String {
     text
 }
 
-/// The environment of one node of RabbitMQ, whose data goes to `folder`; with the port of the
-/// mapper of names (`epmd`).
+/// Returns the environment variables for a RabbitMQ node that stores its data in `directory`.
+/// `epmd_port` is the port of the Erlang port mapper.
 #[must_use]
 pub fn rabbitmq_env(
     folder: &Path,
@@ -45,10 +46,11 @@ pub fn rabbitmq_env(
     mapper: u16,
 ) -> Vec<(&'static str, String)> {
     let file = |name: &str| folder.join(name).display().to_string();
-    // The mapper runs already; one that they start by themselves would outlive them.
+    // The benchmark starts epmd itself: an epmd started by a node would keep running after the node
+    // exits.
     let loopback = "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false";
     vec![
-        // The cookie that the nodes know one another by is in here.
+        // The parent directory contains the Erlang cookie that the nodes share.
         ("HOME", folder.parent().unwrap_or(folder).display().to_string()),
         ("ERL_EPMD_ADDRESS", "127.0.0.1".to_owned()),
         ("ERL_EPMD_PORT", mapper.to_string()),
@@ -62,13 +64,13 @@ pub fn rabbitmq_env(
         ("RABBITMQ_PID_FILE", file("pid")),
         ("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", loopback.to_owned()),
         ("RABBITMQ_CTL_ERL_ARGS", loopback.to_owned()),
-        // Its script replaces itself by the server then, as it does for systemd.
+        // Makes the start script exec the server instead of forking it.
         ("RUNNING_UNDER_SYSTEMD", "true".to_owned()),
     ]
 }
 
-/// The configuration of one node of NATS, number `index` of `all`, whose data goes to `folder`.
-/// With `sync_always`, whatever is acknowledged has been synced; by default it syncs every two
+/// Returns the configuration for NATS node `index` of `all`, which stores its data in `directory`.
+/// With `sync_always`, NATS syncs before each acknowledgement; by default it syncs every two
 /// minutes.
 #[must_use]
 pub fn nats(folder: &Path, all: &[Ports], index: usize, sync_always: bool) -> String {

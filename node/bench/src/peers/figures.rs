@@ -1,4 +1,4 @@
-//! What a run found, and what several runs found together: spreads and ratios.
+//! The metrics of a run, and their spreads and ratios over several runs.
 
 use std::collections::BTreeMap;
 
@@ -6,31 +6,31 @@ use serde::Serialize;
 
 use crate::stats::{Cost, Latencies, Spread};
 
-/// A figure that is taken of a run.
+/// A metric measured in a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Figure {
-    /// Records, or messages, per second.
+    /// Records or messages per second.
     RecordsPerS,
-    /// Half of the latencies are below it: to the acknowledgement where something is produced, to
-    /// the receiver where something is received.
+    /// Median latency: until the acknowledgement in produce workloads, until delivery in workloads
+    /// that receive.
     P50Ms,
-    /// 99 of 100 are.
+    /// 99th percentile latency.
     P99Ms,
-    /// CPU seconds of all processes of all nodes for a million records.
+    /// CPU seconds per million records, summed over all processes of all nodes.
     ClusterCpuSPerMillion,
-    /// CPU seconds of the client for a million records.
+    /// CPU seconds of the client per million records.
     ClientCpuSPerMillion,
-    /// Bytes that all nodes wrote for a byte of payload.
+    /// Bytes written by all nodes per byte of payload.
     DiskBytesPerPayloadByte,
-    /// The most resident memory of all nodes together, 2^20 bytes.
+    /// Peak total resident memory of all nodes, in MiB.
     RssMbMax,
     /// The longest time without an acknowledgement.
     LongestGapMs,
 }
 
 impl Figure {
-    /// All of them, in the order of the table.
+    /// All metrics, in column order.
     pub const ALL: [Self; 8] = [
         Self::RecordsPerS,
         Self::P50Ms,
@@ -42,7 +42,7 @@ impl Figure {
         Self::LongestGapMs,
     ];
 
-    /// What heads its column.
+    /// Returns the metric's column heading.
     #[must_use]
     pub fn heading(self) -> &'static str {
         match self {
@@ -58,10 +58,10 @@ impl Figure {
     }
 }
 
-/// The figures of one run. What a workload doesn't measure is absent.
+/// The metrics of one run. Metrics that the workload does not measure are absent.
 pub type Figures = BTreeMap<Figure, f64>;
 
-/// What a number of records cost, as figures.
+/// Converts the resource usage for `records` records into metrics.
 #[must_use]
 pub fn of_costs(records: u64, record_bytes: usize, cluster: Cost, client: Cost) -> Figures {
     let millions = records as f64 / 1e6;
@@ -75,15 +75,15 @@ pub fn of_costs(records: u64, record_bytes: usize, cluster: Cost, client: Cost) 
     .into()
 }
 
-/// What several runs found: of each figure that any of them has.
+/// Returns the median and range of each metric that at least one run has.
 #[must_use]
 pub fn spreads(runs: &BTreeMap<u32, Figures>) -> BTreeMap<Figure, Spread> {
     let of = |figure: &Figure| Spread::of(runs.values().filter_map(|run| run.get(figure).copied()));
     Figure::ALL.iter().filter_map(|figure| Some((*figure, of(figure)?))).collect()
 }
 
-/// How many times ours a peer's figures are, run by run: what disturbs a repetition disturbs both.
-/// A repetition that only one of them has counts nothing, and neither does a figure that is 0.
+/// Returns the ratios of a peer's metrics to Kontiki's. They are computed per repetition, so that a
+/// temporary slowdown affects both sides. Unpaired repetitions and values of 0 are ignored.
 #[must_use]
 pub fn ratios(
     peer: &BTreeMap<u32, Figures>,
@@ -99,7 +99,7 @@ pub fn ratios(
     Figure::ALL.iter().filter_map(|figure| Some((*figure, of(figure)?))).collect()
 }
 
-/// The middle and the 99th percentile, where anything was noted.
+/// Returns the median and the 99th percentile, or no metrics if no latency was recorded.
 #[must_use]
 pub fn of_latencies(latencies: &Latencies) -> Figures {
     let quantiles = [(Figure::P50Ms, 0.5), (Figure::P99Ms, 0.99)];

@@ -1,4 +1,4 @@
-//! The most memory that processes had.
+//! Tracks the peak memory use of processes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,10 +8,10 @@ use tokio::task::JoinHandle;
 
 use crate::stats::Cost;
 
-/// How often [`PeakMemory`] looks.
+/// The sampling interval of [`PeakMemory`].
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// The most resident memory that processes and their descendants had together, looked at twice a
+/// The peak total resident memory of a set of processes and their descendants, sampled twice a
 /// second.
 #[derive(Debug)]
 pub struct PeakMemory {
@@ -20,7 +20,7 @@ pub struct PeakMemory {
 }
 
 impl PeakMemory {
-    /// Begins to look.
+    /// Starts sampling the processes `roots` and their descendants.
     #[must_use]
     pub fn watch(roots: Vec<u32>) -> Self {
         let bytes = Arc::new(AtomicU64::new(0));
@@ -34,7 +34,7 @@ impl PeakMemory {
         Self { bytes, looking }
     }
 
-    /// What it was so far.
+    /// Returns the peak so far.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)

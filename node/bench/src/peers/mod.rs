@@ -1,14 +1,14 @@
-//! Other brokers beside ours: the same work, on three nodes of each on this machine, in one run and
-//! by turns, and what it cost them. It is a measurement and no part of a node.
+//! `kontiki bench peers`: runs the same workloads on Kontiki and on other brokers ("peers") and
+//! compares their cost. The systems run alternately on this machine, with three nodes each.
 //!
-//! - `run` is the whole of it; [`PeersArgs`] is what may be asked for.
-//! - `system` starts clusters (ours, RabbitMQ's, NATS's) and is their producers and consumers;
-//!   `workload` is what they are given to do: the same code for all of them.
-//! - [`figures`] are what a run found, and several of them; [`table`] makes one table of it;
-//!   [`memory`] watches how much nodes have.
-//! - [`config`] is how the others are configured, [`children`] how processes are started and ended.
+//! - `run` is the entry point; [`PeersArgs`] has the command-line options.
+//! - `system` starts the clusters (Kontiki, RabbitMQ, NATS) and implements their producers and
+//!   consumers; `workload` has the workloads, which use the same code for every system.
+//! - [`figures`] computes the results of runs; [`table`] formats them; [`memory`] samples the
+//!   nodes' memory use.
+//! - [`config`] configures the other brokers; [`children`] starts and kills processes.
 //!
-//! What needs the clients of others is behind the feature `peers`.
+//! Code that needs the other brokers' client libraries is behind the `peers` feature.
 
 pub mod children;
 pub mod config;

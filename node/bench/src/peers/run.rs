@@ -1,4 +1,4 @@
-//! All systems by turns, and what came of it.
+//! Runs the workloads on all systems alternately and collects the results.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::peers::table::{Found, Row, rows, table};
 use crate::peers::workload::Task;
 use crate::{BenchArgs, Environment, progress};
 
-/// How long one workload of one repetition may take.
+/// Timeout for one repetition of one workload.
 const TASK_MAX: Duration = Duration::from_secs(900);
 
-/// A system that is there.
+/// An installed system that can be measured.
 #[derive(Debug)]
 enum Side {
     Ours,
@@ -42,18 +42,21 @@ pub async fn run(
     environment.print_rows(&rows, table)
 }
 
-/// Runs everything that is asked for, and returns the table's rows, ours first. What it does at the
-/// moment is told to `tell`; so is a peer that isn't installed, with what to install, and a run
-/// that fails: it goes on with the others. It may be interrupted: all processes end with it.
+/// Runs the selected workloads and returns the table rows, Kontiki's first. Reports progress,
+/// missing peers and failed runs to `log`, and continues with the other systems. Ctrl-C stops the
+/// run and kills all child processes.
 ///
 /// # Errors
-/// It is interrupted, or ours has no run that succeeded.
+/// Fails if interrupted, or if no Kontiki run succeeded.
 async fn compare(
     ground: &Ground,
     args: &PeersArgs,
     tell: &dyn Fn(&str),
 ) -> anyhow::Result<Vec<Row>> {
-    anyhow::ensure!(ground.record_bytes >= 8, "a record has 8 bytes at least: its time");
+    anyhow::ensure!(
+        ground.record_bytes >= 8,
+        "--record-bytes must be at least 8: each record contains a timestamp"
+    );
     tokio::select! {
         rows = all(ground, args, tell) => rows,
         interrupted = tokio::signal::ctrl_c() => {
@@ -75,18 +78,18 @@ async fn all(ground: &Ground, args: &PeersArgs, tell: &dyn Fn(&str)) -> anyhow::
                 let runs = found.runs.entry(task.name(args)).or_default();
                 runs.insert(repetition, figures);
             };
-            // What has failed may have left anything behind; the next side has its own cluster.
+            // Continuing after a failure is safe: the next system starts its own cluster.
             if let Err(error) = side.run(ground, args, &tasks, &told, &mut note).await {
                 told(&format!("failed: {error:#}"));
             }
         }
     }
-    anyhow::ensure!(!found[0].runs.is_empty(), "ours has failed, so there is nothing to compare");
+    anyhow::ensure!(!found[0].runs.is_empty(), "nothing to compare: all Kontiki runs failed");
     let names: Vec<String> = tasks.iter().map(|task| task.name(args)).collect();
     Ok(rows(&names, &found))
 }
 
-/// Ours, and the peers that are installed, with nothing found yet.
+/// Returns Kontiki and the selected peers that are installed, each with empty results.
 async fn sides(args: &PeersArgs, tell: &dyn Fn(&str)) -> Vec<(Side, Found)> {
     let name = if args.amqp { "kontiki, AMQP" } else { "kontiki" };
     let ours = Found { peer: name.to_owned(), durability: "quorum, fsync", ..Found::default() };
@@ -94,7 +97,7 @@ async fn sides(args: &PeersArgs, tell: &dyn Fn(&str)) -> Vec<(Side, Found)> {
     for who in &args.peers {
         match peer(args, *who).await {
             Ok(side) => sides.push(side),
-            Err(error) => tell(&format!("left out: {error:#}")),
+            Err(error) => tell(&format!("skipped: {error:#}")),
         }
     }
     sides
@@ -127,7 +130,7 @@ impl Side {
         told: &dyn Fn(&str),
         note: &mut impl FnMut(Task, Figures),
     ) -> anyhow::Result<()> {
-        told("starts");
+        told("starting");
         match self {
             Self::Ours if args.amqp => {
                 let mut system = Amqp::over(Ours::start(ground).await?).await?;
@@ -161,14 +164,15 @@ async fn work<S: System>(
         let name = task.name(args);
         told(&name);
         let figures = tokio::time::timeout(TASK_MAX, task.run(system, ground, args)).await;
-        let figures = figures.map_err(|_| anyhow::anyhow!("it takes more than {TASK_MAX:?}"));
+        let figures = figures.map_err(|_| anyhow::anyhow!("timed out after {TASK_MAX:?}"));
         let figures = figures.flatten().with_context(|| name.clone())?;
         note(*task, figures);
     }
     Ok(())
 }
 
-/// From the folder that its script is really in: asking it would leave a daemon of Erlang's behind.
+/// Reads the version from the script's canonical path. Querying RabbitMQ would leave an Erlang
+/// daemon running.
 fn rabbitmq_version(server: &Path) -> String {
     let real = server.canonicalize().unwrap_or_default();
     let mut folders = real.components().filter_map(|folder| folder.as_os_str().to_str());
@@ -176,10 +180,10 @@ fn rabbitmq_version(server: &Path) -> String {
     version.map_or_else(String::new, |version| format!(" {version}"))
 }
 
-/// The last word of what it says about itself.
+/// Returns the last word of the output of `nats-server --version`.
 async fn nats_version(server: &Path) -> anyhow::Result<String> {
     let output = tokio::process::Command::new(server).arg("--version").output().await;
-    let output = output.with_context(|| format!("starting {}", server.display()))?;
+    let output = output.with_context(|| format!("failed to start {}", server.display()))?;
     let text = String::from_utf8_lossy(&output.stdout);
     let word = text.split_whitespace().next_back().unwrap_or("of unknown version");
     Ok(word.trim_start_matches('v').to_owned())

@@ -1,4 +1,4 @@
-//! A cluster that is measured, seen from its clients: what ours and each peer's have in common.
+//! The client-side interface that Kontiki and every peer implement for the workloads.
 
 mod amqp;
 mod nats;
@@ -16,29 +16,29 @@ pub use self::ours::Ours;
 pub use self::rabbitmq::RabbitMq;
 use crate::peers::children::Children;
 
-/// How long a cluster may take to be ready.
+/// Timeout for a cluster to become ready.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// How long one that receives waits for something.
+/// Maximum time that a receive waits for the first message.
 const RECEIVE_WAIT: Duration = Duration::from_secs(2);
 
-/// What records go to.
+/// The kind of destination that records are sent to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// What is read in order: a topic, a stream; a queue of RabbitMQ.
+    /// Read in order: a Kontiki topic, a NATS stream or a RabbitMQ queue.
     Log,
-    /// What is received and acknowledged, each message once.
+    /// A work queue: each message is received and acknowledged once.
     Queue,
 }
 
-/// What a producer is for.
+/// The use that a producer is tuned for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// As much as goes. Its connection is with the leader.
+    /// Maximum throughput. The producer connects to the leader.
     Throughput,
-    /// As soon as it goes. Its connection is with the leader.
+    /// Minimum latency. The producer connects to the leader.
     Latency,
-    /// To live on while the leader is killed. Its connection is with another node, except where
-    /// the client chooses by itself.
+    /// Surviving the leader's failure. The producer connects to a follower, unless the client
+    /// library chooses the node.
     Failover,
 }
 
@@ -46,72 +46,73 @@ pub enum Purpose {
 pub trait System: Sized {
     /// Sends single records.
     type Producer: Producer;
-    /// Sends messages of a queue.
+    /// Sends messages to a queue.
     type Sender: Sender;
-    /// Receives messages of a queue.
+    /// Receives messages from a queue.
     type Worker: Worker;
     /// Reads a log.
     type Reader: Reader;
 
-    /// Its processes.
+    /// Returns the cluster's processes.
     fn children(&self) -> &Children;
-    /// Makes a log or a queue, on three replicas.
+    /// Creates a log or a queue with three replicas.
     async fn create(&mut self, name: &str, kind: Kind) -> anyhow::Result<()>;
-    /// Removes it with all that is in it.
+    /// Deletes a log or a queue with all its data.
     async fn delete(&mut self, name: &str, kind: Kind) -> anyhow::Result<()>;
-    /// A producer on a connection of its own.
+    /// Returns a producer with its own connection.
     async fn producer(&self, name: &str, purpose: Purpose) -> anyhow::Result<Self::Producer>;
-    /// Senders on one connection.
+    /// Returns `count` senders that share one connection.
     async fn senders(&self, name: &str, count: usize) -> anyhow::Result<Vec<Self::Sender>>;
-    /// Workers on one connection, each of which holds `batch` messages at most.
+    /// Returns `count` workers that share one connection. Each has at most `batch` unacknowledged
+    /// messages.
     async fn workers(
         &self,
         name: &str,
         count: usize,
         batch: u16,
     ) -> anyhow::Result<Vec<Self::Worker>>;
-    /// Reads from the first record on.
+    /// Returns a reader that starts at the first record.
     async fn reader(&self, name: &str) -> anyhow::Result<Self::Reader>;
-    /// SIGKILL to the leader of a log.
+    /// Kills the leader of a log with SIGKILL.
     async fn kill_leader(&mut self, name: &str) -> anyhow::Result<()>;
 }
 
-/// Sends single records. Order is kept.
+/// Sends single records, preserving their order.
 pub trait Producer: Send + Sync + 'static {
-    /// What will be known of a record.
+    /// A handle for awaiting a record's acknowledgement.
     type Confirm: Send + 'static;
-    /// How long a record is waited for before it is sent again, while nodes fail: where the client
-    /// does that by itself, longer than it takes.
+    /// Time to wait for an acknowledgement during failover before resending the record. For clients
+    /// that retry internally, it must exceed their retry time.
     const ATTEMPT: Duration;
 
     /// Sends a record.
     fn send(&self, body: Bytes) -> impl Future<Output = anyhow::Result<Self::Confirm>> + Send;
-    /// Waits until it is acknowledged.
+    /// Waits until the record is acknowledged.
     fn confirmed(confirm: Self::Confirm) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-/// Sends messages of a queue.
+/// Sends messages to a queue.
 pub trait Sender: Send + 'static {
-    /// Sends some, and waits until all are acknowledged.
+    /// Sends a batch and waits until all its messages are acknowledged.
     fn send_all(&self, bodies: Vec<Bytes>) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-/// Receives messages of a queue.
+/// Receives messages from a queue.
 pub trait Worker: Send + 'static {
-    /// The next ones, as soon as there is one, by their times (see [`stamp`]); none where none came
-    /// for [`RECEIVE_WAIT`].
+    /// Waits for messages and returns their timestamps (see [`stamp`]). Returns an empty list if
+    /// none arrives within [`RECEIVE_WAIT`].
     fn receive(&mut self) -> impl Future<Output = anyhow::Result<Vec<Duration>>> + Send;
-    /// Acknowledges all of them.
+    /// Acknowledges all received messages.
     fn acknowledge(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
 /// Reads a log.
 pub trait Reader: Send + 'static {
-    /// The next records, as soon as there is one, by their times.
+    /// Waits for the next records and returns their timestamps.
     fn read(&mut self) -> impl Future<Output = anyhow::Result<Vec<Duration>>> + Send;
 }
 
-/// Peers send messages one by one, all of a send before they wait for the first.
+/// Peers have no batch send: publish every message first, then wait for the acknowledgements.
 impl<P: Producer> Sender for P {
     async fn send_all(&self, bodies: Vec<Bytes>) -> anyhow::Result<()> {
         let mut confirms = Vec::with_capacity(bodies.len());
@@ -125,20 +126,22 @@ impl<P: Producer> Sender for P {
     }
 }
 
-/// The time that a body begins with: when it was due to be sent, from the workload's beginning on.
+/// Returns the timestamp at the start of a body: its scheduled send time, relative to the start of
+/// the workload.
 fn stamp(body: &[u8]) -> Duration {
     body.first_chunk::<8>()
         .map_or(Duration::ZERO, |at| Duration::from_nanos(u64::from_be_bytes(*at)))
 }
 
-/// What has come of a stream, `max` at most: waits for the first, and takes what there is.
+/// Waits up to `wait` for the first item of a stream, then adds the items that are already
+/// available, up to `max` in total.
 async fn gather<S: Stream + Unpin>(
     stream: &mut S,
     max: usize,
     wait: Duration,
 ) -> anyhow::Result<Vec<S::Item>> {
     let Ok(first) = tokio::time::timeout(wait, stream.next()).await else { return Ok(Vec::new()) };
-    let Some(first) = first else { anyhow::bail!("the subscription has ended") };
+    let Some(first) = first else { anyhow::bail!("subscription closed") };
     let mut all = vec![first];
     while all.len() < max {
         match stream.next().now_or_never().flatten() {

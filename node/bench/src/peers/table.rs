@@ -1,4 +1,4 @@
-//! What all runs found, as one table in Markdown or as one JSON object for each row.
+//! Formats the results of all runs as a Markdown table or as one JSON object per row.
 
 use std::collections::BTreeMap;
 
@@ -7,36 +7,36 @@ use serde::Serialize;
 use crate::peers::figures::{Figure, Figures, ratios, spreads};
 use crate::stats::{Spread, markdown};
 
-/// One workload on one system.
+/// The results of one workload on one system.
 #[derive(Debug, Clone, Serialize)]
 pub struct Row {
-    /// Which one, with what tells its runs apart.
+    /// The workload's name, including its parameters.
     pub workload: String,
     /// `kontiki`, or a peer with its version.
     pub peer: String,
-    /// What an acknowledgement means.
+    /// The durability that an acknowledgement guarantees.
     pub durability: &'static str,
-    /// How often it was run.
+    /// Number of repetitions.
     pub repetitions: usize,
-    /// Median and range of each figure.
+    /// Median and range of each metric.
     pub figures: BTreeMap<Figure, Spread>,
-    /// How many times ours it is, repetition by repetition; nothing for ours.
+    /// Ratio of each metric to Kontiki's, computed per repetition. Empty in Kontiki's own row.
     pub times_ours: BTreeMap<Figure, Spread>,
 }
 
-/// What one system found: for each workload the figures of its repetitions.
+/// The results of one system: the metrics of each repetition of each workload.
 #[derive(Debug, Clone, Default)]
 pub struct Found {
     /// `kontiki`, or a peer with its version.
     pub peer: String,
-    /// What an acknowledgement means.
+    /// The durability that an acknowledgement guarantees.
     pub durability: &'static str,
-    /// Workload, repetition, figures.
+    /// Metrics by workload name and repetition.
     pub runs: BTreeMap<String, BTreeMap<u32, Figures>>,
 }
 
-/// Rows by workload in the order of `workloads`, ours first; `found` begins with ours. Whoever has
-/// no run of a workload has no row.
+/// Returns one row per workload and system, in the order of `workloads`. Kontiki's results must be
+/// first in `results`. A system with no run of a workload gets no row for it.
 #[must_use]
 pub fn rows(workloads: &[String], found: &[Found]) -> Vec<Row> {
     let nothing = BTreeMap::new();
@@ -61,7 +61,8 @@ pub fn rows(workloads: &[String], found: &[Found]) -> Vec<Row> {
     rows
 }
 
-/// One table, in Markdown. A cell is the median, the range, and how many times ours it is.
+/// Formats the rows as a Markdown table. Each cell shows the median, the range and the ratio to
+/// Kontiki.
 #[must_use]
 pub fn table(rows: &[Row]) -> String {
     let shown: Vec<Figure> = Figure::ALL
@@ -91,7 +92,7 @@ fn cell(row: &Row, figure: Figure) -> String {
     text
 }
 
-/// Three digits that count, or all before the point.
+/// Formats a number with 2 decimals below 10, 1 decimal below 100, and none from 100 up.
 fn number(value: f64) -> String {
     match value.abs() {
         100.0.. => format!("{value:.0}"),
@@ -132,7 +133,7 @@ mod tests {
     #[test]
     fn a_row_is_one_json_object() {
         let rows = rows(&["produce, 64 in flight".to_owned()], &[found("kontiki", &[1.0])]);
-        let json = serde_json::to_string(&rows[0]).expect("it is plain data");
+        let json = serde_json::to_string(&rows[0]).expect("a row is serializable");
         assert!(json.contains(r#""cluster_cpu_s_per_million":{"median":1.0"#), "{json}");
         assert!(json.contains(r#""times_ours":{}"#), "{json}");
     }

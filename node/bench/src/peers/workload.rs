@@ -1,5 +1,5 @@
-//! What systems are given to do. The same code for all of them; each works on a log or a queue of
-//! its own, that is removed afterwards.
+//! The workloads, which use the same code for every system. Each creates its own log or queue and
+//! deletes it afterwards.
 
 mod backlog;
 mod e2e;
@@ -19,18 +19,18 @@ use crate::peers::memory::PeakMemory;
 use crate::peers::system::{Kind, System};
 use crate::stats::Cost;
 
-/// A measurement: a workload with what tells its runs apart.
+/// One measurement: a workload with its parameters.
 #[derive(Debug, Clone, Copy)]
 pub enum Task {
-    /// Nothing is done.
+    /// Memory use of the idle cluster.
     Idle,
-    /// Messages wait in a queue, and nothing else is done.
+    /// Memory use with a backlog of messages in a queue.
     Waiting,
-    /// At most so many without an acknowledgement.
+    /// Producing with at most this many unacknowledged records.
     Produce(usize),
-    /// As many as go.
+    /// A work queue without a rate limit.
     Queue,
-    /// At a steady rate.
+    /// A work queue at a constant rate.
     PacedQueue,
     Drain,
     E2e,
@@ -38,7 +38,7 @@ pub enum Task {
 }
 
 impl Task {
-    /// Those that are asked for, in the order of the table. The one that kills comes last.
+    /// Returns the selected tasks in table order. Failover is last, because it kills a node.
     pub fn all(args: &PeersArgs) -> Vec<Self> {
         let mut works = args.workloads.clone();
         works.sort_unstable();
@@ -54,7 +54,7 @@ impl Task {
         works.into_iter().flat_map(of).collect()
     }
 
-    /// What it is called in the table.
+    /// Returns the task's name in the table.
     pub fn name(self, args: &PeersArgs) -> String {
         match self {
             Self::Idle => "memory, idle".to_owned(),
@@ -70,7 +70,7 @@ impl Task {
         }
     }
 
-    /// Does it.
+    /// Runs the task on a system and returns its metrics.
     pub async fn run<S: System>(
         self,
         system: &mut S,
@@ -91,7 +91,7 @@ impl Task {
             Self::E2e => "e2e".to_owned(),
             Self::Failover => "failover".to_owned(),
         };
-        system.create(&name, kind).await.with_context(|| format!("creating {name}"))?;
+        system.create(&name, kind).await.with_context(|| format!("failed to create {name}"))?;
         let figures = match self {
             Self::Idle => backlog::memory(system).await,
             Self::Waiting => backlog::waiting(system, &name, ground, args).await?,
@@ -102,15 +102,15 @@ impl Task {
             }
             Self::Drain => backlog::drain(system, &name, ground).await?,
             Self::E2e => e2e::run(system, &name, ground, args.rate).await?,
-            // Its cluster isn't whole afterwards; it goes with what is in it.
+            // A node is down afterwards, so the log is not deleted; it is removed with the cluster.
             Self::Failover => return failover::run(system, &name, ground).await,
         };
-        system.delete(&name, kind).await.with_context(|| format!("removing {name}"))?;
+        system.delete(&name, kind).await.with_context(|| format!("failed to delete {name}"))?;
         Ok(figures)
     }
 }
 
-/// Counts what is spent from its beginning on.
+/// Measures elapsed time and resource usage from its creation.
 struct Meter {
     roots: Vec<u32>,
     cluster: Cost,
@@ -131,7 +131,7 @@ impl Meter {
         }
     }
 
-    /// What it was for so many records.
+    /// Stops measuring and returns the metrics for `records` records.
     fn stop(self, records: u64, record_bytes: usize) -> Figures {
         let elapsed = self.begun.elapsed().as_secs_f64();
         let mut cluster = Cost::of_trees(&self.roots).since(self.cluster);
@@ -143,7 +143,7 @@ impl Meter {
     }
 }
 
-/// Makes bodies: a time, and then bytes that don't compress.
+/// Generates message bodies: an 8-byte timestamp followed by incompressible bytes.
 struct Bodies(Bytes);
 
 impl Bodies {
@@ -159,7 +159,7 @@ impl Bodies {
     }
 }
 
-/// Bytes that don't compress, the same at every call (xorshift).
+/// Returns incompressible bytes (xorshift). Every call returns the same sequence.
 fn noise(bytes: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = || {

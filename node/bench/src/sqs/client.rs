@@ -1,4 +1,4 @@
-//! One keep-alive connection that speaks the JSON protocol of SQS, without signatures.
+//! A minimal client for the SQS JSON protocol.
 
 use anyhow::ensure;
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-/// See the module.
+/// A keep-alive HTTP connection that sends unsigned SQS requests.
 pub struct Sqs(SendRequest<Full<Bytes>>);
 
 impl Sqs {
@@ -20,7 +20,7 @@ impl Sqs {
         Ok(Self(sender))
     }
 
-    /// The result of an action. A failed entry of a batch is an error too.
+    /// Calls an SQS action and returns its result. A failed batch entry also counts as an error.
     pub async fn call(&mut self, action: &str, parameters: Value) -> anyhow::Result<Value> {
         let request = http::Request::post("/")
             .header("host", "localhost")

@@ -1,4 +1,4 @@
-//! What consumers of an empty queue cost: each polls for 20 seconds, again and again.
+//! Measures the cost of consumers that repeat 20-second long polls on an empty queue.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::BenchArgs;
 use crate::cluster::Cluster;
 use crate::report::Report;
 
-/// The longest poll of SQS.
+/// The maximum wait time of an SQS long poll.
 const WAIT: Duration = Duration::from_secs(20);
 
 pub async fn run(args: &BenchArgs, cluster: &Cluster, polls: u32) -> anyhow::Result<[Report; 2]> {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    // If the limit stays too low, connecting says so.
+    // Ignore failure: if the limit is too low, connecting reports the error.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     let watch = async |name: String, time: Duration| {
         let before = cluster.cost();
@@ -29,7 +29,8 @@ pub async fn run(args: &BenchArgs, cluster: &Cluster, polls: u32) -> anyhow::Res
     let without = watch("SQS: no long poll".to_owned(), WAIT / 4).await;
     let rss_before = cluster.cost().rss_bytes;
     let leader = addresses(cluster).await?.remove(0);
-    // Spread evenly, as independent consumers are: polls that end together would share their cost.
+    // Stagger the polls like independent consumers: polls that expire together would share their
+    // cost.
     let begin = |number| poll(leader.clone(), WAIT * number / polls);
     let mut consumers: JoinSet<_> = (0..polls).map(begin).collect();
     sleep(WAIT).await;
@@ -42,7 +43,7 @@ pub async fn run(args: &BenchArgs, cluster: &Cluster, polls: u32) -> anyhow::Res
     Ok([without, with])
 }
 
-/// Ends only with an error.
+/// Polls forever, starting after the delay `after`. Returns only on error.
 async fn poll(address: String, after: Duration) -> anyhow::Result<()> {
     sleep(after).await;
     let mut sqs = Sqs::connect(&address).await?;

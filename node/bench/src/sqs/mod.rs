@@ -1,5 +1,5 @@
-//! The protocol of SQS beside gRPC, on the same queue. The gRPC client finds the queue's leader. An
-//! SQS client can't, so it is measured there and at a node that forwards.
+//! Compares the SQS protocol with gRPC on the same queue. The gRPC client finds the queue's leader.
+//! SQS clients cannot, so SQS is measured both at the leader and at a node that forwards to it.
 
 mod client;
 mod idle;
@@ -20,16 +20,19 @@ const QUEUE: &str = "bench";
 /// Options of `bench sqs`.
 #[derive(Debug, Clone, Args)]
 pub struct SqsArgs {
-    /// Rounds of send, receive and delete, for each protocol and size of a batch; 0 skips them.
+    /// Number of send, receive and delete rounds per protocol and batch size; 0 skips this test.
     #[arg(long)]
     rounds: Option<u64>,
-    /// Long polls that wait on the empty queue, each on its own connection; 0 skips them.
+    /// Number of idle long polls on the empty queue, each on its own connection; 0 skips this test.
     #[arg(long, default_value_t = 10_000)]
     polls: u32,
 }
 
 pub async fn run(args: &BenchArgs, own: &SqsArgs) -> anyhow::Result<Vec<Report>> {
-    anyhow::ensure!(args.connections == Connections::Plain, "bench sqs has no --tls or --users");
+    anyhow::ensure!(
+        args.connections == Connections::Plain,
+        "bench sqs does not support --tls or --users"
+    );
     let cluster = args.cluster().await?;
     let mut sqs = Sqs::connect(&cluster.sqs_addresses(1)[0]).await?;
     sqs.call("CreateQueue", json!({"QueueName": QUEUE})).await?;
@@ -46,9 +49,9 @@ pub async fn run(args: &BenchArgs, own: &SqsArgs) -> anyhow::Result<Vec<Report>>
     Ok(reports)
 }
 
-/// Where SQS clients reach the nodes, the queue's leader first.
+/// Returns the SQS addresses of the nodes, with the queue's leader first.
 async fn addresses(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     let metadata = cluster.client()?.metadata(&[QUEUE]).await?;
     let partition = metadata.topics.first().and_then(|queue| queue.partitions.first());
-    Ok(cluster.sqs_addresses(partition.context("the queue has no leader")?.leader))
+    Ok(cluster.sqs_addresses(partition.context("queue has no leader")?.leader))
 }

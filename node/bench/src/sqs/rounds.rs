@@ -1,4 +1,5 @@
-//! Send, receive and delete, one call after the other. A latency is that of all three.
+//! Measures rounds of sequential send, receive and delete calls. Each latency sample covers all
+//! three calls.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +15,8 @@ use crate::produce::noise;
 use crate::report::Report;
 use crate::stats::Latencies;
 
-/// The protocols take so many turns, so that a machine that is slower for a while slows all.
+/// Number of times that the protocols alternate, so that a temporary slowdown of the machine
+/// affects all of them.
 const TURNS: u64 = 10;
 
 enum Protocol {
@@ -80,18 +82,22 @@ async fn over_grpc(client: &Client, body: &str, batch: u32) -> anyhow::Result<()
     admin.send(v1::SendRequest { queue: queue(), messages, ..Default::default() }).await?;
     let request = v1::ReceiveRequest { queue: queue(), max_messages: batch, ..Default::default() };
     let messages = admin.receive(request).await?.messages;
-    ensure!(messages.len() == batch as usize, "{} of {batch} messages came", messages.len());
+    ensure!(messages.len() == batch as usize, "received {} of {batch} messages", messages.len());
     let receipts = messages.into_iter().map(|message| message.receipt).collect();
     let request = v1::AcknowledgeRequest { queue: queue(), receipts, even_if_ended: false };
     let results = admin.acknowledge(request).await?.results;
-    ensure!(results.iter().all(|result| result.error.is_none()), "not acknowledged: {results:?}");
+    ensure!(
+        results.iter().all(|result| result.error.is_none()),
+        "failed to acknowledge messages: {results:?}"
+    );
     Ok(())
 }
 
 async fn one_over_sqs(sqs: &mut Sqs, body: &str) -> anyhow::Result<()> {
     sqs.call("SendMessage", json!({"QueueUrl": QUEUE, "MessageBody": body})).await?;
     let received = sqs.call("ReceiveMessage", json!({"QueueUrl": QUEUE})).await?;
-    let handle = received["Messages"][0]["ReceiptHandle"].as_str().context("no message came")?;
+    let handle =
+        received["Messages"][0]["ReceiptHandle"].as_str().context("no message received")?;
     sqs.call("DeleteMessage", json!({"QueueUrl": QUEUE, "ReceiptHandle": handle})).await?;
     Ok(())
 }
@@ -105,7 +111,7 @@ async fn many_over_sqs(sqs: &mut Sqs, body: &str, batch: u32) -> anyhow::Result<
     sqs.call("SendMessageBatch", sends).await?;
     let receive = json!({"QueueUrl": QUEUE, "MaxNumberOfMessages": batch});
     let received = sqs.call("ReceiveMessage", receive).await?;
-    // A message that didn't come makes its entry fail.
+    // A missing message has a null receipt handle, which makes its delete entry fail.
     let handle = |at: usize| &received["Messages"][at]["ReceiptHandle"];
     let deletes = entries(&|at| json!({"Id": at.to_string(), "ReceiptHandle": handle(at)}));
     sqs.call("DeleteMessageBatch", deletes).await?;

@@ -1,24 +1,25 @@
-//! What processes and their descendants have cost, from `/proc`.
+//! Reads the resource usage of processes and their descendants from `/proc`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-/// The kernel counts CPU time in these.
+/// Clock ticks per second: the unit of CPU times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// What some processes have cost so far.
+/// The cumulative resource usage of a set of processes.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Cost {
-    /// CPU seconds, user and system, with those of descendants that have ended.
+    /// User and system CPU seconds, including those of descendants that have exited.
     pub cpu_s: f64,
-    /// Bytes that they caused to be written to storage.
+    /// Bytes that the processes caused to be written to storage.
     pub written_bytes: u64,
-    /// Resident memory at the moment.
+    /// Current resident memory.
     pub rss_bytes: u64,
 }
 
 impl Cost {
-    /// Of these processes and all their descendants; those that are gone count nothing.
+    /// Returns the usage of the processes `roots` and all their descendants. Roots that no longer
+    /// exist are ignored.
     #[must_use]
     pub fn of_trees(roots: &[u32]) -> Self {
         let found = stats();
@@ -32,7 +33,7 @@ impl Cost {
         })
     }
 
-    /// Of this process alone.
+    /// Returns the usage of this process, excluding its children.
     #[must_use]
     pub fn own() -> Self {
         let pid = std::process::id();
@@ -44,7 +45,7 @@ impl Cost {
         }
     }
 
-    /// What was spent from `earlier` to this.
+    /// Returns the usage since `earlier`. Resident memory is the larger of the two values.
     #[must_use]
     pub fn since(self, earlier: Self) -> Self {
         Self {
@@ -55,15 +56,15 @@ impl Cost {
     }
 }
 
-/// What a line of `/proc/<pid>/stat` says.
+/// The relevant fields of `/proc/<pid>/stat`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Stat {
     parent: u32,
-    /// Its own, and those of children that have ended and that it has waited for.
+    /// CPU ticks of the process and of the exited children that it has waited for.
     ticks: u64,
 }
 
-/// Of all processes that there are.
+/// Reads the `stat` file of every process.
 fn stats() -> BTreeMap<u32, Stat> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
@@ -74,7 +75,8 @@ fn read(pid: u32, file: &str) -> Option<String> {
     fs::read_to_string(format!("/proc/{pid}/{file}")).ok()
 }
 
-/// The fields after the name; the name, in brackets, may hold anything.
+/// Splits the fields after the process name. The name is in parentheses and may contain any
+/// character.
 fn fields(stat: &str) -> Option<Vec<&str>> {
     Some(stat.rsplit_once(')')?.1.split_whitespace().collect())
 }
@@ -86,7 +88,7 @@ fn stat(text: &str) -> Option<Stat> {
     Some(Stat { parent: u32::try_from(number(1)?).ok()?, ticks })
 }
 
-/// Without its children's.
+/// Parses the CPU ticks of a process, excluding those of its children.
 fn own_ticks(text: &str) -> Option<u64> {
     let fields = fields(text)?;
     let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
@@ -102,11 +104,11 @@ fn resident(status: &str) -> Option<u64> {
     Some(kib.trim().strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
 }
 
-/// `roots` and all below them, of processes and their parents.
+/// Returns `roots` and all their descendants. `parents` maps each process id to its parent's.
 fn descendants(roots: &[u32], parents: &BTreeMap<u32, u32>) -> BTreeSet<u32> {
     let mut found: BTreeSet<u32> =
         roots.iter().copied().filter(|pid| parents.contains_key(pid)).collect();
-    // A child may have a lower number than its parent.
+    // Repeat until nothing is added: a child may have a lower process id than its parent.
     loop {
         let before = found.len();
         let below = parents.iter().filter(|(_, parent)| found.contains(parent));

@@ -2,30 +2,30 @@
 
 use std::time::Duration;
 
-/// Latencies, in microseconds up to ten minutes.
+/// A latency histogram with microsecond resolution and a maximum of ten minutes.
 #[derive(Debug)]
 pub struct Latencies(hdrhistogram::Histogram<u64>);
 
 impl Default for Latencies {
     fn default() -> Self {
         let histogram = hdrhistogram::Histogram::new_with_bounds(1, 600_000_000, 3);
-        Self(histogram.expect("the bounds are constants that fit"))
+        Self(histogram.expect("the histogram bounds are valid constants"))
     }
 }
 
 impl Latencies {
-    /// Notes one.
+    /// Records one latency.
     pub fn note(&mut self, latency: Duration) {
         self.0.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).max(1));
     }
 
-    /// A quantile, in milliseconds; none where nothing was noted.
+    /// Returns a quantile in milliseconds, or `None` if nothing was recorded.
     #[must_use]
     pub fn ms(&self, quantile: f64) -> Option<f64> {
         (!self.0.is_empty()).then(|| self.0.value_at_quantile(quantile) as f64 / 1_000.0)
     }
 
-    /// The longest one, in milliseconds; none where nothing was noted.
+    /// Returns the maximum in milliseconds, or `None` if nothing was recorded.
     #[must_use]
     pub fn max_ms(&self) -> Option<f64> {
         (!self.0.is_empty()).then(|| self.0.max() as f64 / 1_000.0)

@@ -1,10 +1,10 @@
-//! What measurements have in common, ours (`kontiki bench`) and those of other brokers
-//! (`kontiki bench peers`). No part of a node.
+//! Statistics shared by the benchmarks of Kontiki (`kontiki bench`) and of other brokers (`kontiki
+//! bench peers`).
 //!
-//! - [`Cost`]: what processes have cost so far, from `/proc`
-//! - [`Latencies`]: many of them, and their percentiles
-//! - [`Spread`]: what several runs found of one figure
-//! - [`markdown`]: a table
+//! - [`Cost`]: the resource usage of processes, from `/proc`
+//! - [`Latencies`]: a latency histogram
+//! - [`Spread`]: the median and range of a metric over several runs
+//! - [`markdown`]: table formatting
 
 mod cost;
 mod latencies;

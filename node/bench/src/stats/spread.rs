@@ -1,20 +1,20 @@
-//! What several runs found of one figure.
+//! The median and range of a metric over several runs.
 
 use serde::Serialize;
 
-/// A median, and between what the values were.
+/// The median, minimum and maximum of a set of values.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Spread {
-    /// The middle one, or the mean of the two in the middle.
+    /// The middle value, or the mean of the two middle values.
     pub median: f64,
-    /// The lowest one.
+    /// The lowest value.
     pub min: f64,
-    /// The highest one.
+    /// The highest value.
     pub max: f64,
 }
 
 impl Spread {
-    /// Of some values; of none there is none.
+    /// Returns the spread of `values`, or `None` if there are none.
     #[must_use]
     pub fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
         let mut values: Vec<f64> = values.into_iter().collect();
@@ -24,7 +24,7 @@ impl Spread {
         Some(Self { median: low.midpoint(high), min, max })
     }
 
-    /// The median, and where the values differ the range.
+    /// Formats the median with `digits` decimals, followed by the range if the values differ.
     #[must_use]
     pub fn show(&self, digits: usize) -> String {
         let Self { median, min, max } = self;
@@ -42,7 +42,7 @@ mod tests {
     #[test]
     fn the_median_is_in_the_middle() {
         assert_eq!(Spread::of([]), None);
-        let spread = Spread::of([9.0, 1.0, 4.0]).expect("there are values");
+        let spread = Spread::of([9.0, 1.0, 4.0]).expect("the input is not empty");
         assert_eq!(spread, Spread { median: 4.0, min: 1.0, max: 9.0 });
         let show = |values: &[f64]| Spread::of(values.iter().copied()).expect("some").show(1);
         assert_eq!(show(&[3.0]), "3.0");

@@ -1,7 +1,7 @@
-//! Tables in Markdown.
+//! Formats Markdown tables.
 
-/// A table whose first row are the headings, its columns as wide as their widest cells. All rows
-/// have as many cells as the first; of no rows, nothing.
+/// Formats `rows` as a table, padding each column to its widest cell. The first row has the
+/// headings, and all rows must have as many cells. Returns an empty string if there are no rows.
 #[must_use]
 pub fn markdown(rows: &[Vec<String>]) -> String {
     let columns = rows.first().map_or(0, Vec::len);

@@ -4,7 +4,7 @@ use kontiki_it::scene::Scene;
 use kontiki_it::wait;
 use tokio::net::TcpStream;
 
-/// Connections to one node.
+/// Number of connections to one node.
 const CONNECTIONS: usize = 10_000;
 /// Both sides need a descriptor for each connection; the nodes inherit the limit.
 pub const OPEN_FILES_MIN: u64 = CONNECTIONS as u64 + 2_000;
@@ -17,10 +17,10 @@ pub async fn ten_thousand_idle_connections() {
     let before = node.resident_bytes();
     let mut held = Vec::with_capacity(CONNECTIONS);
     for _ in 0..CONNECTIONS {
-        // A node may close what it can't carry, but it may not stop to answer.
+        // An overloaded node may close connections, but it must keep responding.
         let connected = TcpStream::connect(node.spec.client);
         let connected = tokio::time::timeout(wait::PATIENCE, connected).await;
-        held.push(connected.expect("it answers").expect("it listens"));
+        held.push(connected.expect("connecting does not time out").expect("the node is listening"));
     }
     let after = node.resident_bytes();
     node.ready().await;

@@ -1,5 +1,5 @@
-//! A disk that another program fills to its last block: a small file system, mounted in a user
-//! namespace, which needs no privileges.
+//! Tests the storage engine on a disk that another program fills completely. The disk is a small
+//! file system mounted in a user namespace, which needs no privileges.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -15,10 +15,11 @@ use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
 use kontiki_storage_rocks::{Options, RocksEngine};
 
 const RESERVE: u64 = 24 << 20;
-/// The file in which the engine holds its reserve.
+/// The file with which the engine reserves disk space.
 const FILE: &str = "reserve.space";
 
-/// The mount point, set for the child process that runs [`on_a_small_disk`].
+/// Environment variable with the mount point, set for the child process that runs
+/// [`on_a_small_disk`].
 pub const MOUNT_POINT: &str = "KONTIKI_SMALL_DISK";
 
 pub fn a_store_goes_on_and_opens_on_a_full_disk() {
@@ -57,7 +58,7 @@ fn count(engine: &RocksEngine, family: Family) -> usize {
     engine.scan(family, all, Order::Forward, ScanLimit::rows(usize::MAX)).unwrap().len()
 }
 
-/// Takes every block that is free.
+/// Fills all free space on the disk with a new file, and returns its path.
 fn fill(place: &Path, name: &str) -> PathBuf {
     let path = place.join(name);
     let mut file = File::create(&path).unwrap();
@@ -76,7 +77,7 @@ pub fn on_a_small_disk(place: &Path) {
     put(&engine, 0..1_000);
 
     let first = fill(place, "first");
-    assert!(engine.maintain_reserve() > 0, "some is released");
+    assert!(engine.maintain_reserve() > 0, "part of the reserve must be released");
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -89,8 +90,9 @@ pub fn on_a_small_disk(place: &Path) {
         put(&engine, 1_000..3_500);
         done.store(true, Ordering::Relaxed);
     });
-    assert!(held() > 0, "a part was enough");
-    // The part that is left depends on the timing of flushes, so the next step starts with all.
+    assert!(held() > 0, "the writes must not use up the whole reserve");
+    // The remaining reserve depends on the timing of flushes, so restore it fully before the next
+    // step.
     fs::remove_file(first).unwrap();
     engine.maintain_reserve();
     assert_eq!(held(), RESERVE);
@@ -101,7 +103,7 @@ pub fn on_a_small_disk(place: &Path) {
     assert_eq!((count(&engine, Family::Log), count(&engine, Family::State)), (3_500, 3_500));
     put(&engine, 3_500..3_600);
 
-    // The reserve is used up, and another program has even that: it opens when there is space.
+    // With the reserve used up and the disk full, opening fails. It succeeds once space is freed.
     drop(engine);
     let third = fill(place, "third");
     let refused = RocksEngine::open(&dir, options()).err();
@@ -109,7 +111,7 @@ pub fn on_a_small_disk(place: &Path) {
     fs::remove_file(third).unwrap();
     let engine = RocksEngine::open(&dir, options()).unwrap();
 
-    // Writes wait, reads go on.
+    // On a full disk without a reserve, writes block and reads still work.
     let third = fill(place, "third");
     assert_eq!((held(), engine.maintain_reserve()), (0, 0));
     std::thread::scope(|scope| {
@@ -122,5 +124,5 @@ pub fn on_a_small_disk(place: &Path) {
     });
     assert_eq!(count(&engine, Family::Log), 3_700);
     engine.maintain_reserve();
-    assert_eq!(held(), RESERVE, "it is allocated again");
+    assert_eq!(held(), RESERVE, "the reserve must be allocated again");
 }

@@ -1,10 +1,10 @@
-//! Nodes whose disks fill up.
+//! Tests nodes whose disks fill up.
 
 use kontiki_it::scene::{Scene, TOPIC};
 use kontiki_it::{Launch, files, http, wait};
 use kontiki_proto::v1::{self, ErrorKind};
 
-/// Small enough to be filled quickly; the limits of the nodes to match.
+/// Small enough to fill quickly. `SMALL_DISK` lowers the nodes' free space limits to match.
 const DISK_BYTES: u64 = 512 << 20;
 const SMALL_DISK: &str = "[raft]\n\
     free_bytes_propose_min = 134217728\n\
@@ -26,32 +26,32 @@ pub async fn disks_are_full() {
         .cluster
         .nodes
         .iter()
-        .map(|node| files::fill(&node.visible_data(), 32 << 20).expect("it can be filled"))
+        .map(|node| files::fill(&node.visible_data(), 32 << 20).expect("the disk can be filled"))
         .collect();
     let any = scene.cluster.any();
-    let refused = wait::until("a refusal", || async {
+    let refused = wait::until("a rejected write", || async {
         any.next();
         match any.current().produce(plain("spare")).await {
-            Ok(_) => Err("still written".to_owned()),
+            Ok(_) => Err("writes still succeed".to_owned()),
             Err(refused) if refused.kind == ErrorKind::Unspecified => Err(refused.to_string()),
             Err(refused) => Ok(refused),
         }
     })
     .await;
     let kinds = [ErrorKind::Unavailable, ErrorKind::Throttled];
-    assert!(kinds.contains(&refused.kind), "not done, and may be later: {refused}");
-    assert!(refused.message.contains("disk"), "it says what is full: {refused}");
+    assert!(kinds.contains(&refused.kind), "expected a retryable error: {refused}");
+    assert!(refused.message.contains("disk"), "the error must mention the disk: {refused}");
     // Stored records remain readable.
     let (_, end) = any.ask("offsets", |api| async move { api.offsets(TOPIC, 0).await }).await;
     assert!(end >= scene.ledger.acknowledged_count(0));
     any.ask("a fetch", |api| async move { api.fetch(TOPIC, 0, 0, 0).await }).await;
 
     for filler in fillers {
-        std::fs::remove_file(&filler).expect("it is there");
+        std::fs::remove_file(&filler).expect("the filler file exists");
     }
     scene.progress().await;
     for node in &mut scene.cluster.nodes {
-        assert!(node.is_running(), "node {} has lived through it", node.spec.id);
+        assert!(node.is_running(), "node {} exited", node.spec.id);
     }
     scene.check("full disks").await;
 }
@@ -65,34 +65,34 @@ pub async fn a_leader_has_a_full_disk() {
     let (_, full) = scene.cluster.leader(TOPIC, 0).await;
     let node = scene.cluster.node(full);
     let http = node.spec.http;
-    let filler = files::fill(&node.visible_data(), 0).expect("it can be filled");
+    let filler = files::fill(&node.visible_data(), 0).expect("the disk can be filled");
 
-    // Others have space: they lead, and all is written.
+    // The other nodes have space: one of them becomes the leader, and writes continue.
     wait::until("another leader", || async {
         match scene.cluster.leader(TOPIC, 0).await {
-            (_, leader) if leader == full => Err(format!("node {full} still leads")),
+            (_, leader) if leader == full => Err(format!("node {full} is still the leader")),
             (_, _) => Ok(()),
         }
     })
     .await;
     scene.progress().await;
     scene.check_now().await;
-    // It serves clients, and says what is wrong.
+    // The full node stays ready for clients and reports a warning.
     wait::until("a warning", || async {
-        let (status, page) = http::get(http, "/readyz").await.expect("it answers");
+        let (status, page) = http::get(http, "/readyz").await.expect("the node responds");
         assert_eq!(status, 200, "{page}");
         if page.contains("low disk space") { Ok(()) } else { Err(page) }
     })
     .await;
 
-    std::fs::remove_file(&filler).expect("it is there");
+    std::fs::remove_file(&filler).expect("the filler file exists");
     scene.cluster.settled(3).await;
     scene.progress().await;
-    assert!(scene.cluster.node(full).is_running(), "it has lived through it");
+    assert!(scene.cluster.node(full).is_running(), "the node with the full disk exited");
     scene.check("a leader's full disk").await;
 }
 
-/// One record for a topic that has no ledger.
+/// Returns one record for a topic that no ledger tracks.
 fn plain(topic: &str) -> v1::PartitionRecords {
     let record = v1::Record { value: Some("x".into()), ..Default::default() };
     let set = v1::RecordSet { records: vec![record], ..Default::default() };

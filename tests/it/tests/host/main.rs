@@ -1,4 +1,4 @@
-//! Tests that need something of the host: user namespaces, or many file descriptors.
+//! Tests that need host features: user namespaces, or a high open file limit.
 //!
 //! A test whose requirement is not met is reported as ignored. With `CI=true` it fails instead.
 
@@ -40,7 +40,7 @@ fn user_namespaces() -> Requirement {
 
 fn open_files(needed: u64) -> Requirement {
     let limit = process::raise_open_files();
-    let missing = || format!("the limit of open files is {limit}: raise `ulimit -Hn` to {needed}");
+    let missing = || format!("the open file limit is {limit}: raise `ulimit -Hn` to {needed}");
     (limit >= needed).then_some(()).ok_or_else(missing)
 }
 
@@ -51,10 +51,14 @@ fn main() -> ExitCode {
     }
     let (namespaces, files) = (user_namespaces(), open_files(connections::OPEN_FILES_MIN));
     let trials = vec![
-        trial("disks_are_full", &namespaces, full_disks::disks_are_full),
-        trial("a_leader_has_a_full_disk", &namespaces, full_disks::a_leader_has_a_full_disk),
+        trial("cluster_recovers_after_all_disks_fill_up", &namespaces, full_disks::disks_are_full),
         trial(
-            "a_store_goes_on_and_opens_on_a_full_disk",
+            "leader_with_full_disk_is_replaced",
+            &namespaces,
+            full_disks::a_leader_has_a_full_disk,
+        ),
+        trial(
+            "engine_writes_and_reopens_on_full_disk",
             &namespaces,
             engine::a_store_goes_on_and_opens_on_a_full_disk,
         ),

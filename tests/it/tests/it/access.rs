@@ -1,4 +1,4 @@
-//! Who is let in, and what they may do.
+//! Tests authentication and authorization.
 
 use std::process::{Command, Output};
 
@@ -11,14 +11,15 @@ use kontiki_it::{Cluster, Launch, http, ports, requests, wait};
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
-/// Nobody may read these anywhere.
+/// Passwords that must never appear in logs, metrics or command output.
 const SECRETS: [&str; 3] = ["chief-secret-7391", "ann-secret-5220", "wrong-secret-1188"];
-/// `chief`, `reader` and `writer` with passwords, in Base64.
+/// Basic authentication headers for the users `chief`, `reader` and `writer`.
 const CHIEF: &str = "Basic Y2hpZWY6Y2hpZWYtc2VjcmV0LTczOTE=";
 const READER: &str = "Basic cmVhZGVyOmFubi1zZWNyZXQtNTIyMA==";
 const WRITER: &str = "Basic d3JpdGVyOmFubi1zZWNyZXQtNTIyMA==";
 
-/// A node that wants to know who calls. The folder has the file with the administrator.
+/// Starts one node that requires authentication. The returned directory contains the
+/// administrator's credentials file.
 async fn closed(name: &str) -> (Cluster, Scratch) {
     let scratch = Scratch::new("secrets");
     let file = scratch.path().join("administrator");
@@ -34,7 +35,8 @@ async fn closed(name: &str) -> (Cluster, Scratch) {
 fn client(cluster: &Cluster, user: &str, password: &str) -> Client {
     let address = cluster.addresses()[0].to_string();
     let options = Options { retry_timeout_ms: 10_000, ..Options::bootstrap(&[&address]) };
-    Client::secured(options, Security::default().password(user, password)).expect("it is in order")
+    Client::secured(options, Security::default().password(user, password))
+        .expect("the options are valid")
 }
 
 async fn create_user(chief: &Client, name: &str, role: &str) {
@@ -44,12 +46,13 @@ async fn create_user(chief: &Client, name: &str, role: &str) {
         roles: vec![role.to_owned()],
         quota: None,
     };
-    chief.admin().create_user(request).await.expect("it is created");
+    chief.admin().create_user(request).await.expect("the user is created");
 }
 
-/// Whether a call was let through: what it asks for need not be there.
+/// Whether a call passes authorization. It may still fail for another reason, such as a missing
+/// resource.
 async fn is_let(channel: &Channel, method: &requests::Method, who: Option<&str>) -> bool {
-    // A denial of one thing among many is inside of the answer.
+    // In a batch request, a denial is reported per item inside the response.
     let denied = |answer: &Bytes| answer.windows(8).any(|part| part == b" may not");
     match call(channel.clone(), method, who).await {
         Answer::Bytes(answer) => !denied(&answer),
@@ -59,8 +62,8 @@ async fn is_let(channel: &Channel, method: &requests::Method, who: Option<&str>)
     }
 }
 
-/// Each method in a line, with who may call it for a thing that no rule names. A method that is new
-/// fails here until somebody has thought of who may call it.
+/// Compares the roles that may call each method, on a resource that no rule covers, with
+/// `rights.txt`. A new method fails this test until its permissions are listed there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_method_knows_who_may_call_it() {
     let (cluster, _secrets) = closed("rights").await;
@@ -68,11 +71,12 @@ async fn every_method_knows_who_may_call_it() {
     create_user(&chief, "reader", "reader").await;
     create_user(&chief, "writer", "writer").await;
     let address = format!("http://{}", cluster.addresses()[0]);
-    let channel = Endpoint::from_shared(address).unwrap().connect().await.expect("it listens");
+    let channel =
+        Endpoint::from_shared(address).unwrap().connect().await.expect("the node is listening");
     let mut lines = Vec::new();
     for method in requests::all() {
         let mut line = method.path.trim_start_matches("/kontiki.v1.").to_owned();
-        // What an administrator does comes last: it may change what the others see.
+        // Call as the administrator last: its calls may change the state that the others see.
         for (name, who) in [
             ("anonymous", None),
             ("reader", Some(READER)),
@@ -87,7 +91,7 @@ async fn every_method_knows_who_may_call_it() {
     }
     lines.sort();
     let (found, expected) = (lines.join("\n"), include_str!("rights.txt").trim_end());
-    assert!(found == expected, "rights.txt says otherwise than the nodes:\n{found}");
+    assert!(found == expected, "permissions differ from rights.txt; the node enforces:\n{found}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,7 +103,7 @@ async fn rules_open_what_they_name_and_secrets_stay_secret() {
         let mut command = Command::new(binary());
         command.args(arguments).env("KONTIKI_BOOTSTRAP", cluster.addresses()[0].to_string());
         command.env("KONTIKI_USER", user).env("KONTIKI_PASSWORD", password);
-        command.output().expect("it starts")
+        command.output().expect("the command starts")
     };
     let create = ["queue", "create", "jobs"];
     let refused = kontiki(&create, "ann", SECRETS[1]);
@@ -107,20 +111,21 @@ async fn rules_open_what_they_name_and_secrets_stay_secret() {
     assert!(said.contains("ann may not create queue \"jobs\""), "{said}");
     let allow = ["rule", "allow", "ann", "create,write", "queue", "job*"];
     assert!(kontiki(&allow, "chief", SECRETS[0]).status.success());
-    // Each node hears of it in a moment.
-    wait::until("the rule", || async {
+    // The new rule takes a moment to reach the node.
+    wait::until("the rule to take effect", || async {
         match kontiki(&create, "ann", SECRETS[1]).status.success() {
             true => Ok(()),
-            false => Err("not yet".to_owned()),
+            false => Err("still denied".to_owned()),
         }
     })
     .await;
     let wrong = kontiki(&["user", "whoami"], "ann", SECRETS[2]);
     assert_eq!(wrong.status.code(), Some(4), "{wrong:?}");
 
-    let page = http::get(cluster.nodes[0].spec.http, "/metrics").await.expect("it answers").1;
-    let log = std::fs::read_to_string(&cluster.nodes[0].spec.log).expect("it has one");
-    assert!(log.contains("create_queue"), "refusals are in the audit log");
+    let page =
+        http::get(cluster.nodes[0].spec.http, "/metrics").await.expect("the node responds").1;
+    let log = std::fs::read_to_string(&cluster.nodes[0].spec.log).expect("the log file exists");
+    assert!(log.contains("create_queue"), "denials must appear in the audit log");
     let config = cluster.nodes[0].spec.log.with_extension("toml");
     let print = ["config", "print", "--config", &config.display().to_string()];
     let printed = kontiki(&print, "ann", SECRETS[1]);
@@ -131,7 +136,7 @@ async fn rules_open_what_they_name_and_secrets_stay_secret() {
         for (place, text) in
             [("metrics", &page), ("log", &log), ("config print", &printed), ("an error", &error)]
         {
-            assert!(!text.contains(secret), "a secret is in {place}");
+            assert!(!text.contains(secret), "a secret leaked into {place}");
         }
     }
     drop(scratch);
@@ -144,20 +149,20 @@ async fn a_user_who_is_locked_out_is_out_at_once() {
     create_user(&chief, "ann", "administrator").await;
     let ann = client(&cluster, "ann", SECRETS[1]);
     let create = v1::CreateTopicRequest { topic: "t".to_owned(), ..Default::default() };
-    ann.admin().create_topic(create).await.expect("she may do everything");
+    ann.admin().create_topic(create).await.expect("ann is an administrator");
     let all = SubscribeOptions { pattern: "*".to_owned(), ..SubscribeOptions::default() };
-    let mut stream = ann.subscribe(all).await.expect("she may do everything");
+    let mut stream = ann.subscribe(all).await.expect("ann is an administrator");
     let lock =
         v1::AlterUserRequest { name: "ann".to_owned(), disabled: Some(true), ..Default::default() };
-    chief.admin().alter_user(lock).await.expect("it is changed");
-    let ended = tokio::time::timeout(wait::PATIENCE, stream.next()).await.expect("it ends");
-    assert!(ended.is_err(), "her stream has ended: {ended:?}");
-    let error = ann.admin().who_am_i(v1::WhoAmIRequest {}).await.expect_err("she is out");
+    chief.admin().alter_user(lock).await.expect("the user is disabled");
+    let ended = tokio::time::timeout(wait::PATIENCE, stream.next()).await.expect("the stream ends");
+    assert!(ended.is_err(), "the disabled user's stream must fail: {ended:?}");
+    let error = ann.admin().who_am_i(v1::WhoAmIRequest {}).await.expect_err("the user is disabled");
     assert!(error.message.contains("locked") || error.message.contains("wrong"), "{error}");
 }
 
-/// `kontiki dev --tls`: nodes that only talk to who has a certificate of theirs, and clients who
-/// check whom they talk to.
+/// With `kontiki dev --tls`, nodes use mutual TLS, clients verify the nodes' certificates, and
+/// plain text clients are rejected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_ones_own_is_encrypted_with_one_flag() {
     let scratch = Scratch::new("encrypted");
@@ -166,14 +171,14 @@ async fn a_cluster_of_ones_own_is_encrypted_with_one_flag() {
     let log = std::fs::File::create(scratch.path().join("dev.log")).unwrap();
     let mut dev = Command::new(binary());
     dev.args(["dev", "--tls", "--data-dir", &data, "--base-port", &base.to_string()]).stdout(log);
-    let mut dev = Running(dev.spawn().expect("it starts"));
+    let mut dev = Running(dev.spawn().expect("the command starts"));
     let address = format!("127.0.0.1:{base}");
     let authority = scratch.path().join("tls").join("authority.crt");
     let options = Options { retry_timeout_ms: 1_000, ..Options::bootstrap(&[&address]) };
     let described = wait::until("the cluster", || async {
         let security = Security::tls().authority_file(&authority);
         let security = security.map_err(|error| error.to_string())?;
-        let client = Client::secured(options.clone(), security).expect("it is in order");
+        let client = Client::secured(options.clone(), security).expect("the options are valid");
         let described = client.admin().describe_cluster(v1::DescribeClusterRequest {}).await;
         let described = described.map_err(|error| error.to_string())?;
         let led = described.shards.iter().all(|shard| shard.leader != 0);
@@ -181,12 +186,12 @@ async fn a_cluster_of_ones_own_is_encrypted_with_one_flag() {
     })
     .await;
     assert_eq!(described.nodes.len(), 3);
-    let plain = Client::new(options).expect("it is in order");
+    let plain = Client::new(options).expect("the options are valid");
     assert!(plain.admin().describe_cluster(v1::DescribeClusterRequest {}).await.is_err());
     dev.end();
 }
 
-/// Ends with the test.
+/// A child process that is terminated on drop.
 struct Running(std::process::Child);
 
 impl Running {

@@ -1,5 +1,5 @@
-//! A cluster in use is copied into a store, and a new one, with another number of nodes, is what it
-//! was: unless something of the copy is damaged or missing.
+//! Tests backing up a live cluster to S3 and restoring it into a new cluster of a different size,
+//! including corrupt and incomplete backups.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Output, Stdio};
@@ -20,7 +20,7 @@ fn client(cluster: &Cluster) -> Client {
     Client::new(Options::bootstrap(&addresses)).unwrap()
 }
 
-/// `kontiki backup` with a store, and a cluster where it needs one.
+/// Builds a `kontiki backup` command for the mock S3 server and, if given, a cluster.
 fn backup(store: &Store, cluster: Option<&Cluster>, what: &str) -> Command {
     let mut command = Command::new(process::binary());
     store.admit(&mut command);
@@ -35,9 +35,12 @@ fn backup(store: &Store, cluster: Option<&Cluster>, what: &str) -> Command {
 
 async fn run(mut command: Command) -> Output {
     let output = tokio::task::spawn_blocking(move || command.output()).await;
-    let output = output.unwrap().expect("it starts");
+    let output = output.unwrap().expect("the command starts");
     for said in [&output.stdout, &output.stderr] {
-        assert!(!String::from_utf8_lossy(said).contains(SECRET), "a secret was said");
+        assert!(
+            !String::from_utf8_lossy(said).contains(SECRET),
+            "the secret key leaked into the output"
+        );
     }
     output
 }
@@ -46,7 +49,7 @@ async fn done(command: Command) -> Value {
     let output = run(command).await;
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}: {error}", output.status);
-    serde_json::from_slice(&output.stdout).expect("it is JSON")
+    serde_json::from_slice(&output.stdout).expect("the output is JSON")
 }
 
 async fn failed(command: Command, status: i32) -> String {
@@ -56,7 +59,8 @@ async fn failed(command: Command, status: i32) -> String {
     error
 }
 
-/// Queues with messages in every place, an exchange, and a subscription that has read a part.
+/// Creates queues with messages in every state, an exchange, and a subscription that has read part
+/// of a topic.
 async fn fill(client: &Client) {
     let admin = client.admin();
     for (queue, settings) in
@@ -134,7 +138,8 @@ async fn fill(client: &Client) {
     producer.close().await.unwrap();
 }
 
-/// What an administrator sees, and the records of a topic.
+/// Returns the state visible to an administrator and the records of one topic, as lines for
+/// comparison.
 async fn seen(admin: &Admin) -> Vec<String> {
     let mut seen = Vec::new();
     for queue in QUEUES {
@@ -181,21 +186,21 @@ async fn a_cluster_in_use_goes_through_a_store_into_another_one() {
     let used = failed(backup(&store, Some(&scene.cluster), "restore"), 4).await;
     assert!(used.contains("found a new cluster"), "{used}");
     let ledger = Arc::clone(&scene.ledger);
-    scene.check("copied while it was written to").await;
+    scene.check("backup during writes").await;
 
     let path = store.flip("/shard-");
-    let file = path.strip_prefix("of/orders/").expect("it is below the prefix");
+    let file = path.strip_prefix("of/orders/").expect("the key has the backup's prefix");
     let damaged = failed(backup(&store, None, "verify"), 1).await;
-    assert!(damaged.contains(file), "{damaged} doesn't name {file}");
+    assert!(damaged.contains(file), "error does not name {file}: {damaged}");
     let cluster = Cluster::launch("restored", 1, Launch::default()).await;
     let refused = failed(backup(&store, Some(&cluster), "restore"), 1).await;
-    assert!(refused.contains(file), "{refused} doesn't name {file}");
+    assert!(refused.contains(file), "error does not name {file}: {refused}");
     let admin = client(&cluster).admin();
     let topics = admin.list_topics(v1::ListTopicsRequest::default()).await.unwrap();
-    assert_eq!(topics.topics.len(), 0, "nothing is to be seen yet");
-    assert_eq!(store.flip("/shard-"), path, "as it was");
+    assert_eq!(topics.topics.len(), 0, "a failed restore must not expose any topic");
+    assert_eq!(store.flip("/shard-"), path, "the same object must be repaired");
     assert_eq!(done(backup(&store, None, "verify")).await, created);
-    // It goes on where it was.
+    // The second restore resumes the failed one.
     done(backup(&store, Some(&cluster), "restore")).await;
 
     assert_eq!(seen(&admin).await, before);
@@ -215,10 +220,10 @@ async fn what_was_interrupted_is_no_backup() {
     cluster.create_topic(TOPIC, 4).await;
     store.be_silent(Some("manifest.json"));
     let mut command = backup(&store, Some(&cluster), "create");
-    let mut child = command.stdout(Stdio::null()).spawn().expect("it starts");
+    let mut child = command.stdout(Stdio::null()).spawn().expect("the command starts");
     store.reached().await;
-    child.kill().expect("it runs");
-    child.wait().expect("a child can be waited for");
+    child.kill().expect("the process is running");
+    child.wait().expect("the child's status can be read");
     store.be_silent(None);
     let list = done(backup(&store, None, "list")).await;
     assert_eq!((list[0]["state"].as_str(), &list[1]), (Some("incomplete"), &Value::Null));

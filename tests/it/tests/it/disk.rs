@@ -1,4 +1,4 @@
-//! Disks are lost and damaged.
+//! Tests recovery from lost and corrupt disks.
 
 use kontiki_it::payload::RecordName;
 use kontiki_it::{Launch, files};
@@ -6,7 +6,7 @@ use kontiki_proto::v1;
 
 use kontiki_it::scene::{Scene, TOPIC};
 
-/// A log so short that who has missed a little of it needs a snapshot.
+/// Keeps the Raft log so short that a replica that lags slightly needs a snapshot.
 const SHORT_LOG: &str = "[raft]\nlog_entries_keep = 50\nlog_bytes_keep = 1048576\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -26,7 +26,8 @@ async fn a_data_directory_is_deleted() {
     scene.cluster.settled(3).await;
     scene.progress().await;
 
-    // It leads, and makes a quorum with one of the others: all that is read comes from it.
+    // Make the rebuilt node the leader and kill another node, so that the rebuilt replica serves
+    // all reads and is needed for the quorum.
     scene.cluster.lead(shard, wiped).await;
     scene.cluster.node(third).kill();
     scene.progress().await;
@@ -41,7 +42,7 @@ async fn a_stored_byte_is_flipped() {
     let damaged = leader % 3 + 1;
     scene.cluster.node(damaged).kill();
 
-    // The large batches of writer 2 are stored as they are, outside of the Raft log.
+    // Writer 2's large batches are stored verbatim, outside the Raft log.
     let name = RecordName { writer: 2, number: 45 };
     let mark = name.mark().into_bytes();
     let mut found = None;
@@ -50,13 +51,13 @@ async fn a_stored_byte_is_flipped() {
             found.get_or_insert((path, at));
         }
     }
-    let (path, at) = found.expect("a record that was acknowledged is on disk");
+    let (path, at) = found.expect("an acknowledged record is on disk");
     files::flip(&path, at + 5).expect("the file can be changed");
 
     scene.cluster.node(damaged).start();
     scene.progress().await;
-    // The damaged node is asked to lead, which it may decline until it is whole again, while
-    // everything is read several times.
+    // Read everything several times while requesting that the corrupt node become the leader. It
+    // may decline until it is repaired.
     let api = scene.cluster.api(leader);
     for _ in 0..3 {
         let request = v1::TransferLeadershipRequest { shard, to_node: damaged };
@@ -64,7 +65,7 @@ async fn a_stored_byte_is_flipped() {
         scene.check_now().await;
         scene.progress().await;
     }
-    // It is rebuilt from its peers, leads, and serves what was damaged.
+    // The node is rebuilt from its peers, becomes the leader and serves the repaired record.
     scene.cluster.settled(3).await;
     scene.cluster.lead(shard, damaged).await;
     scene.check_now().await;
@@ -77,19 +78,19 @@ async fn a_stored_row_is_damaged() {
     scene.progress().await;
     let leader = scene.leader().await;
     let damaged = leader % 3 + 1;
-    // An orderly end writes the tables out.
+    // A graceful shutdown flushes the SST files.
     scene.cluster.node(damaged).terminate().await;
     let mut tables = files::below(&scene.cluster.node(damaged).spec.data);
     tables.retain(|path| path.extension().is_some_and(|extension| extension == "sst"));
     for table in &tables {
-        let length = std::fs::metadata(table).expect("it is there").len();
+        let length = std::fs::metadata(table).expect("the SST file exists").len();
         files::flip(table, length / 3).expect("the file can be changed");
     }
-    println!("{} tables damaged on node {damaged}", tables.len());
+    println!("corrupted {} SST files on node {damaged}", tables.len());
     scene.cluster.node(damaged).start();
     for _ in 0..3 {
         scene.progress().await;
         scene.check_now().await;
     }
-    scene.check("stored rows damaged").await;
+    scene.check("corrupt SST files").await;
 }

@@ -1,5 +1,5 @@
-//! What exchanges promise: a message that was published is in every queue that it is led to, once,
-//! through any node, and while a node dies.
+//! Tests the guarantee of exchanges: a published message reaches every queue that it is routed to
+//! exactly once, through any node, even while a node fails.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,7 +34,8 @@ async fn bind(admin: &Admin, exchange: &str, queue: &str, key: &str) {
     assert!(created, "{exchange} to {queue}");
 }
 
-/// With an id, so that it may be published again where nobody knows what became of it.
+/// Returns a publication with a deduplication id, so that it can be retried after an unknown
+/// outcome.
 fn publication(key: &str, body: &str) -> v1::Publication {
     let message = v1::OutgoingMessage {
         body: body.to_owned().into(),
@@ -45,7 +46,7 @@ fn publication(key: &str, body: &str) -> v1::Publication {
     v1::Publication { routing_key, mandatory: true, message, ..Default::default() }
 }
 
-/// Publishes until every queue has it.
+/// Publishes a message, retrying until all `queues` target queues have stored it.
 async fn publish(admin: &Admin, exchange: &str, publication: v1::Publication, queues: u32) {
     loop {
         let request = v1::PublishRequest {
@@ -74,7 +75,8 @@ async fn publish(admin: &Admin, exchange: &str, publication: v1::Publication, qu
     }
 }
 
-/// Receives and acknowledges, and answers how often each body came.
+/// Receives and acknowledges at least `count` messages. Returns the number of deliveries of each
+/// body.
 async fn drain(admin: &Admin, queue: &str, count: usize) -> BTreeMap<String, u32> {
     let mut seen: BTreeMap<String, u32> = BTreeMap::new();
     while seen.values().sum::<u32>() < u32::try_from(count).unwrap() {
@@ -113,7 +115,7 @@ async fn what_is_published_is_in_every_queue_once_while_a_node_dies() {
     exchange(&one, "orders", v1::ExchangeKind::Topic).await;
     bind(&one, "orders", "even", "*.even").await;
     bind(&one, "orders", "every", "#").await;
-    // Declared on one node, used through another at once.
+    // An exchange declared through one node is immediately usable through another.
     publish(&to(&[&addresses[1]]), "orders", publication("0.even", "0"), 2).await;
 
     let publisher = {
@@ -136,17 +138,20 @@ async fn what_is_published_is_in_every_queue_once_while_a_node_dies() {
     let every = drain(&all, "every", MESSAGES).await;
     let even = drain(&all, "even", MESSAGES / 2).await;
     assert_eq!((every.len(), even.len()), (MESSAGES, MESSAGES / 2));
-    assert!(every.values().chain(even.values()).all(|times| *times == 1), "something came twice");
+    assert!(
+        every.values().chain(even.values()).all(|times| *times == 1),
+        "a message was delivered twice"
+    );
 
-    // The node that was away has followed: it routes what is published through it.
+    // The restarted node catches up and routes messages that are published through it.
     let three = to(&[&addresses[2]]);
     exchange(&one, "graveyard", v1::ExchangeKind::Fanout).await;
     bind(&one, "graveyard", "dead", "").await;
     bind(&one, "graveyard", "audit", "").await;
     queue(&one, "work", &[("dead_letter_exchange", "graveyard"), ("attempts_max", "1")]).await;
     bind(&one, "orders", "work", "poison").await;
-    // Others wait for a node that has just come back only where they reach it already; whoever
-    // looks at an exchange through it waits until it has followed.
+    // Declarations wait for a restarted node only once its peers have reconnected to it. Describing
+    // the exchange through that node waits until it has caught up.
     let asked = v1::DescribeExchangeRequest { exchange: "orders".to_owned() };
     assert_eq!(three.describe_exchange(asked).await.unwrap().bindings_from, 3);
     publish(&three, "orders", publication("poison", "poison"), 2).await;
@@ -160,7 +165,7 @@ async fn what_is_published_is_in_every_queue_once_while_a_node_dies() {
         let seen = drain(&all, queue, 1).await;
         assert_eq!(seen, BTreeMap::from([("poison".to_owned(), 1)]));
     }
-    wait::until("the message leaves", || async {
+    wait::until("the message to be dead-lettered", || async {
         let request = v1::DescribeQueueRequest { queue: "work".to_owned() };
         let counts = all.describe_queue(request).await.unwrap();
         let left = counts.moving == 0 && counts.moved_total == 1;
@@ -187,7 +192,7 @@ async fn what_is_published_over_a_stream_keeps_its_order_in_each_queue() {
         let word = if number % 2 == 0 { "even" } else { "odd" };
         let mut one = publication(&format!("{number}.{word}"), &number.to_string());
         let exchange = match number {
-            // One that is refused as a whole, and one that can't even be read.
+            // Two failures: message 51 goes to a missing exchange, and message 53 is invalid.
             51 => "nowhere",
             _ => "orders",
         };
@@ -225,7 +230,7 @@ async fn what_is_published_over_a_stream_keeps_its_order_in_each_queue() {
     assert_eq!(in_order(&admin, "even", even.len()).await, even);
 }
 
-/// The bodies of so many messages, as they are received.
+/// Receives at least `count` messages and returns their bodies in delivery order.
 async fn in_order(admin: &Admin, queue: &str, count: usize) -> Vec<String> {
     let mut bodies = Vec::new();
     while bodies.len() < count {

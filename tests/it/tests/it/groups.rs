@@ -1,5 +1,5 @@
-//! What consumer groups promise: each record comes, whoever dies; offsets never go back; and who
-//! keeps partitions reads on.
+//! Tests the guarantees of consumer groups: every record is delivered despite failures, committed
+//! offsets never decrease, and a coordinator failover moves no partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Child, Command, Stdio};
@@ -18,7 +18,7 @@ fn addresses(cluster: &Cluster) -> Vec<String> {
     cluster.addresses().iter().map(ToString::to_string).collect()
 }
 
-/// A client that begins with this node.
+/// Returns a client whose bootstrap list starts with the node at index `first`.
 fn client(cluster: &Cluster, first: usize) -> Client {
     let addresses = addresses(cluster);
     let mut all: Vec<&str> = addresses.iter().map(String::as_str).collect();
@@ -26,7 +26,7 @@ fn client(cluster: &Cluster, first: usize) -> Client {
     Client::new(Options::bootstrap(&all)).unwrap()
 }
 
-/// Writes numbers to all partitions by turns.
+/// Produces the numbers to all partitions in round-robin order.
 async fn write(client: Client, numbers: std::ops::Range<u32>) {
     let producer = client.producer(ProducerOptions::default()).await.unwrap();
     for number in numbers {
@@ -39,7 +39,7 @@ async fn write(client: Client, numbers: std::ops::Range<u32>) {
     producer.close().await.unwrap();
 }
 
-/// The node that coordinates the group: the leader of the shard that its name leads to.
+/// Returns the group's coordinator: the leader of the shard that the group name hashes to.
 async fn coordinator(cluster: &Cluster) -> u32 {
     wait::until("the coordinator", || async {
         let described = cluster.describe().await;
@@ -58,7 +58,7 @@ async fn offsets(client: &Client) -> BTreeMap<(String, u32), u64> {
     committed.map(|one| ((one.topic, one.partition), one.offset)).collect()
 }
 
-/// `kontiki consume --group`, whose records go to a file.
+/// A `kontiki consume --group` process and the file that receives its output.
 struct Consumer(Child, std::path::PathBuf);
 
 impl Consumer {
@@ -70,7 +70,7 @@ impl Consumer {
         addresses.rotate_left(number);
         command.env("KONTIKI_BOOTSTRAP", addresses.join(","));
         command.stdout(std::fs::File::create(&path).unwrap()).stderr(Stdio::null());
-        Self(command.spawn().expect("it starts"), path)
+        Self(command.spawn().expect("the command starts"), path)
     }
 
     fn numbers(&self) -> Vec<u32> {
@@ -111,7 +111,7 @@ async fn everything_is_read_although_a_consumer_and_the_coordinator_are_killed()
     let read = |consumers: &[Consumer]| -> BTreeSet<u32> {
         consumers.iter().flat_map(Consumer::numbers).collect()
     };
-    wait::until("all three to read", || async {
+    wait::until("all three consumers to read records", || async {
         let counts: Vec<usize> = consumers.iter().map(|one| one.numbers().len()).collect();
         if counts.iter().all(|count| *count > 0) { Ok(()) } else { Err(format!("{counts:?}")) }
     })
@@ -124,38 +124,41 @@ async fn everything_is_read_although_a_consumer_and_the_coordinator_are_killed()
     let begun = Instant::now();
     while read(&consumers).len() < 12_000 {
         let count = read(&consumers).len();
-        assert!(begun.elapsed() < wait::PATIENCE, "only {count} of 12000 records are read");
+        assert!(begun.elapsed() < wait::PATIENCE, "only {count} of 12000 records were read");
         let now = offsets(&watcher).await;
         for (at, offset) in &committed {
-            assert!(now.get(at) >= Some(offset), "{at:?} went back from {offset} to {now:?}");
+            assert!(
+                now.get(at) >= Some(offset),
+                "committed offset of {at:?} decreased from {offset}: {now:?}"
+            );
         }
         committed = now;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let again = consumers.iter().map(|one| one.numbers().len()).sum::<usize>() - 12_000;
     println!("12000 records read by three consumers, one killed; {again} of them twice");
-    // What they have read is committed, to the last one.
-    wait::until("the last offsets", || async {
+    // Eventually every record that was read is committed.
+    wait::until("the final commits", || async {
         let behind: u64 = offsets(&watcher).await.values().sum();
         if behind == 12_000 { Ok(()) } else { Err(format!("{behind} of 12000")) }
     })
     .await;
 }
 
-/// Until a member has as many partitions; how long that took.
+/// Waits until a member has exactly `count` partitions, and returns the time elapsed since `since`.
 async fn has(consumer: &mut GroupConsumer, count: usize, since: Instant) -> Duration {
     while consumer.assignment().count() != count {
         let event = tokio::time::timeout(wait::PATIENCE, consumer.next_event()).await;
-        event.expect("partitions come and go").expect("it is a member");
+        event.expect("the assignment changes in time").expect("the consumer is still a member");
     }
     since.elapsed()
 }
 
-/// Reads on for ever; records are counted by their partition.
+/// Polls a member's events and discards them until an error occurs.
 async fn read_on(mut consumer: GroupConsumer) {
     loop {
         if let Err(error) = consumer.next_event().await {
-            println!("a member ends: {error}");
+            println!("group member stopped: {error}");
             return;
         }
     }
@@ -175,9 +178,9 @@ async fn partitions_move_in_a_moment_and_a_new_coordinator_moves_none() {
     let begun = Instant::now();
     let mut second = join(&cluster, 1).await;
     let took = has(&mut second, 6, begun).await;
-    println!("a member arrived and had its share after {took:?}");
+    println!("a new member received its partitions after {took:?}");
 
-    // Another coordinator: nobody loses anything, and a commit is confirmed soon.
+    // After a coordinator failover, no member loses partitions and commits succeed again.
     let victim = coordinator(&cluster).await;
     let begun = Instant::now();
     cluster.node(victim).kill();
@@ -188,10 +191,10 @@ async fn partitions_move_in_a_moment_and_a_new_coordinator_moves_none() {
     };
     let its_own: Vec<v1::GroupOffset> =
         second.assignment().map(|(topic, partition, _)| offset(topic, partition)).collect();
-    second.commit_offsets(its_own).await.expect("it is still a member");
+    second.commit_offsets(its_own).await.expect("the consumer is still a member");
     println!("a commit was confirmed {:?} after the coordinator was killed", begun.elapsed());
     let quiet = tokio::time::timeout(Duration::from_secs(3), second.next_event()).await;
-    assert!(quiet.is_err(), "nothing is to change: {quiet:?}");
+    assert!(quiet.is_err(), "the assignment must not change: {quiet:?}");
     let mut third = join(&cluster, 2).await;
     tokio::spawn(read_on(second));
     has(&mut third, 4, Instant::now()).await;
@@ -207,7 +210,7 @@ async fn the_command_line_shows_and_resets_groups() {
     let run = |arguments: &[&str]| {
         let mut command = Command::new(process::binary());
         command.args(arguments).env("KONTIKI_BOOTSTRAP", &addresses);
-        let output = command.output().expect("it starts");
+        let output = command.output().expect("the command starts");
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         (output.status.code(), text, String::from_utf8_lossy(&output.stderr).into_owned())
     };

@@ -1,4 +1,4 @@
-//! Faults of the environment that nodes overcome without an operator.
+//! Tests environment faults that nodes handle without operator action.
 
 use std::mem::swap;
 
@@ -33,7 +33,7 @@ async fn swap_addresses(cluster: &mut Cluster, swaps_peers: bool) {
     cluster.ready().await;
 }
 
-/// Waits until the catalog lists every node where it listens.
+/// Waits until the catalog lists the current addresses of every node.
 async fn addresses_are_recorded(cluster: &Cluster) {
     let specs = cluster.nodes.iter().map(|node| &node.spec);
     let expected: Vec<_> = specs.map(|it| (it.client.to_string(), it.peer.to_string())).collect();
@@ -52,7 +52,7 @@ async fn two_nodes_swap_their_addresses() {
         swap_addresses(&mut scene.cluster, swaps_peers).await;
         addresses_are_recorded(&scene.cluster).await;
         let mut health = kontiki(&scene.cluster, &["cluster", "health", "--wait", "1min"]);
-        succeeded(&health.output().expect("it starts"));
+        succeeded(&health.output().expect("the command starts"));
         scene.progress().await;
     }
     scene.check("swapped addresses").await;
@@ -73,7 +73,7 @@ async fn idle_connections_leave_storage_its_file_descriptors() {
 
     let mut idle = Vec::new();
     for _ in 0..LIMIT + 50 {
-        idle.push(TcpStream::connect(kafka).await.expect("the node listens"));
+        idle.push(TcpStream::connect(kafka).await.expect("the node is listening"));
     }
     let before = files::below(&segments);
     // Each round stores at least 120 kB in segments.

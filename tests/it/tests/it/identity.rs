@@ -1,4 +1,4 @@
-//! Nodes that return with an empty or an older disk, and nodes that start in the wrong cluster.
+//! Tests nodes that restart with an empty or outdated disk, or that start in the wrong cluster.
 
 use std::path::Path;
 
@@ -15,15 +15,15 @@ fn launch() -> Launch {
 
 fn run(cluster: &Cluster, arguments: &str) -> String {
     let arguments: Vec<&str> = arguments.split(' ').collect();
-    succeeded(&kontiki(cluster, &arguments).output().expect("it starts"))
+    succeeded(&kontiki(cluster, &arguments).output().expect("the command starts"))
 }
 
 fn copy(from: &Path, to: &Path) {
     let mut command = std::process::Command::new("cp");
-    assert!(command.arg("-a").args([from, to]).status().expect("it starts").success());
+    assert!(command.arg("-a").args([from, to]).status().expect("the command starts").success());
 }
 
-/// Waits until a node explains in this way why it is not ready.
+/// Waits until a node's `/readyz` response contains `reason`. Fails if the node becomes ready.
 async fn not_ready(node: &Node, reason: &str) {
     wait::until(reason, || async {
         let (status, body) = http::get(node.spec.http, "/readyz").await?;
@@ -40,12 +40,13 @@ async fn a_follower_with_an_older_disk_is_rebuilt() {
     cluster.node(3).kill();
     copy(&data, &snapshot);
     cluster.node(3).start();
-    // The second time, the cluster has already replaced the replicas that are on the snapshot.
+    // In the second round, the cluster has already replaced the replicas in the disk snapshot.
     for topic in ["first", "second"] {
         cluster.lead(0, 1).await;
         cluster.lead(1, 1).await;
         cluster.create_topic(topic, 1).await;
-        // A node that has just been ready has caught up, and so acknowledged the new entries.
+        // Restart and wait for readiness: the node has then caught up and acknowledged the new
+        // entries.
         cluster.node(3).kill();
         cluster.node(3).start();
         cluster.node(3).ready().await;
@@ -58,7 +59,7 @@ async fn a_follower_with_an_older_disk_is_rebuilt() {
         cluster.settled(3).await;
     }
     for node in &mut cluster.nodes {
-        let log = std::fs::read_to_string(&node.spec.log).expect("it has a log");
+        let log = std::fs::read_to_string(&node.spec.log).expect("the log file exists");
         assert!(node.is_running() && !log.contains("panicked"), "{log}");
         assert!(node.spec.id != 3 || log.contains("has lost log entries"), "{log}");
     }
@@ -75,17 +76,18 @@ async fn the_only_founder_returns_empty_and_is_not_a_second_cluster() {
     cluster.settled(3).await;
     let id = cluster.describe().await.cluster_id;
 
-    // The others reach it too late: it has founded a cluster, and stops.
+    // The other nodes contact node 1 too late: it has already bootstrapped a new cluster, and must
+    // exit.
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.node(1).wipe();
     cluster.node(1).start();
     cluster.node(1).ready().await;
     cluster.create_topic("kept", 1).await;
-    // One node has no quorum, and is only reported.
+    // A single node of the old cluster is not a quorum, so node 1 only logs it.
     cluster.node(2).start();
     let log = cluster.node(1).spec.log.clone();
     wait::until("a report of the other cluster", || async {
-        let text = std::fs::read_to_string(&log).expect("it has a log");
+        let text = std::fs::read_to_string(&log).expect("the log file exists");
         if text.contains("a node of another cluster expects") { Ok(()) } else { Err("none yet") }
     })
     .await;
@@ -96,7 +98,7 @@ async fn the_only_founder_returns_empty_and_is_not_a_second_cluster() {
     cluster.node(1).kill();
     cluster.node(1).wipe();
 
-    // They reach it in time, however slow the machine is: it joins.
+    // With a long wait before bootstrapping, the other nodes contact node 1 in time and it rejoins.
     let spec = cluster.node(1).spec.clone();
     let config = "[cluster]\nfounding_wait_ms = 600000\n";
     *cluster.node(1) = Node::new(spec.clone(), &format!("1={}", spec.peer), Some(config));
@@ -110,7 +112,7 @@ async fn the_only_founder_returns_empty_and_is_not_a_second_cluster() {
 async fn only_an_operator_gives_the_number_of_a_member_to_another_node() {
     let mut cluster = Cluster::launch("displaced", 3, launch()).await;
     let folder = cluster.folder().join("other");
-    std::fs::create_dir(&folder).expect("the folder can be made");
+    std::fs::create_dir(&folder).expect("the directory can be created");
     let spec = NodeSpec::new(3, &folder);
     let members = format!("1={},3={}", cluster.node(1).spec.peer, spec.peer);
     let mut other = Node::new(spec.clone(), &members, None);
@@ -119,7 +121,7 @@ async fn only_an_operator_gives_the_number_of_a_member_to_another_node() {
     let addresses = format!("--client-address {} --peer-address {}", spec.client, spec.peer);
     let add_node = format!("cluster add-node 3 {addresses}");
     let arguments: Vec<&str> = add_node.split(' ').collect();
-    let refused = kontiki(&cluster, &arguments).output().expect("it starts");
+    let refused = kontiki(&cluster, &arguments).output().expect("the command starts");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("and is running"), "{refused:?}");
     cluster.node(3).kill();
     not_ready(&other, "may still have its data").await;

@@ -1,5 +1,5 @@
-//! Users who want more than they may have: they wait, or are told when to come back, and others
-//! don't notice.
+//! Tests quotas: users over their limit are delayed or get a retry hint, and other users are not
+//! affected.
 
 use std::time::{Duration, Instant};
 
@@ -14,18 +14,18 @@ use crate::command_line::noise;
 
 const PASSWORD: &str = "correct horse";
 const PATIENCE_MS: u64 = 60_000;
-/// `busy` with this password, in Base64.
+/// Basic authentication header for the user `busy` with `PASSWORD`.
 const BUSY: &str = "Basic YnVzeTpjb3JyZWN0IGhvcnNl";
 
-/// A client that tries again for so long.
+/// Returns a client for `user` that retries for `retry_timeout_ms`.
 fn client(cluster: &Cluster, user: &str, retry_timeout_ms: u64) -> Client {
     let options = Options::bootstrap(&[&cluster.addresses()[0].to_string()]);
     let options = Options { retry_timeout_ms, ..options };
     let security = Security::default().password(user, PASSWORD);
-    Client::secured(options, security).expect("it is in order")
+    Client::secured(options, security).expect("the options are valid")
 }
 
-/// A node with `busy`, who has these limits, and `calm`, who has none.
+/// Starts one node with two users: `busy` with `quota`, and `calm` without limits.
 async fn node(name: &str, quota: v1::Quota) -> (Cluster, Scratch) {
     let scratch = Scratch::new("limits");
     let file = scratch.path().join("administrator");
@@ -38,10 +38,10 @@ async fn node(name: &str, quota: v1::Quota) -> (Cluster, Scratch) {
         let roles = vec!["writer".to_owned()];
         let (name, password) = (name.to_owned(), PASSWORD.to_owned());
         let request = v1::CreateUserRequest { name, password, roles, quota };
-        chief.create_user(request).await.expect("it is created");
+        chief.create_user(request).await.expect("the user is created");
     }
     let topic = v1::CreateTopicRequest { topic: "t".to_owned(), ..Default::default() };
-    chief.create_topic(topic).await.expect("it is created");
+    chief.create_topic(topic).await.expect("the topic is created");
     (cluster, scratch)
 }
 
@@ -59,13 +59,14 @@ async fn the_command_line_changes_one_limit_and_keeps_the_others() {
     assert_eq!(users[0].quota, Some(v1::Quota { connections: 3, ..limits }));
 }
 
-/// Asks who they are over a connection of its own.
+/// Calls `WhoAmI` as `busy` over a new connection, and returns that connection.
 async fn ask(cluster: &Cluster) -> Result<tonic::transport::Channel, Status> {
     let address = format!("http://{}", cluster.addresses()[0]);
-    let channel = Endpoint::from_shared(address).unwrap().connect().await.expect("it listens");
+    let channel =
+        Endpoint::from_shared(address).unwrap().connect().await.expect("the node is listening");
     let methods = requests::all();
     let method = methods.iter().find(|method| method.path.ends_with("/WhoAmI"));
-    match call(channel.clone(), method.expect("it is there"), Some(BUSY)).await {
+    match call(channel.clone(), method.expect("WhoAmI is a method"), Some(BUSY)).await {
         Answer::Bytes(_) => Ok(channel),
         Answer::Failed(status) => Err(status),
     }
@@ -84,14 +85,15 @@ async fn too_many_requests_are_done_later_and_those_of_others_at_once() {
         asking.spawn(async move { busy.who_am_i(v1::WhoAmIRequest {}).await });
     }
     for _ in 0..150 {
-        calm.who_am_i(v1::WhoAmIRequest {}).await.expect("they have no limit");
+        calm.who_am_i(v1::WhoAmIRequest {}).await.expect("this user has no limit");
     }
     while let Some(asked) = asking.join_next().await {
-        asked.unwrap().expect("the client comes back when it is told to");
+        asked.unwrap().expect("the client retries throttled requests");
     }
-    // The first fifty are there at once.
+    // The first 50 requests are an immediate burst; the other 100 take two seconds.
     assert!(begun.elapsed() >= Duration::from_secs(2), "{:?}", begun.elapsed());
-    let page = http::get(cluster.nodes[0].spec.http, "/metrics").await.expect("it answers").1;
+    let page =
+        http::get(cluster.nodes[0].spec.http, "/metrics").await.expect("the node responds").1;
     let throttled = page.lines().find(|line| line.contains("outcome=\"throttled\""));
     assert!(throttled.is_some_and(|line| line.contains("who_am_i")), "{throttled:?}");
 }
@@ -100,14 +102,14 @@ async fn too_many_requests_are_done_later_and_those_of_others_at_once() {
 async fn one_connection_too_many_is_told_when_to_come_back() {
     let limits = v1::Quota { connections: 2, ..Default::default() };
     let (cluster, _secrets) = node("connections", limits).await;
-    let first = ask(&cluster).await.expect("there is room");
-    let second = ask(&cluster).await.expect("there is room");
-    let refused = ask(&cluster).await.expect_err("there is none");
+    let first = ask(&cluster).await.expect("the first connection is within the limit");
+    let second = ask(&cluster).await.expect("the second connection is within the limit");
+    let refused = ask(&cluster).await.expect_err("the third connection exceeds the limit");
     assert_eq!(refused.code(), Code::ResourceExhausted);
     assert!(refused.message().contains("busy is at their limit of 2 connections"), "{refused}");
     assert!(refused.message().contains("try again after 1000 ms"), "{refused}");
     drop(first);
-    wait::until("room for another one", || async {
+    wait::until("a connection slot to be released", || async {
         ask(&cluster).await.map(drop).map_err(|status| status.to_string())
     })
     .await;
@@ -120,20 +122,21 @@ async fn too_many_bytes_take_their_time_and_those_of_others_do_not() {
     let (cluster, _secrets) = node("bytes", limits).await;
     let produce = async |user: &str, records: u32| {
         let client = client(&cluster, user, PATIENCE_MS);
-        let producer = client.producer(ProducerOptions::default()).await.expect("they may write");
+        let producer =
+            client.producer(ProducerOptions::default()).await.expect("the user may write");
         let begun = Instant::now();
         for value in noise(records as usize * (32 << 10)).chunks(32 << 10) {
             let sent = producer.send(NewRecord::new("t", value.to_vec())).await;
-            // Flushing tells whether it is stored.
-            drop(sent.expect("there is room"));
+            // The flush below reports whether the record was stored.
+            drop(sent.expect("the producer accepts the record"));
         }
-        producer.flush().await.expect("they are stored");
+        producer.flush().await.expect("the records are stored");
         begun.elapsed()
     };
     // At the limit, 32 MiB would take more than two minutes.
     let calm = tokio::time::timeout(wait::PATIENCE, produce("calm", 1_024));
     let (busy, calm) = tokio::join!(produce("busy", 24), calm);
-    // A second's worth is there at once.
+    // One second of quota is available as a burst; the rest takes two seconds.
     assert!(busy >= Duration::from_secs(2), "768 KiB took {busy:?}");
     calm.expect("a user without a limit is not throttled");
 }

@@ -1,4 +1,4 @@
-//! Clients are told addresses that they can reach.
+//! Tests that each listener advertises its configured address to clients.
 
 use kontiki_it::api::Api;
 use kontiki_it::{Cluster, Launch, ports};

@@ -1,32 +1,31 @@
-//! Clusters of real processes under real faults. Those that a host may be unable to run
-//! are in `../host`.
+//! Integration tests: clusters of real processes under real faults. Tests that need special host
+//! features are in `../host`.
 //!
-//! | module | what it does to a cluster |
+//! | module | scenario |
 //! |---|---|
-//! | `records` | nothing at all: what well-behaved clients see |
-//! | `queues` | nothing, and then kills its nodes while workers work |
-//! | `exchanges` | kills a node while messages are published |
-//! | `subscriptions` | kills its nodes while subscribers read |
-//! | `groups` | kills consumers, and the node that coordinates them |
-//! | `redrives` | kills the nodes that move messages |
-//! | `requests` | nothing: who asks and who replies are on different nodes |
-//! | `survive` | kills, stops and restarts its nodes while it is written to |
-//! | `disk` | loses and damages the disks of its nodes |
-//! | `access` | nothing: it is asked by those who may, and by those who may not |
-//! | `limits` | wants more of it than one user may have |
-//! | `listeners` | nothing: its clients come by two addresses |
-//! | `manual` | nothing: it runs the commands of the manual |
-//! | `membership` | adds and removes nodes under load |
-//! | `health` | kills two of three nodes, and reads what the last one says |
-//! | `healing` | swaps the addresses of its nodes, and uses up their connections |
-//! | `strangers` | sends what a client must not send |
-//! | `backups` | copies it into a store, and another one is what it was |
-//! | `command_line` | a file through it with the binary's own commands |
-//! | `released` | gives it what earlier releases stored |
-//! | `crowd` | opens streams, and reads nothing |
+//! | `records` | producing and fetching without faults |
+//! | `queues` | queue operations, and killing nodes while workers run |
+//! | `exchanges` | killing a node while messages are published |
+//! | `subscriptions` | killing nodes while subscribers read |
+//! | `groups` | killing consumers and their coordinator |
+//! | `redrives` | killing the leader during a redrive |
+//! | `requests` | request/reply with the caller and the worker on different nodes |
+//! | `node_failures` | killing, pausing and restarting nodes during writes |
+//! | `disk` | lost and corrupt disks |
+//! | `access` | authentication and authorization |
+//! | `limits` | users who exceed their quotas |
+//! | `listeners` | clients that connect through different listeners |
+//! | `manual` | the commands in the documentation |
+//! | `membership` | adding and removing nodes under load |
+//! | `health` | the reports of the last node after two of three are killed |
+//! | `self_recovery` | swapped addresses, and too many idle connections |
+//! | `invalid_requests` | invalid and malformed requests |
+//! | `backups` | backing up to S3 and restoring into a new cluster |
+//! | `command_line` | producing and consuming with the command line |
+//! | `released` | data, flags and settings of earlier releases |
+//! | `slow_consumers` | streams that are opened and never read |
 //!
-//! Every one that writes counts the records that it sent, got acknowledged and read, and compares
-//! them one by one.
+//! Tests with background writers compare the sent, acknowledged and read records one by one.
 
 // Every function of this crate is part of a test.
 #![allow(clippy::unwrap_used)]

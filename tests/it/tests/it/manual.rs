@@ -1,4 +1,4 @@
-//! The commands of the manual run as they are written.
+//! Tests that the commands in the documentation run as written.
 //!
 //! Blocks marked `sh` are run, each page on a new cluster. Blocks that need more than a
 //! cluster are marked `console`.
@@ -21,7 +21,7 @@ const PAGES: [&str; 9] = [
     "docs/backup.md",
 ];
 
-/// What stands in the manual for a receipt that was printed before.
+/// The placeholder that the documentation uses for a receipt printed by an earlier command.
 const RECEIPT: &str = "RECEIPT";
 
 fn blocks(page: &str) -> Vec<String> {
@@ -29,14 +29,14 @@ fn blocks(page: &str) -> Vec<String> {
     parts.filter_map(|part| Some(part.split_once("\n```")?.0.to_owned())).collect()
 }
 
-/// The commands up to the next one that needs a receipt, by turns.
+/// Splits a code block into steps, starting a new step at each command that needs a receipt.
 fn steps(block: &str) -> Vec<String> {
     let mut steps = vec![String::new()];
     for line in block.lines() {
         if line.contains(RECEIPT) {
             steps.push(String::new());
         }
-        let step = steps.last_mut().expect("there is one");
+        let step = steps.last_mut().expect("`steps` is not empty");
         step.push_str(line);
         step.push('\n');
     }
@@ -55,7 +55,7 @@ async fn every_command_of_the_manual_works() {
     std::os::unix::fs::symlink(process::binary(), bin.path().join("kontiki")).unwrap();
     let path = format!("{}:{}", bin.path().display(), std::env::var("PATH").unwrap());
     for page in PAGES {
-        let text = std::fs::read_to_string(root.join(page)).expect("the page is there");
+        let text = std::fs::read_to_string(root.join(page)).expect("the page exists");
         let cluster = Cluster::stable("manual").await;
         let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
         let blocks = blocks(&text);
@@ -67,7 +67,7 @@ async fn every_command_of_the_manual_works() {
             shell.args(["60", "bash", "-euo", "pipefail", "-c", &step]);
             shell.current_dir(cluster.folder()).env("PATH", &path);
             shell.env("KONTIKI_BOOTSTRAP", addresses.join(","));
-            let ended = shell.output().expect("bash is there");
+            let ended = shell.output().expect("bash is installed");
             let (output, error) =
                 (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
             assert!(ended.status.success(), "{page}:\n{step}\n{output}\n{error}");

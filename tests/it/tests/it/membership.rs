@@ -1,4 +1,4 @@
-//! Nodes come and go while an idempotent producer writes.
+//! Tests adding and removing nodes while idempotent producers write.
 
 use kontiki_it::api::CallError;
 use kontiki_it::{Cluster, Launch, wait};
@@ -13,24 +13,24 @@ async fn a_node_is_added_and_another_removed() {
     let added = scene.cluster.add_node().await;
     scene.progress().await;
 
-    // The leader of what is written goes, so that its partition moves under load.
+    // Remove the leader of the written partition, so that the partition moves under load.
     let leaving = scene.leader().await;
     let request = v1::RemoveNodeRequest { node_id: leaving };
     let any = scene.cluster.any();
     let answer = any
-        .ask("a removal", |api| async move {
+        .ask("node removal", |api| async move {
             Ok(api.cluster().remove_node(request).await?.into_inner())
         })
         .await;
-    assert!(answer.shards_to_move > 0, "node {leaving} had replicas");
+    assert!(answer.shards_to_move > 0, "node {leaving} must have replicas to move");
     scene.progress().await;
 
-    // Only the other nodes are asked from here on: a removed node stops receiving the catalog.
+    // Query only the other nodes from here on: a removed node stops receiving catalog updates.
     let index = scene.cluster.nodes.iter().position(|node| node.spec.id == leaving).unwrap();
     let mut removed = scene.cluster.nodes.remove(index);
     let gone =
         |node: &v1::NodeDescription| node.node_id == leaving && node.state() != NodeState::Removed;
-    wait::until_within(wait::PATIENCE * 2, "a node without shards", || async {
+    wait::until_within(wait::PATIENCE * 2, "the node to be removed", || async {
         let answer = scene.cluster.describe().await;
         let holds = |shard: &v1::ShardDescription| {
             shard.voters.contains(&leaving) || shard.moving.contains(&leaving)
@@ -45,19 +45,19 @@ async fn a_node_is_added_and_another_removed() {
     let address = removed.spec.client;
     wait::until("the removed node's client port to close", || async {
         match tokio::net::TcpStream::connect(address).await {
-            Ok(_) => Err("it is open".to_owned()),
+            Ok(_) => Err("the port is still open".to_owned()),
             Err(_) => Ok(()),
         }
     })
     .await;
-    // Its disk is not needed any more.
+    // The cluster no longer needs the removed node's data.
     removed.kill();
     scene.progress().await;
 
     let described = scene.cluster.describe().await;
     let replicas = described.nodes.iter().find(|node| node.node_id == added);
-    assert!(replicas.is_some_and(|node| node.replicas > 0), "the new node carries shards");
-    // Every replica that is left has all of it: each leads once.
+    assert!(replicas.is_some_and(|node| node.replicas > 0), "the new node must host replicas");
+    // Make the new node the leader, so that the final check reads from its replica.
     let (shard, _) = scene.cluster.leader(kontiki_it::scene::TOPIC, 0).await;
     scene.cluster.lead(shard, added).await;
     scene.progress().await;
@@ -70,28 +70,28 @@ async fn the_last_three_nodes_stay() {
     let api = scene.cluster.api(1);
     let request = v1::RemoveNodeRequest { node_id: 1 };
     let refused =
-        api.cluster().remove_node(request).await.expect_err("three replicas, three nodes");
+        api.cluster().remove_node(request).await.expect_err("three replicas need three nodes");
     let refused = CallError::from(refused);
     assert_eq!(refused.kind, v1::ErrorKind::Conflict, "{refused}");
     assert!(refused.message.contains("add a node first"), "{refused}");
     let request = v1::RemoveNodeRequest { node_id: 99 };
-    let refused = api.cluster().remove_node(request).await.expect_err("there is no node 99");
+    let refused = api.cluster().remove_node(request).await.expect_err("node 99 does not exist");
     assert_eq!(CallError::from(refused).kind, v1::ErrorKind::NotFound);
-    scene.check("refused removals").await;
+    scene.check("rejected removals").await;
 }
 
-/// As when a platform scales a cluster out and in and out: numbers and disks are used again.
+/// Simulates a platform that scales a cluster out, in and out again, reusing node ids and disks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_removed_comes_back() {
     let config = Some("[cluster]\nrejoin = true\n".to_owned());
     let mut scene = Scene::launch("comes-back", Launch { config, ..Launch::default() }).await;
     let node = scene.cluster.add_node().await;
     let run = |scene: &Scene, arguments: &[&str]| {
-        succeeded(&kontiki(&scene.cluster, arguments).output().expect("it starts"))
+        succeeded(&kontiki(&scene.cluster, arguments).output().expect("the command starts"))
     };
     let healthy = ["cluster", "health", "--nodes", "4", "--wait", "2min"];
     let remove = ["cluster", "remove-node", "--above", "3", "--wait", "2min"];
-    for what in ["its old disk", "an old disk that hasn't heard of it", "an empty disk"] {
+    for what in ["its old disk", "an old disk from before the removal", "an empty disk"] {
         run(&scene, &healthy);
         run(&scene, &["cluster", "rebalance", "--wait", "2min"]);
         scene.progress().await;
@@ -100,10 +100,10 @@ async fn a_node_that_was_removed_comes_back() {
         assert!(has_shards, "before {what}: {described:?}");
         match what {
             "its old disk" => {
-                // A load balancer may lead the command to the node that leaves.
+                // A load balancer may route the command to the node that is being removed.
                 let leaving = format!("--bootstrap={}", scene.cluster.node(node).spec.client);
                 let mut command = std::process::Command::new(kontiki_it::process::binary());
-                succeeded(&command.args(remove).arg(leaving).output().expect("it starts"));
+                succeeded(&command.args(remove).arg(leaving).output().expect("the command starts"));
                 scene.cluster.node(node).terminate().await;
             }
             "an empty disk" => {
@@ -122,5 +122,5 @@ async fn a_node_that_was_removed_comes_back() {
         scene.progress().await;
     }
     run(&scene, &healthy);
-    scene.check("a node removed and back three times").await;
+    scene.check("a node removed and rejoined three times").await;
 }

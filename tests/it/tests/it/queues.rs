@@ -1,5 +1,6 @@
-//! What queues promise: a message is with one consumer at a time, comes again until it is settled,
-//! and never afterwards; through any node, and while nodes die.
+//! Tests the guarantees of queues: a message is leased to one consumer at a time, and is
+//! redelivered until it is settled but never afterwards. They hold through any node and during node
+//! failures.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -11,10 +12,10 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 
 const QUEUE: &str = "jobs";
-/// The longest wait for a message that is expected.
+/// Maximum time to wait for an expected message.
 const WAIT_MS: u32 = 20_000;
 
-/// One client for each node, and one for all of them.
+/// Returns one client per node, and one client for all nodes.
 fn clients(cluster: &Cluster) -> (Vec<Client>, Client) {
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let to = |addresses: &[&str]| Client::new(Options::bootstrap(addresses)).unwrap();
@@ -98,7 +99,8 @@ async fn messages_go_through_any_node_to_one_consumer_at_a_time() {
     assert_eq!((counts.available, counts.leased, counts.sent_total), (0, 2, 2));
 
     assert_eq!(acknowledge(&one, QUEUE, &received[..1]).await, [None]);
-    // The other lease expires. It is shortened only now, so that it outlasts the checks above.
+    // Let the second message's lease expire. It is shortened only now, so that it outlasts the
+    // checks above.
     let (queue, receipts) = (QUEUE.to_owned(), receipts(&received[1..]));
     one.extend(v1::ExtendRequest { queue, receipts, lease_ms: 500 }).await.unwrap();
     let again = receive(&two, QUEUE, 10, WAIT_MS).await;
@@ -126,7 +128,7 @@ async fn messages_go_through_any_node_to_one_consumer_at_a_time() {
     assert_eq!(bodies(&receive(&one, QUEUE, 10, WAIT_MS).await), ["delayed"]);
     assert!(start.elapsed() >= Duration::from_millis(600), "{:?}", start.elapsed());
 
-    // The queue's own lease expires as well.
+    // A lease with the queue's default duration expires too.
     create(&one, "short", &[("lease_ms", "500")]).await;
     send(&one, "short", vec![message("twice")]).await.unwrap();
     for deliveries in [1, 2] {
@@ -139,7 +141,7 @@ async fn what_fails_is_moved_and_what_repeats_is_noticed() {
     let cluster = Cluster::stable("queue-moved").await;
     let (_, client) = clients(&cluster);
     let admin = client.admin();
-    // More than there are shards: some two are on one.
+    // Create more queues than there are shards, so that at least two share a shard.
     let mut by_shard: BTreeMap<u32, Vec<String>> = BTreeMap::new();
     for number in 0..6 {
         let queue = format!("queue-{number}");
@@ -189,16 +191,19 @@ async fn what_fails_is_moved_and_what_repeats_is_noticed() {
         assert_eq!(told["kontiki.dlq.error"], "no answer");
         assert_eq!(told["kontiki.dlq.attempts"].matches("\"class\":\"timeout\"").count(), 2);
         assert_eq!(told["kontiki.dlq.original-id"], first[0].message_id);
-        wait::until("the message leaves", || async {
+        wait::until("the message to be dead-lettered", || async {
             let counts = describe(&admin, &queue).await;
             let left = counts.moving == 0 && counts.moved_total == 1;
             left.then_some(()).ok_or_else(|| format!("{counts:?}"))
         })
         .await;
         assert!(receive(&admin, &queue, 1, 0).await.is_empty());
-        assert!(receive(&admin, &dead, 1, 0).await.is_empty(), "it was moved twice");
+        assert!(
+            receive(&admin, &dead, 1, 0).await.is_empty(),
+            "the message was dead-lettered twice"
+        );
 
-        // It goes back to where it came from, if the filter says so.
+        // A redrive moves the message back to its source queue if it matches the filter.
         let release = v1::ReleaseRequest {
             queue: dead.clone(),
             receipts: receipts(&moved),
@@ -255,7 +260,7 @@ async fn a_stream_has_as_many_messages_as_it_allows_and_gives_back_what_it_leave
         v1::StreamingReceiveRequest { settlements: vec![settlement], ..Default::default() };
     requests.send(settle).await.unwrap();
     let answer = stream.message().await.unwrap().unwrap();
-    assert!(answer.messages.is_empty(), "a message came without credit");
+    assert!(answer.messages.is_empty(), "a message was delivered without credit");
     assert_eq!((answer.results.len(), answer.results[0].error.clone()), (1, None));
     let more = v1::StreamingReceiveRequest { credit: 1, ..Default::default() };
     requests.send(more).await.unwrap();
@@ -283,7 +288,7 @@ async fn what_is_sent_over_a_stream_keeps_its_order_and_what_is_refused_is_alone
         let one = v1::OutgoingMessage { group, ..message(&number.to_string()) };
         sendings.push(sender.send(vec![one]).await.unwrap());
         if number == 200 {
-            // Everything goes on at the next leader, and passes nothing that was sent before.
+            // Sends continue at the new leader without overtaking earlier ones.
             let (shard, leader) = cluster.leader(QUEUE, 0).await;
             cluster.lead(shard, leader % 3 + 1).await;
         }
@@ -373,8 +378,8 @@ async fn what_cannot_be_is_refused_and_loses_nothing() {
     assert_eq!(bodies(&receive(&admin, QUEUE, 9, 0).await), ["b"]);
 }
 
-/// Every message that was sent is worked on, and none after it was acknowledged, while every node
-/// is killed once.
+/// While each node is killed once, every sent message is processed, and none is redelivered after
+/// its acknowledgement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn workers_survive_the_death_of_nodes() {
     const MESSAGES: usize = 600;
@@ -396,7 +401,7 @@ async fn workers_survive_the_death_of_nodes() {
                     *times += 1;
                     *times
                 };
-                // Every seventh fails the first time.
+                // Every seventh message fails on its first delivery.
                 let number: usize = body.parse().unwrap();
                 let fails = number.is_multiple_of(7) && times == 1;
                 async move { if fails { Verdict::Retry } else { Verdict::Acknowledge } }
@@ -404,14 +409,14 @@ async fn workers_survive_the_death_of_nodes() {
             client.work(QUEUE, options, stopped, work).await.unwrap()
         })
     };
-    // One half is sent by calls, the other over a stream that sends again by itself.
+    // Send half of the messages with unary calls, and half over a stream that retries by itself.
     let by_calls = {
         let admin = client.admin();
         tokio::spawn(async move {
             for number in 0..MESSAGES / 2 {
                 let body = number.to_string();
                 let one = v1::OutgoingMessage { deduplication_id: body.clone(), ..message(&body) };
-                // What may have been sent is sent again, under the same id.
+                // After an unknown outcome, retry with the same deduplication id.
                 while let Err(error) = send(&admin, QUEUE, vec![one.clone()]).await {
                     assert_ne!(error.kind, v1::ErrorKind::Invalid, "{error}");
                 }
@@ -443,7 +448,7 @@ async fn workers_survive_the_death_of_nodes() {
     by_calls.await.unwrap();
     by_stream.await.unwrap();
     let admin = client.admin();
-    let counts = wait::until("the queue is empty", || async {
+    let counts = wait::until("the queue to drain", || async {
         let counts = describe(&admin, QUEUE).await;
         let empty = counts.available + counts.leased + counts.scheduled == 0;
         if empty { Ok(counts) } else { Err(format!("{counts:?}")) }
@@ -452,7 +457,7 @@ async fn workers_survive_the_death_of_nodes() {
     stop.send(true).unwrap();
     let summary = worker.await.unwrap();
     assert_eq!(seen.lock().unwrap().len(), MESSAGES, "messages were lost");
-    assert_eq!(counts.sent_total, MESSAGES as u64, "a repeated send was stored twice");
+    assert_eq!(counts.sent_total, MESSAGES as u64, "a retried send was stored twice");
     assert_eq!(counts.acknowledged_total, MESSAGES as u64);
     assert!(summary.acknowledged <= MESSAGES as u64, "{summary:?}");
     assert!(summary.retried > 0, "{summary:?}");

@@ -1,5 +1,5 @@
-//! What the log promises to well-behaved clients: records come back as they went in, in order,
-//! through any node, by call and by stream.
+//! Tests the guarantees of the log for valid requests: records are returned unchanged and in order,
+//! through any node, with unary and streaming calls.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,8 @@ fn numbered(number: u64) -> v1::Record {
     v1::Record { value, timestamp_ms: TIME + i64::try_from(number).unwrap(), ..Default::default() }
 }
 
-/// Null and empty, key and value, headers that repeat, in an order, with and without value.
+/// Returns edge case records: null and empty keys and values, duplicate and valueless headers, and
+/// a large value.
 fn peculiar() -> Vec<v1::Record> {
     let header = |name: &str, value: Option<&'static str>| v1::Header {
         name: name.to_owned(),
@@ -60,7 +61,7 @@ fn peculiar() -> Vec<v1::Record> {
     ]
 }
 
-/// A cluster with the topic, and its nodes.
+/// Starts a cluster with the topic, and returns it with a client for each node.
 async fn scene(name: &str) -> (Cluster, Vec<Api>) {
     let cluster = Cluster::stable(name).await;
     cluster.create_topic(TOPIC, 1).await;
@@ -96,10 +97,10 @@ async fn records_come_back_as_they_went_in() {
         assert_eq!(fetched.next_offset, 25);
         assert_eq!(fetched.high_watermark, 25);
     }
-    // From the middle of a batch.
+    // Fetch from the middle of a batch.
     let fetched = nodes[0].fetch(TOPIC, 0, 7, 0).await.expect("read");
     assert_eq!(fetched.records, expected[7..]);
-    // At the end there is nothing yet, which is no error.
+    // A fetch at the end of the log returns no records and no error.
     let fetched = nodes[0].fetch(TOPIC, 0, 25, 0).await.expect("read");
     assert!(fetched.records.is_empty());
 }
@@ -130,7 +131,7 @@ async fn encoded_batches_are_kept_byte_for_byte() {
     for (number, (got, sent)) in got.iter().zip(&sent).enumerate() {
         let base = u64::from_be_bytes(got[..8].try_into().expect("eight bytes"));
         assert_eq!(base, number as u64 * 50);
-        // Base offset and leader epoch are the node's; all else is the client's.
+        // The node sets the base offset and the leader epoch; all other bytes are unchanged.
         assert_eq!(got[8..12], sent[8..12]);
         assert_eq!(got[16..], sent[16..]);
     }
@@ -147,27 +148,27 @@ async fn any_node_answers_and_says_who_leads() {
             partitions: vec![set(vec![numbered(0)], v1::Compression::None)],
             ..Default::default()
         };
-        let answer = node.log().produce(request).await.expect("answered").into_inner();
+        let answer = node.log().produce(request).await.expect("the call succeeds").into_inner();
         let error = answer.results.into_iter().next().and_then(|result| result.error);
         if node.address.to_string() == address {
-            assert!(error.is_none(), "the leader: {error:?}");
+            assert!(error.is_none(), "the leader rejected the request: {error:?}");
         } else {
-            let error = error.expect("not the leader");
+            let error = error.expect("a follower rejects a leader-only request");
             assert_eq!(error.kind(), ErrorKind::NotLeader);
-            let hint = error.leader.expect("it knows the leader");
+            let hint = error.leader.expect("the error names the leader");
             assert_eq!((hint.node_id, hint.address), (leader, address.clone()));
         }
         node.produce(set(vec![numbered(0)], v1::Compression::None)).await.expect("forwarded");
     }
     let (_, end) = nodes[0].offsets(TOPIC, 0).await.expect("read");
-    assert_eq!(end, 4, "three forwarded, one direct");
+    assert_eq!(end, 4, "expected three writes with default routing and one leader-only write");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_stream_keeps_its_order() {
     const REQUESTS: u64 = 500;
     let (_cluster, nodes) = scene("produce-stream").await;
-    // Not the leader's own connection: order survives forwarding.
+    // Use every node, to check that forwarding to the leader preserves the order.
     for (turn, node) in nodes.iter().enumerate() {
         let start = turn as u64 * REQUESTS;
         let requests = (0..REQUESTS).map(move |number| v1::ProduceRequest {
@@ -179,7 +180,7 @@ async fn one_stream_keeps_its_order() {
         let mut answers = answers.expect("the stream is opened").into_inner();
         let mut offsets = BTreeMap::new();
         while let Some(answer) = answers.next().await {
-            let mut answer = answer.expect("answered");
+            let mut answer = answer.expect("the call succeeds");
             let result = answer.results.remove(0);
             part(result.error).expect("written");
             offsets.insert(answer.correlation_id, result.base_offset);
@@ -214,12 +215,14 @@ async fn a_fetch_waits_and_a_stream_follows() {
         let one = set(vec![numbered(number)], v1::Compression::None);
         nodes[0].produce(one).await.expect("written");
     }
-    let first = waiting.await.expect("no panic").expect("it is answered when there is something");
+    let first =
+        waiting.await.expect("no panic").expect("the long poll returns when records arrive");
     assert_eq!(first.records[0].offset, 0);
     let mut next = 0;
     while next < 100 {
         let message = tokio::time::timeout(wait::PATIENCE, stream.next()).await.expect("in time");
-        let message = message.expect("it goes on").expect("with records");
+        let message =
+            message.expect("the stream stays open").expect("the response is not an error");
         ask.send(credit(message.credit_used)).await.unwrap();
         let Some(partition) = message.partition else { continue };
         part(partition.error).expect("no error");
@@ -231,7 +234,10 @@ async fn a_fetch_waits_and_a_stream_follows() {
     }
     drop(ask);
     let end = tokio::time::timeout(wait::PATIENCE, stream.next()).await.expect("in time");
-    assert!(end.is_none_or(|message| message.is_ok()), "closing one side ends the stream");
+    assert!(
+        end.is_none_or(|message| message.is_ok()),
+        "closing the request side must end the stream without an error"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -248,7 +254,8 @@ async fn offsets_are_found_and_records_deleted() {
             let at = Some(At::TimestampMs(timestamp_ms));
             let query = Query { topic: TOPIC.to_owned(), partition: 0, at };
             let request = v1::ListOffsetsRequest { queries: vec![query], ..Default::default() };
-            let answer = node.log().list_offsets(request).await.expect("answered").into_inner();
+            let answer =
+                node.log().list_offsets(request).await.expect("the call succeeds").into_inner();
             let result = answer.results.into_iter().next().expect("one result");
             part(result.error.clone()).expect("no error");
             result.found.then_some((result.offset, result.timestamp_ms))
@@ -265,16 +272,17 @@ async fn offsets_are_found_and_records_deleted() {
         all: false,
     };
     let request = v1::DeleteRecordsRequest { targets: vec![target] };
-    let answer = nodes[2].log().delete_records(request).await.expect("answered").into_inner();
+    let answer =
+        nodes[2].log().delete_records(request).await.expect("the call succeeds").into_inner();
     assert_eq!(answer.results[0].error, None);
     assert_eq!(answer.results[0].log_start_offset, 13);
-    let below = nodes[0].fetch(TOPIC, 0, 12, 0).await.expect_err("it is deleted");
+    let below = nodes[0].fetch(TOPIC, 0, 12, 0).await.expect_err("offset 12 was deleted");
     assert_eq!(below.kind, ErrorKind::NotFound, "{below}");
-    assert!(below.message.contains("13"), "the valid range is in {below}");
-    let fetched = nodes[0].fetch(TOPIC, 0, 13, 0).await.expect("it is there");
+    assert!(below.message.contains("13"), "the error must include the valid range: {below}");
+    let fetched = nodes[0].fetch(TOPIC, 0, 13, 0).await.expect("offset 13 was not deleted");
     assert_eq!(fetched.records.len(), 17);
     assert_eq!(fetched.records[0].offset, 13);
-    assert_eq!(nodes[0].offsets(TOPIC, 0).await.expect("answered"), (13, 30));
+    assert_eq!(nodes[0].offsets(TOPIC, 0).await.expect("the call succeeds"), (13, 30));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -290,7 +298,7 @@ async fn topics_are_created_changed_and_deleted() {
     };
     let created = topics.create_topic(request).await.expect("created").into_inner();
     assert_eq!(created.partitions, 4);
-    // On another node it can be written to at once.
+    // The new topic is immediately writable through another node.
     for partition in 0..4 {
         let one = set(vec![numbered(1)], v1::Compression::None);
         let one = v1::PartitionRecords { topic: "many".to_owned(), partition, ..one };
@@ -320,9 +328,9 @@ async fn topics_are_created_changed_and_deleted() {
     topics.delete_topic(request).await.expect("deleted");
     let one = set(vec![numbered(1)], v1::Compression::None);
     let gone = nodes[1].produce(v1::PartitionRecords { topic: "many".to_owned(), ..one }).await;
-    let gone: CallError = gone.expect_err("it is deleted");
+    let gone: CallError = gone.expect_err("the topic was deleted");
     assert_eq!(gone.kind, ErrorKind::NotFound, "{gone}");
-    // The name is free, and what it names is empty.
+    // The name can be reused, and the new topic is empty.
     cluster.create_topic("many", 1).await;
     let any = cluster.any();
     let offsets = any.ask("offsets", |api| async move { api.offsets("many", 0).await }).await;
@@ -337,14 +345,15 @@ async fn weaker_acknowledgements_say_so() {
         partitions: vec![set(vec![numbered(0)], v1::Compression::None)],
         ..Default::default()
     };
-    let answer = nodes[0].log().produce(request(v1::Acks::Leader)).await.expect("answered");
+    let answer =
+        nodes[0].log().produce(request(v1::Acks::Leader)).await.expect("the call succeeds");
     let result = answer.into_inner().results.remove(0);
     assert_eq!(result.durability(), v1::Durability::Leader);
-    assert!(!result.offset_known, "the offset is given when it is committed");
-    let answer = nodes[0].log().produce(request(v1::Acks::None)).await.expect("answered");
+    assert!(!result.offset_known, "the offset is assigned only at commit");
+    let answer = nodes[0].log().produce(request(v1::Acks::None)).await.expect("the call succeeds");
     let result = answer.into_inner().results.remove(0);
     assert_eq!(result.durability(), v1::Durability::None);
-    // Nothing happened to the cluster, so both are there soon.
+    // Without failures, both records are committed shortly afterwards.
     wait::until_within(Duration::from_secs(30), "two records", || async {
         match nodes[1].offsets(TOPIC, 0).await {
             Ok((_, 2)) => Ok(()),
@@ -365,7 +374,7 @@ async fn pages_for_operators() {
         }
         let (status, page) = kontiki_it::http::get(node.spec.http, "/metrics").await.unwrap();
         assert_eq!(status, 200);
-        assert!(page.contains("# TYPE kontiki_"), "Prometheus text: {page}");
+        assert!(page.contains("# TYPE kontiki_"), "expected Prometheus text format: {page}");
         let (status, _) = kontiki_it::http::get(node.spec.http, "/nowhere").await.unwrap();
         assert_eq!(status, 404);
     }

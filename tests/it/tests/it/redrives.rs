@@ -1,4 +1,5 @@
-//! Redrives go on while the nodes die that lead their queue, and move everything once.
+//! Tests that a redrive survives the failure of its queue's leader and moves each message exactly
+//! once.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -58,10 +59,13 @@ async fn a_redrive_survives_the_leaders_of_its_queue() {
         let (_, leader) = cluster.leader(DEAD, 0).await;
         cluster.node(leader).kill();
         let moved = last(&admin).await.progress.unwrap().moved;
-        assert!(round > 0 || moved < MESSAGES as u64, "it finished before any leader was killed");
-        wait::until("it goes on", || async {
+        assert!(
+            round > 0 || moved < MESSAGES as u64,
+            "the redrive finished before any leader was killed"
+        );
+        wait::until("the redrive to make progress", || async {
             let task = last(&admin).await;
-            // On a slow machine it may have finished during the previous restart.
+            // On a slow machine the redrive may have finished during the previous restart.
             let further = task.progress.unwrap().moved > moved.min(MESSAGES as u64 - 1);
             further.then_some(()).ok_or_else(|| format!("{task:?}"))
         })
@@ -69,7 +73,7 @@ async fn a_redrive_survives_the_leaders_of_its_queue() {
         cluster.node(leader).start();
         cluster.node(leader).ready().await;
     }
-    let task = wait::until("it is done", || async {
+    let task = wait::until("the redrive to finish", || async {
         let task = last(&admin).await;
         let ended = task.status() != v1::RedriveStatus::Running;
         if ended { Ok(task) } else { Err(format!("{task:?}")) }
@@ -90,7 +94,7 @@ async fn a_redrive_survives_the_leaders_of_its_queue() {
             ..v1::ReceiveRequest::default()
         };
         let received = admin.receive(request).await.unwrap().messages;
-        assert!(!received.is_empty(), "only {got:?} came");
+        assert!(!received.is_empty(), "received only {got:?}");
         for message in received {
             assert_eq!(message.headers, std::slice::from_ref(&again));
             assert!(got.insert(message.body.to_vec()), "{:?} was moved twice", message.body);
@@ -124,7 +128,7 @@ async fn a_redrive_ends_when_it_is_cancelled_or_its_call_ends() {
     assert_eq!(cancelled.status(), v1::RedriveStatus::Cancelling);
     let ended = |number| {
         let admin = one.clone();
-        wait::until("it is cancelled", move || {
+        wait::until("the redrive to be canceled", move || {
             let admin = admin.clone();
             async move {
                 let task = last(&admin).await;
@@ -138,7 +142,7 @@ async fn a_redrive_ends_when_it_is_cancelled_or_its_call_ends() {
     let (begun, mut heard) = tokio::sync::mpsc::channel(1);
     let following = tokio::spawn(async move {
         let first = |step: &v1::RedriveProgress| {
-            // Only the first one is waited for.
+            // Only the first progress update is needed.
             let _ = begun.try_send(step.redrive);
         };
         two.redrive(redrive(1), first).await

@@ -1,5 +1,5 @@
-//! What worked with a released version works with this one: its data opens whole, its commands,
-//! flags and settings are there. `tests/it/released` has a folder for each release.
+//! Tests compatibility with released versions: their data opens intact, and their commands, flags
+//! and settings still exist. `tests/it/released` has a directory for each release.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use serde_json::Value;
 use crate::command_line::kontiki;
 
 const RELEASES: [&str; 2] = ["e62d41a", "2a7ad36"];
-/// Releases whose data is read here. Later data needs clients of Kafka, AMQP and SQS, so
-/// `tests/released/open_data.py` reads it.
+/// Releases whose data is checked here. Later data needs Kafka, AMQP and SQS clients, so
+/// `tests/released/open_data.py` checks it.
 const RELEASES_READ_HERE: [&str; 1] = ["e62d41a"];
 
 fn folder(release: &str) -> PathBuf {
@@ -24,15 +24,15 @@ fn text(release: &str, file: &str) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
-/// A command of a client, and what it answers.
+/// Runs a `kontiki` command against the cluster and returns its standard output.
 fn run(cluster: &Cluster, arguments: &[&str]) -> String {
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let mut command = Command::new(process::binary());
     command.args(arguments).env("KONTIKI_BOOTSTRAP", addresses.join(","));
-    let output = command.output().expect("it starts");
+    let output = command.output().expect("the command starts");
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {error}");
-    String::from_utf8(output.stdout).expect("answers are text")
+    String::from_utf8(output.stdout).expect("the output is UTF-8")
 }
 
 fn json(cluster: &Cluster, arguments: &[&str]) -> Value {
@@ -40,7 +40,7 @@ fn json(cluster: &Cluster, arguments: &[&str]) -> Value {
     serde_json::from_str(&answer).unwrap_or_else(|e| panic!("{arguments:?}: {e}: {answer}"))
 }
 
-/// The values of some names, wherever they are.
+/// Appends a line for each scalar field in `value`, at any depth, whose name is in `names`.
 fn pick(value: &Value, names: &[&str], path: &str, lines: &mut Vec<String>) {
     if let Value::Array(items) = value {
         items.iter().for_each(|item| pick(item, names, path, lines));
@@ -54,7 +54,7 @@ fn pick(value: &Value, names: &[&str], path: &str, lines: &mut Vec<String>) {
     }
 }
 
-/// What a user reads of the stored data, as lines.
+/// Reads the stored data with the command line and returns it as lines for comparison.
 fn read(cluster: &Cluster) -> Vec<String> {
     let mut lines = Vec::new();
     for topic in ["letters", "zipped"] {
@@ -63,7 +63,8 @@ fn read(cluster: &Cluster) -> Vec<String> {
         for line in run(cluster, &consume).lines() {
             let record: Value = serde_json::from_str(line).expect("a record is JSON");
             let number = |name: &str| record[name].as_u64().expect("a number");
-            let headers = serde_json::to_string(&record["headers"]).expect("it was JSON");
+            let headers =
+                serde_json::to_string(&record["headers"]).expect("a JSON value is serializable");
             let (key, value, time) = (&record["key"], &record["value"], &record["timestamp_ms"]);
             let shown = format!("{key} {value} {headers} {time}");
             records.push((number("partition"), number("offset"), shown));
@@ -74,7 +75,7 @@ fn read(cluster: &Cluster) -> Vec<String> {
     let file = cluster.folder().join("file");
     let path = file.display().to_string();
     run(cluster, &["consume", "files", "--from", "earliest", "--until-end", "-o", &path]);
-    let bytes = std::fs::read(&file).expect("it was written");
+    let bytes = std::fs::read(&file).expect("the consumer wrote the file");
     lines.push(format!("files: {} bytes, {:08x}", bytes.len(), crc32c::crc32c(&bytes)));
 
     let stored = ["available", "leased", "scheduled", "bytes"];
@@ -104,9 +105,10 @@ async fn what_was_stored_is_read_as_before() {
         let data = Some(folder(release).join("data.tar.gz"));
         let cluster = Cluster::launch("released", 3, Launch { data, ..Launch::default() }).await;
         let read = read(&cluster).join("\n") + "\n";
-        // For a new release: run this test with its binary, and say where the lines shall go.
+        // To record a new release, run this test with its binary and set this variable to the
+        // output path.
         if let Some(path) = std::env::var_os("KONTIKI_RELEASED_WRITE") {
-            std::fs::write(path, &read).expect("it can be written");
+            std::fs::write(path, &read).expect("the output file can be written");
             return;
         }
         let expected = text(release, "read.txt");
@@ -114,10 +116,10 @@ async fn what_was_stored_is_read_as_before() {
             assert_eq!(now, then, "{release}");
         }
         assert_eq!(read.lines().count(), expected.lines().count(), "{release}");
-        // A receipt that its consumer still has.
+        // A receipt issued by the old release must still be valid.
         let receipt = text(release, "receipt");
         run(&cluster, &["queue", "ack", "held", receipt.trim(), "--even-if-ended"]);
-        // And it goes on from there.
+        // The cluster must accept new writes.
         run(&cluster, &["queue", "send", "jobs", "one more"]);
     }
 }
@@ -131,22 +133,23 @@ async fn the_journal_waits_until_no_node_can_go_back_to_a_release_without_one() 
             run(&cluster, &["queue", "send", "jobs", "small"]);
         }
         let paths = cluster.nodes.iter().map(|node| node.spec.data.join("rows/wal.journal"));
-        let journals = paths.map(|path| std::fs::read(path).expect("it is there"));
+        let journals = paths.map(|path| std::fs::read(path).expect("the journal file exists"));
         journals.filter(|bytes| bytes.iter().any(|byte| *byte != 0)).count()
     };
     assert_eq!(in_use(), 0);
     wait::until("journals in use", || async {
-        // It is refused until all nodes have announced their release.
+        // The command is rejected until all nodes have announced their release.
         let raised = kontiki(&cluster, &["cluster", "raise-feature-level"]).output();
         if in_use() == 3 { Ok(()) } else { Err(format!("{raised:?}")) }
     })
     .await;
 }
 
-/// Every command, argument and flag below a command, a line each.
+/// Collects one line for each subcommand, argument and flag under the command `path`, from its help
+/// text.
 fn offered(path: &[&str], lines: &mut BTreeSet<String>) {
     let output = Command::new(process::binary()).args(path).arg("--help").output();
-    let help = String::from_utf8(output.expect("it starts").stdout).expect("help is text");
+    let help = String::from_utf8(output.expect("the command starts").stdout).expect("help is text");
     let name = if path.is_empty() { "-".to_owned() } else { path.join(" ") };
     let mut part = "";
     let mut commands = Vec::new();
@@ -161,7 +164,7 @@ fn offered(path: &[&str], lines: &mut BTreeSet<String>) {
             "Commands:" if indent == 2 && word != "help" => commands.push(word.to_owned()),
             "Arguments:" if indent == 2 && first.starts_with(['<', '[']) => {
                 lines.insert(format!("{name} {word}"));
-                // What may be left out, or repeated, can be given once all the same.
+                // An optional or repeatable argument can also be given exactly once.
                 let bare = word.trim_end_matches("...").trim_matches(['<', '>', '[', ']']);
                 lines.insert(format!("{name} <{bare}>"));
             }
@@ -186,7 +189,10 @@ fn every_command_and_flag_is_still_there() {
         let flags = text(release, "flags.txt");
         let missing: Vec<&str> =
             flags.lines().filter(|line| !offered_now.contains(*line)).collect();
-        assert!(missing.is_empty(), "{release} had these as well: {missing:#?}");
+        assert!(
+            missing.is_empty(),
+            "commands or flags of release {release} are missing: {missing:#?}"
+        );
     }
 }
 
@@ -196,7 +202,7 @@ fn every_setting_is_still_taken() {
         let config = folder(release).join("config.toml");
         let check = ["config", "check", "--skip-files", "--set", "node.id=1", "--config"];
         let output = Command::new(process::binary()).args(check).arg(&config).output();
-        let output = output.expect("it starts");
+        let output = output.expect("the command starts");
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{release}: {error}");
     }

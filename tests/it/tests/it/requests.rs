@@ -1,5 +1,4 @@
-//! Requests and replies through real processes: who asks, who replies, and the queue's leader are
-//! on different nodes.
+//! Tests request/reply with the caller, the worker and the queue's leader on different nodes.
 
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use tokio::sync::watch;
 
 const QUEUE: &str = "questions";
 
-/// A client that knows one node only.
+/// Returns a client that bootstraps from one node only.
 fn client(cluster: &Cluster, node: usize) -> Client {
     let address = cluster.addresses()[node - 1].to_string();
     Client::new(Options::bootstrap(&[&address])).unwrap()
@@ -46,7 +45,7 @@ async fn replies_find_the_node_on_which_their_caller_waits() {
             client.work(QUEUE, options, stopped, work).await.unwrap()
         })
     };
-    // From each node, the queue's leader among them.
+    // Send requests through every node, including the queue's leader.
     for number in 0..30_usize {
         let asked = nodes[number % 3].request(question(&number.to_string(), 20_000)).await;
         let answer = asked.unwrap();
@@ -76,7 +75,7 @@ async fn what_is_not_answered_in_time_is_over() {
     };
     tokio::time::sleep(Duration::from_secs(1)).await;
     let left = two.admin().receive(receive(QUEUE, 0)).await.unwrap().messages;
-    assert!(left.is_empty(), "a request was delivered after its caller had gone");
+    assert!(left.is_empty(), "a request was delivered after it had timed out");
 
     // The request must be received before it expires.
     let asking = {
@@ -89,7 +88,7 @@ async fn what_is_not_answered_in_time_is_over() {
     let error = two.respond(&received[0], Response::new("late")).await.unwrap_err();
     assert_eq!((error.kind, error.code), (v1::ErrorKind::NotFound, 1042), "{error}");
 
-    // Whoever wants to have the reply later says a queue.
+    // To receive the reply asynchronously, the caller names a reply queue.
     let header = |name: &str, value: &str| v1::Header {
         name: name.to_owned(),
         value: Some(value.to_owned().into()),

@@ -1,5 +1,5 @@
-//! Requests that break a rule. Each gets an error of the right kind whose message names what is
-//! wrong; the nodes stay up, and a producer that writes all the while does not notice.
+//! Tests invalid requests. Each must get an error of the right kind that names the problem, while
+//! the nodes stay up and concurrent producers are unaffected.
 
 use std::future::Future;
 
@@ -15,20 +15,21 @@ use kontiki_it::scene::Scene;
 
 const TOPIC: &str = "victim";
 
-/// Runs a part of the bad input against a cluster that is written to.
+/// Runs a scenario of invalid requests against a cluster with running writers, then checks the
+/// nodes and the written records.
 async fn against<F: Future<Output = ()>>(name: &str, attack: impl FnOnce(Api) -> F) {
     let mut scene = Scene::on(Cluster::stable(name).await).await;
     scene.cluster.create_topic(TOPIC, 1).await;
     attack(scene.cluster.api(1)).await;
     scene.progress().await;
     for node in &mut scene.cluster.nodes {
-        assert!(node.is_running(), "node {} has lived through it", node.spec.id);
+        assert!(node.is_running(), "node {} exited", node.spec.id);
         node.ready().await;
     }
     scene.check(name).await;
 }
 
-/// Requires a failure of this kind whose message holds these words.
+/// Asserts that a call failed with `kind` and that its message contains all `words`.
 #[track_caller]
 fn refused<T: std::fmt::Debug>(
     what: &str,
@@ -37,7 +38,7 @@ fn refused<T: std::fmt::Debug>(
     words: &[&str],
 ) {
     let error: CallError = match answer {
-        Ok(answer) => panic!("{what} is accepted: {answer:?}"),
+        Ok(answer) => panic!("{what} was accepted: {answer:?}"),
         Err(error) => error.into(),
     };
     assert_eq!(error.kind, kind, "{what}: {error}");
@@ -76,15 +77,15 @@ async fn names_and_settings() {
             refused(&format!("{name}={value}"), answer, ErrorKind::Invalid, &[name]);
         }
         let answer = topics.create_topic(create(TOPIC, 1, &[])).await;
-        refused("a topic that is there", answer, ErrorKind::Exists, &[TOPIC]);
+        refused("an existing topic", answer, ErrorKind::Exists, &[TOPIC]);
         let nowhere = "nowhere".to_owned();
         let answer = topics.delete_topic(v1::DeleteTopicRequest { topic: nowhere.clone() }).await;
-        refused("deleting what isn't there", answer, ErrorKind::NotFound, &["nowhere"]);
+        refused("deleting a missing topic", answer, ErrorKind::NotFound, &["nowhere"]);
         let answer = topics.describe_topic(v1::DescribeTopicRequest { topic: nowhere }).await;
-        refused("describing what isn't there", answer, ErrorKind::NotFound, &["nowhere"]);
+        refused("describing a missing topic", answer, ErrorKind::NotFound, &["nowhere"]);
         let fewer = v1::AddPartitionsRequest { topic: TOPIC.to_owned(), partitions: 1 };
         let answer = topics.add_partitions(fewer).await;
-        refused("no more partitions than before", answer, ErrorKind::Invalid, &["partitions"]);
+        refused("an unchanged partition count", answer, ErrorKind::Invalid, &["partitions"]);
     })
     .await;
 }
@@ -128,7 +129,8 @@ async fn produce_requests() {
         let answer = api.log().produce(request(1, 300_001)).await;
         refused("a timeout of 5 minutes", answer, ErrorKind::Invalid, &["timeout_ms"]);
 
-        // The largest message that a node takes is refused by gRPC itself, before it is read.
+        // A request above the maximum message size is rejected by gRPC itself, before it is
+        // decoded.
         let answer = api.produce(to(TOPIC, 0, set(vec![record(120 << 20)], None))).await;
         let refused = answer.expect_err("120 MiB");
         assert_eq!(refused.kind, ErrorKind::Unspecified, "{refused}");
@@ -136,7 +138,7 @@ async fn produce_requests() {
     .await;
 }
 
-/// A sound batch with one record of this many bytes.
+/// Returns a valid batch with one record whose value has `bytes` bytes.
 fn batch(bytes: usize, compression: Compression) -> Vec<u8> {
     let limits = Limits { decompressed_bytes_max: 1 << 30, ..Limits::default() };
     let mut builder = BatchBuilder::new(limits);
@@ -145,7 +147,7 @@ fn batch(bytes: usize, compression: Compression) -> Vec<u8> {
     batch.into_bytes().to_vec()
 }
 
-/// Changes a batch and makes its checksum fit again.
+/// Applies `change` to a batch and recomputes its checksum.
 fn resealed(change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut bytes = batch(100, Compression::None);
     change(&mut bytes);
@@ -159,7 +161,7 @@ async fn encoded_batches() {
     against("encoded-batches", |api| async move {
         let send = |bytes: Vec<u8>| api.produce(to(TOPIC, 0, Data::Batch(bytes.into())));
         let sound = send(batch(100, Compression::Zstd)).await;
-        assert_eq!(sound.expect("a sound batch is taken").base_offset, 0);
+        assert_eq!(sound.expect("a valid batch is accepted").base_offset, 0);
 
         let mut damaged = batch(100, Compression::None);
         damaged[80] ^= 1;
@@ -183,12 +185,13 @@ async fn encoded_batches() {
         refused("a transaction", send(transactional).await, ErrorKind::Invalid, &[]);
         for compression in [Compression::Zstd, Compression::Gzip, Compression::Lz4] {
             let bomb = batch(200 << 20, compression);
-            let what = format!("a bomb of {} bytes, {compression}", bomb.len());
+            let what = format!("a decompression bomb of {} bytes, {compression}", bomb.len());
             refused(&what, send(bomb).await, ErrorKind::Invalid, &["max"]);
         }
-        // The sound one is years old: retention may have removed it by now.
-        let (_, end) = api.offsets(TOPIC, 0).await.expect("it is there");
-        assert_eq!(end, 1, "nothing of that was stored");
+        // Check only the end offset: retention may already have removed the valid batch, whose
+        // timestamp is years old.
+        let (_, end) = api.offsets(TOPIC, 0).await.expect("the topic exists");
+        assert_eq!(end, 1, "no invalid batch may be stored");
     })
     .await;
 }
@@ -207,11 +210,11 @@ async fn producer_epochs_and_sequences() {
             api.produce(to(TOPIC, 0, set(vec![record(1), record(2)], Some(sequence(epoch, base)))))
         };
         let early = send(first.producer_epoch, 5).await;
-        refused("a producer that begins at 5", early, ErrorKind::Conflict, &["producer"]);
+        refused("a first sequence number of 5", early, ErrorKind::Conflict, &["producer"]);
         let stored = send(first.producer_epoch, 0).await.expect("in order");
         assert!(!stored.duplicate);
         let again = send(first.producer_epoch, 0).await.expect("a retry");
-        assert!(again.duplicate, "the same batch is recognised");
+        assert!(again.duplicate, "the retried batch must be detected as a duplicate");
         assert_eq!(again.base_offset, stored.base_offset);
         let gap = send(first.producer_epoch, 7).await;
         refused("a gap", gap, ErrorKind::Conflict, &["sequence"]);
@@ -225,8 +228,8 @@ async fn producer_epochs_and_sequences() {
         let stale = send(first.producer_epoch, 2).await;
         refused("a stale epoch", stale, ErrorKind::Fenced, &["epoch"]);
 
-        let (_, end) = api.offsets(TOPIC, 0).await.expect("it is there");
-        assert_eq!(end, 4, "two batches of two records, each once");
+        let (_, end) = api.offsets(TOPIC, 0).await.expect("the topic exists");
+        assert_eq!(end, 4, "expected two batches of two records, each stored once");
     })
     .await;
 }
@@ -253,9 +256,10 @@ async fn offsets_and_fetches() {
             ..Default::default()
         };
         let request = v1::DeleteRecordsRequest { targets: vec![target] };
-        let mut answer = api.log().delete_records(request).await.expect("answered").into_inner();
+        let mut answer =
+            api.log().delete_records(request).await.expect("the call succeeds").into_inner();
         let result = part(answer.results.remove(0).error);
-        refused("deleting what isn't written", result, ErrorKind::Invalid, &["offset"]);
+        refused("deleting beyond the end", result, ErrorKind::Invalid, &["offset"]);
     })
     .await;
 }
@@ -266,16 +270,16 @@ async fn bytes_that_are_no_requests() {
     let specs: Vec<_> = scene.cluster.nodes.iter().map(|node| node.spec.clone()).collect();
     let garbage: Vec<Vec<u8>> = vec![
         b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(),
-        // A TLS hello, and its like.
+        // The start of a TLS ClientHello.
         [&[0x16, 3, 1, 2, 0, 1][..], &[0; 300]].concat(),
         vec![0xff; 64 << 10],
-        // The preface of HTTP/2, then a frame that claims 16 MiB.
+        // The HTTP/2 preface, then a frame header that claims 16 MiB.
         [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &[0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 1]].concat(),
     ];
     for spec in &specs {
         for address in [spec.client, spec.peer, spec.http] {
             for bytes in &garbage {
-                let mut stream = TcpStream::connect(address).await.expect("it listens");
+                let mut stream = TcpStream::connect(address).await.expect("the node is listening");
                 let _ = stream.write_all(bytes).await;
                 let _ = stream.shutdown().await;
                 let mut answer = [0; 1_024];
@@ -286,7 +290,7 @@ async fn bytes_that_are_no_requests() {
     }
     scene.progress().await;
     for node in &mut scene.cluster.nodes {
-        assert!(node.is_running(), "node {} has lived through it", node.spec.id);
+        assert!(node.is_running(), "node {} exited", node.spec.id);
     }
-    scene.check("bytes that are no requests").await;
+    scene.check("malformed bytes").await;
 }

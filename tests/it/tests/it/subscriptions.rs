@@ -1,5 +1,6 @@
-//! What subscriptions promise: every record that matches comes, through any node, while nodes die;
-//! a durable one goes on where it was acknowledged, with one consumer at a time.
+//! Tests the guarantees of subscriptions: every matching record is delivered, through any node and
+//! during node failures. A durable subscription resumes at its acknowledged position and has one
+//! consumer at a time.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -14,7 +15,7 @@ use tokio::task::JoinHandle;
 use v1::content_filter::Filter;
 use v1::start_at::At;
 
-/// A client that begins with this node, and one for each.
+/// Returns one client per node, each with that node first in its bootstrap list.
 fn clients(cluster: &Cluster) -> Vec<Client> {
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let from = |first: usize| {
@@ -33,7 +34,8 @@ async fn topics(client: &Client, names: &[&str]) {
     }
 }
 
-/// Writes numbers to topics by turns; every third is red.
+/// Produces the numbers to the topics in round-robin order. Every third record has the header
+/// `color: red`.
 async fn write(client: &Client, topics: &[&str], numbers: std::ops::Range<u64>) {
     let producer = client.producer(ProducerOptions::default()).await.unwrap();
     for number in numbers {
@@ -46,8 +48,9 @@ async fn write(client: &Client, topics: &[&str], numbers: std::ops::Range<u64>) 
     producer.close().await.unwrap();
 }
 
-/// Like [`write`], in the background, while the caller kills a node. The last numbers, some for
-/// each partition, wait for the signal: only a stream to a live node can deliver them.
+/// Like [`write`], but in the background while the caller kills a node. The last numbers, some for
+/// each partition, are held back until the returned sender fires, so that only a stream to a live
+/// node can deliver them.
 fn write_across_kill(
     client: &Client,
     topics: &'static [&str],
@@ -63,15 +66,16 @@ fn write_across_kill(
     (killed, writer)
 }
 
-/// How often each number has come.
+/// The number of deliveries of each number.
 type Counts = BTreeMap<u64, u32>;
 
-/// Takes records until all numbers below `until` that are `wanted` have come.
+/// Receives and acknowledges records until every number in `wanted` has been delivered.
 async fn take(subscription: &mut Subscription, counts: &mut Counts, wanted: &[u64]) {
     while wanted.iter().any(|number| !counts.contains_key(number)) {
         let next = tokio::time::timeout(wait::PATIENCE, subscription.next()).await;
         let missing = wanted.iter().find(|number| !counts.contains_key(number));
-        let published = next.unwrap_or_else(|_| panic!("{missing:?} doesn't come")).unwrap();
+        let published =
+            next.unwrap_or_else(|_| panic!("timed out waiting for {missing:?}")).unwrap();
         for record in &published.records {
             let value = String::from_utf8(record.value.clone().unwrap().to_vec()).unwrap();
             *counts.entry(value.parse().unwrap()).or_default() += 1;
@@ -105,7 +109,7 @@ async fn an_open_subscription_survives_the_nodes_and_misses_nothing() {
     for round in 0..3_u32 {
         let from = u64::from(round) * 200;
         let (_, leader) = cluster.leader("events.a", 0).await;
-        // Once the leader, and in the end every node.
+        // Kill the leader in the first round, then nodes 1 and 2.
         let victim = if round == 0 { leader } else { round };
         let (killed, writer) = write_across_kill(&clients[0], names, from..from + 200);
         let is_wanted =
@@ -119,10 +123,10 @@ async fn an_open_subscription_survives_the_nodes_and_misses_nothing() {
         cluster.node(victim).start();
         cluster.node(victim).ready().await;
     }
-    // Where it was is known to the client, so nothing comes twice.
+    // The client tracks its position, so no record is delivered twice.
     assert!(counts.values().all(|count| *count == 1), "{counts:?}");
     assert!(counts.keys().all(|n| n % 3 == 0 && n % 4 != 2), "{counts:?}");
-    let open = wait::until("the open subscription", || async {
+    let open = wait::until("the ephemeral subscription to be listed", || async {
         let open = list(&clients[2]).await.ephemeral;
         if open.len() == 1 { Ok(open) } else { Err(format!("{open:?}")) }
     })
@@ -152,7 +156,7 @@ async fn a_durable_subscription_goes_on_where_it_was_acknowledged() {
     let all: Vec<u64> = (0..20).collect();
     take(&mut subscription, &mut counts, &all).await;
 
-    // One at a time, and every node knows who.
+    // Only one consumer may be attached, and the other nodes know which node it uses.
     let node = list(&clients[1]).await.durable[0].attached.clone().unwrap().node_id;
     let refused = clients[1].subscribe(named()).await.unwrap_err();
     assert_eq!((refused.kind, refused.code), (v1::ErrorKind::Conflict, 1026));
@@ -162,7 +166,8 @@ async fn a_durable_subscription_goes_on_where_it_was_acknowledged() {
     assert_eq!((listed.lag, listed.partitions.len()), (0, 4), "{listed:?}");
     assert_eq!(listed.attached, None);
 
-    // Its node dies: another one takes over what was not acknowledged, and nothing is missing.
+    // Kill the consumer's node: another node resumes at the acknowledged position, and no record is
+    // missed.
     let mut subscription = clients[1].subscribe(named()).await.unwrap();
     let (killed, writer) = write_across_kill(&clients[0], names, 20..220);
     let all: Vec<u64> = (0..220).collect();
@@ -177,7 +182,7 @@ async fn a_durable_subscription_goes_on_where_it_was_acknowledged() {
     cluster.node(node).start();
     cluster.node(node).ready().await;
 
-    // Replay.
+    // Replay from the earliest record.
     let from = Some(At::Earliest(true));
     let replay = SubscribeOptions { reset: true, from, ..named() };
     let mut subscription = clients[2].subscribe(replay).await.unwrap();
@@ -204,7 +209,7 @@ async fn the_command_line_subscribes() {
     let run = |arguments: &[&str]| {
         let mut command = Command::new(process::binary());
         command.args(arguments).env("KONTIKI_BOOTSTRAP", addresses.join(","));
-        let output = command.output().expect("it starts");
+        let output = command.output().expect("the command starts");
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         (output.status.code(), text, error)

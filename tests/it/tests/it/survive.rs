@@ -1,4 +1,4 @@
-//! Nodes die, stand still and come back while an idempotent producer writes.
+//! Tests killing, pausing and restarting nodes while idempotent producers write.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ async fn follower_is_killed() {
 async fn all_are_killed_at_once() {
     let mut scene = Scene::set("all-killed").await;
     for _ in 0..3 {
-        // Signals first, so that none of them sees another one go.
+        // Signal all nodes first, so that none of them observes another's failure.
         for node in &scene.cluster.nodes {
             node.signal(Signal::KILL);
         }
@@ -59,16 +59,16 @@ async fn leader_stands_still_and_comes_back() {
     let (shard, leader) = scene.cluster.leader(TOPIC, 0).await;
     scene.cluster.node(leader).signal(Signal::STOP);
     let stopped = tokio::time::Instant::now();
-    // The others go on without it.
+    // The other nodes continue without the paused leader.
     scene.progress().await;
     tokio::time::sleep_until(stopped + Duration::from_secs(10)).await;
     scene.cluster.node(leader).signal(Signal::CONT);
     scene.progress().await;
     scene.cluster.node(leader).ready().await;
-    // What the returned node leads from now on is what the others wrote meanwhile.
+    // Make the resumed node the leader again: it must have the records written while it was paused.
     scene.cluster.lead(shard, leader).await;
     scene.progress().await;
-    scene.check("leader stopped for 10 s").await;
+    scene.check("leader paused for 10 s").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -76,10 +76,10 @@ async fn nodes_are_restarted_twenty_times() {
     let mut scene = Scene::set("restarts").await;
     for turn in 0..20_u32 {
         let id = turn % 3 + 1;
-        // By turns as an operator would, and as a power cut would.
+        // Alternate between a graceful shutdown and a crash.
         if turn % 2 == 0 {
             let status = scene.cluster.node(id).terminate().await;
-            assert!(status.success(), "node {id} was asked to stop and ended with {status}");
+            assert!(status.success(), "node {id} exited with {status} after SIGTERM");
         } else {
             scene.cluster.node(id).kill();
         }

@@ -1,4 +1,4 @@
-//! Clients of AMQP, the same for RabbitMQ and for ours: quorum queues, publisher confirms.
+//! AMQP clients, used for both RabbitMQ and Kontiki, with quorum queues and publisher confirms.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,27 +16,27 @@ use lapin::{BasicProperties, Channel, Connection, ConnectionProperties};
 use super::{Kind, Producer, Purpose, RECEIVE_WAIT, Reader, System, Worker, gather, stamp};
 use crate::peers::children::Children;
 
-/// Records that a reader is sent before it has asked for more, at most.
+/// Prefetch count of a reader.
 const READ_AHEAD: u16 = 2_000;
-/// A message that survives a restart.
+/// The AMQP delivery mode of persistent messages.
 const PERSISTENT: u8 = 2;
 
-/// Nodes that speak AMQP, by their places from 0.
+/// A cluster of AMQP nodes, indexed from 0.
 pub trait Nodes {
-    /// Their processes.
+    /// Returns the nodes' processes.
     fn processes(&self) -> &Children;
-    /// Where each one listens.
+    /// Returns the AMQP port of each node.
     fn amqp_ports(&self) -> &[u16];
-    /// Which one leads a queue that was declared at the first.
+    /// Returns the index of the leader of a queue that was declared at node 0.
     async fn leader(&self, queue: &str) -> anyhow::Result<usize>;
-    /// SIGKILL to one.
+    /// Kills a node with SIGKILL.
     fn kill(&mut self, index: usize) -> anyhow::Result<()>;
 }
 
-/// A cluster, seen from these clients.
+/// A cluster accessed through AMQP.
 pub struct Amqp<N> {
     nodes: N,
-    /// It keeps its connection, as channels do.
+    /// The channel for declaring and deleting queues. It keeps its connection open.
     admin: Channel,
 }
 
@@ -47,7 +47,8 @@ impl<N: Nodes> Amqp<N> {
         Ok(Self { nodes, admin })
     }
 
-    /// A connection to the leader of a queue, or to the node so many places behind it.
+    /// Connects to the node whose index is `offset` after that of the queue's leader; 0 is the
+    /// leader.
     async fn connection(&self, queue: &str, behind: usize) -> anyhow::Result<Connection> {
         let ports = self.nodes.amqp_ports();
         connect(ports[(self.nodes.leader(queue).await? + behind) % ports.len()]).await
@@ -147,7 +148,7 @@ impl<N: Nodes> System for Amqp<N> {
     }
 }
 
-/// Publishes to a queue, on a channel that confirms.
+/// Publishes to a queue on a channel in confirm mode.
 pub struct Publisher {
     channel: Arc<Channel>,
     queue: ShortString,
@@ -155,7 +156,7 @@ pub struct Publisher {
 
 impl Producer for Publisher {
     type Confirm = BoxFuture<'static, anyhow::Result<()>>;
-    // A queue's client in the node repeats what the new leader doesn't know.
+    // The queue client inside the broker resends unconfirmed messages to the new leader.
     const ATTEMPT: Duration = Duration::from_secs(5);
 
     async fn send(&self, body: Bytes) -> anyhow::Result<Self::Confirm> {
@@ -165,11 +166,14 @@ impl Producer for Publisher {
         let (channel, queue) = (Arc::clone(&self.channel), self.queue.clone());
         let mut confirm = Box::pin(async move {
             let written = channel.basic_publish(exchange, queue, options, &body, properties);
-            anyhow::ensure!(written.await?.await?.is_ack(), "a message was refused");
+            anyhow::ensure!(
+                written.await?.await?.is_ack(),
+                "broker rejected a message (basic.nack)"
+            );
             Ok(())
         });
-        // The first poll queues the message. Waiting until the client's thread has written each one
-        // would measure that hand-over, with far fewer unconfirmed than were asked for.
+        // The first poll queues the message. Waiting for the client's I/O thread to write each
+        // message would measure that handoff, and keep far fewer messages in flight than requested.
         Ok(match confirm.as_mut().now_or_never() {
             Some(done) => std::future::ready(done).boxed(),
             None => confirm,
@@ -186,7 +190,7 @@ pub struct Deliveries {
     channel: Channel,
     consumer: lapin::Consumer,
     batch: usize,
-    /// The last delivery that was received: acknowledging it acknowledges all before it.
+    /// The tag of the last received delivery. Acknowledging it also acknowledges all earlier ones.
     last: Option<u64>,
 }
 

@@ -20,26 +20,27 @@ use crate::peers::args::Ground;
 use crate::peers::children::Children;
 use crate::peers::config::{self, Ports};
 
-/// The consumer of a queue that its workers share.
+/// Name of the durable consumer that a queue's workers share.
 const WORKERS: &str = "workers";
-/// Publishes without an acknowledgement, at most: above every window that is measured.
+/// Maximum number of unacknowledged publishes. Larger than any measured `--in-flight` value.
 const UNACKNOWLEDGED_MAX: usize = 100_000;
-/// Messages that workers together hold, at most: its default of 1,000 would stop them.
+/// Maximum number of unacknowledged messages across all workers. The NATS default of 1,000 would
+/// throttle them.
 const HELD_MAX: i64 = 100_000;
-/// Records that a reader is sent before it has asked for more, at most.
+/// Number of records that a reader prefetches.
 const READ_AHEAD: usize = 2_000;
 
-/// A cluster of NATS.
+/// A NATS cluster.
 pub struct Nats {
     children: Children,
     ports: Vec<Ports>,
     admin: jetstream::Context,
-    /// The node that leads what was created last.
+    /// Index of the node that leads the most recently created stream.
     leader: usize,
 }
 
 impl Nats {
-    /// Starts nodes and waits until a stream can be made.
+    /// Starts the nodes and waits until a stream can be created.
     pub async fn start(ground: &Ground, server: &Path, sync_always: bool) -> anyhow::Result<Self> {
         let mut children = Children::in_folder(&ground.dir, "nats")?;
         let numbers = free_ports(2 * ground.nodes as usize)?;
@@ -59,24 +60,27 @@ impl Nats {
             children.check()?;
             match connect(ports[0]).await {
                 Ok(client) => break context(client),
-                Err(error) => anyhow::ensure!(begun.elapsed() < PATIENCE, "not ready: {error}"),
+                Err(error) => anyhow::ensure!(
+                    begun.elapsed() < PATIENCE,
+                    "failed to connect to NATS: {error}"
+                ),
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         };
         let mut nats = Self { children, ports, admin, leader: 0 };
         while let Err(error) = nats.create("ready", Kind::Log).await {
             nats.children.check()?;
-            anyhow::ensure!(begun.elapsed() < PATIENCE, "its cluster is not ready: {error}");
+            anyhow::ensure!(begun.elapsed() < PATIENCE, "NATS cluster is not ready: {error}");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         nats.delete("ready", Kind::Log).await?;
         Ok(nats)
     }
 
-    /// The leader of a stream, and whether all its replicas are current.
+    /// Returns the leader of a stream, and whether all its replicas are up to date.
     async fn leader(&self, name: &str) -> anyhow::Result<Option<(usize, bool)>> {
         let mut stream = self.admin.get_stream(name).await?;
-        let cluster = stream.info().await?.cluster.as_ref().context("it is not a cluster")?;
+        let cluster = stream.info().await?.cluster.as_ref().context("stream is not clustered")?;
         let current = cluster.replicas.iter().filter(|replica| replica.current).count();
         let is_whole = current + 1 == self.ports.len();
         let leader = (0..self.ports.len()).find(|index| cluster.leader == Some(self::name(*index)));
@@ -89,7 +93,7 @@ fn name(index: usize) -> String {
 }
 
 async fn connect(ports: Ports) -> anyhow::Result<Client> {
-    // It stays with the node that it is given.
+    // Keep the client on the given node.
     let options = ConnectOptions::new().ignore_discovered_servers();
     Ok(options.connect(format!("nats://127.0.0.1:{}", ports.client)).await?)
 }
@@ -141,7 +145,7 @@ impl System for Nats {
             if let Some((leader, true)) = self.leader(name).await? {
                 break leader;
             }
-            anyhow::ensure!(begun.elapsed() < PATIENCE, "the stream {name} has no leader");
+            anyhow::ensure!(begun.elapsed() < PATIENCE, "stream {name} has no leader");
             tokio::time::sleep(Duration::from_millis(50)).await;
         };
         Ok(())
@@ -174,7 +178,7 @@ impl System for Nats {
             .await?
             .get_consumer(WORKERS)
             .await
-            .map_err(|error| anyhow::anyhow!("its consumer: {error}"))?;
+            .map_err(|error| anyhow::anyhow!("failed to get the stream's consumer: {error}"))?;
         let mut workers = Vec::with_capacity(count);
         for _ in 0..count {
             workers.push(pulled(&consumer, batch.into()).await?);
@@ -190,7 +194,7 @@ impl System for Nats {
     }
 
     async fn kill_leader(&mut self, log: &str) -> anyhow::Result<()> {
-        let (leader, _) = self.leader(log).await?.context("nobody leads the stream")?;
+        let (leader, _) = self.leader(log).await?.context("stream has no leader")?;
         self.children.kill(&name(leader))
     }
 }
@@ -208,7 +212,7 @@ pub struct Publisher {
 
 impl Producer for Publisher {
     type Confirm = PublishAckFuture;
-    // What is published while nobody leads is lost.
+    // Short, because messages published while there is no leader are lost.
     const ATTEMPT: Duration = Duration::from_millis(250);
 
     async fn send(&self, body: Bytes) -> anyhow::Result<PublishAckFuture> {
@@ -221,7 +225,7 @@ impl Producer for Publisher {
     }
 }
 
-/// Pulls from a consumer, ahead of what is asked for.
+/// Reads from a pull consumer, with prefetching.
 pub struct Pulled {
     stream: pull::Stream,
     batch: usize,
@@ -239,7 +243,9 @@ impl Worker for Pulled {
         let acknowledged = join_all(self.held.iter().map(jetstream::Message::ack)).await;
         self.held.clear();
         let failed = acknowledged.into_iter().find_map(Result::err);
-        failed.map_or(Ok(()), |error| Err(anyhow::anyhow!("acknowledging: {error}")))
+        failed.map_or(Ok(()), |error| {
+            Err(anyhow::anyhow!("failed to acknowledge a message: {error}"))
+        })
     }
 }
 

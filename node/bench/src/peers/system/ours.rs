@@ -1,4 +1,4 @@
-//! Ours: nodes of a `kontiki` binary.
+//! A cluster of nodes started from a `kontiki` binary, and its gRPC clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::cluster::free_ports;
 use crate::peers::args::Ground;
 use crate::peers::children::Children;
 
-/// A cluster of ours.
+/// A Kontiki cluster.
 pub struct Ours {
     children: Children,
     client: Client,
@@ -27,7 +27,7 @@ pub struct Ours {
 }
 
 impl Ours {
-    /// Starts nodes and waits until a topic can be made.
+    /// Starts the nodes and waits until a topic can be created.
     pub async fn start(ground: &Ground) -> anyhow::Result<Self> {
         let mut children = Children::in_folder(&ground.dir, "kontiki")?;
         let ports = free_ports(4 * ground.nodes as usize)?;
@@ -61,7 +61,7 @@ impl Ours {
         let begun = Instant::now();
         while let Err(error) = ours.create("ready", Kind::Log).await {
             ours.children.check()?;
-            anyhow::ensure!(begun.elapsed() < PATIENCE, "our cluster is not ready: {error}");
+            anyhow::ensure!(begun.elapsed() < PATIENCE, "Kontiki cluster is not ready: {error}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         Ok(ours)
@@ -165,8 +165,8 @@ impl Nodes for Ours {
     async fn leader(&self, name: &str) -> anyhow::Result<usize> {
         let metadata = self.client.metadata(&[name]).await?;
         let partition = metadata.topics.first().and_then(|topic| topic.partitions.first());
-        let leader = partition.context("the topic has no partition")?.leader;
-        (leader as usize).checked_sub(1).context("the topic has no leader")
+        let leader = partition.context("topic has no partitions")?.leader;
+        (leader as usize).checked_sub(1).context("topic has no leader")
     }
 
     fn kill(&mut self, index: usize) -> anyhow::Result<()> {
@@ -182,7 +182,7 @@ pub struct Records {
 
 impl Producer for Records {
     type Confirm = Delivery;
-    // It repeats what isn't acknowledged, and is refused what is stored already.
+    // Long, because the client retries by itself and the broker deduplicates the retries.
     const ATTEMPT: Duration = Duration::from_secs(120);
 
     async fn send(&self, body: Bytes) -> anyhow::Result<Delivery> {
@@ -196,7 +196,7 @@ impl Producer for Records {
     }
 }
 
-/// Sends to a queue: all of them over one stream.
+/// Sends messages to a queue. All clones share one gRPC stream.
 #[derive(Clone)]
 pub struct Messages(kontiki_client::Sender);
 
@@ -237,7 +237,7 @@ impl Worker for Leases {
             v1::AcknowledgeRequest { queue: self.queue.clone(), receipts, even_if_ended: false };
         let answer = self.client.admin().acknowledge(request).await?;
         match answer.results.into_iter().find_map(|result| result.error) {
-            Some(error) => anyhow::bail!("a message was not acknowledged: {}", error.message),
+            Some(error) => anyhow::bail!("failed to acknowledge a message: {}", error.message),
             None => Ok(()),
         }
     }

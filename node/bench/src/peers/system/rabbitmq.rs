@@ -1,4 +1,4 @@
-//! RabbitMQ's nodes.
+//! Starts and controls a RabbitMQ cluster.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -16,17 +16,17 @@ use crate::peers::args::{Ground, in_path};
 use crate::peers::children::Children;
 use crate::peers::config::{self, Ports};
 
-/// The node that queues are declared at, and that so leads them.
+/// Index of the node at which queues are declared, which makes it their leader.
 const LEADER: usize = 0;
 
-/// A cluster of RabbitMQ.
+/// A RabbitMQ cluster.
 pub struct RabbitMq {
     children: Children,
     ports: Vec<u16>,
 }
 
 impl RabbitMq {
-    /// Starts nodes, and the mapper of names that they share, and waits until they are one cluster.
+    /// Starts the Erlang port mapper (`epmd`) and the nodes, and waits until they form a cluster.
     pub async fn start(ground: &Ground, server: &Path) -> anyhow::Result<Self> {
         let mut children = Children::in_folder(&ground.dir, "rabbitmq")?;
         let numbers = free_ports(1 + 2 * ground.nodes as usize)?;
@@ -36,7 +36,7 @@ impl RabbitMq {
         let cookie = children.folder().join(".erlang.cookie");
         fs::write(&cookie, format!("KONTIKI{}PEERS", std::process::id()))?;
         fs::set_permissions(&cookie, fs::Permissions::from_mode(0o400))?;
-        let epmd = in_path("epmd").context("there is no epmd in PATH: it comes with Erlang")?;
+        let epmd = in_path("epmd").context("epmd not found in PATH: install Erlang")?;
         children.start("epmd", &epmd, |command| {
             command.args(["-address", "127.0.0.1", "-port", &mapper.to_string()]);
         })?;
@@ -59,7 +59,7 @@ impl RabbitMq {
         for (index, own) in ports.iter().enumerate() {
             listens(&mut children, &name(index), own.client).await?;
         }
-        // It listens before it is known whether the others have joined.
+        // A node accepts connections before the other nodes have joined, so wait for all of them.
         let output = tokio::process::Command::new(server.with_file_name("rabbitmqctl"))
             .args(["--quiet", "--timeout", "60"])
             .args(["await_online_nodes", &ports.len().to_string()])
@@ -67,9 +67,9 @@ impl RabbitMq {
             .stdin(Stdio::null())
             .output()
             .await
-            .context("starting rabbitmqctl")?;
+            .context("failed to start rabbitmqctl")?;
         let said = String::from_utf8_lossy(&output.stderr);
-        anyhow::ensure!(output.status.success(), "its nodes don't form a cluster: {said}");
+        anyhow::ensure!(output.status.success(), "RabbitMQ nodes did not form a cluster: {said}");
         Ok(Self { children, ports: ports.iter().map(|own| own.client).collect() })
     }
 }

@@ -1,5 +1,4 @@
-//! Records that are there, and that nobody has read: what they cost in memory, and how they are
-//! read.
+//! Backlog workloads: the memory cost of unread records, and the speed of reading them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,19 +13,19 @@ use crate::peers::figures::{Figure, Figures};
 use crate::peers::system::{Purpose, Reader as _, Sender as _, System};
 use crate::stats::{Cost, Latencies};
 
-/// How long it is looked at, twice a second, after as long a pause: what was done before has an
-/// end.
+/// Number of memory samples, taken twice a second. An equally long pause before the first sample
+/// lets earlier work finish.
 const LOOKS: u32 = 6;
-/// Records without an acknowledgement while a log is filled.
+/// Maximum number of unacknowledged records while filling a log.
 const IN_FLIGHT: usize = 1_024;
-/// How long a reader may be without a record.
+/// Maximum time that a reader waits for the next record.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn records(ground: &Ground) -> u64 {
     if ground.short { 100_000 } else { 500_000 }
 }
 
-/// The most that the processes have in memory while nothing is done.
+/// Measures the peak resident memory of the idle cluster.
 pub async fn memory<S: System>(system: &S) -> Figures {
     let half_second = Duration::from_millis(500);
     tokio::time::sleep(half_second * LOOKS).await;
@@ -39,7 +38,7 @@ pub async fn memory<S: System>(system: &S) -> Figures {
     [(Figure::RssMbMax, most as f64 / f64::from(1 << 20))].into()
 }
 
-/// The same, when messages have been sent to a queue that nobody receives from.
+/// Fills a queue that has no consumers, then measures the peak resident memory.
 pub async fn waiting<S: System>(
     system: &S,
     name: &str,
@@ -69,7 +68,7 @@ pub async fn waiting<S: System>(
     Ok(memory(system).await)
 }
 
-/// Fills a log, and reads all of it.
+/// Fills a log, then measures reading all of it.
 pub async fn drain<S: System>(system: &S, name: &str, ground: &Ground) -> anyhow::Result<Figures> {
     let records = records(ground);
     let producer = system.producer(name, Purpose::Throughput).await?;
@@ -80,11 +79,12 @@ pub async fn drain<S: System>(system: &S, name: &str, ground: &Ground) -> anyhow
     let mut read = 0;
     while read < records {
         let next = tokio::time::timeout(PATIENCE, reader.read()).await;
-        let next = next.with_context(|| format!("{read} of {records} records were read"))??;
+        let next =
+            next.with_context(|| format!("timed out after reading {read} of {records} records"))??;
         read += next.len() as u64;
     }
     let mut figures = meter.stop(records, ground.record_bytes);
-    // Nothing is written that is due to the reading.
+    // Reading causes no disk writes, so this metric does not apply.
     figures.remove(&Figure::DiskBytesPerPayloadByte);
     Ok(figures)
 }

@@ -1,4 +1,4 @@
-//! From the producer to the consumer, at a steady rate.
+//! Measures end-to-end latency from producer to consumer at a constant rate.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use crate::peers::figures::{Figures, of_latencies};
 use crate::peers::system::{Producer, Purpose, Reader as _, System};
 use crate::stats::Latencies;
 
-/// Records without an acknowledgement, at most: some seconds of them.
+/// Maximum number of unacknowledged records: several seconds of traffic.
 const UNCONFIRMED_MAX: usize = 20_000;
 
-/// Each body begins with the time at which it was due, so that a producer that falls behind
-/// doesn't make the latencies look better than they are.
+/// Runs the workload. Each body starts with its scheduled send time, so that a producer that falls
+/// behind does not make latencies look lower than they are (coordinated omission).
 pub async fn run<S: System>(
     system: &S,
     name: &str,
@@ -60,7 +60,7 @@ pub async fn run<S: System>(
         }
         anyhow::Ok(())
     };
-    // Nobody waits for records that can't be sent.
+    // Stop at the first error, so that the reader does not wait for records that were never sent.
     tokio::try_join!(async { sending.await? }, async { confirming.await? }, reading)?;
     let mut figures = meter.stop(records, ground.record_bytes);
     figures.extend(of_latencies(&latencies));

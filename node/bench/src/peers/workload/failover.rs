@@ -1,4 +1,5 @@
-//! Producing while the leader is killed with SIGKILL: how long nothing is acknowledged.
+//! Kills the leader with SIGKILL while producing, and measures the longest gap between
+//! acknowledgements.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -12,20 +13,20 @@ use crate::peers::args::Ground;
 use crate::peers::figures::{Figure, Figures};
 use crate::peers::system::{Producer, Purpose, System};
 
-/// Records sent and not acknowledged, at most.
+/// Maximum number of unacknowledged records.
 pub const IN_FLIGHT: usize = 64;
-/// After how long without an acknowledgement it is given up.
+/// The run is abandoned after this long without an acknowledgement.
 const GAP_MAX: Duration = Duration::from_secs(60);
-/// How long a producer pauses that was refused.
+/// Delay before a producer retries after an error.
 const PAUSE: Duration = Duration::from_millis(10);
-/// For how long, after the gap, acknowledgements must have come.
+/// Time for which acknowledgements must arrive steadily after the gap before the run ends.
 const AFTERWARDS: Duration = Duration::from_secs(1);
 
-/// When something was acknowledged.
+/// Tracks the gaps between acknowledgements.
 struct Gaps {
     last: Instant,
     longest: Duration,
-    /// When the last gap ended that was worth being called one.
+    /// End of the last gap that exceeded 100 ms.
     resumed: Instant,
 }
 
@@ -40,8 +41,8 @@ impl Gaps {
     }
 }
 
-/// Each record is sent again until it is acknowledged. Some may be stored twice, where the client
-/// can't tell.
+/// Runs the workload. Each record is resent until it is acknowledged, so a system without
+/// deduplication may store some records twice.
 pub async fn run<S: System>(
     system: &mut S,
     name: &str,
@@ -58,9 +59,9 @@ pub async fn run<S: System>(
     }
     tokio::time::sleep(Duration::from_secs(before)).await;
     {
-        // What comes before, and the first connection, is not the leader's failure.
+        // Ignore gaps before the kill, such as the time to connect.
         let mut gaps = gaps.lock().unwrap_or_else(PoisonError::into_inner);
-        anyhow::ensure!(gaps.last > now, "nothing is acknowledged, before anything was killed");
+        anyhow::ensure!(gaps.last > now, "no record was acknowledged before the leader was killed");
         gaps.longest = Duration::ZERO;
     }
     system.kill_leader(name).await?;

@@ -1,4 +1,4 @@
-//! One producer, a bounded number of records without an acknowledgement.
+//! Measures one producer with a bounded number of unacknowledged records.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use crate::peers::figures::{Figures, of_latencies};
 use crate::peers::system::{Producer, Purpose, System};
 use crate::stats::Latencies;
 
-/// A tenth of the records come before, and aren't counted.
+/// Runs the workload after an unmeasured warm-up with a tenth as many records.
 pub async fn run<S: System>(
     system: &S,
     name: &str,
@@ -36,7 +36,7 @@ pub async fn run<S: System>(
     Ok(figures)
 }
 
-/// Sends so many records, and waits until all are acknowledged.
+/// Sends `records` records, at most `window` in flight, and waits until all are acknowledged.
 pub(super) async fn send<P: Producer>(
     producer: &P,
     body: &Bytes,

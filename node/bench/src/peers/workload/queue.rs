@@ -1,4 +1,4 @@
-//! A work queue: messages are sent, received and acknowledged, all at once.
+//! Measures a work queue in which messages are sent, received and acknowledged concurrently.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,9 +18,9 @@ use crate::stats::Latencies;
 struct Load {
     bodies: Bodies,
     messages: u64,
-    /// Of one send.
+    /// Number of messages per send.
     batch: u64,
-    /// Messages per second; 0: as many as go.
+    /// Messages per second; 0: unlimited.
     rate: u64,
     epoch: Instant,
     next: AtomicU64,
@@ -29,8 +29,9 @@ struct Load {
     latencies: Mutex<Latencies>,
 }
 
-/// It ends when the last message is acknowledged. With a rate, messages are sent one by one, each
-/// when it is due; without, in batches, and the queue may grow.
+/// Runs the workload until the last message is acknowledged. With a `rate`, each message is sent
+/// separately at its scheduled time. Without one, messages are sent in batches and a backlog may
+/// build up.
 pub async fn run<S: System>(
     system: &S,
     name: &str,
@@ -45,7 +46,7 @@ pub async fn run<S: System>(
         (rate, false) => rate * 30,
     };
     let senders = system.senders(name, args.producers.max(1)).await?;
-    let batch = u16::try_from(args.batch.max(1)).context("--batch is at most 65535")?;
+    let batch = u16::try_from(args.batch.max(1)).context("--batch must be at most 65535")?;
     let workers = system.workers(name, args.consumers.max(1), batch).await?;
     let load = Arc::new(Load {
         bodies: Bodies::new(ground.record_bytes),
