@@ -12,7 +12,7 @@ use tonic_prost::ProstDecoder;
 /// Initial buffer size of a call.
 const BUFFER_BYTES: usize = 1 << 10;
 /// Small messages on a stream are coalesced up to this size.
-const TOGETHER_BYTES: usize = 32 << 10;
+const COALESCE_BYTES: usize = 32 << 10;
 
 /// A codec that encodes `T` and decodes `U`.
 #[derive(Debug, Clone)]
@@ -29,7 +29,7 @@ impl<T, U> Default for Codec<T, U> {
 }
 
 fn buffers() -> BufferSettings {
-    BufferSettings::new(BUFFER_BYTES, TOGETHER_BYTES)
+    BufferSettings::new(BUFFER_BYTES, COALESCE_BYTES)
 }
 
 impl<T, U> tonic::codec::Codec for Codec<T, U>

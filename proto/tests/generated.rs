@@ -53,19 +53,20 @@ fn generate(into: &Path, released_types: &str) {
 }
 
 #[test]
-fn the_generated_code_is_that_of_the_contracts() {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("generated");
+fn generated_code_matches_the_proto_files() {
+    let committed = Path::new(env!("CARGO_MANIFEST_DIR")).join("generated");
     if std::env::var_os(WRITE).is_some() {
-        generate(&kept, RELEASED_TYPES);
+        generate(&committed, RELEASED_TYPES);
         return;
     }
     let fresh = tempfile::tempdir().expect("a temporary directory can be created");
     generate(fresh.path(), RELEASED_TYPES);
     for file in ["kontiki.v1.rs", "kontiki.node.v1.rs", "kontiki.descriptors"] {
-        let read =
-            |folder: &Path| std::fs::read(folder.join(file)).expect("the generated file exists");
+        let read = |directory: &Path| {
+            std::fs::read(directory.join(file)).expect("the generated file exists")
+        };
         assert!(
-            read(&kept) == read(fresh.path()),
+            read(&committed) == read(fresh.path()),
             "proto/generated/{file} is out of date: run this test with {WRITE}=1 and commit the \
              result"
         );
@@ -74,9 +75,9 @@ fn the_generated_code_is_that_of_the_contracts() {
 
 #[test]
 fn a_new_message_is_non_exhaustive() {
-    let folder = tempfile::tempdir().expect("a temporary directory can be created");
-    generate(folder.path(), &RELEASED_TYPES.replace("\nLeaderHint\n", "\n"));
-    let code = std::fs::read_to_string(folder.path().join("kontiki.v1.rs")).expect("generated");
+    let directory = tempfile::tempdir().expect("a temporary directory can be created");
+    generate(directory.path(), &RELEASED_TYPES.replace("\nLeaderHint\n", "\n"));
+    let code = std::fs::read_to_string(directory.path().join("kontiki.v1.rs")).expect("generated");
     let is_non_exhaustive = |name: &str| {
         let (before, _) = code.split_once(&format!("pub struct {name} {{")).expect("generated");
         let mut attributes = before.lines().rev().take_while(|line| line.starts_with("#["));

@@ -25,7 +25,7 @@ pub(crate) const VERSION: u8 = 1;
 pub enum DecodeError {
     /// The input is truncated.
     #[error("{0} is truncated")]
-    Short(&'static str),
+    Truncated(&'static str),
     /// A tag or version is not supported by this node.
     #[error("{what} has unknown value {value}; the other node may run a newer version")]
     Unknown {
@@ -55,7 +55,7 @@ fn put_varint(out: &mut BytesMut, mut value: u64) {
 }
 
 fn get_u8(input: &mut Bytes, what: &'static str) -> Result<u8> {
-    if input.has_remaining() { Ok(input.get_u8()) } else { Err(DecodeError::Short(what)) }
+    if input.has_remaining() { Ok(input.get_u8()) } else { Err(DecodeError::Truncated(what)) }
 }
 
 fn get_varint(input: &mut Bytes, what: &'static str) -> Result<u64> {
@@ -189,15 +189,15 @@ enum PayloadForm<'a> {
     Row,
 }
 
-const PAYLOAD_BESIDE: u8 = 0;
+const PAYLOAD_ATTACHED: u8 = 0;
 const PAYLOAD_INLINE: u8 = 1;
 const PAYLOAD_STORED: u8 = 2;
 
 fn put_payload(out: &mut BytesMut, payload: &Payload, form: &mut PayloadForm<'_>) {
     match (form, &payload.location, &payload.bytes) {
-        (PayloadForm::Wire(beside), _, Some(bytes)) => {
-            out.put_u8(PAYLOAD_BESIDE);
-            beside.push(bytes.clone());
+        (PayloadForm::Wire(attached), _, Some(bytes)) => {
+            out.put_u8(PAYLOAD_ATTACHED);
+            attached.push(bytes.clone());
         }
         (PayloadForm::Wire(_), _, None) => {
             unreachable!("payloads are loaded before an entry is sent")
@@ -224,10 +224,10 @@ fn get_u32(input: &mut Bytes, what: &'static str) -> Result<u32> {
     u32::try_from(value).map_err(|_| DecodeError::Length { what, value })
 }
 
-fn get_payload(input: &mut Bytes, beside: &mut impl Iterator<Item = Bytes>) -> Result<Payload> {
+fn get_payload(input: &mut Bytes, attached: &mut impl Iterator<Item = Bytes>) -> Result<Payload> {
     match get_u8(input, "payload")? {
-        PAYLOAD_BESIDE => {
-            let bytes = beside.next().ok_or(DecodeError::Short("payloads"))?;
+        PAYLOAD_ATTACHED => {
+            let bytes = attached.next().ok_or(DecodeError::Truncated("payloads"))?;
             Ok(Payload::in_memory(bytes))
         }
         PAYLOAD_INLINE => Ok(Payload::in_memory(get_bytes(input, "payload")?)),
@@ -236,7 +236,7 @@ fn get_payload(input: &mut Bytes, beside: &mut impl Iterator<Item = Bytes>) -> R
             let offset = get_u32(input, "payload.offset")?;
             let length = get_u32(input, "payload.length")?;
             if input.remaining() < 4 {
-                return Err(DecodeError::Short("payload.crc"));
+                return Err(DecodeError::Truncated("payload.crc"));
             }
             let crc = input.get_u32();
             let location = PayloadLocation { segment, offset, length, crc };
@@ -272,13 +272,13 @@ fn put_entry(out: &mut BytesMut, entry: &Entry, form: &mut PayloadForm<'_>) {
     }
 }
 
-fn get_entry(input: &mut Bytes, beside: &mut impl Iterator<Item = Bytes>) -> Result<Entry> {
+fn get_entry(input: &mut Bytes, attached: &mut impl Iterator<Item = Bytes>) -> Result<Entry> {
     let term = get_varint(input, "entry.term")?;
     let index = get_varint(input, "entry.index")?;
     let payload = match get_u8(input, "entry.kind")? {
         ENTRY_BLANK => EntryPayload::Blank,
         ENTRY_MEMBERSHIP => EntryPayload::Membership(get_membership(input)?),
-        ENTRY_PROPOSAL => EntryPayload::Normal(get_proposal(input, beside)?),
+        ENTRY_PROPOSAL => EntryPayload::Normal(get_proposal(input, attached)?),
         other => {
             return Err(DecodeError::Unknown { what: "entry.kind", value: u64::from(other) });
         }
@@ -286,7 +286,7 @@ fn get_entry(input: &mut Bytes, beside: &mut impl Iterator<Item = Bytes>) -> Res
     Ok(Entry { log_id: log_id(term, index), payload })
 }
 
-fn get_proposal(input: &mut Bytes, beside: &mut impl Iterator<Item = Bytes>) -> Result<Proposal> {
+fn get_proposal(input: &mut Bytes, attached: &mut impl Iterator<Item = Bytes>) -> Result<Proposal> {
     let time_ms = unzigzag(get_varint(input, "entry.time")?);
     let count = get_count(input, "entry.commands")?;
     let mut commands = Vec::with_capacity(count);
@@ -295,7 +295,7 @@ fn get_proposal(input: &mut Bytes, beside: &mut impl Iterator<Item = Bytes>) -> 
         let count = get_count(input, "command.payloads")?;
         let mut payloads = Vec::with_capacity(count);
         for _ in 0..count {
-            payloads.push(get_payload(input, beside)?);
+            payloads.push(get_payload(input, attached)?);
         }
         commands.push(Command { bytes, payloads });
     }
@@ -326,16 +326,16 @@ pub(crate) fn decode_row_log_id(mut row: Bytes) -> Result<LogId> {
 /// payloads in memory.
 pub(crate) fn encode_append(request: &AppendRequest) -> (Bytes, Vec<Bytes>) {
     let mut out = BytesMut::with_capacity(64 + 64 * request.entries.len());
-    let mut beside = Vec::new();
+    let mut attached = Vec::new();
     out.put_u8(VERSION);
     put_vote(&mut out, &request.vote);
     put_log_id(&mut out, request.prev_log_id.as_ref());
     put_log_id(&mut out, request.leader_commit.as_ref());
     put_varint(&mut out, request.entries.len() as u64);
     for entry in &request.entries {
-        put_entry(&mut out, entry, &mut PayloadForm::Wire(&mut beside));
+        put_entry(&mut out, entry, &mut PayloadForm::Wire(&mut attached));
     }
-    (out.freeze(), beside)
+    (out.freeze(), attached)
 }
 
 pub(crate) fn decode_append(mut body: Bytes, payloads: Vec<Bytes>) -> Result<AppendRequest> {
@@ -344,10 +344,10 @@ pub(crate) fn decode_append(mut body: Bytes, payloads: Vec<Bytes>) -> Result<App
     let prev_log_id = get_log_id(&mut body)?;
     let leader_commit = get_log_id(&mut body)?;
     let count = get_count(&mut body, "append.entries")?;
-    let mut beside = payloads.into_iter();
+    let mut attached = payloads.into_iter();
     let mut entries = Vec::with_capacity(count);
     for _ in 0..count {
-        entries.push(get_entry(&mut body, &mut beside)?);
+        entries.push(get_entry(&mut body, &mut attached)?);
     }
     Ok(AppendRequest { vote, prev_log_id, entries, leader_commit })
 }
@@ -384,7 +384,7 @@ pub(crate) fn decode_append_result(mut body: Bytes) -> Result<AppendResult> {
         APPENDED => Ok(Ok(get_log_id(&mut body)?)),
         CONFLICT => {
             let at =
-                get_log_id(&mut body)?.ok_or(DecodeError::Short("append response.conflict"))?;
+                get_log_id(&mut body)?.ok_or(DecodeError::Truncated("append response.conflict"))?;
             Ok(Err(Conflict(at)))
         }
         HIGHER_VOTE => Ok(Err(HigherVote(get_vote(&mut body)?))),
@@ -465,7 +465,7 @@ pub(crate) fn encode_log_id(id: &LogId) -> Bytes {
 
 pub(crate) fn decode_log_id(mut body: Bytes) -> Result<LogId> {
     check_version(&mut body, "log id")?;
-    get_log_id(&mut body)?.ok_or(DecodeError::Short("log id"))
+    get_log_id(&mut body)?.ok_or(DecodeError::Truncated("log id"))
 }
 
 pub(crate) fn encode_meta(meta: &SnapshotMeta) -> Bytes {
@@ -485,14 +485,14 @@ pub(crate) fn decode_meta(mut body: Bytes) -> Result<SnapshotMeta> {
 
 /// The applied state of a shard's state machine. It is written in the same batch as the state rows.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedState {
     pub(crate) log_id: Option<LogId>,
     pub(crate) membership: StoredMembership,
     /// The timestamp of the last applied command. Timestamps never decrease.
     pub(crate) time_ms: i64,
 }
 
-pub(crate) fn encode_applied(applied: &Applied) -> Bytes {
+pub(crate) fn encode_applied(applied: &AppliedState) -> Bytes {
     let mut out = BytesMut::with_capacity(64);
     out.put_u8(VERSION);
     put_log_id(&mut out, applied.log_id.as_ref());
@@ -501,12 +501,12 @@ pub(crate) fn encode_applied(applied: &Applied) -> Bytes {
     out.freeze()
 }
 
-pub(crate) fn decode_applied(mut body: Bytes) -> Result<Applied> {
+pub(crate) fn decode_applied(mut body: Bytes) -> Result<AppliedState> {
     check_version(&mut body, "applied")?;
     let log_id = get_log_id(&mut body)?;
     let membership = get_stored_membership(&mut body)?;
     let time_ms = unzigzag(get_varint(&mut body, "applied.time")?);
-    Ok(Applied { log_id, membership, time_ms })
+    Ok(AppliedState { log_id, membership, time_ms })
 }
 
 #[cfg(test)]

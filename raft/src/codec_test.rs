@@ -29,7 +29,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn a_log_row_keeps_small_payloads_inside_and_names_large_ones() {
+fn log_row_inlines_small_payloads_and_references_large_ones() {
     let large = Payload { bytes: Some(Bytes::from(vec![1; 5_000])), location: Some(location()) };
     let row = encode_row(&entry(9, vec![Payload::in_memory(bytes("small")), large]));
     let Entry { log_id: id, payload: EntryPayload::Normal(read) } =
@@ -46,7 +46,7 @@ fn a_log_row_keeps_small_payloads_inside_and_names_large_ones() {
 }
 
 #[test]
-fn an_append_carries_payloads_beside_it() {
+fn append_request_sends_payloads_as_attachments() {
     let stored = Payload { bytes: Some(bytes("large")), location: Some(location()) };
     let request = AppendRequest {
         vote: Vote { leader_id: LeaderId { term: 3, voted_for: 1 << 32 | 1 }, committed: true },
@@ -70,7 +70,7 @@ fn an_append_carries_payloads_beside_it() {
 }
 
 #[test]
-fn results_votes_and_snapshot_heads_come_back() {
+fn results_votes_and_snapshot_metadata_round_trip() {
     use openraft::raft::StreamAppendError::{Conflict, HigherVote};
     let vote = Vote { leader_id: LeaderId { term: 8, voted_for: 77 }, committed: false };
     for result in
@@ -90,13 +90,13 @@ fn results_votes_and_snapshot_heads_come_back() {
     let meta = SnapshotMeta { last_log_id: Some(log_id(4, 40)), last_membership };
     assert_eq!(decode_meta(encode_meta(&meta)), Ok(meta.clone()));
     let applied =
-        Applied { log_id: meta.last_log_id, membership: meta.last_membership, time_ms: -5 };
+        AppliedState { log_id: meta.last_log_id, membership: meta.last_membership, time_ms: -5 };
     assert_eq!(decode_applied(encode_applied(&applied)), Ok(applied));
 }
 
 /// Freezes the disk and wire format. A change needs a new version and a decoder for the old one.
 #[test]
-fn the_bytes_are_frozen() {
+fn encoding_is_frozen() {
     let stored = Payload { bytes: None, location: Some(location()) };
     let row = encode_row(&entry(300, vec![Payload::in_memory(bytes("ab")), stored]));
     let frozen = "0103ac020180a0abfef96201\
@@ -106,23 +106,23 @@ fn the_bytes_are_frozen() {
     assert_eq!(hex(&encode_vote(&vote)), "0103818080801001");
     assert_eq!(hex(&encode_log_id(&log_id(3, 300))), "010103ac02");
     let stored = StoredMembership::new(Some(log_id(1, 0)), membership());
-    let applied = Applied { log_id: Some(log_id(3, 9)), membership: stored, time_ms: 1 };
+    let applied = AppliedState { log_id: Some(log_id(3, 9)), membership: stored, time_ms: 1 };
     let frozen = "010103090101000102818080801081808080200381808080108180808020848080803002";
     assert_eq!(hex(&encode_applied(&applied)), frozen);
 }
 
 #[test]
-fn damaged_bytes_are_refused_and_never_panic() {
+fn corrupt_input_is_rejected_without_panic() {
     let row = encode_row(&entry(300, vec![Payload::in_memory(bytes("abcdef"))]));
     for end in 0..row.len() {
         assert!(decode_row(row.slice(..end)).is_err(), "truncated to {end} bytes");
     }
     for at in 0..row.len() {
         for bit in 0..8 {
-            let mut damaged = row.to_vec();
-            damaged[at] ^= 1 << bit;
+            let mut corrupt = row.to_vec();
+            corrupt[at] ^= 1 << bit;
             // Most bit flips decode to another valid entry; the engine's checksums detect them.
-            let _ = decode_row(Bytes::from(damaged));
+            let _ = decode_row(Bytes::from(corrupt));
         }
     }
     let newer = Bytes::from_static(&[2, 0, 0]);

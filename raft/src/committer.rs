@@ -25,19 +25,19 @@ use crate::syncs::SyncMonitor;
 use crate::types::Types;
 
 /// The action to take when an operation has been committed.
-pub(crate) enum Done {
+pub(crate) enum Completion {
     /// Reports to openraft that a shard's entries are flushed up to `index`.
     Appended { log: Arc<ShardLog>, index: u64, flushed: IOFlushed<Types> },
     /// Wakes a waiting caller.
     Waiter(oneshot::Sender<Result<(), Arc<Error>>>),
     /// No action.
-    Nobody,
+    Ignore,
     /// Stops the committer.
     Stop,
 }
 
 /// One operation on the log store.
-pub(crate) struct Op {
+pub(crate) struct CommitOp {
     pub(crate) rows: WriteBatch,
     /// The size that counts toward the group's byte limit.
     pub(crate) bytes: usize,
@@ -45,22 +45,28 @@ pub(crate) struct Op {
     pub(crate) payloads: bool,
     /// Whether the operation must be synced before it completes.
     pub(crate) sync: bool,
-    pub(crate) done: Done,
+    pub(crate) completion: Completion,
 }
 
 /// The sending side of the committer's queue.
 #[derive(Clone)]
-pub(crate) struct CommitQueue(mpsc::Sender<Op>);
+pub(crate) struct CommitQueue(mpsc::Sender<CommitOp>);
 
 impl CommitQueue {
-    pub(crate) async fn push(&self, op: Op) -> std::io::Result<()> {
+    pub(crate) async fn push(&self, op: CommitOp) -> std::io::Result<()> {
         self.0.send(op).await.map_err(|_| stopped())
     }
 
     /// Writes rows and waits until they and all previously queued operations are durable.
     pub(crate) async fn write(&self, rows: WriteBatch, payloads: bool) -> Result<(), Arc<Error>> {
         let (sender, receiver) = oneshot::channel();
-        let op = Op { rows, bytes: 0, payloads, sync: true, done: Done::Waiter(sender) };
+        let op = CommitOp {
+            rows,
+            bytes: 0,
+            payloads,
+            sync: true,
+            completion: Completion::Waiter(sender),
+        };
         if self.0.send(op).await.is_err() {
             return Err(Arc::new(Error::stopped()));
         }
@@ -73,14 +79,20 @@ impl CommitQueue {
     pub(crate) fn probe(&self) {
         let rows = WriteBatch::new();
         // A full queue leads to a sync anyway.
-        let _ =
-            self.0.try_send(Op { rows, bytes: 0, payloads: true, sync: true, done: Done::Nobody });
+        let _ = self.0.try_send(CommitOp {
+            rows,
+            bytes: 0,
+            payloads: true,
+            sync: true,
+            completion: Completion::Ignore,
+        });
     }
 
     /// Stops the committer after all previously queued operations.
     pub(crate) async fn stop(&self) {
         let rows = WriteBatch::new();
-        let op = Op { rows, bytes: 0, payloads: false, sync: false, done: Done::Stop };
+        let op =
+            CommitOp { rows, bytes: 0, payloads: false, sync: false, completion: Completion::Stop };
         // The committer may have stopped already.
         let _ = self.0.send(op).await;
     }
@@ -92,40 +104,40 @@ fn stopped() -> std::io::Error {
 
 /// Completions that the committer has queued for another thread to deliver.
 #[derive(Clone, Default)]
-pub struct Answers(Arc<Mutex<Vec<Done>>>);
+pub struct CompletionQueue(Arc<Mutex<Vec<Completion>>>);
 
-impl Answers {
+impl CompletionQueue {
     /// Delivers all queued completions.
-    pub fn give(&self) {
+    pub fn deliver(&self) {
         let all = std::mem::take(&mut *self.lock());
-        answer(all);
+        complete(all);
     }
 
     /// Queues completions and returns whether the queue was empty.
-    fn leave(&self, done: Vec<Done>) -> bool {
+    fn enqueue(&self, completions: Vec<Completion>) -> bool {
         let mut all = self.lock();
         let first = all.is_empty();
-        all.extend(done);
+        all.extend(completions);
         first
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Done>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Completion>> {
         self.0.lock().expect("nothing panics under this lock")
     }
 }
 
-type Bell = Box<dyn Fn() + Send + Sync>;
+type WakeFn = Box<dyn Fn() + Send + Sync>;
 
 /// The group commit loop. Runs until every [`CommitQueue`] is dropped or storage fails.
 pub struct Committer {
-    receiver: mpsc::Receiver<Op>,
+    receiver: mpsc::Receiver<CommitOp>,
     engine: Arc<dyn Engine>,
     payloads: Arc<dyn Payloads>,
     group_bytes_max: usize,
     fatal: FatalHook,
     metrics: Metrics,
     pub(crate) syncs: Arc<SyncMonitor>,
-    elsewhere: Option<(Answers, Bell)>,
+    deferred: Option<(CompletionQueue, WakeFn)>,
 }
 
 impl Committer {
@@ -139,26 +151,29 @@ impl Committer {
         let (sender, receiver) = mpsc::channel(options.committer_queue_max);
         let group_bytes_max = options.commit_bytes_max;
         let syncs = Arc::new(SyncMonitor::new(options));
-        let elsewhere = None;
+        let deferred = None;
         let committer =
-            Self { receiver, engine, payloads, group_bytes_max, fatal, metrics, syncs, elsewhere };
+            Self { receiver, engine, payloads, group_bytes_max, fatal, metrics, syncs, deferred };
         (committer, CommitQueue(sender))
     }
 
     /// Queues completions instead of delivering them. `wake` is called when the returned queue
     /// becomes non-empty, and must not block.
-    pub fn answered_elsewhere(&mut self, ring: impl Fn() + Send + Sync + 'static) -> Answers {
-        let answers = Answers::default();
-        self.elsewhere = Some((answers.clone(), Box::new(ring)));
-        answers
+    pub fn defer_completions(
+        &mut self,
+        wake: impl Fn() + Send + Sync + 'static,
+    ) -> CompletionQueue {
+        let queue = CompletionQueue::default();
+        self.deferred = Some((queue.clone(), Box::new(wake)));
+        queue
     }
 
-    fn answer(&self, done: Vec<Done>) {
-        match &self.elsewhere {
-            None => answer(done),
-            Some((answers, ring)) => {
-                if answers.leave(done) {
-                    ring();
+    fn complete(&self, completions: Vec<Completion>) {
+        match &self.deferred {
+            None => complete(completions),
+            Some((queue, wake)) => {
+                if queue.enqueue(completions) {
+                    wake();
                 }
             }
         }
@@ -172,7 +187,7 @@ impl Committer {
 
     async fn commit_until_stopped(mut self) {
         while let Some(first) = self.receiver.recv().await {
-            let group = self.gather(first);
+            let group = self.collect_group(first);
             let last = group.stop;
             if let Err(error) = self.commit(group).await {
                 // The group's operations are not completed, so none of them was acknowledged.
@@ -185,8 +200,8 @@ impl Committer {
         }
     }
 
-    fn gather(&mut self, first: Op) -> Group {
-        let mut group = Group::default();
+    fn collect_group(&mut self, first: CommitOp) -> CommitGroup {
+        let mut group = CommitGroup::default();
         group.add(first);
         while group.bytes < self.group_bytes_max {
             match self.receiver.try_recv() {
@@ -197,12 +212,12 @@ impl Committer {
         group
     }
 
-    async fn commit(&self, mut group: Group) -> Result<(), Arc<Error>> {
+    async fn commit(&self, mut group: CommitGroup) -> Result<(), Arc<Error>> {
         let started = tokio::time::Instant::now();
         self.syncs.start_commit(started);
         if mutant::is(Mutant::AckBeforeSync) {
             self.engine.write(std::mem::take(&mut group.rows)).map_err(Arc::new)?;
-            self.answer(std::mem::take(&mut group.done));
+            self.complete(std::mem::take(&mut group.completions));
         }
         if group.payloads {
             self.payloads.sync().await.map_err(Arc::new)?;
@@ -215,43 +230,43 @@ impl Committer {
         }
         let elapsed = started.elapsed();
         self.syncs.finish_commit(elapsed, group.sync);
-        self.metrics.commit(elapsed, group.done.len(), group.bytes);
-        self.answer(group.done);
+        self.metrics.commit(elapsed, group.completions.len(), group.bytes);
+        self.complete(group.completions);
         Ok(())
     }
 }
 
-fn answer(all: Vec<Done>) {
-    for done in all {
-        match done {
-            Done::Appended { log, index, flushed } => {
+fn complete(all: Vec<Completion>) {
+    for completion in all {
+        match completion {
+            Completion::Appended { log, index, flushed } => {
                 log.set_flushed(index);
                 flushed.io_completed(Ok(()));
             }
             // The caller may have dropped its receiver.
-            Done::Waiter(sender) => drop(sender.send(Ok(()))),
-            Done::Nobody | Done::Stop => {}
+            Completion::Waiter(sender) => drop(sender.send(Ok(()))),
+            Completion::Ignore | Completion::Stop => {}
         }
     }
 }
 
 #[derive(Default)]
-struct Group {
+struct CommitGroup {
     rows: WriteBatch,
     bytes: usize,
     payloads: bool,
     sync: bool,
     stop: bool,
-    done: Vec<Done>,
+    completions: Vec<Completion>,
 }
 
-impl Group {
-    fn add(&mut self, op: Op) {
+impl CommitGroup {
+    fn add(&mut self, op: CommitOp) {
         self.rows.append(op.rows);
         self.bytes += op.bytes;
         self.payloads |= op.payloads;
         self.sync |= op.sync;
-        self.stop |= matches!(op.done, Done::Stop);
-        self.done.push(op.done);
+        self.stop |= matches!(op.completion, Completion::Stop);
+        self.completions.push(op.completion);
     }
 }

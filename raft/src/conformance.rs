@@ -25,14 +25,14 @@ use crate::machine::{Machine, Stamp};
 use crate::replica::{ReplicaContext, SnapshotBuilder, StateMachine};
 use crate::shard::Progress;
 use crate::snapshot::Snapshot;
-use crate::snapshot::{Rows, SnapshotData, Staging, checksum};
+use crate::snapshot::{RowReader, SnapshotData, Staging, checksum};
 use crate::types::{LogId, SnapshotMeta, StoredMembership, Types};
 use crate::{Metrics, Options};
 
 const SHARD: ShardId = ShardId(1);
 
 /// The storage of one store under test, and a guard that keeps it alive until dropped.
-pub type Place<G> = (Arc<dyn Engine>, Arc<dyn Payloads>, G);
+pub type TestStorage<G> = (Arc<dyn Engine>, Arc<dyn Payloads>, G);
 
 /// Runs the suite, creating empty storage for each test (about 50 in total). One test sleeps for a
 /// second, so the runtime's clock may be paused.
@@ -41,27 +41,27 @@ pub type Place<G> = (Arc<dyn Engine>, Arc<dyn Payloads>, G);
 /// The message of the first failed test. Some tests panic instead.
 pub async fn log_store<G: Send + Sync + 'static>(
     options: Options,
-    place: impl Fn() -> Place<G> + Send + Sync,
+    storage: impl Fn() -> TestStorage<G> + Send + Sync,
 ) -> Result<(), String> {
-    let done = Suite::test_all(Builder { options, place }).await;
+    let done = Suite::test_all(Builder { options, storage }).await;
     done.map_err(|error| error.to_string())
 }
 
 struct Builder<F> {
     options: Options,
-    place: F,
+    storage: F,
 }
 
-impl<G, F> StoreBuilder<Types, LogStore, Subject, G> for Builder<F>
+impl<G, F> StoreBuilder<Types, LogStore, SuiteMachine, G> for Builder<F>
 where
     G: Send + Sync + 'static,
-    F: Fn() -> Place<G> + Send + Sync,
+    F: Fn() -> TestStorage<G> + Send + Sync,
 {
-    async fn build(&self) -> Result<(G, LogStore, Subject), StorageError<Types>> {
-        let (engine, payloads, keep) = (self.place)();
+    async fn build(&self) -> Result<(G, LogStore, SuiteMachine), StorageError<Types>> {
+        let (engine, payloads, guard) = (self.storage)();
         let built = self.open(engine, payloads);
-        let (log, subject) = built.map_err(|e| StorageError::read(Types::err_from_error(&e)))?;
-        Ok((keep, log, subject))
+        let (log, adapter) = built.map_err(|e| StorageError::read(Types::err_from_error(&e)))?;
+        Ok((guard, log, adapter))
     }
 }
 
@@ -70,7 +70,7 @@ impl<F> Builder<F> {
         &self,
         engine: Arc<dyn Engine>,
         payloads: Arc<dyn Payloads>,
-    ) -> io::Result<(LogStore, Subject)> {
+    ) -> io::Result<(LogStore, SuiteMachine)> {
         let options = &self.options;
         let fatal = Arc::new(|error| panic!("storage failed: {error:?}"));
         let (committer, queue) =
@@ -102,22 +102,22 @@ impl<F> Builder<F> {
             lock: Arc::new(Mutex::new(())),
         };
         let machine = StateMachine::open(context, Box::new(NO_COMMANDS))?;
-        Ok((LogStore(log), Subject { machine, staging }))
+        Ok((LogStore(log), SuiteMachine { machine, staging }))
     }
 }
 
 /// Adapts the state machine to the suite.
-struct Subject {
+struct SuiteMachine {
     machine: StateMachine,
     staging: Staging,
 }
 
-impl Subject {
+impl SuiteMachine {
     /// Stages a snapshot as if it had been received from another node.
     fn receive(&self, data: SnapshotData) -> Result<SnapshotData, Error> {
         let SnapshotData::Live(live) = data else { return Ok(data) };
         let mut incoming = self.staging.begin(SHARD)?.expect("no other snapshot is staged");
-        let mut rows = Rows::new(live, self.staging.payloads.clone(), 16);
+        let mut rows = RowReader::new(live, self.staging.payloads.clone(), 16);
         let (mut crc, mut count) = (0, 0);
         loop {
             let part = rows.next_part()?;
@@ -126,13 +126,13 @@ impl Subject {
             }
             crc = checksum(crc, &part);
             count += part.len() as u64;
-            incoming.part(part, crc).expect("the checksum matches");
+            incoming.write_part(part, crc).expect("the checksum matches");
         }
         Ok(incoming.finish(count).expect("the row count matches"))
     }
 }
 
-impl RaftStateMachine<Types> for Subject {
+impl RaftStateMachine<Types> for SuiteMachine {
     type SnapshotData = SnapshotData;
     type SnapshotBuilder = SnapshotBuilder;
 
@@ -201,32 +201,32 @@ mod tests {
     use super::*;
     use crate::types::{Command, Entry, EntryPayload, Payload, Proposal, log_id};
 
-    fn place() -> Place<()> {
+    fn storage() -> TestStorage<()> {
         let disk = Disk::new();
         let payloads = MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default());
         (MemoryEngine::open(&disk), payloads, ())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_state_that_waits_to_be_installed_is_not_overwritten() {
-        let builder = Builder { options: Options::default(), place };
-        let (engine, payloads, ()) = place();
-        let (_log, mut subject) = builder.open(engine, payloads).unwrap();
-        let live = SnapshotData::Live(subject.staging.live(SHARD).unwrap());
-        let received = subject.receive(live).unwrap();
+    async fn staged_snapshot_is_not_overwritten_before_installation() {
+        let builder = Builder { options: Options::default(), storage };
+        let (engine, payloads, ()) = storage();
+        let (_log, mut adapter) = builder.open(engine, payloads).unwrap();
+        let live = SnapshotData::Live(adapter.staging.live(SHARD).unwrap());
+        let received = adapter.receive(live).unwrap();
         // The sender disconnected and retries with another snapshot.
-        assert!(subject.staging.begin(SHARD).unwrap().is_none());
-        subject.machine.install_snapshot(&SnapshotMeta::default(), received).await.unwrap();
-        let next = subject.staging.begin(SHARD).unwrap();
-        assert!(subject.staging.begin(SHARD).unwrap().is_none(), "a snapshot is being received");
+        assert!(adapter.staging.begin(SHARD).unwrap().is_none());
+        adapter.machine.install_snapshot(&SnapshotMeta::default(), received).await.unwrap();
+        let next = adapter.staging.begin(SHARD).unwrap();
+        assert!(adapter.staging.begin(SHARD).unwrap().is_none(), "a snapshot is being received");
         drop(next);
-        assert!(subject.staging.begin(SHARD).unwrap().is_some(), "the transfer was abandoned");
+        assert!(adapter.staging.begin(SHARD).unwrap().is_some(), "the transfer was abandoned");
     }
 
     #[tokio::test(start_paused = true)]
     async fn payloads_are_stored_in_log_rows_while_the_disk_is_full() {
         let disk = Disk::new();
-        let builder = Builder { options: Options::default(), place };
+        let builder = Builder { options: Options::default(), storage };
         let open = || {
             let options = kontiki_storage::memory::Options::default();
             let payloads = MemoryPayloads::open(&disk, options);
@@ -245,12 +245,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_log_conforms() {
-        log_store(Options::default(), place).await.unwrap();
+        log_store(Options::default(), storage).await.unwrap();
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_log_conforms_without_memory_for_recent_entries() {
         let options = Options { tail_bytes_max: 0, append_bytes_max: 1, ..Options::default() };
-        log_store(options, place).await.unwrap();
+        log_store(options, storage).await.unwrap();
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each leader [holds](RaftNode::hold) its shard: it stops proposing commands, waits until the
 //! proposed ones are applied, and takes an engine snapshot. Once all shards of the cluster are
-//! held, they are [released](Held::release). All copies then show the same moment, unless a hold
+//! held, they are [released](HeldShard::release). All copies then show the same moment, unless a hold
 //! expired or the leader changed in between. The release detects both cases.
 
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::error::ReadError;
 use crate::node::RaftNode;
 use crate::shard::{Shard, Submitter};
-use crate::snapshot::{Live, Rows};
+use crate::snapshot::{LiveSnapshot, RowReader};
 
 /// The reason why a shard could not be copied.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +30,7 @@ pub enum HoldError {
     #[error(
         "failed to pause writes to shard {0} long enough: it is overloaded or already being copied"
     )]
-    Time(ShardId),
+    Timeout(ShardId),
     /// Reading the shard's state failed.
     #[error(transparent)]
     Storage(#[from] Error),
@@ -38,19 +38,19 @@ pub enum HoldError {
 
 /// A guard that pauses a shard's proposals until it is released, is dropped, or reaches its
 /// deadline.
-pub struct Held {
+pub struct HeldShard {
     shard: Shard,
     term: u64,
-    hold: Hold,
+    hold: HoldGuard,
     copy: ShardCopy,
 }
 
-struct Hold {
+struct HoldGuard {
     submitter: Submitter,
     number: u64,
 }
 
-impl Drop for Hold {
+impl Drop for HoldGuard {
     fn drop(&mut self) {
         self.submitter.end_hold(self.number);
     }
@@ -61,23 +61,23 @@ impl RaftNode {
     ///
     /// # Errors
     /// This node is not the leader, or the deadline has passed.
-    pub async fn hold(&self, id: ShardId, until: Instant) -> Result<Held, HoldError> {
+    pub async fn hold(&self, id: ShardId, until: Instant) -> Result<HeldShard, HoldError> {
         let shard = self.shard(id).ok_or(ReadError::NotLeader { leader: None })?;
         let role = shard.role();
         if !role.ready || shard.has_failed() {
             return Err(ReadError::NotLeader { leader: role.leader }.into());
         }
         let submitter = shard.0.submitter.clone();
-        let number = submitter.hold(until).await.ok_or(HoldError::Time(id))?;
-        let hold = Hold { submitter, number };
+        let number = submitter.hold(until).await.ok_or(HoldError::Timeout(id))?;
+        let hold = HoldGuard { submitter, number };
         let staging = &self.0.staging;
         let (live, payloads) = (staging.live(id)?, Arc::clone(&staging.payloads));
         let copy = ShardCopy { live, payloads, part_bytes: self.0.options.snapshot_part_bytes };
-        Ok(Held { shard, term: role.term, hold, copy })
+        Ok(HeldShard { shard, term: role.term, hold, copy })
     }
 }
 
-impl Held {
+impl HeldShard {
     /// Returns the id of the held shard.
     #[must_use]
     pub fn shard(&self) -> ShardId {
@@ -92,7 +92,7 @@ impl Held {
     pub async fn release(self) -> Result<ShardCopy, HoldError> {
         let Self { shard, term, hold, copy } = self;
         if !hold.submitter.end_hold(hold.number) {
-            return Err(HoldError::Time(shard.id()));
+            return Err(HoldError::Timeout(shard.id()));
         }
         shard.read_barrier().await?;
         let role = shard.role();
@@ -106,7 +106,7 @@ impl Held {
 /// A point-in-time copy of a shard's state. It pins the rows and segments that it refers to.
 #[derive(Clone)]
 pub struct ShardCopy {
-    live: Live,
+    live: LiveSnapshot,
     payloads: Arc<dyn Payloads>,
     part_bytes: usize,
 }
@@ -116,13 +116,13 @@ impl ShardCopy {
     /// prefix (shard and generation).
     #[must_use]
     pub fn rows(&self, after: &[u8]) -> CopyRows {
-        let rows = Rows::new(self.live.clone(), Arc::clone(&self.payloads), self.part_bytes);
+        let rows = RowReader::new(self.live.clone(), Arc::clone(&self.payloads), self.part_bytes);
         CopyRows(if after.is_empty() { rows } else { rows.after(after) })
     }
 }
 
 /// Reads those rows of a shard copy that belong in a backup.
-pub struct CopyRows(Rows);
+pub struct CopyRows(RowReader);
 
 impl CopyRows {
     /// Returns the next rows; empty at the end.

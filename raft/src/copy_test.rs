@@ -10,20 +10,20 @@ use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Family, View, WriteBatch};
 
 use super::*;
-use crate::node::Start;
+use crate::node::RaftNodeConfig;
 use crate::{Machine, MachineFactory, Options, Stamp, testing};
 
 const SHARD: ShardId = ShardId(1);
 
-struct Keeps(Space);
+struct RowMachine(Space);
 
-impl MachineFactory for Keeps {
+impl MachineFactory for RowMachine {
     fn create(&self, shard: ShardId) -> Box<dyn Machine> {
         Box::new(Self(Space::first(shard)))
     }
 }
 
-impl Machine for Keeps {
+impl Machine for RowMachine {
     fn reload(&mut self, _: &dyn View, space: Space) -> Result<(), Error> {
         self.0 = space;
         Ok(())
@@ -46,10 +46,10 @@ impl Machine for Keeps {
 }
 
 async fn leader() -> (RaftNode, Shard) {
-    let node = testing::start(Start {
+    let node = testing::start(RaftNodeConfig {
         options: Options { snapshot_part_bytes: 4096, ..Options::default() },
-        machines: Arc::new(Keeps(Space::first(SHARD))),
-        ..testing::parts(NodeId(1), &Disk::new())
+        machines: Arc::new(RowMachine(Space::first(SHARD))),
+        ..testing::config(NodeId(1), &Disk::new())
     });
     let shard = testing::lead(&node, SHARD).await;
     (node, shard)
@@ -72,7 +72,7 @@ fn numbers(copy: &ShardCopy, after: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_has_what_was_done_before_the_hold_and_nothing_of_what_waited() {
+async fn copy_contains_only_commands_applied_before_the_hold() {
     let (node, shard) = leader().await;
     for number in 1..=3 {
         submit(&shard, number).await.unwrap();
@@ -80,12 +80,12 @@ async fn a_copy_has_what_was_done_before_the_hold_and_nothing_of_what_waited() {
     let until = Instant::now() + Duration::from_secs(60);
     let held = node.hold(SHARD, until).await.unwrap();
     let again = node.hold(SHARD, until).await;
-    assert!(matches!(again, Err(HoldError::Time(SHARD))), "only one hold at a time");
-    let mut waits = submit(&shard, 4);
-    let early = tokio::time::timeout(Duration::from_millis(50), &mut waits).await;
+    assert!(matches!(again, Err(HoldError::Timeout(SHARD))), "only one hold at a time");
+    let mut pending = submit(&shard, 4);
+    let early = tokio::time::timeout(Duration::from_millis(50), &mut pending).await;
     assert!(early.is_err(), "the command waits during the hold");
     let copy = held.release().await.unwrap();
-    waits.await.unwrap();
+    pending.await.unwrap();
     assert_eq!(numbers(&copy, &[]), [1, 2, 3]);
     let space = Space::first(SHARD);
     let second = key::partition(space, PartitionId(2));
@@ -95,16 +95,16 @@ async fn a_copy_has_what_was_done_before_the_hold_and_nothing_of_what_waited() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hold_ends_by_itself_and_then_its_copy_is_worth_nothing() {
+async fn expired_hold_resumes_commands_and_invalidates_the_copy() {
     let (node, shard) = leader().await;
     let held = node.hold(SHARD, Instant::now() + Duration::from_millis(50)).await.unwrap();
     // The command proceeds when the hold expires.
     submit(&shard, 1).await.unwrap();
-    assert!(matches!(held.release().await, Err(HoldError::Time(SHARD))));
+    assert!(matches!(held.release().await, Err(HoldError::Timeout(SHARD))));
 }
 
 #[tokio::test]
-async fn only_a_leader_is_held() {
+async fn only_a_leader_can_hold_a_shard() {
     let (node, _) = leader().await;
     let until = Instant::now() + Duration::from_secs(60);
     let missing = node.hold(ShardId(2), until).await;

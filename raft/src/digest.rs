@@ -83,21 +83,21 @@ mod tests {
     use super::*;
     use crate::types::{Command, Proposal, log_id};
 
-    fn with(payload: Payload, time_ms: i64) -> u64 {
+    fn digest_of(payload: Payload, time_ms: i64) -> u64 {
         let command = Command { bytes: Bytes::from_static(b"c"), payloads: vec![payload] };
         let proposal = Proposal { time_ms, commands: vec![command] };
         entry(&Entry { log_id: log_id(1, 2), payload: EntryPayload::Normal(proposal) })
     }
 
     #[test]
-    fn where_a_payload_is_does_not_matter_and_what_it_is_does() {
+    fn digest_depends_on_payload_content_not_location() {
         let bytes = Bytes::from_static(b"payload");
         let crc = crc32c::crc32c(&bytes);
         let location = PayloadLocation { segment: SegmentId(7), offset: 9, length: 7, crc };
         let stored = Payload { bytes: None, location: Some(location) };
-        let inline = with(Payload::in_memory(bytes), 5);
-        assert_eq!(inline, with(stored, 5));
-        assert_ne!(inline, with(Payload::in_memory(Bytes::from_static(b"Payload")), 5));
-        assert_ne!(inline, with(Payload::in_memory(Bytes::from_static(b"payload")), 6));
+        let inline = digest_of(Payload::in_memory(bytes), 5);
+        assert_eq!(inline, digest_of(stored, 5));
+        assert_ne!(inline, digest_of(Payload::in_memory(Bytes::from_static(b"Payload")), 5));
+        assert_ne!(inline, digest_of(Payload::in_memory(Bytes::from_static(b"payload")), 6));
     }
 }

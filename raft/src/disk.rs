@@ -14,7 +14,7 @@ use std::time::Duration;
 use kontiki_storage::id::NodeId;
 use tokio::sync::watch;
 
-use crate::node::{Inner, RaftNode};
+use crate::node::{NodeInner, RaftNode};
 use crate::syncs;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -36,7 +36,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    fn after(self, free: u64) -> Self {
+    fn updated(self, free: u64) -> Self {
         // Hysteresis: without the margin, leadership would flap at the limit.
         let margin = |set: bool| if set { self.limit / 4 } else { 0 };
         let low = free < self.limit.saturating_add(margin(self.low));
@@ -60,7 +60,7 @@ impl DiskMonitor {
     }
 }
 
-impl Inner {
+impl NodeInner {
     /// Returns a function that reports the free bytes on the payload disk or the engine's disk,
     /// whichever has fewer.
     pub(crate) fn free_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
@@ -76,10 +76,10 @@ impl RaftNode {
     pub fn check_disk(&self) -> Disk {
         let inner = &self.0;
         let free = inner.free_bytes()();
-        inner.intake.set_free_bytes(free);
+        inner.admission.set_free_bytes(free);
         let mut now = *inner.disk.disk.borrow();
         inner.disk.disk.send_if_modified(|disk| {
-            let before = std::mem::replace(disk, disk.after(free));
+            let before = std::mem::replace(disk, disk.updated(free));
             now = *disk;
             log_change(before, now);
             before.low != now.low
@@ -136,7 +136,7 @@ fn log_change(before: Disk, now: Disk) {
     }
 }
 
-pub(crate) async fn run(node: Weak<Inner>) {
+pub(crate) async fn run(node: Weak<NodeInner>) {
     let mut checks = 0;
     loop {
         {
@@ -153,7 +153,7 @@ pub(crate) async fn run(node: Weak<Inner>) {
 }
 
 /// Detects stalled syncs. Runs as a separate task that does no I/O, so a stall cannot block it.
-pub(crate) async fn watch_syncs(node: Weak<Inner>) {
+pub(crate) async fn watch_syncs(node: Weak<NodeInner>) {
     let mut was_stalled = false;
     loop {
         tokio::time::sleep(syncs::CHECK_INTERVAL).await;
@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn low_space_ends_a_quarter_above_its_limit() {
+    fn low_space_clears_a_quarter_above_the_limit() {
         let mut disk = Disk { free: 0, limit: 100, low: false, filling: false };
         let rows = [
             // free, low, filling
@@ -199,7 +199,7 @@ mod tests {
             (u64::MAX, false, false),
         ];
         for (free, low, filling) in rows {
-            disk = disk.after(free);
+            disk = disk.updated(free);
             assert_eq!((disk.low, disk.filling), (low, filling), "{free} free");
         }
     }

@@ -13,12 +13,12 @@ pub enum ProposeError {
     },
     /// Too many command bytes are pending. The command was not proposed.
     #[error(
-        "too many pending commands: {waiting} bytes, and the limit is {limit} \
+        "too many pending commands: {pending} bytes, and the limit is {limit} \
          (raft.proposals_bytes_max)"
     )]
     Overloaded {
         /// Bytes of pending commands.
-        waiting: usize,
+        pending: usize,
         /// The limit in bytes (`raft.proposals_bytes_max`).
         limit: usize,
     },
@@ -97,18 +97,18 @@ pub enum ControlError {
         shard: ShardId,
     },
     /// This node already has a different replica of the shard.
-    #[error("node {node} already has replica {present} of shard {shard}")]
-    Present {
+    #[error("node {node} already has replica {existing} of shard {shard}")]
+    ReplicaExists {
         /// This node.
         node: NodeId,
         /// The shard.
         shard: ShardId,
         /// The existing replica.
-        present: ReplicaId,
+        existing: ReplicaId,
     },
     /// Another change is in progress, or the change is invalid; the message has the details.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The replica has stopped.
     #[error("the shard's replica on this node has stopped")]
     Stopped,
@@ -124,12 +124,12 @@ pub enum FatalError {
     #[error("storage failed: {0}; restart the node, and replace the disk if this recurs")]
     Storage(std::sync::Arc<kontiki_storage::Error>),
     /// openraft stopped a shard with a fatal error.
-    #[error("Raft stopped on shard {shard}: {why}; restart the node")]
+    #[error("Raft stopped on shard {shard}: {reason}; restart the node")]
     Raft {
         /// The affected shard.
         shard: ShardId,
         /// The error message from openraft, or the panic message.
-        why: String,
+        reason: String,
     },
     /// A task that all shards share has panicked.
     #[error("Raft stopped on this node: {0}; restart the node")]
@@ -146,12 +146,12 @@ pub enum StartError {
     #[error(transparent)]
     Storage(#[from] kontiki_storage::Error),
     /// openraft failed to start a shard.
-    #[error("failed to start Raft for shard {shard}: {why}")]
+    #[error("failed to start Raft for shard {shard}: {reason}")]
     Raft {
         /// The affected shard.
         shard: ShardId,
         /// The error message from openraft.
-        why: String,
+        reason: String,
     },
 }
 

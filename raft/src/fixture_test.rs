@@ -13,12 +13,12 @@ use tonic::transport::{Channel, Endpoint, Server};
 use crate::conformance::{NO_COMMANDS, Stateless};
 use crate::host::Dialer;
 use crate::machine::{Machine, MachineFactory};
-use crate::node::{RaftNode, Start};
+use crate::node::{RaftNode, RaftNodeConfig};
 use crate::{Metrics, NoProbe, Options, Shard};
 
-struct Plain;
+struct PlaintextDialer;
 
-impl Dialer for Plain {
+impl Dialer for PlaintextDialer {
     fn dial(&self, address: &str) -> Channel {
         Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy()
     }
@@ -31,15 +31,15 @@ impl MachineFactory for Stateless {
 }
 
 /// Returns the dependencies of a test node whose state machines accept no commands.
-pub(crate) fn parts(node: NodeId, disk: &Disk) -> Start {
+pub(crate) fn config(node: NodeId, disk: &Disk) -> RaftNodeConfig {
     let engine = MemoryEngine::open(disk);
-    Start {
+    RaftNodeConfig {
         node,
         options: Options::default(),
         accounting: Arc::new(Accounting::open(engine.as_ref()).unwrap()),
         engine,
         payloads: MemoryPayloads::open(disk, kontiki_storage::memory::Options::default()),
-        dialer: Arc::new(Plain),
+        dialer: Arc::new(PlaintextDialer),
         machines: Arc::new(NO_COMMANDS),
         clock: Arc::new(|| 0),
         fatal: Arc::new(|error| panic!("{error:?}")),
@@ -49,15 +49,18 @@ pub(crate) fn parts(node: NodeId, disk: &Disk) -> Start {
 }
 
 /// Starts a node and its committer, without opening its replicas.
-pub(crate) fn start(parts: Start) -> RaftNode {
-    let (node, committer) = RaftNode::start(parts).unwrap();
+pub(crate) fn start(config: RaftNodeConfig) -> RaftNode {
+    let (node, committer) = RaftNode::start(config).unwrap();
     tokio::spawn(committer.run());
     node
 }
 
 /// Starts a node as a member of a cluster. The caller serves its incoming connections.
-pub(crate) fn start_with_peers(parts: Start, peers: &BTreeMap<NodeId, String>) -> RaftNode {
-    let node = start(parts);
+pub(crate) fn start_with_peers(
+    config: RaftNodeConfig,
+    peers: &BTreeMap<NodeId, String>,
+) -> RaftNode {
+    let node = start(config);
     node.set_cluster("test");
     node.set_peers(peers);
     node
@@ -74,11 +77,11 @@ pub(crate) async fn lead(node: &RaftNode, id: ShardId) -> Shard {
 
 /// Starts a node that serves Raft on `listener`, without opening its replicas.
 pub(crate) fn serve(
-    parts: Start,
+    config: RaftNodeConfig,
     listener: TcpListener,
     peers: &BTreeMap<NodeId, String>,
 ) -> RaftNode {
-    let node = start_with_peers(parts, peers);
+    let node = start_with_peers(config, peers);
     let incoming = stream::unfold(listener, |listener| async move {
         let accepted = listener.accept().await.map(|(connection, _)| connection);
         Some((accepted, listener))

@@ -36,5 +36,5 @@ pub trait Dialer: Send + Sync {
 
     /// Evicts all cached channels to `address`, which may be connected to the wrong node. The next
     /// [`dial`](Self::dial) resolves the name and reconnects. Calls in progress continue.
-    fn forget(&self, _address: &str) {}
+    fn evict(&self, _address: &str) {}
 }

@@ -24,7 +24,7 @@ pub struct LogEntry {
 
 /// A summary of a replica's state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct State {
+pub struct StateSummary {
     /// The index of the last applied entry; 0 if there is none.
     pub applied: u64,
     /// The digest of all state rows, including payload content but not payload locations.
@@ -69,7 +69,7 @@ pub fn log(view: &dyn View, shard: ShardId) -> Result<Vec<LogEntry>, Error> {
 ///
 /// # Errors
 /// Storage errors, or a row that fails to decode.
-pub fn state(view: &dyn View, shard: ShardId) -> Result<State, Error> {
+pub fn state(view: &dyn View, shard: ShardId) -> Result<StateSummary, Error> {
     let space = current_space(view, shard)?;
     let applied = view.get(Family::State, &key::applied(space))?.map(codec::decode_applied);
     let applied = applied
@@ -96,12 +96,12 @@ pub fn state(view: &dyn View, shard: ShardId) -> Result<State, Error> {
             digest.word(crc.into());
         }
     }
-    Ok(State { applied, digest: digest.finish() })
+    Ok(StateSummary { applied, digest: digest.finish() })
 }
 
 /// Whether a row belongs to a replica, and so can be rebuilt from peers, rather than to the node.
 #[must_use]
-pub fn is_of_a_replica(row_key: &[u8]) -> bool {
+pub fn is_replica_row(row_key: &[u8]) -> bool {
     let shard = row_key.get(..4).and_then(|shard| shard.try_into().ok()).map(u32::from_be_bytes);
     shard.is_some_and(|shard| shard != ShardId::NODE.0)
 }

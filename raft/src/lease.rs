@@ -12,9 +12,9 @@
 //!   have been longer before the restart.
 //! - Nodes exchange their promise durations. A leader bases its lease on the shortest.
 //!
-//! A leader gives up its lease before it transfers leadership: see [`Progress::hand_over`].
+//! A leader gives up its lease before it transfers leadership: see [`Progress::revoke_lease`].
 //!
-//! [`Progress::hand_over`]: crate::shard::Progress::hand_over
+//! [`Progress::revoke_lease`]: crate::shard::Progress::revoke_lease
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,45 +29,45 @@ use crate::mutant::{self, Mutant};
 use crate::types::{Vote, VoteRequest};
 
 /// Returns the leader lease for a follower's promise duration: 90% of it, to allow for clock drift.
-pub(crate) fn relied_on(promised_ms: u64) -> Duration {
+pub(crate) fn lease_for(promised_ms: u64) -> Duration {
     Duration::from_millis(promised_ms * 9 / 10)
 }
 
 /// A promise not to vote for another candidate, which a replica may have made before it restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Promise {
+pub(crate) struct VotePromise {
     leader: ReplicaId,
     until: Instant,
 }
 
-impl Promise {
+impl VotePromise {
     /// Derives the promise from a replica's stored vote. `None` if the replica was not a follower:
     /// a restarted leader can vote and start an election immediately.
-    pub(crate) fn of(vote: Option<&Vote>, own: ReplicaId, until: Instant) -> Option<Self> {
+    pub(crate) fn from_vote(vote: Option<&Vote>, own: ReplicaId, until: Instant) -> Option<Self> {
         let vote = vote.filter(|vote| vote.committed && !mutant::is(Mutant::VoteAfterRestart))?;
         let leader = ReplicaId(vote.leader_id.voted_for);
         (leader != own).then_some(Self { leader, until })
     }
 
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_expired(&self) -> bool {
         Instant::now() >= self.until
     }
 
-    pub(crate) async fn over(&self) {
+    pub(crate) async fn wait_expired(&self) {
         tokio::time::sleep_until(self.until).await;
     }
 
     /// Whether granting the vote would break the promise. A request from the former leader or for a
     /// leadership transfer never does, because that leader has given up its lease.
     pub(crate) fn forbids(&self, request: &VoteRequest) -> bool {
-        let asks = ReplicaId(request.vote.leader_id.voted_for);
-        !request.leadership_transfer && asks != self.leader && !self.is_over()
+        let candidate = ReplicaId(request.vote.leader_id.voted_for);
+        !request.leadership_transfer && candidate != self.leader && !self.is_expired()
     }
 }
 
 /// Returns the time at which promises made before this process `started` have expired. Persists the
 /// current promise duration `own_ms` before returning, unless a longer one is stored.
-pub(crate) async fn begin(
+pub(crate) async fn recover_promise_deadline(
     view: &dyn View,
     commits: &CommitQueue,
     started: Instant,

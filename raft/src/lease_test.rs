@@ -2,13 +2,13 @@
 
 use kontiki_storage::engine::Engine as _;
 use kontiki_storage::id::{NodeId, ShardId};
-use kontiki_storage::memory::{Disk, Keep, MemoryEngine};
+use kontiki_storage::memory::{CrashRetention, Disk, MemoryEngine};
 use tonic::transport::{Channel, Endpoint};
 
 use super::*;
 use crate::clocks::Clocks;
 use crate::host::Dialer;
-use crate::node::{RaftNode, Start};
+use crate::node::{RaftNode, RaftNodeConfig};
 use crate::types::LeaderId;
 use crate::{Metrics, Options, codec, testing};
 
@@ -17,9 +17,9 @@ const OWN: ReplicaId = ReplicaId(1 << 32 | 1);
 const LEADER: ReplicaId = ReplicaId(2 << 32 | 1);
 const OTHER: ReplicaId = ReplicaId(3 << 32 | 1);
 
-struct Nobody;
+struct UnreachableDialer;
 
-impl Dialer for Nobody {
+impl Dialer for UnreachableDialer {
     fn dial(&self, _: &str) -> Channel {
         Endpoint::from_static("http://[::1]:1").connect_lazy()
     }
@@ -42,14 +42,15 @@ fn vote(term: u64, of: ReplicaId, committed: bool) -> Vote {
 
 /// Simulates a crash and starts the node again.
 async fn start(disk: &Disk, promise_ms: u64) -> RaftNode {
-    disk.faults().crash(Keep::ALL);
+    disk.faults().crash(CrashRetention::ALL);
     let options = Options {
         election_timeout_ms_min: promise_ms,
         election_timeout_ms_max: promise_ms + 40,
         ..Options::default()
     };
-    let parts = testing::parts(NodeId(1), disk);
-    let node = testing::start(Start { options, dialer: Arc::new(Nobody), ..parts });
+    let parts = testing::config(NodeId(1), disk);
+    let node =
+        testing::start(RaftNodeConfig { options, dialer: Arc::new(UnreachableDialer), ..parts });
     node.open_replicas().await.unwrap();
     node
 }
@@ -71,7 +72,7 @@ async fn granted_after(disk: &Disk, promise_ms: u64, candidate: ReplicaId, trans
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_restarts_elects_nobody_else_while_its_promise_may_last() {
+async fn restarted_follower_withholds_its_vote_until_the_promise_expires() {
     let followed = || disk(vote(5, LEADER, true));
     let after = granted_after(&followed(), 1_000, OTHER, false).await;
     assert!((1_000..1_100).contains(&after), "{after} ms");
@@ -81,24 +82,24 @@ async fn a_follower_that_restarts_elects_nobody_else_while_its_promise_may_last(
         ("this replica was the leader", disk(vote(5, OWN, true)), OTHER, false),
         ("the stored vote was never committed", disk(vote(5, LEADER, false)), OTHER, false),
     ];
-    for (why, disk, candidate, transfer) in free {
+    for (case, disk, candidate, transfer) in free {
         let after = granted_after(&disk, 1_000, candidate, transfer).await;
-        assert!(after < 100, "{why}: {after} ms");
+        assert!(after < 100, "{case}: {after} ms");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_promise_lasts_as_long_as_when_it_was_made() {
+async fn promise_keeps_its_duration_after_the_setting_is_lowered() {
     let disk = disk(vote(5, LEADER, true));
     start(&disk, 3_000).await.shutdown().await;
     // Restart twice with a shorter setting; the first run ends before the promise expires.
     start(&disk, 300).await.shutdown().await;
     let node = start(&disk, 300).await;
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let shard = node.shard(SHARD).unwrap();
     let request = VoteRequest::new(vote(9, OTHER, false), None);
     assert!(shard.vote(request.clone(), true).await.unwrap().vote_granted);
-    assert!(begun.elapsed() >= Duration::from_millis(2_900));
+    assert!(started_at.elapsed() >= Duration::from_millis(2_900));
     // The long promise has expired, so the shorter duration applies from now on.
     tokio::time::sleep(Duration::from_millis(100)).await;
     node.shutdown().await;
@@ -107,16 +108,22 @@ async fn a_promise_lasts_as_long_as_when_it_was_made() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_relies_on_the_shortest_promise() {
+async fn leader_lease_uses_the_shortest_promise() {
     let options = Options { election_timeout_ms_min: 2_000, ..Options::default() };
     let clocks = Clocks::new(NodeId(1), Arc::new(|| 0), &options, Metrics::default());
-    let intake = crate::shard::Intake::new(NodeId(1), &options);
+    let intake = crate::shard::Admission::new(NodeId(1), &options);
     let supervisor = crate::supervisor::Supervisor::new(Arc::new(|it| panic!("{it}")), intake);
-    let links = crate::link::Links::new(NodeId(1), Arc::new(Nobody), clocks, supervisor, &options);
+    let links = crate::link::Links::new(
+        NodeId(1),
+        Arc::new(UnreachableDialer),
+        clocks,
+        supervisor,
+        &options,
+    );
     let peers = [2, 3].map(|node| (NodeId(node), format!("n{node}:1")));
     links.set_peers(&peers.into());
     let promised = |node, promise_ms| {
-        links.promised(&links.get(NodeId(node)).unwrap(), promise_ms);
+        links.set_peer_promise(&links.get(NodeId(node)).unwrap(), promise_ms);
         links.lease().as_millis()
     };
     assert_eq!(links.lease().as_millis(), 1_800);

@@ -13,12 +13,14 @@ mod copy;
 mod digest;
 mod disk;
 mod error;
+mod failover;
 mod host;
 pub mod inspect;
 mod lease;
 mod link;
 mod log;
 mod machine;
+mod maintenance;
 mod metrics;
 #[cfg(feature = "mutants")]
 pub mod mutant;
@@ -34,18 +36,16 @@ mod reversion;
 mod shard;
 mod snapshot;
 mod stall;
-mod succession;
 mod supervisor;
 mod syncs;
 #[cfg(test)]
 #[path = "fixture_test.rs"]
 mod testing;
 mod types;
-mod upkeep;
 
 pub use self::clocks::ClockOffset;
-pub use self::committer::{Answers, Committer};
-pub use self::copy::{CopyRows, Held, HoldError, ShardCopy, checksum};
+pub use self::committer::{Committer, CompletionQueue};
+pub use self::copy::{CopyRows, HeldShard, HoldError, ShardCopy, checksum};
 pub use self::disk::Disk;
 pub use self::error::{ControlError, FatalError, ProposeError, ReadError, StartError};
 pub use self::host::{Clock, Dialer, FatalHook, LOOKUP_TIMEOUT};
@@ -54,7 +54,7 @@ pub use self::link::{
 };
 pub use self::machine::{Machine, MachineFactory, Stamp};
 pub use self::metrics::Metrics;
-pub use self::node::{RaftNode, Start, Suspension};
+pub use self::node::{RaftNode, RaftNodeConfig, Suspension};
 pub use self::options::{InvalidOption, Options};
 pub use self::probe::{AppliedEntry, NoProbe, Probe};
 pub use self::replica::ApplyLock;

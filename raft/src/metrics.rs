@@ -19,7 +19,7 @@ pub struct Metrics {
     pub(crate) leaders: Gauge,
     pub(crate) replicas: Gauge,
     pub(crate) failed: Gauge,
-    pub(crate) damaged: Counter,
+    pub(crate) corrupt: Counter,
     pub(crate) disk_stalled: Gauge,
     pub(crate) applied: Gauge<u64, AtomicU64>,
     pub(crate) compacted_bytes: Counter,
@@ -42,7 +42,7 @@ impl Default for Metrics {
             leaders: Gauge::default(),
             replicas: Gauge::default(),
             failed: Gauge::default(),
-            damaged: Counter::default(),
+            corrupt: Counter::default(),
             disk_stalled: Gauge::default(),
             applied: Gauge::default(),
             compacted_bytes: Counter::default(),
@@ -75,7 +75,7 @@ impl Metrics {
         let help = "Replicas that have failed and are waiting to be rebuilt";
         raft.register("failed_replicas", help, self.failed.clone());
         let help = "Replicas found to be corrupt; each is rebuilt from the other nodes";
-        raft.register("damaged_replicas", help, self.damaged.clone());
+        raft.register("damaged_replicas", help, self.corrupt.clone());
         let help = "1 while disk syncs on this node take longer than raft.sync_stall_ms";
         raft.register("disk_stalled", help, self.disk_stalled.clone());
         let help = "Sum of the applied indexes of all replicas";

@@ -23,7 +23,7 @@ use crate::committer::{CommitQueue, Committer};
 use crate::disk::{self, DiskMonitor};
 use crate::error::{ControlError, StartError};
 use crate::host::{Clock, Dialer, FatalHook};
-use crate::lease::{self, Promise};
+use crate::lease::{self, VotePromise};
 use crate::link::{ForeignCallers, Links, NetworkFactory, QuorumProbe, RaftService};
 use crate::log::{LogContext, LogStore, ShardLog, TailBudget};
 use crate::machine::MachineFactory;
@@ -34,14 +34,14 @@ use crate::probe::Probe;
 use crate::replica::Raft;
 use crate::replica::{ReplicaContext, StateMachine};
 use crate::reversion::{self, Followers};
-use crate::shard::{Intake, Progress, Shard, ShardClock, ShardInner, Submitter};
+use crate::shard::{Admission, Progress, Shard, ShardClock, ShardInner, Submitter};
 use crate::snapshot::{self, Staging};
 use crate::stall::StallGuard;
 use crate::supervisor::Supervisor;
 use crate::syncs::SyncMonitor;
 
 /// The settings and dependencies for starting a [`RaftNode`].
-pub struct Start {
+pub struct RaftNodeConfig {
     /// This node's id.
     pub node: NodeId,
     /// Limits and timeouts.
@@ -68,16 +68,16 @@ pub struct Start {
 
 /// All replicas of one node. Cheap to clone.
 #[derive(Clone)]
-pub struct RaftNode(pub(crate) Arc<Inner>);
+pub struct RaftNode(pub(crate) Arc<NodeInner>);
 
-pub(crate) struct Inner {
+pub(crate) struct NodeInner {
     pub(crate) node: NodeId,
     pub(crate) options: Options,
     /// The time by which this process had taken over the node's storage from the previous one.
     started: Instant,
     pub(crate) staging: Staging,
     pub(crate) links: Arc<Links>,
-    pub(crate) intake: Arc<Intake>,
+    pub(crate) admission: Arc<Admission>,
     pub(crate) disk: DiskMonitor,
     pub(crate) syncs: Arc<SyncMonitor>,
     pub(crate) metrics: Metrics,
@@ -93,10 +93,10 @@ pub(crate) struct Inner {
     /// The replicas in `broken` that are only suspended, with the time of their failure.
     unopened: Mutex<BTreeMap<ShardId, Instant>>,
     /// Serializes creating and dropping replicas.
-    pub(crate) turn: tokio::sync::Mutex<()>,
+    pub(crate) lifecycle: tokio::sync::Mutex<()>,
 }
 
-impl Inner {
+impl NodeInner {
     fn log_context(&self) -> LogContext {
         LogContext {
             engine: self.staging.engine.clone(),
@@ -123,7 +123,7 @@ impl Inner {
             payloads: self.staging.payloads.clone(),
             window: options.append_window,
             timeout: Duration::from_millis(options.append_timeout_ms),
-            commit_gather: options.commit_gather(shard),
+            commit_linger: options.commit_linger(shard),
             snapshot_part_bytes: options.snapshot_part_bytes,
             log: log.clone(),
             progress: progress.clone(),
@@ -138,9 +138,9 @@ impl RaftNode {
     ///
     /// # Errors
     /// A setting is invalid.
-    pub fn start(start: Start) -> Result<(Self, Committer), StartError> {
+    pub fn start(start: RaftNodeConfig) -> Result<(Self, Committer), StartError> {
         start.options.validate()?;
-        let Start { node, options, engine, payloads, accounting, dialer, .. } = start;
+        let RaftNodeConfig { node, options, engine, payloads, accounting, dialer, .. } = start;
         let options = options.effective();
         let (committer, queue) = Committer::new(
             engine.clone(),
@@ -151,14 +151,14 @@ impl RaftNode {
         );
         let staging = Staging::new(engine, payloads, accounting, queue);
         let clocks = Clocks::new(node, start.clock, &options, start.metrics.clone());
-        let intake = Intake::new(node, &options);
-        let supervisor = Supervisor::new(start.fatal, Arc::clone(&intake));
+        let admission = Admission::new(node, &options);
+        let supervisor = Supervisor::new(start.fatal, Arc::clone(&admission));
         let links = Links::new(node, dialer, Arc::clone(&clocks), supervisor.clone(), &options);
-        let lost = links.lost();
-        let inner = Inner {
+        let lost = links.watch_lost();
+        let inner = NodeInner {
             node,
             links,
-            intake,
+            admission,
             disk: DiskMonitor::new(options.free_bytes_propose_min),
             syncs: Arc::clone(&committer.syncs),
             budget: TailBudget::new(options.tail_bytes_max),
@@ -174,10 +174,10 @@ impl RaftNode {
             shards: RwLock::default(),
             broken: Mutex::default(),
             unopened: Mutex::default(),
-            turn: tokio::sync::Mutex::new(()),
+            lifecycle: tokio::sync::Mutex::new(()),
         };
         let inner = Arc::new(inner);
-        inner.supervisor.spawn(crate::succession::run(Arc::downgrade(&inner), lost));
+        inner.supervisor.spawn(crate::failover::run(Arc::downgrade(&inner), lost));
         inner.supervisor.spawn(clocks::run(Arc::downgrade(&inner.clocks)));
         inner.supervisor.spawn(disk::watch_syncs(Arc::downgrade(&inner)));
         Ok((Self(inner), committer))
@@ -249,7 +249,7 @@ impl RaftNode {
     /// Returns the bytes of commands that are queued or in flight.
     #[must_use]
     pub fn waiting_bytes(&self) -> usize {
-        self.0.intake.waiting()
+        self.0.admission.pending_bytes()
     }
 
     /// Starts every stored replica, and the background maintenance tasks.
@@ -257,24 +257,25 @@ impl RaftNode {
     /// # Errors
     /// I/O errors. A corrupt replica is not an error: it is listed in [`failed`](Self::failed).
     pub async fn open_replicas(&self) -> Result<(), StartError> {
-        let _turn = self.turn().await.ok_or_else(Error::stopped)?;
+        let _lifecycle = self.lock_lifecycle().await.ok_or_else(Error::stopped)?;
         let inner = &self.0;
         let (view, commits) = (inner.staging.engine.as_ref(), &inner.staging.queue);
         let promise_ms = inner.options.promise_ms();
-        let bound_until = lease::begin(view, commits, inner.started, promise_ms).await?;
+        let bound_until =
+            lease::recover_promise_deadline(view, commits, inner.started, promise_ms).await?;
         for (shard, replica) in self.replicas_on_disk()? {
             match self.open(shard, replica, bound_until).await {
                 Ok(_) => {}
                 Err(StartError::Storage(error)) if error.is_corrupt() => {
                     tracing::error!(%shard, %error, "replica is corrupt and must be rebuilt");
-                    inner.metrics.damaged.inc();
+                    inner.metrics.corrupt.inc();
                     self.set_suspended(shard, error.is_unreadable().then(Instant::now));
                     self.broken().insert(shard, replica);
                 }
                 Err(error) => return Err(error),
             }
         }
-        inner.supervisor.spawn(crate::upkeep::run(Arc::downgrade(&self.0)));
+        inner.supervisor.spawn(crate::maintenance::run(Arc::downgrade(&self.0)));
         inner.supervisor.spawn(disk::run(Arc::downgrade(&self.0)));
         Ok(())
     }
@@ -303,10 +304,10 @@ impl RaftNode {
         replica: ReplicaId,
         bound_until: Instant,
     ) -> BoxFuture<'_, Result<Shard, StartError>> {
-        Box::pin(self.open_here(shard, replica, bound_until))
+        Box::pin(self.open_unboxed(shard, replica, bound_until))
     }
 
-    async fn open_here(
+    async fn open_unboxed(
         &self,
         shard: ShardId,
         replica: ReplicaId,
@@ -314,11 +315,11 @@ impl RaftNode {
     ) -> Result<Shard, StartError> {
         let inner = &self.0;
         let options = &inner.options;
-        let refused = |why: String| StartError::Raft { shard, why };
+        let invalid = |reason: String| StartError::Raft { shard, reason };
         reversion::check(inner.staging.engine.as_ref(), shard, replica)?;
         let supervisor = inner.supervisor.for_shard(shard);
         let log =
-            ShardLog::open(shard, inner.log_context()).map_err(|error| opened(shard, error))?;
+            ShardLog::open(shard, inner.log_context()).map_err(|error| open_error(shard, error))?;
         let progress = Arc::new(Progress::new(shard));
         // Compaction may still hold the lock of a replica that is resumed.
         let lock = self.shard(shard).map(|old| old.apply_lock()).unwrap_or_default();
@@ -334,10 +335,10 @@ impl RaftNode {
             lock: lock.clone(),
         };
         let machine = StateMachine::open(context, inner.machines.create(shard))
-            .map_err(|error| opened(shard, error))?;
-        let promise = Promise::of(log.vote().as_ref(), replica, bound_until);
+            .map_err(|error| open_error(shard, error))?;
+        let promise = VotePromise::from_vote(log.vote().as_ref(), replica, bound_until);
         let config = openraft::Config { enable_elect: promise.is_none(), ..options.raft(shard) };
-        let config = config.validate().map_err(|error| refused(error.to_string()))?;
+        let config = config.validate().map_err(|error| invalid(error.to_string()))?;
         let network = inner.network(shard, replica, &log, &progress);
         let (store, quorum_probe) = (LogStore(log.clone()), network.quorum_probe.clone());
         // `Raft::new` applies all committed but unapplied entries before it returns.
@@ -347,7 +348,7 @@ impl RaftNode {
             .await
             .map_err(|error| suspension::start_error(shard, &log, &progress, error.to_string()))?;
         quorum_probe.attach(&raft);
-        let submitter = Submitter::new(shard, inner.intake.clone(), options);
+        let submitter = Submitter::new(shard, inner.admission.clone(), options);
         let clock = Arc::new(ShardClock::new(inner.clocks.clone(), progress.clone()));
         crate::mutant_learners::register(replica, shard, &raft);
         let opened = Shard(Arc::new(ShardInner {
@@ -385,18 +386,18 @@ impl RaftNode {
         shard: ShardId,
         replica: ReplicaId,
     ) -> Result<Shard, ControlError> {
-        let _turn = self.turn().await.ok_or(ControlError::Stopped)?;
+        let _lifecycle = self.lock_lifecycle().await.ok_or(ControlError::Stopped)?;
         let node = self.0.node;
-        if let Some(present) = self.shard(shard) {
-            let present_id = present.replica();
-            return if present_id == replica {
-                Ok(present)
+        if let Some(existing) = self.shard(shard) {
+            let existing_id = existing.replica();
+            return if existing_id == replica {
+                Ok(existing)
             } else {
-                Err(ControlError::Present { node, shard, present: present_id })
+                Err(ControlError::ReplicaExists { node, shard, existing: existing_id })
             };
         }
-        if let Some(present) = self.broken().get(&shard).copied() {
-            return Err(ControlError::Present { node, shard, present });
+        if let Some(existing) = self.broken().get(&shard).copied() {
+            return Err(ControlError::ReplicaExists { node, shard, existing });
         }
         let mut rows = self.erase_state(shard)?;
         rows.delete_range(Family::Log, key::raft_rows(shard));
@@ -404,7 +405,7 @@ impl RaftNode {
         rows.put(Family::State, key::replica(shard), value);
         self.0.staging.queue.write(rows, false).await.map_err(ControlError::Storage)?;
         let opened = self.open(shard, replica, Instant::now()).await;
-        opened.map_err(|error| ControlError::Refused(error.to_string()))
+        opened.map_err(|error| ControlError::Rejected(error.to_string()))
     }
 
     /// Stops a replica and deletes all its data on this node. Succeeds if it does not exist.
@@ -416,22 +417,22 @@ impl RaftNode {
         shard: ShardId,
         replica: ReplicaId,
     ) -> Result<(), ControlError> {
-        let _turn = self.turn().await.ok_or(ControlError::Stopped)?;
+        let _lifecycle = self.lock_lifecycle().await.ok_or(ControlError::Stopped)?;
         let node = self.0.node;
-        let present = self.shard(shard);
-        let here = present.as_ref().map(Shard::replica);
-        match here.or_else(|| self.broken().get(&shard).copied()) {
+        let existing = self.shard(shard);
+        let running = existing.as_ref().map(Shard::replica);
+        match running.or_else(|| self.broken().get(&shard).copied()) {
             None => return Ok(()),
-            Some(present) if present != replica => {
-                return Err(ControlError::Present { node, shard, present });
+            Some(existing) if existing != replica => {
+                return Err(ControlError::ReplicaExists { node, shard, existing });
             }
             Some(_) => {}
         }
         self.shards_mut().remove(&shard);
-        if let Some(present) = present {
-            stop(&present).await;
+        if let Some(existing) = existing {
+            stop(&existing).await;
             // openraft does not wait for its state machine, which may still be applying entries.
-            let mut closed = present.0.progress.machine_closed.subscribe();
+            let mut closed = existing.0.progress.machine_closed.subscribe();
             let _ = closed.wait_for(|closed| *closed).await;
         }
         // First delete the replica row and log atomically, so it cannot rejoin; then its state.
@@ -471,13 +472,13 @@ impl RaftNode {
         voters: &[ReplicaId],
     ) -> Result<(), ControlError> {
         let node = self.0.node;
-        let present = self.shard(shard).ok_or(ControlError::NoReplica { node, shard })?;
+        let existing = self.shard(shard).ok_or(ControlError::NoReplica { node, shard })?;
         let members: BTreeMap<u64, EmptyNode> =
             voters.iter().map(|replica| (replica.0, EmptyNode::default())).collect();
-        match present.0.raft.initialize(members).await {
+        match existing.0.raft.initialize(members).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
-                Err(ControlError::Refused(error.to_string()))
+                Err(ControlError::Rejected(error.to_string()))
             }
             Err(RaftError::Fatal(_)) => Err(ControlError::Stopped),
         }
@@ -516,9 +517,9 @@ impl RaftNode {
 
     /// Stops all replicas and rejects queued commands. Everything acknowledged is durable.
     pub async fn shutdown(&self) {
-        self.0.intake.stop();
+        self.0.admission.stop();
         // A replica that is still starting would outlive the committer and fail the process.
-        let _turn = self.0.turn.lock().await;
+        let _lifecycle = self.0.lifecycle.lock().await;
         for shard in self.shards() {
             stop(&shard).await;
         }
@@ -529,9 +530,9 @@ impl RaftNode {
     }
 
     /// Takes the lock for starting or removing replicas; `None` once the node is stopping.
-    async fn turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
-        let turn = self.0.turn.lock().await;
-        (!self.0.intake.is_stopping()).then_some(turn)
+    async fn lock_lifecycle(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        let lifecycle = self.0.lifecycle.lock().await;
+        (!self.0.admission.is_stopping()).then_some(lifecycle)
     }
 
     fn broken(&self) -> std::sync::MutexGuard<'_, BTreeMap<ShardId, ReplicaId>> {
@@ -547,8 +548,8 @@ impl RaftNode {
     }
 }
 
-async fn elect_after(promise: Promise, raft: Raft) {
-    promise.over().await;
+async fn elect_after(promise: VotePromise, raft: Raft) {
+    promise.wait_expired().await;
     raft.runtime_config().elect(true);
 }
 
@@ -560,12 +561,12 @@ async fn stop(shard: &Shard) {
 }
 
 /// Converts an I/O error from opening a replica, recovering the storage error inside it.
-fn opened(shard: ShardId, error: std::io::Error) -> StartError {
+fn open_error(shard: ShardId, error: std::io::Error) -> StartError {
     let text = error.to_string();
     let corrupt = error.kind() == std::io::ErrorKind::InvalidData;
     match error.downcast::<Error>() {
         Ok(error) => StartError::Storage(error),
         Err(_) if corrupt => StartError::Storage(Error::corrupt(format!("shard {shard}"), text)),
-        Err(_) => StartError::Raft { shard, why: text },
+        Err(_) => StartError::Raft { shard, reason: text },
     }
 }

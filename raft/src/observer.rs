@@ -15,7 +15,7 @@ use crate::types::Types;
 pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>, Metrics)) {
     let (supervisor, probe, counts) = observers;
     let mut server = shard.0.raft.server_metrics();
-    let mut led = None;
+    let mut led_term = None;
     let mut last_leader = None;
     loop {
         {
@@ -29,8 +29,8 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
                 counts.leader_changes.inc_by(u64::from(last_leader.is_some()));
                 last_leader = leader;
             }
-            if leads && led != Some(term) {
-                led = Some(term);
+            if leads && led_term != Some(term) {
+                led_term = Some(term);
                 counts.elections_won.inc();
                 probe.leads(shard.id(), shard.replica(), term);
             }
@@ -50,19 +50,19 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
     }
     let state = shard.0.raft.metrics().borrow_watched().running_state.clone();
     shard.0.progress.set_leader(None, shard.role().term, false);
-    let is_damaged = shard.0.progress.is_corrupt() || shard.0.log.is_corrupt();
-    counts.damaged.inc_by(u64::from(is_damaged));
-    let Err(why) = state else { return };
-    if matches!(why, openraft::errors::Fatal::<Types>::Stopped) {
+    let is_corrupt = shard.0.progress.is_corrupt() || shard.0.log.is_corrupt();
+    counts.corrupt.inc_by(u64::from(is_corrupt));
+    let Err(reason) = state else { return };
+    if matches!(reason, openraft::errors::Fatal::<Types>::Stopped) {
         return;
     }
-    if is_damaged {
+    if is_corrupt {
         if shard.0.log.is_unreadable() {
             shard.0.progress.suspend();
         }
         shard.0.progress.mark_corrupt();
-        tracing::error!(shard = %shard.id(), %why, "replica is corrupt and must be rebuilt");
+        tracing::error!(shard = %shard.id(), %reason, "replica is corrupt and must be rebuilt");
     } else {
-        supervisor.fail(why.to_string());
+        supervisor.fail(reason.to_string());
     }
 }

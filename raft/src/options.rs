@@ -134,14 +134,14 @@ impl Default for Options {
 
 /// A setting has an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("raft.{field} = {value}: {why}")]
+#[error("raft.{field} = {value}: {reason}")]
 pub struct InvalidOption {
     /// Name of the setting.
     pub field: &'static str,
     /// The configured value.
     pub value: u64,
     /// The rule that the value violates.
-    pub why: &'static str,
+    pub reason: &'static str,
 }
 
 impl Options {
@@ -150,8 +150,8 @@ impl Options {
     /// # Errors
     /// The first invalid setting, with the rule that it violates.
     pub fn validate(&self) -> Result<(), InvalidOption> {
-        let rule = |ok: bool, field, value, why| {
-            if ok { Ok(()) } else { Err(InvalidOption { field, value, why }) }
+        let rule = |ok: bool, field, value, reason| {
+            if ok { Ok(()) } else { Err(InvalidOption { field, value, reason }) }
         };
         rule(
             self.round_trip_ms_max <= 800,
@@ -241,7 +241,7 @@ impl Options {
     }
 
     /// Returns the time that a heartbeat is delayed to batch it with those of other shards.
-    pub(crate) fn gather_ms(&self) -> u64 {
+    pub(crate) fn heartbeat_linger_ms(&self) -> u64 {
         self.heartbeat_gather_ms.min(self.heartbeat_ms / 3)
     }
 
@@ -251,7 +251,7 @@ impl Options {
         // A heartbeat is sent at openraft's next tick, up to 13/64 of the interval late.
         let gap = self.heartbeat_ms.saturating_mul(77) / 64;
         let limit = self.heartbeat_ms.min(self.election_timeout_ms_max.saturating_sub(gap));
-        limit.saturating_sub(self.gather_ms())
+        limit.saturating_sub(self.heartbeat_linger_ms())
     }
 
     /// Returns the free disk space below which commands without records are also rejected.
@@ -266,9 +266,9 @@ impl Options {
     }
 
     /// Returns the time that a shard's commit index update waits to be sent with new entries.
-    pub(crate) fn commit_gather(&self, shard: ShardId) -> Duration {
-        let at_once = shard == ShardId::CATALOG;
-        Duration::from_millis(if at_once { 0 } else { self.commit_gather_ms })
+    pub(crate) fn commit_linger(&self, shard: ShardId) -> Duration {
+        let immediate = shard == ShardId::CATALOG;
+        Duration::from_millis(if immediate { 0 } else { self.commit_gather_ms })
     }
 
     /// Returns the openraft configuration derived from these settings.
@@ -303,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_are_in_force_unchanged() {
+    fn defaults_are_effective_unchanged() {
         assert_eq!(Options::default().effective(), Options::default());
         assert_eq!(Options::default().round_trip_limit_ms(), 108);
     }

@@ -18,7 +18,7 @@ pub struct AppliedEntry {
 /// Observes the replicas of one node.
 pub trait Probe: Send + Sync {
     /// Whether to call [`applied`](Self::applied), whose digests are costly to compute.
-    fn wants_applied(&self) -> bool {
+    fn observes_applied(&self) -> bool {
         false
     }
 

@@ -13,7 +13,7 @@ use kontiki_storage::{Accounting, Family, View, WriteBatch};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 
-use crate::codec::{self, Applied};
+use crate::codec::{self, AppliedState};
 use crate::digest;
 use crate::log::ShardLog;
 use crate::machine::{Machine, Stamp};
@@ -57,10 +57,10 @@ pub(crate) struct StateMachine {
     context: ReplicaContext,
     machine: Box<dyn Machine>,
     space: Space,
-    applied: Applied,
+    applied: AppliedState,
 }
 
-type Taken = (Entry, Option<ApplyResponder<Types>>);
+type ApplyItem = (Entry, Option<ApplyResponder<Types>>);
 
 impl StateMachine {
     /// Opens the stored state.
@@ -72,7 +72,7 @@ impl StateMachine {
         let space = snapshot::current_space(view, context.shard).map_err(crate::error::io)?;
         let mut applied = read_applied(view, space)?;
         if mutant::is(Mutant::ApplyTwiceAfterCrash) {
-            applied.log_id = context.log.before(applied.log_id);
+            applied.log_id = context.log.previous_log_id(applied.log_id);
             let mut row = WriteBatch::new();
             row.put(Family::State, key::applied(space), codec::encode_applied(&applied));
             context.engine.write(row).map_err(crate::error::io)?;
@@ -86,18 +86,18 @@ impl StateMachine {
     }
 
     /// Applies entries, writes their rows in one batch, and then sends the replies.
-    fn apply_batch(&mut self, taken: Vec<Taken>) -> Result<(), kontiki_storage::Error> {
+    fn apply_batch(&mut self, items: Vec<ApplyItem>) -> Result<(), kontiki_storage::Error> {
         let lock = self.context.lock.clone();
         let guard = lock.lock().expect("no code panics while it holds the apply lock");
         let mut batch = WriteBatch::new();
-        let mut answers = Vec::with_capacity(taken.len());
-        let (probe, mut seen) = (self.context.probe.clone(), Vec::new());
-        for (entry, responder) in taken {
+        let mut responses = Vec::with_capacity(items.len());
+        let (probe, mut observed) = (self.context.probe.clone(), Vec::new());
+        for (entry, responder) in items {
             let replies = self.apply_entry(&entry, &mut batch)?;
-            if probe.wants_applied() {
-                seen.push(applied_entry(&entry, &replies));
+            if probe.observes_applied() {
+                observed.push(applied_entry(&entry, &replies));
             }
-            answers.push((responder, replies));
+            responses.push((responder, replies));
         }
         let applied = codec::encode_applied(&self.applied);
         batch.put(Family::State, key::applied(self.space), applied);
@@ -105,10 +105,10 @@ impl StateMachine {
         self.machine.written();
         drop(guard);
         self.context.progress.applied(&self.applied);
-        for applied in seen {
+        for applied in observed {
             probe.applied(self.context.shard, self.context.replica, applied);
         }
-        for (responder, replies) in answers {
+        for (responder, replies) in responses {
             if let Some(responder) = responder {
                 responder.send(replies);
             }
@@ -170,10 +170,10 @@ impl Drop for StateMachine {
 
 /// Records corruption. Any error stops openraft, but corruption must fail only this replica, not
 /// the process.
-fn note_damage(progress: &Progress, error: &io::Error) {
+fn record_corruption(progress: &Progress, error: &io::Error) {
     let cause = error.get_ref().and_then(|it| it.downcast_ref::<kontiki_storage::Error>());
-    if let Some(damage) = cause.filter(|cause| cause.is_corrupt()) {
-        progress.failed(damage);
+    if let Some(corruption) = cause.filter(|cause| cause.is_corrupt()) {
+        progress.failed(corruption);
     }
 }
 
@@ -186,7 +186,7 @@ fn applied_entry(entry: &Entry, replies: &Replies) -> AppliedEntry {
     }
 }
 
-fn read_applied(view: &dyn View, space: Space) -> io::Result<Applied> {
+fn read_applied(view: &dyn View, space: Space) -> io::Result<AppliedState> {
     let row = view.get(Family::State, &key::applied(space)).map_err(crate::error::io)?;
     let applied = row.map(codec::decode_applied).transpose();
     Ok(applied.map_err(|error| crate::error::corrupt("applied row", &error))?.unwrap_or_default())
@@ -204,19 +204,19 @@ impl RaftStateMachine<Types> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut taken: Vec<Taken> = Vec::new();
+        let mut items: Vec<ApplyItem> = Vec::new();
         let mut bytes = 0;
         while let Some(item) = entries.next().await {
             let item = item?;
             bytes += inline_size(&item.0);
-            taken.push(item);
-            if taken.len() < BATCH_ENTRIES && bytes < BATCH_BYTES {
+            items.push(item);
+            if items.len() < BATCH_ENTRIES && bytes < BATCH_BYTES {
                 continue;
             }
             bytes = 0;
-            self.apply_durable(&mut taken).await?;
+            self.apply_durable(&mut items).await?;
         }
-        self.apply_durable(&mut taken).await
+        self.apply_durable(&mut items).await
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
@@ -239,10 +239,10 @@ impl RaftStateMachine<Types> for StateMachine {
         let old = self.space;
         let new = staged.space();
         let applied = read_applied(self.context.engine.as_ref(), new)
-            .inspect_err(|error| note_damage(&self.context.progress, error))?;
+            .inspect_err(|error| record_corruption(&self.context.progress, error))?;
         assert_eq!(applied.log_id, meta.last_log_id, "a snapshot's state matches its metadata");
         let switched = self.context.staging.switch(old, staged).await;
-        switched.inspect_err(|error| note_damage(&self.context.progress, error))?;
+        switched.inspect_err(|error| record_corruption(&self.context.progress, error))?;
         let view: &dyn View = self.context.engine.as_ref();
         self.machine.reload(view, new).map_err(|error| self.failed(error))?;
         self.machine.written();
@@ -259,7 +259,7 @@ impl RaftStateMachine<Types> for StateMachine {
             return Ok(None);
         }
         take_snapshot(&self.context.staging, self.context.shard)
-            .inspect_err(|error| note_damage(&self.context.progress, error))
+            .inspect_err(|error| record_corruption(&self.context.progress, error))
             .map(Some)
     }
 }
@@ -267,11 +267,11 @@ impl RaftStateMachine<Types> for StateMachine {
 impl StateMachine {
     /// Applies entries once they are durable on this node. The other replicas may commit an entry
     /// earlier, but its state rows may refer to payloads that are not synced here yet.
-    async fn apply_durable(&mut self, taken: &mut Vec<Taken>) -> io::Result<()> {
-        let Some((last, _)) = taken.last() else { return Ok(()) };
+    async fn apply_durable(&mut self, items: &mut Vec<ApplyItem>) -> io::Result<()> {
+        let Some((last, _)) = items.last() else { return Ok(()) };
         self.context.log.wait_flushed(last.log_id.index).await?;
-        let taken = std::mem::take(taken);
-        self.apply_batch(taken).map_err(|error| self.failed(error))
+        let items = std::mem::take(items);
+        self.apply_batch(items).map_err(|error| self.failed(error))
     }
 }
 
@@ -287,7 +287,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         take_snapshot(&self.context, self.shard)
-            .inspect_err(|error| note_damage(&self.progress, error))
+            .inspect_err(|error| record_corruption(&self.progress, error))
     }
 }
 

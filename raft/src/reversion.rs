@@ -27,10 +27,10 @@ const REASON: &str = "it has lost log entries that it had acknowledged; its node
 /// The acknowledgments of a leader's followers, each kept while openraft replicates to the
 /// follower.
 #[derive(Clone, Default)]
-pub(crate) struct Followers(Arc<Mutex<BTreeMap<ReplicaId, Weak<Acknowledged>>>>);
+pub(crate) struct Followers(Arc<Mutex<BTreeMap<ReplicaId, Weak<FollowerAck>>>>);
 
 impl Followers {
-    pub(crate) fn get(&self, follower: ReplicaId) -> Arc<Acknowledged> {
+    pub(crate) fn get(&self, follower: ReplicaId) -> Arc<FollowerAck> {
         let mut followers = self.0.lock().expect("nothing panics under this lock");
         followers.retain(|_, acknowledged| acknowledged.strong_count() > 0);
         let acknowledged = followers.get(&follower).and_then(Weak::upgrade).unwrap_or_default();
@@ -41,14 +41,14 @@ impl Followers {
 
 /// The last entry that one follower has acknowledged.
 #[derive(Default)]
-pub(crate) struct Acknowledged {
+pub(crate) struct FollowerAck {
     /// The leader's term and the entry's index. The index is valid only in that term: a leader in
     /// between may have replaced uncommitted entries.
     last: Mutex<Option<(u64, u64)>>,
     reported: AtomicBool,
 }
 
-impl Acknowledged {
+impl FollowerAck {
     pub(crate) fn record(&self, leader: Vote, entry: Option<LogId>) {
         let mut last = self.last.lock().expect("nothing panics under this lock");
         *last = (*last).max(entry.map(|entry| (leader.leader_id.term, entry.index)));
@@ -70,7 +70,7 @@ impl Acknowledged {
 }
 
 /// Durably takes a replica that has lost acknowledged entries out of service.
-pub(crate) fn condemn(shard: Shard, commits: CommitQueue) {
+pub(crate) fn quarantine(shard: Shard, commits: CommitQueue) {
     if shard.has_failed() {
         return;
     }
@@ -80,7 +80,7 @@ pub(crate) fn condemn(shard: Shard, commits: CommitQueue) {
         let mut rows = WriteBatch::new();
         rows.put(Family::Log, key::raft_reverted(shard.id()), marker(shard.replica()));
         // The committer reports a failed write.
-        let _ = tokio::join!(commits.write(rows, false), shard.condemn(REASON));
+        let _ = tokio::join!(commits.write(rows, false), shard.quarantine(REASON));
     });
 }
 

@@ -32,7 +32,7 @@ async fn start(node: u32, disk: &Disk, leader: Option<&RaftNode>) -> RaftNode {
     if let Some(leader) = leader {
         leader.set_peers(&peers);
     }
-    let node = testing::serve(testing::parts(NodeId(node), disk), listener, &peers);
+    let node = testing::serve(testing::config(NodeId(node), disk), listener, &peers);
     node.open_replicas().await.unwrap();
     node
 }
@@ -50,19 +50,19 @@ async fn lose_entries(by_append: bool) {
     };
     let two = start(2, &Disk::new(), Some(&one)).await;
     two.create_replica(SHARD, old).await.unwrap();
-    leader.admit_learner(old).await.unwrap();
+    leader.add_learner(old).await.unwrap();
     eventually(|| has_all(old)).await;
     two.shutdown().await;
     let term = leader.role().term;
 
     if by_append {
         leader.0.raft.runtime_config().heartbeat(false);
-        leader.admit_learner(replica(3, 1)).await.unwrap();
+        leader.add_learner(replica(3, 1)).await.unwrap();
     }
     let older = Disk::new();
     let two = start(2, &older, Some(&one)).await;
     two.create_replica(SHARD, old).await.unwrap();
-    eventually(|| check(&older.look(), SHARD, old).is_err()).await;
+    eventually(|| check(&older.view(), SHARD, old).is_err()).await;
     assert_eq!(two.failed(), [(SHARD, old)]);
     two.shutdown().await;
 
@@ -71,23 +71,23 @@ async fn lose_entries(by_append: bool) {
     assert_eq!(two.failed(), [(SHARD, old)]);
     two.drop_replica(SHARD, old).await.unwrap();
     two.create_replica(SHARD, new).await.unwrap();
-    leader.admit_learner(new).await.unwrap();
+    leader.add_learner(new).await.unwrap();
     eventually(|| has_all(new)).await;
     assert!(leader.role().ready && leader.role().term == term);
 }
 
 #[tokio::test]
-async fn a_heartbeat_condemns_the_follower_and_the_leader_continues() {
+async fn heartbeat_quarantines_the_follower_and_the_leader_continues() {
     lose_entries(false).await;
 }
 
 #[tokio::test]
-async fn an_append_condemns_the_follower_and_the_leader_continues() {
+async fn append_quarantines_the_follower_and_the_leader_continues() {
     lose_entries(true).await;
 }
 
 #[test]
-fn acknowledgements_count_in_their_term_and_while_the_follower_is_a_member() {
+fn acknowledgments_count_only_in_their_term_and_while_the_follower_is_a_member() {
     let (followers, vote) = (Followers::default(), |term| Vote::new_committed(term, 1));
     let acknowledged = followers.get(replica(2, 1));
     acknowledged.record(vote(3), Some(log_id(3, 10)));

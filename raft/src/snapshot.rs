@@ -28,14 +28,14 @@ pub(crate) type Snapshot =
 /// The data of a snapshot, on the sender or the receiver.
 pub(crate) enum SnapshotData {
     /// On the sender: an engine view, with the segments that it refers to pinned.
-    Live(Live),
+    Live(LiveSnapshot),
     /// On the receiver: rows in a generation that is not current yet.
-    Staged(Staged),
+    Staged(StagedSnapshot),
 }
 
 /// A point-in-time view of a shard's state.
 #[derive(Clone)]
-pub(crate) struct Live {
+pub(crate) struct LiveSnapshot {
     pub(crate) view: Arc<dyn View>,
     pub(crate) space: Space,
     _pins: [SegmentPin; 2],
@@ -43,26 +43,26 @@ pub(crate) struct Live {
 
 /// A received snapshot. Until it is installed or dropped, no other snapshot of the shard can be
 /// received, because both would use the same generation.
-pub(crate) struct Staged {
+pub(crate) struct StagedSnapshot {
     space: Space,
-    _coming: Coming,
+    _reservation: Reservation,
 }
 
-impl Staged {
+impl StagedSnapshot {
     pub(crate) fn space(&self) -> Space {
         self.space
     }
 }
 
-type Shards = Arc<Mutex<BTreeSet<ShardId>>>;
+type ReservedShards = Arc<Mutex<BTreeSet<ShardId>>>;
 
 /// Reserves a shard's next generation while a snapshot is received or awaits installation.
-struct Coming {
+struct Reservation {
     shard: ShardId,
-    all: Shards,
+    all: ReservedShards,
 }
 
-impl Drop for Coming {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.all.lock().expect("nothing panics under this lock").remove(&self.shard);
     }
@@ -79,16 +79,16 @@ pub(crate) fn current_space(view: &dyn View, shard: ShardId) -> Result<Space, Er
 }
 
 /// Reads rows of a live snapshot, part by part.
-pub(crate) struct Rows {
-    live: Live,
+pub(crate) struct RowReader {
+    live: LiveSnapshot,
     payloads: Arc<dyn Payloads>,
     ranges: std::vec::IntoIter<KeyRange>,
     current: Option<KeyRange>,
     part_bytes: usize,
 }
 
-impl Rows {
-    pub(crate) fn new(live: Live, payloads: Arc<dyn Payloads>, part_bytes: usize) -> Self {
+impl RowReader {
+    pub(crate) fn new(live: LiveSnapshot, payloads: Arc<dyn Payloads>, part_bytes: usize) -> Self {
         let mut ranges = key::snapshot_ranges(live.space).into_iter();
         let current = ranges.next();
         Self { live, payloads, ranges, current, part_bytes }
@@ -115,8 +115,7 @@ impl Rows {
             };
             self.current = Some(range.after(last));
             for (row_key, value) in rows {
-                if mutant::is(Mutant::ForgetProducersInSnapshot) && key::is_of_a_producer(&row_key)
-                {
+                if mutant::is(Mutant::ForgetProducersInSnapshot) && key::is_producer_key(&row_key) {
                     continue;
                 }
                 let row = self.row(&row_key, value)?;
@@ -158,7 +157,7 @@ pub(crate) struct Staging {
     pub(crate) payloads: Arc<dyn Payloads>,
     pub(crate) accounting: Arc<Accounting>,
     pub(crate) queue: CommitQueue,
-    coming: Shards,
+    reserved: ReservedShards,
 }
 
 impl Staging {
@@ -168,41 +167,41 @@ impl Staging {
         accounting: Arc<Accounting>,
         queue: CommitQueue,
     ) -> Self {
-        Self { engine, payloads, accounting, queue, coming: Shards::default() }
+        Self { engine, payloads, accounting, queue, reserved: ReservedShards::default() }
     }
 
     /// Takes a view of a shard's current state. Two pins keep the referenced segments: one before
     /// the view for existing segments, and one after it for those created in between.
-    pub(crate) fn live(&self, shard: ShardId) -> Result<Live, Error> {
+    pub(crate) fn live(&self, shard: ShardId) -> Result<LiveSnapshot, Error> {
         let before = self.payloads.pin();
         let view = self.engine.snapshot();
         let after = self.payloads.pin();
         let space = current_space(view.as_ref(), shard)?;
-        Ok(Live { view, space, _pins: [before, after] })
+        Ok(LiveSnapshot { view, space, _pins: [before, after] })
     }
 
     /// Starts receiving a snapshot into the next generation, after clearing any rows left by an
     /// interrupted transfer. `None` if another snapshot is being received or awaits installation.
-    pub(crate) fn begin(&self, shard: ShardId) -> Result<Option<Incoming>, Error> {
-        let Some(coming) = self.reserve(shard) else { return Ok(None) };
+    pub(crate) fn begin(&self, shard: ShardId) -> Result<Option<IncomingSnapshot>, Error> {
+        let Some(reservation) = self.reserve(shard) else { return Ok(None) };
         let current = current_space(self.engine.as_ref(), shard)?;
         let space = Space { shard, generation: current.generation + 1 };
         self.clear(space)?;
-        Ok(Some(Incoming { staging: self.clone(), space, coming, crc: 0, rows: 0 }))
+        Ok(Some(IncomingSnapshot { staging: self.clone(), space, reservation, crc: 0, rows: 0 }))
     }
 
-    fn reserve(&self, shard: ShardId) -> Option<Coming> {
-        let is_free = self.coming.lock().expect("nothing panics under this lock").insert(shard);
-        is_free.then(|| Coming { shard, all: Arc::clone(&self.coming) })
+    fn reserve(&self, shard: ShardId) -> Option<Reservation> {
+        let is_free = self.reserved.lock().expect("nothing panics under this lock").insert(shard);
+        is_free.then(|| Reservation { shard, all: Arc::clone(&self.reserved) })
     }
 
     /// Removes generations left behind by an interrupted transfer or a crash during a switch. The
     /// replica must not be created or dropped concurrently.
     pub(crate) fn discard_stale(&self, shard: ShardId) -> Result<(), Error> {
-        let Some(_coming) = self.reserve(shard) else { return Ok(()) };
+        let Some(_reservation) = self.reserve(shard) else { return Ok(()) };
         let current = current_space(self.engine.as_ref(), shard)?.generation;
-        let beside = [current.saturating_sub(1), current + 1];
-        for generation in beside.into_iter().filter(|number| *number >= key::FIRST_GENERATION) {
+        let adjacent = [current.saturating_sub(1), current + 1];
+        for generation in adjacent.into_iter().filter(|number| *number >= key::FIRST_GENERATION) {
             let space = Space { shard, generation };
             let (rows, one) = (key::space_rows(space), ScanLimit::rows(1));
             if !self.engine.scan(Family::State, rows, Order::Forward, one)?.is_empty() {
@@ -217,7 +216,7 @@ impl Staging {
     }
 
     /// Durably makes a received generation the current one, and removes the old one.
-    pub(crate) async fn switch(&self, old: Space, staged: Staged) -> io::Result<()> {
+    pub(crate) async fn switch(&self, old: Space, staged: StagedSnapshot) -> io::Result<()> {
         let new = staged.space;
         assert!(new.generation > old.generation, "the new generation is later than the old one");
         let mut rows = WriteBatch::new();
@@ -229,10 +228,10 @@ impl Staging {
 }
 
 /// A snapshot that is being received.
-pub(crate) struct Incoming {
+pub(crate) struct IncomingSnapshot {
     staging: Staging,
     space: Space,
-    coming: Coming,
+    reservation: Reservation,
     crc: u32,
     rows: u64,
 }
@@ -240,20 +239,20 @@ pub(crate) struct Incoming {
 /// The reason why receiving a snapshot failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReceiveError {
-    #[error("snapshot checksum mismatch: computed {computed:#010x}, expected {stated:#010x}")]
-    Checksum { computed: u32, stated: u32 },
-    #[error("snapshot row count mismatch: received {received}, expected {stated}")]
-    Count { received: u64, stated: u64 },
+    #[error("snapshot checksum mismatch: computed {computed:#010x}, expected {expected:#010x}")]
+    Checksum { computed: u32, expected: u32 },
+    #[error("snapshot row count mismatch: received {received}, expected {expected}")]
+    Count { received: u64, expected: u64 },
     #[error(transparent)]
     Storage(#[from] Error),
 }
 
-impl Incoming {
+impl IncomingSnapshot {
     /// Stores one part's rows, and appends their payloads to this node's segments.
-    pub(crate) fn part(&mut self, rows: Vec<Row>, stated: u32) -> Result<(), ReceiveError> {
+    pub(crate) fn write_part(&mut self, rows: Vec<Row>, expected: u32) -> Result<(), ReceiveError> {
         self.crc = checksum(self.crc, &rows);
-        if self.crc != stated {
-            return Err(ReceiveError::Checksum { computed: self.crc, stated });
+        if self.crc != expected {
+            return Err(ReceiveError::Checksum { computed: self.crc, expected });
         }
         self.rows += rows.len() as u64;
         let payloads: Vec<Bytes> = rows.iter().filter_map(|row| row.payload.clone()).collect();
@@ -283,10 +282,13 @@ impl Incoming {
     }
 
     /// Verifies the row count after the last part and returns the staged snapshot.
-    pub(crate) fn finish(self, stated: u64) -> Result<SnapshotData, ReceiveError> {
-        if self.rows != stated {
-            return Err(ReceiveError::Count { received: self.rows, stated });
+    pub(crate) fn finish(self, expected: u64) -> Result<SnapshotData, ReceiveError> {
+        if self.rows != expected {
+            return Err(ReceiveError::Count { received: self.rows, expected });
         }
-        Ok(SnapshotData::Staged(Staged { space: self.space, _coming: self.coming }))
+        Ok(SnapshotData::Staged(StagedSnapshot {
+            space: self.space,
+            _reservation: self.reservation,
+        }))
     }
 }

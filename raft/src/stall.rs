@@ -75,17 +75,17 @@ impl StallGuard {
                 ping = None;
             }
             let is_withdrawn = self.update_withdrawal(&mut replaceable_since);
-            let refuses = is_blocked || is_withdrawn || self.syncs.pending() > PENDING_MAX;
-            progress.set_refusing(refuses && is_enabled);
+            let rejects = is_blocked || is_withdrawn || self.syncs.pending() > PENDING_MAX;
+            progress.set_rejecting(rejects && is_enabled);
             // A leader without responses may pause its heartbeats; do not replace it for that.
-            if refuses || self.is_late_to_acknowledge() {
+            if rejects || self.is_late_to_acknowledge() {
                 ticks_from = Instant::now() + self.grace;
             }
-            let is_calm = Instant::now() >= ticks_from;
+            let grace_elapsed = Instant::now() >= ticks_from;
             let sends_heartbeats = self.shard.role().leads && !is_blocked;
-            raft.runtime_config().tick(is_calm || sends_heartbeats || !is_enabled);
+            raft.runtime_config().tick(grace_elapsed || sends_heartbeats || !is_enabled);
             sleep_until(next).await;
-            if is_calm && !self.syncs.is_stalled() && self.syncs.pending() < CHECK_INTERVAL {
+            if grace_elapsed && !self.syncs.is_stalled() && self.syncs.pending() < CHECK_INTERVAL {
                 return;
             }
         }
@@ -112,8 +112,9 @@ impl StallGuard {
         *replaceable_since = successor.map(|_| replaceable_since.unwrap_or_else(Instant::now));
         // A responsive node may still be unable to vote, because its replica may be corrupt.
         let is_withdrawn = replaceable_since.is_some_and(|since| {
-            let heard = progress.leader_heard_at().map_or(since, |heard| heard.max(since));
-            heard.elapsed() < self.election_wait
+            let last_contact =
+                progress.last_heartbeat_at().map_or(since, |last_contact| last_contact.max(since));
+            last_contact.elapsed() < self.election_wait
         });
         let has_resigned = progress.set_withdrawn(is_withdrawn);
         if is_withdrawn {
@@ -146,18 +147,19 @@ impl StallGuard {
         let receiver = self.shard.0.raft.metrics();
         let metrics = receiver.borrow_watched();
         let membership = metrics.membership_config.membership();
-        let is_able = |id: &u64| peers.contains(&ReplicaId(*id).node());
+        let is_responsive = |id: &u64| peers.contains(&ReplicaId(*id).node());
         let is_quorum =
-            |set: &BTreeSet<u64>| set.iter().filter(|id| is_able(id)).count() > set.len() / 2;
+            |set: &BTreeSet<u64>| set.iter().filter(|id| is_responsive(id)).count() > set.len() / 2;
         if !membership.get_joint_config().iter().all(is_quorum) {
             return None;
         }
         let matched = |id: &u64| Some(metrics.replication.as_ref()?.get(id)?.as_ref()?.index);
-        let mut able: Vec<u64> = membership.voter_ids().filter(is_able).collect();
+        let mut candidates: Vec<u64> = membership.voter_ids().filter(is_responsive).collect();
         // On a tie, consecutive shards go to different nodes.
-        let first = usize::try_from(self.shard.id().0).unwrap_or(0).checked_rem(able.len())?;
-        able.rotate_left(first);
-        able.into_iter().max_by_key(matched).map(ReplicaId)
+        let first =
+            usize::try_from(self.shard.id().0).unwrap_or(0).checked_rem(candidates.len())?;
+        candidates.rotate_left(first);
+        candidates.into_iter().max_by_key(matched).map(ReplicaId)
     }
 }
 

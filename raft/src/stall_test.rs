@@ -14,7 +14,7 @@ use tonic::transport::{Channel, Endpoint, Server, Uri};
 
 use super::*;
 use crate::conformance::Stateless;
-use crate::{Dialer, ProposeError, RaftNode, ReadError, Start, testing};
+use crate::{Dialer, ProposeError, RaftNode, RaftNodeConfig, ReadError, testing};
 
 const SHARD: ShardId = ShardId(1);
 /// Long enough for ticks to fill openraft's notification channel twice.
@@ -72,9 +72,9 @@ async fn cluster(count: u32) -> Vec<TestNode> {
     let mut nodes = Vec::new();
     for (id, mut listener) in peers.keys().copied().zip(listeners) {
         let disk = Disk::new();
-        let parts = testing::parts(id, &disk);
-        let parts = Start { dialer: pipes.clone(), machines: Arc::new(ECHO), ..parts };
-        let raft = testing::start_with_peers(parts, &peers);
+        let config = testing::config(id, &disk);
+        let config = RaftNodeConfig { dialer: pipes.clone(), machines: Arc::new(ECHO), ..config };
+        let raft = testing::start_with_peers(config, &peers);
         let incoming = stream::poll_fn(move |context| {
             listener.poll_recv(context).map(|pipe| pipe.map(Ok::<_, std::io::Error>))
         });
@@ -133,7 +133,7 @@ async fn a_stalled_leader_is_replaced_and_returns_as_a_follower() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stalled_replica_that_is_elected_after_rejoining_resigns_unless_it_is_needed() {
+async fn stalled_replica_elected_after_rejoining_steps_down_unless_needed() {
     for is_needed in [false, true] {
         let nodes = cluster(3).await;
         let (elected, options) = (&nodes[1], Options::default());
@@ -145,7 +145,7 @@ async fn a_stalled_replica_that_is_elected_after_rejoining_resigns_unless_it_is_
         sleep(guard.election_wait + SOON).await;
         assert!(!guard.update_withdrawal(&mut replaceable_since), "the replica has rejoined");
         if is_needed {
-            nodes[2].shard.condemn("a test").await;
+            nodes[2].shard.quarantine("a test").await;
         }
         nodes[0].shard.transfer_leader(elected.shard.replica()).await.unwrap();
         timeout(SOON, elected.write()).await.expect("the replica is elected");
@@ -156,7 +156,7 @@ async fn a_stalled_replica_that_is_elected_after_rejoining_resigns_unless_it_is_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_withdrawn_replica_does_not_stand_when_its_leader_is_gone() {
+async fn withdrawn_replica_does_not_campaign_after_losing_its_leader() {
     let nodes = cluster(3).await;
     let (other, withdrawn) = (&nodes[1].shard, &nodes[2].shard);
     for shard in [other, withdrawn] {
@@ -166,20 +166,20 @@ async fn a_withdrawn_replica_does_not_stand_when_its_leader_is_gone() {
     let term = withdrawn.role().term;
     nodes[0].shard.0.raft.shutdown().await.unwrap();
     sleep(SOON).await;
-    withdrawn.stand().await;
+    withdrawn.campaign().await;
     sleep(SOON).await;
     assert_eq!(withdrawn.role().term, term);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_whose_vote_hangs_for_minutes_works_again() {
+async fn follower_recovers_after_its_vote_sync_hangs_for_minutes() {
     let nodes = cluster(3).await;
     let (leader, stalled) = (&nodes[1], &nodes[2]);
     stalled.delay_syncs(HANG);
     nodes[0].shard.transfer_leader(leader.shard.replica()).await.unwrap();
     timeout(SOON, leader.write()).await.expect("the other nodes accept writes");
     sleep(SOON).await;
-    assert!(stalled.shard.0.progress.is_refusing());
+    assert!(stalled.shard.0.progress.is_rejecting());
     assert_eq!(stalled.shard.role().leader, Some(leader.shard.replica()));
     stalled.delay_syncs(Duration::ZERO);
     sleep(HANG).await;
@@ -188,13 +188,13 @@ async fn a_follower_whose_vote_hangs_for_minutes_works_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_whose_entries_hang_stops_collecting_requests() {
+async fn follower_with_a_hanging_append_sync_rejects_requests() {
     let nodes = cluster(3).await;
     let (leader, stalled) = (&nodes[0], &nodes[2]);
     stalled.delay_syncs(HANG);
     let term = leader.write().await.term;
     sleep(PENDING_MAX + SOON).await;
-    assert!(stalled.shard.0.progress.is_refusing());
+    assert!(stalled.shard.0.progress.is_rejecting());
     stalled.delay_syncs(Duration::ZERO);
     sleep(HANG).await;
     let last = leader.write().await;

@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 
 use crate::error::FatalError;
 use crate::host::FatalHook;
-use crate::shard::Intake;
+use crate::shard::Admission;
 
 tokio::task_local! {
     static CURRENT: Supervisor;
@@ -28,12 +28,12 @@ tokio::task_local! {
 pub(crate) struct Supervisor {
     shard: Option<ShardId>,
     fatal: FatalHook,
-    intake: Arc<Intake>,
+    admission: Arc<Admission>,
 }
 
 impl Supervisor {
-    pub(crate) fn new(fatal: FatalHook, intake: Arc<Intake>) -> Self {
-        Self { shard: None, fatal, intake }
+    pub(crate) fn new(fatal: FatalHook, admission: Arc<Admission>) -> Self {
+        Self { shard: None, fatal, admission }
     }
 
     pub(crate) fn for_shard(&self, shard: ShardId) -> Self {
@@ -61,16 +61,16 @@ impl Supervisor {
     }
 
     /// Reports a fatal error, which terminates the process.
-    pub(crate) fn fail(&self, why: String) {
+    pub(crate) fn fail(&self, reason: String) {
         (self.fatal)(match self.shard {
-            Some(shard) => FatalError::Raft { shard, why },
-            None => FatalError::Task(why),
+            Some(shard) => FatalError::Raft { shard, reason },
+            None => FatalError::Task(reason),
         });
     }
 
     fn report(&self, panic: &(dyn Any + Send)) {
         // Timers panic while the runtime shuts down; that must not change the exit status.
-        if self.intake.is_stopping() {
+        if self.admission.is_stopping() {
             return;
         }
         let owned = panic.downcast_ref::<String>().map(String::as_str);

@@ -7,15 +7,15 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::conformance::Stateless;
-use crate::{Shard, Start, testing};
+use crate::{RaftNodeConfig, Shard, testing};
 
 /// Runs `cause` on a node's only replica and returns the node's first fatal error.
 async fn fatal_error(cause: impl AsyncFnOnce(&Shard)) -> String {
     let (sender, mut errors) = mpsc::channel(8);
-    let node = testing::start(Start {
+    let node = testing::start(RaftNodeConfig {
         machines: Arc::new(Stateless(|_| panic!("in apply"))),
         fatal: Arc::new(move |error| drop(sender.try_send(error))),
-        ..testing::parts(NodeId(1), &Disk::new())
+        ..testing::config(NodeId(1), &Disk::new())
     });
     let shard = testing::lead(&node, ShardId(7)).await;
     cause(&shard).await;

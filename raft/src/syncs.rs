@@ -17,16 +17,16 @@ use crate::options::Options;
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The error text of a replica that rejects requests because of a stall. Leaders match on it.
-pub(crate) const REFUSAL: &str = "the replica's disk is stalled";
+pub(crate) const STALLED_ERROR: &str = "the replica's disk is stalled";
 
-/// A leader's backoff after [`REFUSAL`]: each attempt sends entries over the link that all shards
+/// A leader's backoff after [`STALLED_ERROR`]: each attempt sends entries over the link that all shards
 /// share.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+const STALL_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Delays the next replication attempt if the follower rejected a request because of a stall.
-pub(crate) async fn pause_after(error: String) {
-    if error.contains(REFUSAL) {
-        tokio::time::sleep(REFUSAL_PAUSE).await;
+pub(crate) async fn back_off_if_stalled(error: String) {
+    if error.contains(STALLED_ERROR) {
+        tokio::time::sleep(STALL_BACKOFF).await;
     }
 }
 
@@ -36,12 +36,12 @@ pub(crate) struct SyncMonitor {
     limit: Duration,
     /// The limit for a fast sync: a vote that takes longer to sync misses its election.
     quick: Duration,
-    state: Mutex<State>,
+    state: Mutex<SyncState>,
     /// Whether the disk is stalled, or a commit is older than [`CHECK_INTERVAL`].
     delayed: watch::Sender<bool>,
 }
 
-struct State {
+struct SyncState {
     /// The start of the commit in progress.
     started: Option<Instant>,
     /// The end of the last sync.
@@ -55,7 +55,7 @@ struct State {
 
 impl SyncMonitor {
     pub(crate) fn new(options: &Options) -> Self {
-        let state = State {
+        let state = SyncState {
             started: None,
             synced: Instant::now(),
             exceeded: false,
@@ -70,7 +70,7 @@ impl SyncMonitor {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, SyncState> {
         self.state.lock().expect("nothing panics under this lock")
     }
 

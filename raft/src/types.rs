@@ -22,7 +22,7 @@ impl openraft::RaftTypeConfig for Types {
     type Entry = Entry;
     type AsyncRuntime = crate::supervisor::Runtime;
     type Responder<T>
-        = crate::shard::answer::Answer<T>
+        = crate::shard::responder::CallbackResponder<T>
     where
         T: openraft::OptionalSend + 'static;
     type Batch<T>
@@ -99,7 +99,7 @@ impl Payload {
 impl PartialEq for Payload {
     fn eq(&self, other: &Self) -> bool {
         match (&self.bytes, &other.bytes) {
-            (Some(mine), Some(theirs)) => mine == theirs,
+            (Some(left), Some(right)) => left == right,
             (None, _) | (_, None) => self.location == other.location,
         }
     }
@@ -173,8 +173,8 @@ fn space_need(entries: &[Entry]) -> SpaceNeed {
     let of = |entry: &Entry| match &entry.payload {
         EntryPayload::Blank | EntryPayload::Membership(_) => SpaceNeed::Minimal,
         EntryPayload::Normal(proposal) => {
-            let carries = proposal.commands.iter().any(|command| !command.payloads.is_empty());
-            if carries { SpaceNeed::Payloads } else { SpaceNeed::Rows }
+            let has_payloads = proposal.commands.iter().any(|command| !command.payloads.is_empty());
+            if has_payloads { SpaceNeed::Payloads } else { SpaceNeed::Rows }
         }
     };
     entries.iter().map(of).max().unwrap_or(SpaceNeed::Minimal)
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_need_counts() {
+    fn largest_space_need_wins() {
         let blank = Entry { log_id: log_id(1, 1), payload: EntryPayload::Blank };
         let (small, large) = (entry(Vec::new()), entry(vec![Payload::in_memory("x".into())]));
         assert_eq!(space_need(&[]), SpaceNeed::Minimal);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_takes_what_a_new_leader_has_to_commit_first() {
+    fn full_disk_accepts_the_entries_that_a_new_leader_must_commit_first() {
         let need = |(term, index), committed: (u64, u64)| {
             let large = entry(vec![Payload::in_memory("x".into())]);
             append_need(&AppendRequest {
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn payloads_in_segments_are_not_in_rows() {
+    fn inline_size_excludes_payloads_in_segments() {
         let segment = kontiki_storage::id::SegmentId(1);
         let location = PayloadLocation { segment, offset: 0, length: 9, crc: 0 };
         let stored = Payload { bytes: Some("ninebytes".into()), location: Some(location) };

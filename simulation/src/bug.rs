@@ -33,7 +33,7 @@ impl Bug {
     /// Returns the profile that detects this mutant soonest.
     #[must_use]
     pub fn profile(self) -> Profile {
-        let of_leases = [OfRaft::VoteAfterRestart, OfRaft::TransferWithinLease];
+        let lease_mutants = [OfRaft::VoteAfterRestart, OfRaft::TransferWithinLease];
         match self {
             // Only frequent power losses expose this mutant.
             Self::Raft(OfRaft::AckBeforeSync) => Profile::Disk,
@@ -55,7 +55,7 @@ impl Bug {
                 | OfRaft::NoQuorumProbe
                 | OfRaft::IgnoreReadErrors,
             ) => Profile::Liveness,
-            Self::Raft(bug) if of_leases.contains(&bug) => Profile::Leases,
+            Self::Raft(bug) if lease_mutants.contains(&bug) => Profile::Leases,
             Self::Queues(bug) if bug.name().starts_with("group-") => Profile::Groups,
             Self::Queues(bug) if bug.name().starts_with("amqp-") => Profile::Amqp,
             Self::Raft(_) | Self::Queues(_) => Profile::Nemesis,

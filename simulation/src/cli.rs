@@ -65,7 +65,7 @@ pub fn run(cli: Cli) -> anyhow::Result<Verdict> {
         Command::CheckDeterminism(args) => runner::check_determinism(&args),
         Command::Mutants(args) => runner::mutants(&args),
         Command::List => {
-            terminal::say(&runner::list());
+            terminal::print(&runner::list());
             Ok(Verdict::Passed)
         }
         Command::One(args) => runner::one(&args),
@@ -79,8 +79,8 @@ pub fn main() -> ExitCode {
         Ok(Verdict::Passed) => ExitCode::SUCCESS,
         Ok(Verdict::Failed) => ExitCode::from(1),
         Err(error) => {
-            terminal::aside(&format!("kontiki-sim: {error:#}"));
-            ExitCode::from(runner::UNABLE)
+            terminal::print_status(&format!("kontiki-sim: {error:#}"));
+            ExitCode::from(runner::EXIT_FATAL)
         }
     }
 }

@@ -1,19 +1,19 @@
 use clap::{CommandFactory as _, Parser as _};
 
 use super::*;
-use crate::runner::{Numbers, Output, Scene};
+use crate::runner::{FaultNumbers, Output, RunConfig};
 
-fn parse(words: &[&str]) -> Result<Command, clap::Error> {
-    let words = std::iter::once("kontiki-sim").chain(words.iter().copied());
-    Cli::try_parse_from(words).map(|cli| cli.command)
+fn parse(argv: &[&str]) -> Result<Command, clap::Error> {
+    let argv = std::iter::once("kontiki-sim").chain(argv.iter().copied());
+    Cli::try_parse_from(argv).map(|cli| cli.command)
 }
 
-fn scene() -> Scene {
-    Scene {
+fn run_config() -> RunConfig {
+    RunConfig {
         seed: 77,
         profile: "swarm".to_owned(),
         nodes: Some(5),
-        drop: Numbers::from_iter([0, 1, 2, 3, 7]),
+        drop: FaultNumbers::from_iter([0, 1, 2, 3, 7]),
         mutant: Some("skip-truncation".to_owned()),
         duration_ms: Some(4_000),
     }
@@ -25,7 +25,7 @@ fn the_command_line_is_consistent() {
 }
 
 #[test]
-fn a_batch_has_defaults_and_takes_everything() {
+fn run_parses_defaults_and_all_flags() {
     let Ok(Command::Run(args)) = parse(&["run"]) else { panic!("`run` without flags must parse") };
     assert_eq!((args.seeds, args.minutes, args.first_seed), (None, None, None));
     assert!(!args.keep_going && !args.no_shrink);
@@ -33,9 +33,9 @@ fn a_batch_has_defaults_and_takes_everything() {
     assert_eq!((args.variant.profile.as_str(), args.variant.nodes), ("default", None));
     assert_eq!(args.output, Output::Human);
 
-    let words = ["run", "--seeds=9", "--first-seed=3", "--profile=disk", "--nodes=7", "--jobs=2"];
+    let argv = ["run", "--seeds=9", "--first-seed=3", "--profile=disk", "--nodes=7", "--jobs=2"];
     let more = ["--keep-going", "--output=json", "--failures=x", "--seed-timeout=9"];
-    let all: Vec<&str> = words.into_iter().chain(more).collect();
+    let all: Vec<&str> = argv.into_iter().chain(more).collect();
     let Ok(Command::Run(args)) = parse(&all) else { panic!("`run` with all flags must parse") };
     assert_eq!((args.seeds, args.first_seed), (Some(9), Some(3)));
     assert_eq!((args.variant.profile.as_str(), args.variant.nodes), ("disk", Some(7)));
@@ -45,8 +45,8 @@ fn a_batch_has_defaults_and_takes_everything() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
-    for words in [
+fn invalid_arguments_are_rejected() {
+    for argv in [
         &["run", "--seeds=1", "--minutes=1"][..],
         &["run", "--nodes=4"],
         &["run", "--profile=mild"],
@@ -59,38 +59,38 @@ fn what_makes_no_sense_is_refused() {
         &["replay", "--seed=1", "--mutant=none-of-ours"],
         &[],
     ] {
-        let error = parse(words).expect_err("the arguments are invalid");
-        assert_eq!(error.exit_code(), 2, "{words:?}: {error}");
+        let error = parse(argv).expect_err("the arguments are invalid");
+        assert_eq!(error.exit_code(), 2, "{argv:?}: {error}");
     }
 }
 
 #[test]
-fn a_run_is_handed_to_its_process_unchanged() {
+fn child_process_arguments_round_trip() {
     let args = OneArgs {
-        scene: scene(),
+        scene: run_config(),
         trace: Some("a b.jsonl".into()),
         evidence: Some("e".into()),
         details: Some("d".into()),
     };
-    let words: Vec<String> = args.arguments();
+    let argv: Vec<String> = args.arguments();
     let mut all = vec!["one"];
-    all.extend(words.iter().map(String::as_str));
-    let Ok(Command::One(parsed)) = parse(&all) else { panic!("{words:?}") };
+    all.extend(argv.iter().map(String::as_str));
+    let Ok(Command::One(parsed)) = parse(&all) else { panic!("{argv:?}") };
     assert_eq!(parsed, args);
 }
 
 #[test]
-fn the_replay_command_is_the_run() {
-    let command = scene().replay_command();
+fn replay_command_round_trips() {
+    let command = run_config().replay_command();
     assert_eq!(
         command,
         "kontiki sim replay --seed 77 --profile swarm --nodes 5 --drop 0-3,7 \
          --mutant skip-truncation --duration-ms 4000"
     );
-    let words: Vec<&str> = command.split(' ').skip(2).collect();
-    let Ok(Command::Replay(parsed)) = parse(&words) else { panic!("{command}") };
-    assert_eq!(parsed.scene, scene());
+    let argv: Vec<&str> = command.split(' ').skip(2).collect();
+    let Ok(Command::Replay(parsed)) = parse(&argv) else { panic!("{command}") };
+    assert_eq!(parsed.scene, run_config());
 
-    let plain = Scene { seed: 1, profile: "calm".to_owned(), ..Scene::default() };
+    let plain = RunConfig { seed: 1, profile: "calm".to_owned(), ..RunConfig::default() };
     assert_eq!(plain.replay_command(), "kontiki sim replay --seed 1 --profile calm");
 }

@@ -34,7 +34,7 @@ pub fn set_now(elapsed: Duration) {
 /// Derives the seed of an independent random stream from the run's seed and a name. Draws from
 /// other streams do not affect it.
 #[must_use]
-pub fn fork(seed: u64, name: &str) -> u64 {
+pub fn derive_seed(seed: u64, name: &str) -> u64 {
     let mut hash = crate::trace::Fnv::default();
     hash.add(&seed.to_be_bytes());
     hash.add(name.as_bytes());
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn time_is_what_it_is_set_to() {
+    fn clock_returns_the_simulated_time() {
         let (before, after) = on_a_thread(|| {
             arm(1);
             let started = std::time::Instant::now();
@@ -186,8 +186,8 @@ mod tests {
 
     #[test]
     fn streams_do_not_depend_on_each_other() {
-        assert_eq!(fork(7, "disk"), fork(7, "disk"));
-        assert_ne!(fork(7, "disk"), fork(7, "network"));
-        assert_ne!(fork(7, "disk"), fork(8, "disk"));
+        assert_eq!(derive_seed(7, "disk"), derive_seed(7, "disk"));
+        assert_ne!(derive_seed(7, "disk"), derive_seed(7, "network"));
+        assert_ne!(derive_seed(7, "disk"), derive_seed(8, "disk"));
     }
 }

@@ -8,9 +8,9 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::entropy::fork;
+use crate::entropy::derive_seed;
 use crate::faults::{KINDS, SCENARIO, Scenario};
-use crate::workload::{Kind as Work, Side};
+use crate::workload::{Suite, Workload as Work};
 
 /// A selection of fault kinds, fault rates and workloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -68,7 +68,7 @@ impl Profile {
 
     /// Returns a one-line description of the profile.
     #[must_use]
-    pub fn about(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             Self::Calm => "no faults",
             Self::Default => "every kind of fault, never more than the cluster can tolerate",
@@ -120,7 +120,7 @@ impl Profile {
 
 /// The parameters of a run that are derived from its seed and profile.
 #[derive(Debug, Clone)]
-pub struct Shape {
+pub struct SeedParams {
     /// The seed.
     pub seed: u64,
     /// The profile.
@@ -128,7 +128,7 @@ pub struct Shape {
     /// Number of nodes when the faults begin.
     pub nodes: u32,
     /// Number of nodes that bootstrap the cluster; the others join it.
-    pub founders: u32,
+    pub bootstrap_nodes: u32,
     /// Whether removed nodes keep running until the repair phase.
     pub keeps_removed_nodes: bool,
     /// The workload of each client.
@@ -138,7 +138,7 @@ pub struct Shape {
     /// The only fault in a run of the `liveness` profile.
     pub scenario: Option<Scenario>,
     /// Mean time between faults.
-    pub fault_every_ms: u64,
+    pub fault_interval_ms: u64,
     /// Duration of the work phase, in which clients run and faults are injected.
     pub work_ms: u64,
     /// Minimum message latency.
@@ -159,39 +159,51 @@ pub struct Shape {
     pub cluster: kontiki_broker::cluster::Options,
 }
 
-impl Shape {
+impl SeedParams {
     /// Derives the parameters from a seed. The node count and the duration can be overridden.
     #[must_use]
-    pub fn new(seed: u64, profile: Profile, asked: Option<u32>, duration_ms: Option<u64>) -> Self {
+    pub fn new(
+        seed: u64,
+        profile: Profile,
+        node_count: Option<u32>,
+        duration_ms: Option<u64>,
+    ) -> Self {
         let profile = profile.for_seed(seed);
-        let shape = Self::common(seed, profile, asked, duration_ms);
-        let work_ms = |usual| duration_ms.unwrap_or(usual);
+        let params = Self::common(seed, profile, node_count, duration_ms);
+        let work_ms = |default_ms| duration_ms.unwrap_or(default_ms);
         match profile {
-            Profile::Liveness => shape.with_scenario(Scenario::of(seed)),
-            Profile::Leases => shape.with_long_leases(asked),
-            Profile::Amqp => Self { clients: Side::Amqp.clients().to_vec(), ..shape },
-            Profile::Groups => Self { clients: Side::Groups.clients().to_vec(), ..shape },
-            Profile::Conservation => Self { work_ms: work_ms(15_000), ..shape.with_ledgers() },
-            Profile::Identity => Self { work_ms: work_ms(15_000), ..shape.with_other_disks(asked) },
+            Profile::Liveness => params.with_scenario(Scenario::for_seed(seed)),
+            Profile::Leases => params.with_long_leases(node_count),
+            Profile::Amqp => Self { clients: Suite::Amqp.clients().to_vec(), ..params },
+            Profile::Groups => Self { clients: Suite::Groups.clients().to_vec(), ..params },
+            Profile::Conservation => Self { work_ms: work_ms(15_000), ..params.with_ledgers() },
+            Profile::Identity => {
+                Self { work_ms: work_ms(15_000), ..params.with_replaced_disks(node_count) }
+            }
             Profile::Restore => {
-                Self { work_ms: work_ms(10_000), clients: vec![Work::Restorer], ..shape }
+                Self { work_ms: work_ms(10_000), clients: vec![Work::Restorer], ..params }
             }
             Profile::Calm
             | Profile::Default
             | Profile::Nemesis
             | Profile::Disk
             | Profile::Membership
-            | Profile::Swarm => shape,
+            | Profile::Swarm => params,
         }
     }
 
-    fn common(seed: u64, profile: Profile, asked: Option<u32>, duration_ms: Option<u64>) -> Self {
-        let mut rng = SmallRng::seed_from_u64(fork(seed, "shape"));
+    fn common(
+        seed: u64,
+        profile: Profile,
+        node_count: Option<u32>,
+        duration_ms: Option<u64>,
+    ) -> Self {
+        let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "shape"));
         let drawn = *[3, 3, 3, 5].choose(&mut rng).expect("the list is not empty");
-        let nodes = asked.unwrap_or(drawn);
+        let nodes = node_count.unwrap_or(drawn);
         let kinds = kinds(profile, &mut rng);
         let latency_max = *[2, 4, 10, 30].choose(&mut rng).expect("the list is not empty");
-        let fault_every_ms = match profile {
+        let fault_interval_ms = match profile {
             Profile::Calm | Profile::Default => 4_000,
             Profile::Nemesis | Profile::Liveness => 1_000,
             Profile::Disk | Profile::Membership | Profile::Leases | Profile::Restore => 3_000,
@@ -204,12 +216,12 @@ impl Shape {
             seed,
             profile,
             nodes,
-            founders: nodes,
+            bootstrap_nodes: nodes,
             keeps_removed_nodes: false,
             clients,
             kinds,
             scenario: None,
-            fault_every_ms,
+            fault_interval_ms,
             work_ms: duration_ms.unwrap_or(30_000),
             latency_min: Duration::from_micros(500),
             latency_max: Duration::from_millis(latency_max),
@@ -237,7 +249,7 @@ impl Shape {
     /// Selects a random subset of the clients that account for their messages. One seed in five
     /// runs without faults.
     fn with_ledgers(mut self) -> Self {
-        let mut rng = SmallRng::seed_from_u64(fork(self.seed, "conservation"));
+        let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "conservation"));
         let all = [
             Work::Overfiller,
             Work::QueueDeleter,
@@ -255,19 +267,19 @@ impl Shape {
 
     /// Selects one fault that restarts nodes with a different disk, and a few clients that write
     /// continuously.
-    fn with_other_disks(mut self, asked: Option<u32>) -> Self {
-        let mut rng = SmallRng::seed_from_u64(fork(self.seed, "identity"));
+    fn with_replaced_disks(mut self, node_count: Option<u32>) -> Self {
+        let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "identity"));
         self.clients =
             vec![Work::IdempotentProducer, Work::QueueSender, Work::QueueWorker, Work::TopicChurn];
         match rng.random_range(0..3) {
             0 => self.kinds = vec!["older-disk"],
             1 => {
-                (self.kinds, self.nodes) = (vec!["empty-disks"], asked.unwrap_or(3));
-                self.founders = self.nodes;
+                (self.kinds, self.nodes) = (vec!["empty-disks"], node_count.unwrap_or(3));
+                self.bootstrap_nodes = self.nodes;
             }
             _ => {
-                (self.kinds, self.nodes) = (vec!["founder-disk-lost"], asked.unwrap_or(3));
-                self.founders = 1;
+                (self.kinds, self.nodes) = (vec!["founder-disk-lost"], node_count.unwrap_or(3));
+                self.bootstrap_nodes = 1;
             }
         }
         self
@@ -278,8 +290,8 @@ impl Shape {
     fn with_scenario(mut self, scenario: Scenario) -> Self {
         self.scenario = Some(scenario);
         self.nodes = if scenario == Scenario::MinorityLeader { 5 } else { 3 };
-        self.founders = self.nodes;
-        self.work_ms = SCENARIO.lasts.1;
+        self.bootstrap_nodes = self.nodes;
+        self.work_ms = SCENARIO.duration_ms.1;
         self.latency_max = self.latency_max.min(Duration::from_millis(4));
         self.clients = vec![Work::SteadyWriter, Work::IdempotentProducer, Work::TailingConsumer];
         self.cluster.shards = 1;
@@ -332,14 +344,14 @@ impl Shape {
     }
 
     /// Configures long leader leases, clients that detect stale reads, and few other clients.
-    fn with_long_leases(mut self, asked: Option<u32>) -> Self {
-        let mut rng = SmallRng::seed_from_u64(fork(self.seed, "leases"));
+    fn with_long_leases(mut self, node_count: Option<u32>) -> Self {
+        let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "leases"));
         // With only three nodes, a shard cannot be moved off its leader's node.
-        self.nodes = asked.unwrap_or(if rng.random_bool(0.5) { 3 } else { 5 });
-        self.founders = self.nodes;
+        self.nodes = node_count.unwrap_or(if rng.random_bool(0.5) { 3 } else { 5 });
+        self.bootstrap_nodes = self.nodes;
         self.clients = vec![
-            Work::WriterEverywhere,
-            Work::ReaderEverywhere,
+            Work::AllNodesWriter,
+            Work::AllNodesReader,
             Work::TailingConsumer,
             Work::IdempotentProducer,
         ];
@@ -348,7 +360,7 @@ impl Shape {
         self.raft.election_timeout_ms_max =
             self.raft.election_timeout_ms_min + self.raft.heartbeat_ms;
         if rng.random_bool(0.25) {
-            self.clients.extend(Side::Groups.clients());
+            self.clients.extend(Suite::Groups.clients());
         }
         self
     }
@@ -356,7 +368,7 @@ impl Shape {
     /// Returns the fault budget: the number of nodes that may be impaired at the same time. For
     /// most profiles that is one, which a group of three replicas tolerates.
     #[must_use]
-    pub fn budget(&self) -> usize {
+    pub fn fault_budget(&self) -> usize {
         match self.profile {
             Profile::Nemesis => self.nodes as usize,
             Profile::Leases => 2,
@@ -393,28 +405,32 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
         Profile::Liveness => vec![SCENARIO.name],
         Profile::Restore => vec!["partition", "restart", "power-loss"],
         Profile::Default | Profile::Amqp => all.collect(),
-        Profile::Nemesis | Profile::Groups => {
-            KINDS.iter().filter(|kind| !kind.damages && !kind.dedicated).map(|k| k.name).collect()
-        }
+        Profile::Nemesis | Profile::Groups => KINDS
+            .iter()
+            .filter(|kind| !kind.loses_data && !kind.dedicated)
+            .map(|k| k.name)
+            .collect(),
         Profile::Disk => {
-            let also = ["crash", "power-loss", "cluster-power-loss", "partition"];
-            let of_disks = |kind: &&crate::faults::Kind| kind.disk || also.contains(&kind.name);
-            KINDS.iter().filter(of_disks).map(|kind| kind.name).collect()
+            let extra = ["crash", "power-loss", "cluster-power-loss", "partition"];
+            let is_disk_fault =
+                |kind: &&crate::faults::FaultKind| kind.disk || extra.contains(&kind.name);
+            KINDS.iter().filter(is_disk_fault).map(|kind| kind.name).collect()
         }
         Profile::Membership => {
-            let also = ["crash", "power-loss", "partition", "one-way-partition", "lost-disk"];
-            let of_members =
-                |kind: &&crate::faults::Kind| kind.membership || also.contains(&kind.name);
-            KINDS.iter().filter(of_members).map(|kind| kind.name).collect()
+            let extra = ["crash", "power-loss", "partition", "one-way-partition", "lost-disk"];
+            let is_membership_fault =
+                |kind: &&crate::faults::FaultKind| kind.membership || extra.contains(&kind.name);
+            KINDS.iter().filter(is_membership_fault).map(|kind| kind.name).collect()
         }
         Profile::Leases => {
-            let also = ["restart", "partition", "one-way-partition", "transfer-leadership"];
-            let of_leases = |kind: &&crate::faults::Kind| kind.leases || also.contains(&kind.name);
-            KINDS.iter().filter(of_leases).map(|kind| kind.name).collect()
+            let extra = ["restart", "partition", "one-way-partition", "transfer-leadership"];
+            let is_lease_fault =
+                |kind: &&crate::faults::FaultKind| kind.leases || extra.contains(&kind.name);
+            KINDS.iter().filter(is_lease_fault).map(|kind| kind.name).collect()
         }
         Profile::Swarm => {
-            let share = rng.random_range(0.2..0.8);
-            let chosen: Vec<_> = all.filter(|_| rng.random_bool(share)).collect();
+            let fraction = rng.random_range(0.2..0.8);
+            let chosen: Vec<_> = all.filter(|_| rng.random_bool(fraction)).collect();
             if chosen.is_empty() { vec!["power-loss"] } else { chosen }
         }
     }
@@ -426,7 +442,7 @@ fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Work> {
         Work::IdempotentProducer,
         Work::TailingConsumer,
         Work::RewindingConsumer,
-        Work::Prober,
+        Work::OffsetProber,
         Work::QueueSender,
         Work::QueueWorker,
         Work::QueueWorker,
@@ -441,9 +457,9 @@ fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Work> {
     clients.extend(others.into_iter().filter(|_| rng.random_bool(0.6)));
     // Optional workloads use their own random stream and come last, so they do not affect the
     // others.
-    let mut rng = SmallRng::seed_from_u64(fork(seed, "sides"));
-    let sides = Side::ALL.into_iter().filter(|_| rng.random_bool(0.25));
-    clients.extend(sides.flat_map(|side| side.clients().iter().copied()));
+    let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "sides"));
+    let suites = Suite::ALL.into_iter().filter(|_| rng.random_bool(0.25));
+    clients.extend(suites.flat_map(|suite| suite.clients().iter().copied()));
     clients
 }
 
@@ -480,7 +496,7 @@ fn broker(seed: u64, has_streams: bool, rng: &mut SmallRng) -> kontiki_broker::O
     options.route.timeout_ms = 8_000;
     options.route.open_timeout_ms = 500;
     if has_streams {
-        let mut rng = SmallRng::seed_from_u64(fork(seed, "streams"));
+        let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "streams"));
         let sizes = [4 << 10, 8 << 10, 16 << 10];
         options.queues.receive_bytes_max = *sizes.choose(&mut rng).expect("the list is not empty");
     }
@@ -506,25 +522,26 @@ mod tests {
 
     #[test]
     fn swarm_reaches_every_scenario() {
-        let shapes = (0..100).map(|seed| Shape::new(seed, Profile::Swarm, None, None));
-        let named: std::collections::BTreeSet<_> =
-            shapes.filter_map(|shape| shape.scenario).map(Scenario::name).collect();
-        assert_eq!(named, (0..100).map(|seed| Scenario::of(seed).name()).collect());
+        let all_params = (0..100).map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
+        let names: std::collections::BTreeSet<_> =
+            all_params.filter_map(|params| params.scenario).map(Scenario::name).collect();
+        assert_eq!(names, (0..100).map(|seed| Scenario::for_seed(seed).name()).collect());
     }
 
     #[test]
     fn every_scenario_is_one_fault_with_valid_settings() {
         for seed in 0..18 {
-            let shape = Shape::new(seed, Profile::Liveness, None, None);
-            assert_eq!(shape.raft.validate(), Ok(()), "seed {seed}");
-            assert_eq!(crate::faults::Nemesis::new(&shape, 0, &[]).plan().len(), 1, "seed {seed}");
+            let params = SeedParams::new(seed, Profile::Liveness, None, None);
+            assert_eq!(params.raft.validate(), Ok(()), "seed {seed}");
+            assert_eq!(crate::faults::Nemesis::new(&params, 0, &[]).plan().len(), 1, "seed {seed}");
         }
     }
 
     #[test]
-    fn swarm_reaches_every_kind_of_fault_and_names_no_other() {
-        let shapes = (0..400).map(|seed| Shape::new(seed, Profile::Swarm, None, None));
-        let named: std::collections::BTreeSet<_> = shapes.flat_map(|shape| shape.kinds).collect();
-        assert_eq!(named, KINDS.iter().map(|kind| kind.name).collect());
+    fn swarm_covers_exactly_the_known_fault_kinds() {
+        let all_params = (0..400).map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
+        let names: std::collections::BTreeSet<_> =
+            all_params.flat_map(|params| params.kinds).collect();
+        assert_eq!(names, KINDS.iter().map(|kind| kind.name).collect());
     }
 }

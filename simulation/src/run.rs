@@ -16,16 +16,16 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 
 use crate::bug::Bug;
-use crate::check::{self, End, Evidence, FinalLog, Replica, ScenarioRecord, Violation};
-use crate::cluster::{CLIENT_PORT, Cluster, Connector, LAG_MAX, Order, host};
-use crate::entropy::{self, EPOCH_S, fork};
+use crate::check::{self, Evidence, FinalLog, Replica, RunEnd, ScenarioRecord, Violation};
+use crate::cluster::{AdminCommand, CLIENT_PORT, Cluster, Connector, LAG_MAX, host};
+use crate::entropy::{self, EPOCH_S, derive_seed};
 use crate::faults::{Nemesis, Scenario};
 use crate::history::{ClientId, Ms, Outcome, Recorder};
-use crate::profile::{Profile, Shape};
-use crate::report::{Details, Finished, Plan};
+use crate::profile::{Profile, SeedParams};
+use crate::report::{Details, Plan, RunResult};
 use crate::runner::{OneArgs, announce};
 use crate::trace::Trace;
-use crate::workload::{self, Context, Direct, Gathering, Topics};
+use crate::workload::{self, Context, DirectClient, DrainProgress, Topics};
 
 /// The validated inputs of a run.
 #[derive(Debug, Clone)]
@@ -45,7 +45,7 @@ pub struct Spec {
 }
 
 /// Time limit for bootstrapping the cluster and creating the initial topics.
-const FOUND_MS: Ms = 60_000;
+const BOOTSTRAP_MS: Ms = 60_000;
 /// Time limit from the last fault until the cluster is healthy.
 const HEAL_MS: u64 = 60_000;
 /// Time limit for the clients to finish: their longest timeout plus a margin.
@@ -53,33 +53,33 @@ const CLIENTS_MS: u64 = 90_000;
 /// ID of the client that settles the remaining queue messages.
 const DRAINER: u32 = 1_000;
 /// IDs of the clients that join the consumer groups at the end of a run.
-const GATHERERS: [u32; 2] = [1_001, 1_002];
+const GROUP_DRAINERS: [u32; 2] = [1_001, 1_002];
 /// Time for which clients keep working after the cluster has recovered.
 const SERVE_MS: Ms = 2_000;
 /// Interval between replica comparisons during a run.
-const COMPARE_EVERY_MS: Ms = 5_000;
+const COMPARE_MS: Ms = 5_000;
 /// Interval between checks whether a node has left or has been rebuilt.
-const LOOK_EVERY_MS: Ms = 100;
+const POLL_MS: Ms = 100;
 /// Interval between rebalances of a growing cluster.
-const GROW_EVERY_MS: Ms = 500;
+const REBALANCE_MS: Ms = 500;
 
 /// Runs the seed that `args` specifies in this process.
 ///
 /// # Errors
 /// Fails if the profile or mutant is unknown, or if a file cannot be written.
-pub fn one(args: &OneArgs) -> anyhow::Result<(Finished, Details)> {
-    let scene = &args.scene;
-    let profile = Profile::ALL.into_iter().find(|profile| profile.name() == scene.profile);
-    let mutant = scene.mutant.as_ref().map(|name| {
+pub fn run_from_args(args: &OneArgs) -> anyhow::Result<(RunResult, Details)> {
+    let config = &args.scene;
+    let profile = Profile::ALL.into_iter().find(|profile| profile.name() == config.profile);
+    let mutant = config.mutant.as_ref().map(|name| {
         let found = Bug::all().find(|mutant| mutant.name() == name);
         found.with_context(|| format!("unknown mutant {name}"))
     });
     let spec = Spec {
-        seed: scene.seed,
-        profile: profile.with_context(|| format!("unknown profile {}", scene.profile))?,
-        nodes: scene.nodes,
-        duration_ms: scene.duration_ms,
-        drop: scene.drop.to_vec(),
+        seed: config.seed,
+        profile: profile.with_context(|| format!("unknown profile {}", config.profile))?,
+        nodes: config.nodes,
+        duration_ms: config.duration_ms,
+        drop: config.drop.to_vec(),
         mutant: mutant.transpose()?,
     };
     let trace = match &args.trace {
@@ -90,7 +90,7 @@ pub fn one(args: &OneArgs) -> anyhow::Result<(Finished, Details)> {
             Trace::into_file(BufWriter::new(file))
         }
     };
-    end_with_a_panic(&trace, args.details.clone());
+    exit_on_panic(&trace, args.details.clone());
     let (finished, evidence) = run(&spec, &trace)?;
     trace.finish().context("failed to write the trace")?;
     if let Some(path) = &args.evidence {
@@ -104,10 +104,10 @@ pub fn one(args: &OneArgs) -> anyhow::Result<(Finished, Details)> {
 
 /// Installs a panic hook that saves the events so far and exits the process, so that a panic in a
 /// spawned task cannot go unnoticed.
-fn end_with_a_panic(trace: &Trace, details: Option<PathBuf>) {
-    let (trace, usual) = (trace.clone(), std::panic::take_hook());
+fn exit_on_panic(trace: &Trace, details: Option<PathBuf>) {
+    let (trace, default_hook) = (trace.clone(), std::panic::take_hook());
     std::panic::set_hook(Box::new(move |panic| {
-        usual(panic);
+        default_hook(panic);
         // Write errors are ignored here and below: there is nowhere to report them.
         let _ = writeln!(std::io::stderr(), "at {} ms of simulated time", trace.now());
         if let Some(file) = details.as_ref().and_then(|path| File::create(path).ok()) {
@@ -122,22 +122,23 @@ fn end_with_a_panic(trace: &Trace, details: Option<PathBuf>) {
 ///
 /// # Errors
 /// Fails only if the harness itself fails; invariant violations are part of the result.
-pub fn run(spec: &Spec, trace: &Trace) -> anyhow::Result<(Finished, Evidence)> {
+pub fn run(spec: &Spec, trace: &Trace) -> anyhow::Result<(RunResult, Evidence)> {
     let started = entropy::real_ms();
-    entropy::arm(fork(spec.seed, "process"));
+    entropy::arm(derive_seed(spec.seed, "process"));
     if let Some(mutant) = spec.mutant {
         mutant.arm();
     }
     crate::cluster::capture_logs(trace.clone());
-    let shape = Shape::new(spec.seed, spec.profile, spec.nodes, spec.duration_ms);
-    let mut run = Run::new(shape, trace.clone());
-    let violation = run.phases(spec).and_then(|()| match check::first_violation(&run.evidence) {
-        Some(violation) => Err(violation),
-        None => Ok(()),
-    });
+    let params = SeedParams::new(spec.seed, spec.profile, spec.nodes, spec.duration_ms);
+    let mut run = Run::new(params, trace.clone());
+    let violation =
+        run.run_phases(spec).and_then(|()| match check::first_violation(&run.evidence) {
+            Some(violation) => Err(violation),
+            None => Ok(()),
+        });
     let (hash, events) = trace.hash();
     let operations = operations(&run.evidence);
-    let finished = Finished {
+    let finished = RunResult {
         seed: spec.seed,
         profile: spec.profile.name().to_owned(),
         mutant: spec.mutant.map(|mutant| mutant.name().to_owned()),
@@ -147,7 +148,7 @@ pub fn run(spec: &Spec, trace: &Trace) -> anyhow::Result<(Finished, Evidence)> {
         simulated_ms: run.cluster.now(),
         real_ms: entropy::real_ms() - started,
         operations,
-        seen: run.seen(),
+        seen: run.event_counts(),
         violation: violation.err(),
         died: None,
     };
@@ -164,26 +165,26 @@ struct Run {
     stop: watch::Sender<bool>,
     replace_cluster: Arc<AtomicBool>,
     /// Each client's name and result; the result is `None` while the client is running.
-    clients: Vec<(String, Ended)>,
+    clients: Vec<(String, ClientResult)>,
 }
 
-type Ended = Arc<Mutex<Option<Result<(), String>>>>;
+type ClientResult = Arc<Mutex<Option<Result<(), String>>>>;
 
-fn ended(cell: &Ended) -> Option<Result<(), String>> {
+fn result_of(cell: &ClientResult) -> Option<Result<(), String>> {
     cell.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
-fn broken(check: &str, text: impl Into<String>, at: Ms) -> Violation {
+fn violation_of(check: &str, text: impl Into<String>, at: Ms) -> Violation {
     let check = check.to_owned();
     Violation { check, text: text.into(), at: Some(at), ops: Vec::new(), nodes: Vec::new() }
 }
 
 impl Run {
-    fn new(shape: Shape, trace: Trace) -> Self {
-        let topics = Topics::of(&shape.clients);
-        let nemesis = Nemesis::new(&shape, Ms::MAX / 2, &[]);
+    fn new(params: SeedParams, trace: Trace) -> Self {
+        let topics = Topics::of(&params.clients);
+        let nemesis = Nemesis::new(&params, Ms::MAX / 2, &[]);
         Self {
-            cluster: Cluster::new(shape, trace),
+            cluster: Cluster::new(params, trace),
             nemesis,
             recorder: Recorder::default(),
             topics,
@@ -195,18 +196,18 @@ impl Run {
         }
     }
 
-    fn phases(&mut self, spec: &Spec) -> Result<(), Violation> {
+    fn run_phases(&mut self, spec: &Spec) -> Result<(), Violation> {
         self.evidence.begun_ms = i64::try_from(EPOCH_S * 1_000).expect("the epoch fits in i64");
-        self.found()?;
-        self.hire();
+        self.bootstrap()?;
+        self.add_clients();
         self.grow()?;
         let begin = self.cluster.now();
-        self.nemesis = Nemesis::new(&self.cluster.shape, begin, &spec.drop);
+        self.nemesis = Nemesis::new(&self.cluster.params, begin, &spec.drop);
         announce(&self.plan());
-        if let Some(scenario) = self.cluster.shape.scenario {
+        if let Some(scenario) = self.cluster.params.scenario {
             self.run_scenario(scenario)?;
         } else {
-            let end = begin + self.cluster.shape.work_ms;
+            let end = begin + self.cluster.params.work_ms;
             while self.cluster.now() < end {
                 self.step()?;
             }
@@ -224,7 +225,7 @@ impl Run {
 
     /// Runs a scenario and checks it immediately: after a failure, the final read may never finish.
     fn run_scenario(&mut self, scenario: Scenario) -> Result<(), Violation> {
-        while !self.nemesis.is_over() {
+        while !self.nemesis.is_finished() {
             self.step()?;
         }
         // Nothing is checked if `--drop` has removed the scenario.
@@ -247,48 +248,48 @@ impl Run {
     fn step(&mut self) -> Result<(), Violation> {
         self.nemesis.tick(&mut self.cluster);
         let stepped = self.cluster.step();
-        stepped.map_err(|why| broken("client", why, self.cluster.now()))?;
+        stepped.map_err(|error| violation_of("client", error, self.cluster.now()))?;
         let now = self.cluster.now();
-        if now.is_multiple_of(LOOK_EVERY_MS) {
-            self.look();
-            self.look_at_identity()?;
+        if now.is_multiple_of(POLL_MS) {
+            self.poll_cluster();
+            self.check_identity()?;
         }
-        if now.is_multiple_of(COMPARE_EVERY_MS) {
+        if now.is_multiple_of(COMPARE_MS) {
             self.samples.extend(self.cluster.replicas(false));
         }
         Ok(())
     }
 
     /// Records admin command results, stops nodes that have left, and detects finished rebuilds.
-    fn look(&mut self) {
-        for (order, result) in self.cluster.operator.results() {
+    fn poll_cluster(&mut self) {
+        for (command, result) in self.cluster.operator.take_results() {
             let text = match result {
                 Ok(()) => "done".to_owned(),
-                Err(why) => why,
+                Err(error) => error,
             };
-            self.cluster.note(None, "order", &format!("{order:?}: {text}"));
+            self.cluster.record_event(None, "order", &format!("{command:?}: {text}"));
         }
         let members: Vec<u32> = self.cluster.members().collect();
         for node in members {
             if self.cluster.has_left(node) {
-                self.cluster.note(None, "node-left", &host(node));
+                self.cluster.record_event(None, "node-left", &host(node));
                 self.cluster.retire(node);
             }
         }
-        if !self.cluster.damaged.is_empty() && self.cluster.ailments(0).is_empty() {
-            self.cluster.damaged.clear();
-            self.cluster.note(None, "rebuilt", "all replicas are healthy again");
+        if !self.cluster.rebuilding.is_empty() && self.cluster.health_problems(0).is_empty() {
+            self.cluster.rebuilding.clear();
+            self.cluster.record_event(None, "rebuilt", "all replicas are healthy again");
         }
     }
 
     /// Fails the run immediately if a second cluster appears, and wipes all disks on a client's
     /// request.
-    fn look_at_identity(&mut self) -> Result<(), Violation> {
+    fn check_identity(&mut self) -> Result<(), Violation> {
         self.cluster.observe_members();
         self.evidence.observations.clone_from(&self.cluster.observations);
         (check::ONE_CLUSTER.run)(&self.evidence)?;
         if self.replace_cluster.swap(false, Ordering::Relaxed) {
-            self.cluster.replace();
+            self.cluster.wipe_all_disks();
             // The new cluster reuses terms, indexes and replica IDs.
             self.probes().clear();
             self.samples.clear();
@@ -298,27 +299,26 @@ impl Run {
 
     /// Rebalances shards from the only bootstrap node across the nodes that have joined.
     fn grow(&mut self) -> Result<(), Violation> {
-        let end = self.cluster.now() + FOUND_MS;
-        while self.cluster.shape.founders < self.cluster.shape.nodes {
+        let end = self.cluster.now() + BOOTSTRAP_MS;
+        while self.cluster.params.bootstrap_nodes < self.cluster.params.nodes {
             self.step()?;
-            if !self.cluster.now().is_multiple_of(GROW_EVERY_MS) || self.cluster.operator.is_busy()
-            {
+            if !self.cluster.now().is_multiple_of(REBALANCE_MS) || self.cluster.operator.is_busy() {
                 continue;
             }
-            let ailments = self.cluster.ailments(LAG_MAX);
-            if ailments.is_empty() {
+            let problems = self.cluster.health_problems(LAG_MAX);
+            if problems.is_empty() {
                 break;
             }
             if self.cluster.now() >= end {
-                return Err(broken("founding", ailments.join("; "), self.cluster.now()));
+                return Err(violation_of("founding", problems.join("; "), self.cluster.now()));
             }
-            self.cluster.operator.order(Order::Rebalance);
+            self.cluster.operator.command(AdminCommand::Rebalance);
         }
         Ok(())
     }
 
     fn client(&self, name: &str, rng: &mut SmallRng) -> Client {
-        let mut nodes: Vec<u32> = (1..=self.cluster.shape.nodes).collect();
+        let mut nodes: Vec<u32> = (1..=self.cluster.params.nodes).collect();
         nodes.shuffle(rng);
         let addresses: Vec<String> =
             nodes.iter().map(|node| format!("{}:{CLIENT_PORT}", host(*node))).collect();
@@ -326,9 +326,9 @@ impl Run {
         workload::client(&addresses, connector)
     }
 
-    fn direct(&self, name: &str) -> Direct {
+    fn direct(&self, name: &str) -> DirectClient {
         let connector = Connector::new(name, self.cluster.trace.clone());
-        Direct::new(connector, self.cluster.shape.nodes)
+        DirectClient::new(connector, self.cluster.params.nodes)
     }
 
     /// Creates the context for a client. `pace` chooses the range of its pauses.
@@ -338,7 +338,7 @@ impl Run {
         name: &str,
         pace: impl FnOnce(&mut SmallRng) -> (u64, u64),
     ) -> Context {
-        let mut rng = SmallRng::seed_from_u64(fork(self.cluster.shape.seed, name));
+        let mut rng = SmallRng::seed_from_u64(derive_seed(self.cluster.params.seed, name));
         Context {
             id,
             client: self.client(name, &mut rng),
@@ -355,7 +355,7 @@ impl Run {
 
     /// Adds a client and keeps its result.
     fn add(&mut self, name: String, work: impl Future<Output = Result<(), String>> + 'static) {
-        let cell = Ended::default();
+        let cell = ClientResult::default();
         self.clients.push((name.clone(), Arc::clone(&cell)));
         self.cluster.add_client(&name, async move {
             let done = work.await;
@@ -369,40 +369,44 @@ impl Run {
         let (name, cell) = self.clients.pop().expect("a client was just added");
         let end = self.cluster.now() + within;
         while self.cluster.now() < end {
-            match ended(&cell) {
+            match result_of(&cell) {
                 Some(Ok(())) => return Ok(()),
-                Some(Err(why)) => {
-                    return Err(broken(check, format!("{name}: {why}"), self.cluster.now()));
+                Some(Err(error)) => {
+                    return Err(violation_of(
+                        check,
+                        format!("{name}: {error}"),
+                        self.cluster.now(),
+                    ));
                 }
                 None => self.step()?,
             }
         }
-        let ailments = self.cluster.ailments(LAG_MAX).join("; ");
-        let text = format!("{name} did not finish within {within} ms; {ailments}");
-        Err(broken(check, text, self.cluster.now()))
+        let problems = self.cluster.health_problems(LAG_MAX).join("; ");
+        let text = format!("{name} did not finish within {within} ms; {problems}");
+        Err(violation_of(check, text, self.cluster.now()))
     }
 
-    fn found(&mut self) -> Result<(), Violation> {
-        let mut rng = SmallRng::seed_from_u64(fork(self.cluster.shape.seed, "founding"));
+    fn bootstrap(&mut self) -> Result<(), Violation> {
+        let mut rng = SmallRng::seed_from_u64(derive_seed(self.cluster.params.seed, "founding"));
         let client = self.client("founder", &mut rng);
         let topics = self.topics.clone();
         let (recorder, trace) = (self.recorder.clone(), self.cluster.trace.clone());
         self.add("founder".to_owned(), async move {
             workload::set_up(&client, &topics, &recorder, &trace).await
         });
-        self.wait_for_last("founding", FOUND_MS)
+        self.wait_for_last("founding", BOOTSTRAP_MS)
     }
 
-    fn hire(&mut self) {
-        let seed = self.cluster.shape.seed;
-        for (index, kind) in self.cluster.shape.clients.clone().into_iter().enumerate() {
+    fn add_clients(&mut self) {
+        let seed = self.cluster.params.seed;
+        for (index, kind) in self.cluster.params.clients.clone().into_iter().enumerate() {
             let id = ClientId(u32::try_from(index).expect("the client count fits in u32") + 1);
             let name = format!("c{}", id.0);
             let pace = |rng: &mut SmallRng| kind.pace_ms(rng.random_range(100..400));
             let context = self.context(id, &name, pace);
             self.add(name, workload::run(kind, context));
         }
-        let mut rng = SmallRng::seed_from_u64(fork(seed, "operator"));
+        let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "operator"));
         let (client, operator) = (self.client("operator", &mut rng), self.cluster.operator.clone());
         let direct = self.direct("operator");
         self.cluster.add_client("operator", async move {
@@ -414,20 +418,20 @@ impl Run {
     /// Repairs all faults and waits, with a time limit, for the cluster to become healthy.
     fn heal(&mut self) -> Result<(), Violation> {
         self.cluster.repair();
-        self.cluster.note(None, "calm", "all faults have ended");
+        self.cluster.record_event(None, "calm", "all faults have ended");
         let calm_since = self.cluster.now();
-        let mut end = End {
+        let mut end = RunEnd {
             calm_since,
             heal_bound_ms: HEAL_MS,
             client_bound_ms: CLIENTS_MS,
             full_disks: std::mem::take(&mut self.cluster.full_disk_incidents),
-            ..End::default()
+            ..RunEnd::default()
         };
         while self.cluster.now() < calm_since + HEAL_MS {
             self.step()?;
-            if self.cluster.now().is_multiple_of(LOOK_EVERY_MS) {
+            if self.cluster.now().is_multiple_of(POLL_MS) {
                 let busy = self.cluster.operator.is_busy();
-                end.not_whole = self.cluster.ailments(LAG_MAX);
+                end.not_whole = self.cluster.health_problems(LAG_MAX);
                 if busy {
                     end.not_whole.push("an admin command has not completed".to_owned());
                 }
@@ -454,7 +458,7 @@ impl Run {
             let working: Vec<&String> = self
                 .clients
                 .iter()
-                .filter(|(_, cell)| ended(cell).is_none())
+                .filter(|(_, cell)| result_of(cell).is_none())
                 .map(|(name, _)| name)
                 .collect();
             if working.is_empty() {
@@ -468,8 +472,8 @@ impl Run {
         }
         self.converge()?;
         for (name, cell) in &self.clients {
-            if let Some(Err(why)) = ended(cell) {
-                return Err(broken("client", format!("{name}: {why}"), self.cluster.now()));
+            if let Some(Err(error)) = result_of(cell) {
+                return Err(violation_of("client", format!("{name}: {error}"), self.cluster.now()));
             }
         }
         Ok(())
@@ -482,7 +486,7 @@ impl Run {
         }
         let end = self.cluster.now() + HEAL_MS;
         loop {
-            let missing = self.cluster.ailments(0);
+            let missing = self.cluster.health_problems(0);
             if missing.is_empty() {
                 return Ok(());
             }
@@ -502,7 +506,7 @@ impl Run {
             // nothing.
             return Ok(());
         }
-        let mut rng = SmallRng::seed_from_u64(fork(self.cluster.shape.seed, "reader"));
+        let mut rng = SmallRng::seed_from_u64(derive_seed(self.cluster.params.seed, "reader"));
         let client = self.client("reader", &mut rng);
         let topics = self.topics.clone();
         let logs: Arc<Mutex<BTreeMap<String, BTreeMap<u32, FinalLog>>>> = Arc::default();
@@ -521,48 +525,50 @@ impl Run {
         self.wait_for_last("queues-drained", CLIENTS_MS)?;
         self.evidence.logs =
             std::mem::take(&mut *logs.lock().unwrap_or_else(PoisonError::into_inner));
-        self.gather()
+        self.drain_groups()
     }
 
     /// Lets the consumer groups read their remaining records.
-    fn gather(&mut self) -> Result<(), Violation> {
+    fn drain_groups(&mut self) -> Result<(), Violation> {
         if self.topics.shared.is_empty() {
             return Ok(());
         }
-        let gathering = Gathering::new(&self.topics.shared, &self.evidence.logs);
-        for id in GATHERERS {
+        let progress = DrainProgress::new(&self.topics.shared, &self.evidence.logs);
+        for id in GROUP_DRAINERS {
             let context = self.context(ClientId(id), &format!("gatherer-{id}"), |_| (20, 100));
-            let gathering = Arc::clone(&gathering);
+            let progress = Arc::clone(&progress);
             self.add(format!("gatherer-{id}"), async move {
-                workload::gather(context, gathering).await;
+                workload::drain_groups(context, progress).await;
                 Ok(())
             });
         }
-        for _ in GATHERERS {
+        for _ in GROUP_DRAINERS {
             self.wait_for_last("groups-gathered", CLIENTS_MS)?;
         }
         Ok(())
     }
 
     fn plan(&self) -> Plan {
-        let shape = &self.cluster.shape;
+        let params = &self.cluster.params;
         Plan {
-            nodes: shape.nodes,
-            clients: u32::try_from(shape.clients.len()).expect("the client count fits in u32"),
-            kinds: shape.kinds.iter().map(|kind| (*kind).to_owned()).collect(),
+            nodes: params.nodes,
+            clients: u32::try_from(params.clients.len()).expect("the client count fits in u32"),
+            kinds: params.kinds.iter().map(|kind| (*kind).to_owned()).collect(),
             faults: self.nemesis.plan(),
         }
     }
 
-    fn seen(&self) -> BTreeMap<String, u64> {
-        let mut seen = self.cluster.seen.clone();
-        let mut count = |what: &str| *seen.entry(what.to_owned()).or_default() += 1;
+    fn event_counts(&self) -> BTreeMap<String, u64> {
+        let mut seen = self.cluster.event_counts.clone();
+        let mut count = |event: &str| *seen.entry(event.to_owned()).or_default() += 1;
         for probe in &self.evidence.probes {
             match probe.deed {
-                check::Deed::Leads { .. } => count("replica became leader"),
-                check::Deed::Installed { .. } => count("snapshot installed"),
-                check::Deed::Opened { next } if next > 0 => count("replica opened with state"),
-                check::Deed::Opened { .. } | check::Deed::Applied { .. } => {}
+                check::ReplicaEvent::Leads { .. } => count("replica became leader"),
+                check::ReplicaEvent::Installed { .. } => count("snapshot installed"),
+                check::ReplicaEvent::Opened { next } if next > 0 => {
+                    count("replica opened with state")
+                }
+                check::ReplicaEvent::Opened { .. } | check::ReplicaEvent::Applied { .. } => {}
             }
         }
         seen
@@ -572,13 +578,13 @@ impl Run {
 fn operations(evidence: &Evidence) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
     for op in &evidence.history.ops {
-        let how = match &op.returned {
+        let outcome = match &op.returned {
             Some((_, Outcome::Ok(_))) => "ok",
             Some((_, Outcome::Refused(_))) => "refused",
             Some((_, Outcome::Unknown(_))) => "unknown",
             None => "unfinished",
         };
-        *counts.entry(format!("{} {how}", op.call.name())).or_default() += 1;
+        *counts.entry(format!("{} {outcome}", op.call.name())).or_default() += 1;
     }
     counts
 }

@@ -8,16 +8,16 @@ fn simulate(arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn it_counts_the_seeds_that_passed() {
-    let ended = simulate(&["run", "--seeds", "1", "--profile", "calm"]);
-    let report = String::from_utf8_lossy(&ended.stdout);
-    assert!(ended.status.success() && report.contains("1 passed, 0 failed"), "{report}");
+fn summary_counts_passed_seeds() {
+    let output = simulate(&["run", "--seeds", "1", "--profile", "calm"]);
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && report.contains("1 passed, 0 failed"), "{report}");
 }
 
 #[test]
-fn an_unknown_profile_is_refused_with_those_that_there_are() {
-    let ended = simulate(&["run", "--profile", "storm"]);
-    let error = String::from_utf8_lossy(&ended.stderr);
-    assert_eq!(ended.status.code(), Some(2), "{error}");
+fn unknown_profile_is_rejected_with_the_valid_names() {
+    let output = simulate(&["run", "--profile", "storm"]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{error}");
     assert!(error.contains("storm") && error.contains("swarm"), "{error}");
 }

@@ -20,7 +20,7 @@ use crate::row::BatchRow;
 /// Number of rows processed per step when a whole space is deleted.
 const DELETE_ROWS: usize = 1_024;
 
-type Live = BTreeMap<(SegmentId, Space), u64>;
+type LiveBytes = BTreeMap<(SegmentId, Space), u64>;
 
 /// Returns the space that holds a shard's current state rows.
 ///
@@ -38,10 +38,10 @@ pub fn current_space(view: &dyn View, shard: ShardId) -> Result<Space, Error> {
 /// pair of segment and shard with live payloads.
 #[derive(Debug)]
 pub struct Accounting {
-    live: Mutex<Live>,
+    live: Mutex<LiveBytes>,
     /// Serializes payload relocation and space deletion, so that neither reads rows that the other
     /// is about to change.
-    moving: Mutex<()>,
+    relocation_lock: Mutex<()>,
 }
 
 /// A payload that has been copied to a new location.
@@ -61,7 +61,7 @@ impl Accounting {
     /// # Errors
     /// Storage errors.
     pub fn open(view: &dyn View) -> Result<Self, Error> {
-        let mut live = Live::new();
+        let mut live = LiveBytes::new();
         let mut range = key::segments_live();
         loop {
             let rows =
@@ -77,15 +77,15 @@ impl Accounting {
                 live.insert(at, bytes);
             }
         }
-        Ok(Self { live: Mutex::new(live), moving: Mutex::new(()) })
+        Ok(Self { live: Mutex::new(live), relocation_lock: Mutex::new(()) })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Live> {
+    fn lock(&self) -> MutexGuard<'_, LiveBytes> {
         self.live.lock().expect("lock is not poisoned")
     }
 
-    fn lock_moving(&self) -> MutexGuard<'_, ()> {
-        self.moving.lock().expect("lock is not poisoned")
+    fn lock_relocation(&self) -> MutexGuard<'_, ()> {
+        self.relocation_lock.lock().expect("lock is not poisoned")
     }
 
     /// Returns the live bytes of a segment, summed over all spaces.
@@ -93,8 +93,8 @@ impl Accounting {
     pub fn live_bytes(&self, segment: SegmentId) -> u64 {
         let first = Space { shard: ShardId(0), generation: 0 };
         let from = (segment, first);
-        let sums = self.lock();
-        sums.range(from..).take_while(|((of, _), _)| *of == segment).map(|(_, bytes)| bytes).sum()
+        let totals = self.lock();
+        totals.range(from..).take_while(|((of, _), _)| *of == segment).map(|(_, bytes)| bytes).sum()
     }
 
     /// Writes a batch whose payload references all belong to `space`. Calls for the same space must
@@ -128,10 +128,10 @@ impl Accounting {
                 }
             }
         }
-        let mut sums = self.lock();
+        let mut totals = self.lock();
         let mut new = Vec::with_capacity(changes.len());
         for (segment, change) in changes {
-            let before = sums.get(&(segment, space)).copied().unwrap_or(0);
+            let before = totals.get(&(segment, space)).copied().unwrap_or(0);
             let after = before.checked_add_signed(change);
             let after = after.expect("a payload is released once, by the space that acquired it");
             let row = key::segment_live(segment, space);
@@ -142,14 +142,14 @@ impl Accounting {
             }
             new.push((segment, after));
         }
-        drop(sums);
+        drop(totals);
         let sequence = engine.write(batch)?;
-        sums = self.lock();
+        totals = self.lock();
         for (segment, after) in new {
             if after == 0 {
-                sums.remove(&(segment, space));
+                totals.remove(&(segment, space));
             } else {
-                sums.insert((segment, space), after);
+                totals.insert((segment, space), after);
             }
         }
         Ok(sequence)
@@ -168,7 +168,7 @@ impl Accounting {
         space: Space,
         relocations: &[Relocation],
     ) -> Result<u64, Error> {
-        let _moving = self.lock_moving();
+        let _guard = self.lock_relocation();
         if current_space(engine, space.shard)? != space {
             return Ok(0);
         }
@@ -204,13 +204,13 @@ impl Accounting {
     ///
     /// # Errors
     /// Same as [`Engine::write`].
-    pub fn forget(
+    pub fn remove_dangling(
         &self,
         engine: &dyn Engine,
         segment: SegmentId,
         dangling: &[u32],
     ) -> Result<(), Error> {
-        let _moving = self.lock_moving();
+        let _guard = self.lock_relocation();
         let mut batch = WriteBatch::new();
         for offset in dangling {
             batch.delete(Family::State, key::payload_ref(segment, *offset));
@@ -220,16 +220,16 @@ impl Accounting {
         if !engine.scan(Family::State, refs, Order::Forward, ScanLimit::rows(1))?.is_empty() {
             return Ok(());
         }
-        let mut sums = self.lock();
+        let mut totals = self.lock();
         let of = |shard, generation| (segment, Space { shard, generation });
         let all = of(ShardId(0), 0)..=of(ShardId(u32::MAX), u32::MAX);
-        let gone: Vec<_> = sums.range(all).map(|(at, _)| *at).collect();
+        let removed: Vec<_> = totals.range(all).map(|(at, _)| *at).collect();
         let mut batch = WriteBatch::new();
-        for at in gone {
-            sums.remove(&at);
+        for at in removed {
+            totals.remove(&at);
             batch.delete(Family::State, key::segment_live(at.0, at.1));
         }
-        drop(sums);
+        drop(totals);
         engine.write(batch).map(|_| ())
     }
 
@@ -242,7 +242,7 @@ impl Accounting {
     pub fn delete_space(&self, engine: &dyn Engine, space: Space) -> Result<(), Error> {
         let limit = ScanLimit { rows: DELETE_ROWS, bytes: 4 << 20 };
         loop {
-            let _moving = self.lock_moving();
+            let _guard = self.lock_relocation();
             let owners = key::payload_owners(space);
             let rows = match engine.scan(Family::State, owners, Order::Forward, limit) {
                 Err(error) if error.is_corrupt() => break,
@@ -257,7 +257,7 @@ impl Accounting {
                 // when it finds that the owner row no longer exists.
                 if let Ok(BatchRow { payload: PayloadRef::Stored(at), .. }) =
                     BatchRow::decode(&value)
-                    && self.refers(engine, at, &owner)?
+                    && self.is_owned_by(engine, at, &owner)?
                 {
                     batch.release(at);
                 }
@@ -265,23 +265,23 @@ impl Accounting {
             }
             self.write(engine, space, batch)?;
         }
-        let _moving = self.lock_moving();
+        let _guard = self.lock_relocation();
         let mut batch = WriteBatch::new();
         batch.delete_range(Family::State, key::space_rows(space));
-        let mut gone = Vec::new();
+        let mut removed = Vec::new();
         for (segment, of) in self.lock().keys().filter(|(_, of)| *of == space) {
             batch.delete(Family::State, key::segment_live(*segment, *of));
-            gone.push((*segment, *of));
+            removed.push((*segment, *of));
         }
         engine.write(batch)?;
-        let mut sums = self.lock();
-        for at in gone {
-            sums.remove(&at);
+        let mut totals = self.lock();
+        for at in removed {
+            totals.remove(&at);
         }
         Ok(())
     }
 
-    fn refers(
+    fn is_owned_by(
         &self,
         engine: &dyn Engine,
         at: PayloadLocation,

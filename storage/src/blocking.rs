@@ -16,7 +16,7 @@ mod tests {
     use std::sync::{Arc, Barrier};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn more_calls_than_workers_can_wait() {
+    async fn more_calls_than_workers_can_block() {
         let barrier = Arc::new(Barrier::new(3));
         let wait = || {
             let barrier = Arc::clone(&barrier);

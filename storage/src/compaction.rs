@@ -19,10 +19,10 @@ use crate::payload::{PayloadLocation, PayloadRef, Payloads, SegmentInfo};
 use crate::row::BatchRow;
 
 /// Number of payload references read per scan.
-const REFERENCES: usize = 1_024;
+const REFERENCES_PER_SCAN: usize = 1_024;
 
 /// Maximum number of rows updated per acquisition of a shard's lock.
-const LOCKED: usize = 256;
+const ROWS_PER_LOCK: usize = 256;
 
 const FORWARD: Order = Order::Forward;
 
@@ -50,7 +50,7 @@ pub struct Progress {
     /// Number of segments removed.
     pub removed_segments: u64,
     /// Shards with a corrupt or unreadable payload.
-    pub damaged: Vec<ShardId>,
+    pub corrupt_shards: Vec<ShardId>,
 }
 
 /// Compacts and removes payload segments.
@@ -68,7 +68,7 @@ pub struct Compactor {
 }
 
 /// A live payload of a sparse segment.
-struct Live {
+struct LivePayload {
     space: Space,
     owner: Bytes,
     from: PayloadLocation,
@@ -77,11 +77,11 @@ struct Live {
 
 /// The payloads that one compaction step will move.
 #[derive(Default)]
-struct Work {
-    live: Vec<Live>,
+struct StepPlan {
+    live: Vec<LivePayload>,
     bytes: u64,
     /// Shards with corrupt data. Their remaining payloads are skipped.
-    damaged: BTreeSet<ShardId>,
+    corrupt_shards: BTreeSet<ShardId>,
 }
 
 impl Compactor {
@@ -112,20 +112,20 @@ impl Compactor {
         sealed.retain(|segment| segment.sealed && candidates.contains(&segment.id));
         let removed_segments = self.remove_dead(&sealed).await?;
         // Record dead segments before copying, which may fail until their space is freed.
-        self.note_dead(&sealed);
-        let work = self.find(self.sparse(&sealed))?;
+        self.record_dead(&sealed);
+        let work = self.plan_step(self.sparse_segments(&sealed))?;
         let mut progress = Progress {
             removed_segments,
-            damaged: work.damaged.iter().copied().collect(),
+            corrupt_shards: work.corrupt_shards.iter().copied().collect(),
             ..Progress::default()
         };
         if !work.live.is_empty() {
             let copied = self.copy(&work.live)?;
             // Rows may only refer to durable payloads.
             self.payloads.sync().await?;
-            progress.moved_bytes = self.switch(copied, with_shard_lock)?;
+            progress.moved_bytes = self.update_rows(copied, with_shard_lock)?;
         }
-        self.note_dead(&sealed);
+        self.record_dead(&sealed);
         Ok(progress)
     }
 
@@ -137,7 +137,7 @@ impl Compactor {
         self.accounting.live_bytes(segment) == 0
     }
 
-    fn note_dead(&self, sealed: &[SegmentInfo]) {
+    fn record_dead(&self, sealed: &[SegmentInfo]) {
         let dead = sealed.iter().map(|segment| segment.id).filter(|id| self.is_dead(*id));
         *self.lock_dead() = dead.collect();
     }
@@ -168,7 +168,7 @@ impl Compactor {
     }
 
     /// Returns the segments that are worth compacting, emptiest first.
-    fn sparse(&self, sealed: &[SegmentInfo]) -> Vec<SegmentId> {
+    fn sparse_segments(&self, sealed: &[SegmentInfo]) -> Vec<SegmentId> {
         let share = |segment: &SegmentInfo| {
             self.accounting.live_bytes(segment.id) as f64 / segment.bytes.max(1) as f64
         };
@@ -182,13 +182,13 @@ impl Compactor {
     }
 
     /// Reads live payloads from `segments`, up to the byte limit of one step.
-    fn find(&self, segments: Vec<SegmentId>) -> Result<Work, Error> {
-        let mut work = Work::default();
+    fn plan_step(&self, segments: Vec<SegmentId>) -> Result<StepPlan, Error> {
+        let mut work = StepPlan::default();
         for segment in segments {
             let mut range = key::payload_refs(segment);
             let (mut references, mut dangling) = (0, Vec::new());
             loop {
-                let limit = ScanLimit::rows(REFERENCES);
+                let limit = ScanLimit::rows(REFERENCES_PER_SCAN);
                 let rows = self.engine.scan(Family::State, range.clone(), FORWARD, limit)?;
                 let Some((last, _)) = rows.last() else { break };
                 range = range.after(last);
@@ -199,41 +199,41 @@ impl Compactor {
                     }
                     let offset = key::payload_ref_of(&reference).map(|(_, offset)| offset);
                     let offset = offset.expect("the range contains only reference keys");
-                    if !self.look_at(segment, offset, owner, &mut work)? {
+                    if !self.collect_payload(segment, offset, owner, &mut work)? {
                         dangling.push(offset);
                     }
                 }
             }
             if references == dangling.len() || !dangling.is_empty() {
-                self.accounting.forget(self.engine.as_ref(), segment, &dangling)?;
+                self.accounting.remove_dangling(self.engine.as_ref(), segment, &dangling)?;
             }
         }
         Ok(work)
     }
 
     /// Adds a payload to `work` if it is live. Returns whether its owner row still refers to it.
-    fn look_at(
+    fn collect_payload(
         &self,
         segment: SegmentId,
         offset: u32,
         owner: Bytes,
-        work: &mut Work,
+        work: &mut StepPlan,
     ) -> Result<bool, Error> {
         let Some(space) = key::space_of(&owner) else { return Ok(false) };
-        if work.damaged.contains(&space.shard) {
+        if work.corrupt_shards.contains(&space.shard) {
             return Ok(true);
         }
         match self.read(segment, offset, &owner, space) {
-            Ok(Read::Live(from, payload)) => {
+            Ok(PayloadLookup::LivePayload(from, payload)) => {
                 work.bytes += u64::from(from.length);
-                work.live.push(Live { space, owner, from, payload });
+                work.live.push(LivePayload { space, owner, from, payload });
                 Ok(true)
             }
-            Ok(Read::Elsewhere) => Ok(true),
-            Ok(Read::Dangling) => Ok(false),
+            Ok(PayloadLookup::InactiveSpace) => Ok(true),
+            Ok(PayloadLookup::Dangling) => Ok(false),
             Err(error) if error.is_corrupt() => {
                 tracing::error!(shard = %space.shard, %error, "cannot compact corrupt payload");
-                work.damaged.insert(space.shard);
+                work.corrupt_shards.insert(space.shard);
                 Ok(true)
             }
             Err(error) => Err(error),
@@ -246,35 +246,35 @@ impl Compactor {
         offset: u32,
         owner: &Bytes,
         space: Space,
-    ) -> Result<Read, Error> {
+    ) -> Result<PayloadLookup, Error> {
         let Some(value) = self.engine.get(Family::State, owner)? else {
-            return Ok(Read::Dangling);
+            return Ok(PayloadLookup::Dangling);
         };
         let from = match BatchRow::decode(&value)?.payload {
             PayloadRef::Stored(at) if (at.segment, at.offset) == (segment, offset) => at,
-            PayloadRef::Stored(_) | PayloadRef::Inline(_) => return Ok(Read::Dangling),
+            PayloadRef::Stored(_) | PayloadRef::Inline(_) => return Ok(PayloadLookup::Dangling),
         };
         // Any other space is a snapshot being installed, or is about to be deleted.
         if current_space(self.engine.as_ref(), space.shard)? != space {
-            return Ok(Read::Elsewhere);
+            return Ok(PayloadLookup::InactiveSpace);
         }
-        Ok(Read::Live(from, self.payloads.read(from)?))
+        Ok(PayloadLookup::LivePayload(from, self.payloads.read(from)?))
     }
 
     /// Appends the payloads to the newest segment.
-    fn copy(&self, live: &[Live]) -> Result<BTreeMap<Space, Vec<Relocation>>, Error> {
-        let mut by_space: BTreeMap<Space, Vec<&Live>> = BTreeMap::new();
-        for one in live {
-            by_space.entry(one.space).or_default().push(one);
+    fn copy(&self, live: &[LivePayload]) -> Result<BTreeMap<Space, Vec<Relocation>>, Error> {
+        let mut by_space: BTreeMap<Space, Vec<&LivePayload>> = BTreeMap::new();
+        for item in live {
+            by_space.entry(item.space).or_default().push(item);
         }
         let mut copied = BTreeMap::new();
         for (space, live) in by_space {
-            let payloads: Vec<_> = live.iter().map(|one| one.payload.clone()).collect();
+            let payloads: Vec<_> = live.iter().map(|item| item.payload.clone()).collect();
             let locations = self.payloads.append(space.shard, &payloads)?;
             assert_eq!(locations.len(), live.len(), "append must return one location per payload");
-            let relocation = |(one, to): (&Live, PayloadLocation)| Relocation {
-                owner: one.owner.clone(),
-                from: one.from,
+            let relocation = |(item, to): (&LivePayload, PayloadLocation)| Relocation {
+                owner: item.owner.clone(),
+                from: item.from,
                 to,
             };
             copied.insert(space, live.into_iter().zip(locations).map(relocation).collect());
@@ -283,17 +283,17 @@ impl Compactor {
     }
 
     /// Points rows at the copies, unless they no longer refer to the original payloads.
-    fn switch(
+    fn update_rows(
         &self,
         copied: BTreeMap<Space, Vec<Relocation>>,
         with_shard_lock: &(dyn Fn(ShardId, &mut dyn FnMut()) + Send + Sync),
     ) -> Result<u64, Error> {
         let mut moved = 0;
         for (space, relocations) in copied {
-            for some in relocations.chunks(LOCKED) {
+            for chunk in relocations.chunks(ROWS_PER_LOCK) {
                 let mut result = Ok(0);
                 with_shard_lock(space.shard, &mut || {
-                    result = self.accounting.relocate(self.engine.as_ref(), space, some);
+                    result = self.accounting.relocate(self.engine.as_ref(), space, chunk);
                 });
                 moved += result?;
             }
@@ -303,10 +303,10 @@ impl Compactor {
 }
 
 /// Result of looking up a payload through its owner row.
-enum Read {
-    Live(PayloadLocation, Bytes),
+enum PayloadLookup {
+    LivePayload(PayloadLocation, Bytes),
     /// The payload belongs to a space that is not the shard's current one.
-    Elsewhere,
+    InactiveSpace,
     /// The owner row does not exist or refers to another payload.
     Dangling,
 }

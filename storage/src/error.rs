@@ -8,7 +8,7 @@ use crate::id::{SegmentId, ShardId};
 
 /// Read errors caused by the device or the file. Other errors concern the process, such as its file
 /// descriptors or memory. The last four come from SCSI, NVMe and NFS.
-pub const DAMAGE_ERRNOS: [Errno; 8] = [
+pub const UNREADABLE_ERRNOS: [Errno; 8] = [
     Errno::IO,
     Errno::UCLEAN,
     Errno::BADMSG,
@@ -44,12 +44,12 @@ pub enum Error {
         limit: u64,
     },
     /// Stored data is corrupt. It is never served; the replica is rebuilt.
-    #[error("{what} is corrupt: {why}")]
+    #[error("{what} is corrupt: {reason}")]
     Corrupt {
         /// The affected row, frame or file.
         what: String,
         /// Description of the corruption.
-        why: String,
+        reason: String,
     },
     /// Stored data can't be read. Unlike a checksum mismatch, this may be transient and may affect
     /// all nodes at once, so the replica is rebuilt only if the other replicas are healthy.
@@ -101,15 +101,15 @@ impl Error {
     }
 
     /// Creates the error for a failed read of stored data: [`Self::Unreadable`], unless the cause
-    /// is the process rather than the data (see [`DAMAGE_ERRNOS`]).
+    /// is the process rather than the data (see [`UNREADABLE_ERRNOS`]).
     #[must_use]
     pub fn unreadable(what: impl Into<String>, source: std::io::Error) -> Self {
         use std::io::ErrorKind::{Interrupted, OutOfMemory};
-        let is_damage = match Errno::from_io_error(&source) {
-            Some(errno) => DAMAGE_ERRNOS.contains(&errno),
+        let is_data_error = match Errno::from_io_error(&source) {
+            Some(errno) => UNREADABLE_ERRNOS.contains(&errno),
             None => !matches!(source.kind(), Interrupted | OutOfMemory),
         };
-        if is_damage {
+        if is_data_error {
             Self::Unreadable { what: what.into(), source: Arc::new(source) }
         } else {
             Self::io(format!("reading {}", what.into()), source)
@@ -118,14 +118,14 @@ impl Error {
 
     /// Creates the error for corrupt data.
     #[must_use]
-    pub fn corrupt(what: impl Into<String>, why: impl Into<String>) -> Self {
-        Self::Corrupt { what: what.into(), why: why.into() }
+    pub fn corrupt(what: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self::Corrupt { what: what.into(), reason: reason.into() }
     }
 
     /// Creates the error for a shard's row that fails to decode.
     #[must_use]
-    pub fn corrupt_row(shard: ShardId, row: &str, why: impl Into<String>) -> Self {
-        Self::corrupt(format!("{row} row of shard {shard}"), why)
+    pub fn corrupt_row(shard: ShardId, row: &str, reason: impl Into<String>) -> Self {
+        Self::corrupt(format!("{row} row of shard {shard}"), reason)
     }
 
     /// Whether stored data is corrupt, unreadable or missing, so that its replica must be rebuilt.
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_the_device_are_damage_and_those_of_the_process_are_not() {
+    fn device_errors_count_as_corruption_and_process_errors_do_not() {
         for errno in [Errno::IO, Errno::UCLEAN, Errno::BADMSG, Errno::NOENT] {
             let error = Error::unreadable("a file", errno.into());
             assert!(error.is_corrupt() && error.is_unreadable(), "{error}");

@@ -70,7 +70,7 @@ pub use self::log::{
     entry_index, raft_entries, raft_entry, raft_purged, raft_reverted, raft_rows, raft_vote,
 };
 pub use self::partition::{
-    all_positions, all_producers, batch, batch_offset, batches, is_of_a_producer, partition,
+    all_positions, all_producers, batch, batch_offset, batches, is_producer_key, partition,
     partition_of, partitions, position, position_of, positions, producer, producer_of, producers,
 };
 use crate::engine::KeyRange;
@@ -136,8 +136,8 @@ impl Space {
     }
 }
 
-fn state_key(space: Space, kind: u8, more: usize) -> BytesMut {
-    let mut key = BytesMut::with_capacity(SPACE_BYTES + 1 + more);
+fn state_key(space: Space, kind: u8, suffix_bytes: usize) -> BytesMut {
+    let mut key = BytesMut::with_capacity(SPACE_BYTES + 1 + suffix_bytes);
     key.put_u32(space.shard.0);
     key.put_u32(space.generation);
     key.put_u8(kind);

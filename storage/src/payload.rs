@@ -51,13 +51,13 @@ impl PayloadRef {
 /// A guard that prevents the removal of all segments that existed when it was created.
 #[derive(Clone)]
 pub struct SegmentPin {
-    _keep: Arc<dyn std::any::Any + Send + Sync>,
+    _guard: Arc<dyn std::any::Any + Send + Sync>,
 }
 
 impl SegmentPin {
     /// Wraps a store-specific guard that releases the pin when dropped.
-    pub fn new(keep: Arc<dyn std::any::Any + Send + Sync>) -> Self {
-        Self { _keep: keep }
+    pub fn new(guard: Arc<dyn std::any::Any + Send + Sync>) -> Self {
+        Self { _guard: guard }
     }
 }
 

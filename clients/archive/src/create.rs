@@ -8,21 +8,21 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_client::{Admin, v1};
 use tokio::task::JoinHandle;
 
-use crate::file::{self, Filling, checksum};
+use crate::file::{self, FileBuilder, checksum};
 use crate::manifest::{self, File, Manifest, ShardFiles};
-use crate::{Error, SHARDS_AT_ONCE, Target};
+use crate::{Error, SHARD_CONCURRENCY, Target};
 
 /// Target size of one backup file before compression. A file holds at least one part.
 const FILE_BYTES: usize = 16 << 20;
 /// Interval between `KeepBackup` requests. Nodes release their snapshots after a minute without
 /// one.
-const KEEP: Duration = Duration::from_secs(15);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Maximum number of consecutive retries of a shard's read stream that make no progress.
-const AGAIN: u32 = 5;
+const RETRIES_MAX: u32 = 5;
 
 /// A completed backup.
 #[derive(Debug, Clone)]
-pub struct Created {
+pub struct CreatedBackup {
     /// Name of the backup in the target.
     pub name: String,
     /// Manifest listing the backup's files.
@@ -33,34 +33,35 @@ pub struct Created {
 ///
 /// # Errors
 /// Reading from the cluster or writing to the target fails.
-pub async fn create(admin: &Admin, target: &Target) -> Result<Created, Error> {
-    let begun = admin.begin_backup(v1::BeginBackupRequest {}).await?;
-    let nodes: BTreeSet<u32> = begun.shards.iter().map(|shard| shard.node_id).collect();
+pub async fn create(admin: &Admin, target: &Target) -> Result<CreatedBackup, Error> {
+    let response = admin.begin_backup(v1::BeginBackupRequest {}).await?;
+    let nodes: BTreeSet<u32> = response.shards.iter().map(|shard| shard.node_id).collect();
     let node_ids: Vec<u32> = nodes.into_iter().collect();
-    let _keeper = Keeper::start(admin.clone(), begun.backup_id.clone(), node_ids.clone());
-    let id: String = begun.backup_id.iter().map(|byte| format!("{byte:02x}")).collect();
-    let name = format!("{}-{}", moment(begun.time_ms), &id[..8.min(id.len())]);
-    let source = Source { admin, target, name: &name, backup_id: &begun.backup_id };
-    let copied = stream::iter(&begun.shards).map(|shard| source.copy(shard));
-    let copied = copied.buffered(SHARDS_AT_ONCE).try_collect::<Vec<ShardFiles>>().await;
-    let backup_id = begun.backup_id.clone();
+    let _keep_alive =
+        KeepAliveTask::start(admin.clone(), response.backup_id.clone(), node_ids.clone());
+    let id: String = response.backup_id.iter().map(|byte| format!("{byte:02x}")).collect();
+    let name = format!("{}-{}", format_timestamp(response.time_ms), &id[..8.min(id.len())]);
+    let writer = BackupWriter { admin, target, name: &name, backup_id: &response.backup_id };
+    let copied = stream::iter(&response.shards).map(|shard| writer.copy(shard));
+    let copied = copied.buffered(SHARD_CONCURRENCY).try_collect::<Vec<ShardFiles>>().await;
+    let backup_id = response.backup_id.clone();
     // Best effort: a node that misses this request releases its snapshots after a minute.
     let _ = admin.end_backup(v1::EndBackupRequest { backup_id, node_ids }).await;
-    let (manifest, bytes) = Manifest::new(id, &begun, copied?).seal();
+    let (manifest, bytes) = Manifest::new(id, &response, copied?).seal();
     target.sync().await?;
     target.put(&manifest::path(&name), bytes.into()).await?;
     target.sync().await?;
-    Ok(Created { name, manifest })
+    Ok(CreatedBackup { name, manifest })
 }
 
 /// Sends `KeepBackup` requests periodically until dropped, so that nodes retain their snapshots.
-struct Keeper(JoinHandle<()>);
+struct KeepAliveTask(JoinHandle<()>);
 
-impl Keeper {
+impl KeepAliveTask {
     fn start(admin: Admin, backup_id: Bytes, node_ids: Vec<u32>) -> Self {
         Self(tokio::spawn(async move {
             loop {
-                tokio::time::sleep(KEEP).await;
+                tokio::time::sleep(KEEP_ALIVE_INTERVAL).await;
                 let (backup_id, node_ids) = (backup_id.clone(), node_ids.clone());
                 let request = v1::KeepBackupRequest { backup_id, node_ids };
                 // Not fatal: if a snapshot has expired, reading it reports the error.
@@ -72,35 +73,35 @@ impl Keeper {
     }
 }
 
-impl Drop for Keeper {
+impl Drop for KeepAliveTask {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
 /// Copies the shards of one backup from the cluster to the target.
-struct Source<'a> {
+struct BackupWriter<'a> {
     admin: &'a Admin,
     target: &'a Target,
     name: &'a str,
     backup_id: &'a Bytes,
 }
 
-impl Source<'_> {
-    async fn copy(&self, of: &v1::BackupShard) -> Result<ShardFiles, Error> {
+impl BackupWriter<'_> {
+    async fn copy(&self, shard: &v1::BackupShard) -> Result<ShardFiles, Error> {
         let mut files: Vec<File> = Vec::new();
-        let mut filling = Filling::default();
+        let mut builder = FileBuilder::default();
         let mut after = Bytes::new();
         let mut failures = 0;
         loop {
             let request = v1::ReadBackupRequest {
                 backup_id: self.backup_id.clone(),
-                shard: of.shard,
-                node_id: of.node_id,
+                shard: shard.shard,
+                node_id: shard.node_id,
                 after: after.clone(),
             };
             let mut parts = self.admin.read_backup(request).await?;
-            let broken = loop {
+            let stream_error = loop {
                 let part = match parts.next().await {
                     Ok(Some(part)) => part,
                     Ok(None) => break None,
@@ -113,37 +114,38 @@ impl Source<'_> {
                 if let Some(row) = part.rows.last() {
                     after = row.key.clone();
                     failures = 0;
-                    filling.push(&part);
+                    builder.push(&part);
                 }
-                if filling.len() >= FILE_BYTES || part.last && filling.len() > 0 {
-                    let file = std::mem::take(&mut filling);
-                    files.push(self.write(of.shard, files.len(), file).await?);
+                if builder.len() >= FILE_BYTES || part.last && builder.len() > 0 {
+                    let file = std::mem::take(&mut builder);
+                    files.push(self.write(shard.shard, files.len(), file).await?);
                 }
                 if part.last {
-                    return Ok(ShardFiles { shard: of.shard, files });
+                    return Ok(ShardFiles { shard: shard.shard, files });
                 }
             };
             failures += 1;
-            if failures > AGAIN {
-                let text = format!("failed to read shard {} from node {}", of.shard, of.node_id);
-                return Err(broken.map_or_else(|| Error::Target(text), Error::Cluster));
+            if failures > RETRIES_MAX {
+                let text =
+                    format!("failed to read shard {} from node {}", shard.shard, shard.node_id);
+                return Err(stream_error.map_or_else(|| Error::Target(text), Error::Cluster));
             }
             tokio::time::sleep(Duration::from_millis(200) * failures).await;
         }
     }
 
-    async fn write(&self, shard: u32, number: usize, filling: Filling) -> Result<File, Error> {
+    async fn write(&self, shard: u32, number: usize, builder: FileBuilder) -> Result<File, Error> {
         let path = file::path(self.name, shard, number);
-        let packed = tokio::task::spawn_blocking(move || filling.pack()).await;
+        let packed = tokio::task::spawn_blocking(move || builder.pack()).await;
         let packed = packed.unwrap_or_else(|error| Err(error.to_string()));
-        let (bytes, file) = packed.map_err(|why| Error::Target(format!("{path}: {why}")))?;
+        let (bytes, file) = packed.map_err(|reason| Error::Target(format!("{path}: {reason}")))?;
         self.target.put(&path, bytes).await?;
         Ok(file)
     }
 }
 
 /// Formats a time so that names sort chronologically: `20261224T180000Z`.
-pub(crate) fn moment(time_ms: i64) -> String {
+pub(crate) fn format_timestamp(time_ms: i64) -> String {
     let seconds = time_ms.div_euclid(1_000);
     let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
     let (year, month, day) = date(days);
@@ -169,16 +171,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_names_that_sort() {
-        let known = [
+    fn timestamps_are_formatted_as_sortable_names() {
+        let cases = [
             (0, "19700101T000000Z"),
             (951_782_399_999, "20000228T235959Z"),
             (951_782_400_000, "20000229T000000Z"),
             (1_798_135_200_000, "20261224T180000Z"),
             (4_107_542_400_000, "21000301T000000Z"),
         ];
-        for (time_ms, name) in known {
-            assert_eq!(moment(time_ms), name);
+        for (time_ms, name) in cases {
+            assert_eq!(format_timestamp(time_ms), name);
         }
     }
 }

@@ -11,7 +11,7 @@ pub enum Error {
     NotFound(String),
     /// Files of the backup are missing or corrupt.
     #[error("backup is corrupt: {}", .0.join("; "))]
-    Damaged(Vec<String>),
+    Corrupt(Vec<String>),
     /// An operation on the directory or object store failed.
     #[error("{what}: {}", reason(.source))]
     Store {

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use crate::manifest::File;
 
 /// A fast zstd level: most of the data is records, which producers compress where it matters.
-const LEVEL: i32 = 1;
+const COMPRESSION_LEVEL: i32 = 1;
 /// Upper bound on a file's decompressed size. A single row can be as large as a record batch.
 const EXPANDED_BYTES_MAX: u64 = 1 << 30;
 
@@ -38,13 +38,13 @@ pub(crate) fn checksum(rows: &[BackupRow]) -> u32 {
 
 /// Accumulates the parts of one backup file.
 #[derive(Debug, Default)]
-pub(crate) struct Filling {
+pub(crate) struct FileBuilder {
     parts: u64,
     rows: u64,
     bytes: BytesMut,
 }
 
-impl Filling {
+impl FileBuilder {
     pub(crate) fn push(&mut self, part: &BackupPart) {
         self.parts += 1;
         self.rows += part.rows.len() as u64;
@@ -58,7 +58,8 @@ impl Filling {
     /// Compresses the parts and returns the file's bytes and its manifest entry. CPU-intensive.
     pub(crate) fn pack(self) -> Result<(Bytes, File), String> {
         let Self { parts, rows, bytes } = self;
-        let packed = zstd::bulk::compress(&bytes, LEVEL).map_err(|error| error.to_string())?;
+        let packed =
+            zstd::bulk::compress(&bytes, COMPRESSION_LEVEL).map_err(|error| error.to_string())?;
         let file = File {
             parts,
             rows,
@@ -110,28 +111,28 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_what_was_written_or_damaged() {
+    fn a_file_round_trips_and_corruption_is_detected() {
         let parts = [part(1), part(2)];
-        let mut filling = Filling::default();
-        parts.iter().for_each(|part| filling.push(part));
-        let (packed, file) = filling.pack().expect("test data is small");
+        let mut builder = FileBuilder::default();
+        parts.iter().for_each(|part| builder.push(part));
+        let (packed, file) = builder.pack().expect("test data is small");
         assert_eq!((file.parts, file.rows), (2, 6));
         assert!(file.expanded_bytes > 15_000 && file.bytes < 1_000, "{file:?}");
         assert_eq!(unpack(&packed, &file).expect("the file is intact"), parts);
         for at in [0, packed.len() / 2, packed.len() - 1] {
-            let mut damaged = packed.to_vec();
-            damaged[at] ^= 1;
-            assert_eq!(unpack(&damaged, &file), Err("checksum mismatch".to_owned()));
+            let mut corrupt = packed.to_vec();
+            corrupt[at] ^= 1;
+            assert_eq!(unpack(&corrupt, &file), Err("checksum mismatch".to_owned()));
         }
         assert!(unpack(&packed[1..], &file).expect_err("truncated").contains("bytes, expected"));
     }
 
     #[test]
-    fn a_part_that_was_damaged_before_it_was_packed_is_found() {
-        let mut filling = Filling::default();
-        filling.push(&BackupPart { crc: 5, ..part(1) });
-        let (packed, file) = filling.pack().expect("test data is small");
-        let why = unpack(&packed, &file).expect_err("the part's CRC is wrong");
-        assert_eq!(why, "checksum mismatch in part 0");
+    fn a_part_corrupted_before_packing_is_detected() {
+        let mut builder = FileBuilder::default();
+        builder.push(&BackupPart { crc: 5, ..part(1) });
+        let (packed, file) = builder.pack().expect("test data is small");
+        let reason = unpack(&packed, &file).expect_err("the part's CRC is wrong");
+        assert_eq!(reason, "checksum mismatch in part 0");
     }
 }

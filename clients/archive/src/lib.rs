@@ -25,13 +25,13 @@ mod restore;
 mod target;
 mod verify;
 
-pub use self::create::{Created, create};
+pub use self::create::{CreatedBackup, create};
 pub use self::error::Error;
-pub use self::listing::{Listed, Newest, State, list, newest};
+pub use self::listing::{BackupState, ListedBackup, NewestBackup, list, newest};
 pub use self::manifest::Manifest;
 pub use self::restore::restore;
 pub use self::target::Target;
 pub use self::verify::verify;
 
 /// Number of shards that are copied, verified or restored concurrently.
-const SHARDS_AT_ONCE: usize = 4;
+const SHARD_CONCURRENCY: usize = 4;

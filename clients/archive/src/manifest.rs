@@ -68,17 +68,17 @@ impl Manifest {
     /// Creates the manifest once all shards have been copied.
     pub(crate) fn new(
         backup_id: String,
-        begun: &BeginBackupResponse,
+        response: &BeginBackupResponse,
         shards: Vec<ShardFiles>,
     ) -> Self {
         Self {
             format: FORMAT,
             backup_id,
-            cluster_id: begun.cluster_id.clone(),
-            time_ms: begun.time_ms,
-            version: begun.version.clone(),
-            feature_level: begun.feature_level,
-            paused_ms: begun.paused_ms,
+            cluster_id: response.cluster_id.clone(),
+            time_ms: response.time_ms,
+            version: response.version.clone(),
+            feature_level: response.feature_level,
+            paused_ms: response.paused_ms,
             shards,
             sha256: String::new(),
         }
@@ -112,11 +112,12 @@ impl Manifest {
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
         /// The field that all format versions share.
         #[derive(Deserialize)]
-        struct Any {
+        struct FormatHeader {
             format: u32,
         }
-        let of_format = serde_json::from_slice::<Any>(bytes).map(|any| any.format);
-        if let Ok(format) = of_format
+        let parsed_format =
+            serde_json::from_slice::<FormatHeader>(bytes).map(|header| header.format);
+        if let Ok(format) = parsed_format
             && format > FORMAT
         {
             return Err(format!("unsupported format {format}; this release reads up to {FORMAT}"));
@@ -147,16 +148,16 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_is_what_was_written_or_damaged() {
+    fn a_manifest_round_trips_and_corruption_is_detected() {
         let (sealed, bytes) = manifest().seal();
         assert_eq!(Manifest::read(&bytes), Ok(sealed.clone()));
         assert_eq!((sealed.bytes(), sealed.rows(), sealed.shards[0].parts()), (200, 20, 3));
         let text = String::from_utf8(bytes).expect("JSON is UTF-8");
-        let why =
+        let read_error =
             |text: &str| Manifest::read(text.as_bytes()).expect_err("the manifest is corrupt");
-        assert_eq!(why(&text.replace("\"rows\": 10", "\"rows\": 11")), "checksum mismatch");
-        assert!(!why(&text[..text.len() / 2]).is_empty());
+        assert_eq!(read_error(&text.replace("\"rows\": 10", "\"rows\": 11")), "checksum mismatch");
+        assert!(!read_error(&text[..text.len() / 2]).is_empty());
         let newer = text.replace("\"format\": 1", "\"format\": 2");
-        assert!(why(&newer).contains("reads up to 1"), "{}", why(&newer));
+        assert!(read_error(&newer).contains("reads up to 1"), "{}", read_error(&newer));
     }
 }

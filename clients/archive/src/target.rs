@@ -1,7 +1,7 @@
 //! Backup targets: a local directory, or a bucket of an S3-compatible object store.
 
 use std::fmt;
-use std::path::{Path as Folder, PathBuf};
+use std::path::{Path as LocalPath, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use object_store::{ClientConfigKey, ObjectStore, ObjectStoreExt as _, RetryConfi
 use crate::Error;
 
 /// Timeout of one request, including the transfer of a file of several megabytes.
-const REQUEST: &str = "300 seconds";
+const REQUEST_TIMEOUT: &str = "300 seconds";
 
 /// Settings that each configure a source of S3 credentials.
 const CREDENTIALS: [Key; 6] = [
@@ -31,34 +31,34 @@ const CREDENTIALS: [Key; 6] = [
 #[derive(Clone)]
 pub struct Target {
     store: Arc<dyn ObjectStore>,
-    shown: String,
+    location: String,
     /// Path of a local target, which needs explicit syncs. `None` for a bucket.
-    folder: Option<PathBuf>,
+    directory: Option<PathBuf>,
 }
 
 impl fmt::Debug for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Target").field(&self.shown).finish()
+        f.debug_tuple("Target").field(&self.location).finish()
     }
 }
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.shown)
+        f.write_str(&self.location)
     }
 }
 
 impl Target {
     /// Opens a directory, or `s3://bucket/prefix` with the standard `AWS_` environment variables.
-    /// If `make` is set, a missing directory is created.
+    /// If `create` is set, a missing directory is created.
     ///
     /// # Errors
     /// `text` is not a valid target, or the directory does not exist.
-    pub fn open(text: &str, make: bool) -> Result<Self, Error> {
+    pub fn open(text: &str, create: bool) -> Result<Self, Error> {
         match text.split_once("://") {
-            None => Self::folder(Folder::new(text), make),
-            Some(("file", path)) => Self::folder(Folder::new(path), make),
-            Some(("s3", place)) => Self::bucket(place, AmazonS3Builder::from_env()),
+            None => Self::directory(LocalPath::new(text), create),
+            Some(("file", path)) => Self::directory(LocalPath::new(path), create),
+            Some(("s3", address)) => Self::bucket(address, AmazonS3Builder::from_env()),
             Some((scheme, _)) => {
                 let text = format!("{scheme}:// is not supported: use a directory or s3://bucket");
                 Err(Error::Target(text))
@@ -66,27 +66,27 @@ impl Target {
         }
     }
 
-    fn folder(folder: &Folder, make: bool) -> Result<Self, Error> {
-        let shown = folder.display().to_string();
-        if shown.is_empty() {
+    fn directory(directory: &LocalPath, create: bool) -> Result<Self, Error> {
+        let location = directory.display().to_string();
+        if location.is_empty() {
             return Err(Error::Target("directory name must not be empty".to_owned()));
         }
-        if make {
-            std::fs::create_dir_all(folder)
-                .map_err(|error| Error::Target(format!("failed to create {shown}: {error}")))?;
-        } else if !folder.is_dir() {
-            return Err(Error::NotFound(format!("directory {shown} does not exist")));
+        if create {
+            std::fs::create_dir_all(directory)
+                .map_err(|error| Error::Target(format!("failed to create {location}: {error}")))?;
+        } else if !directory.is_dir() {
+            return Err(Error::NotFound(format!("directory {location} does not exist")));
         }
-        let store = LocalFileSystem::new_with_prefix(folder);
-        let store = store.map_err(|source| Error::Store { what: shown.clone(), source })?;
-        Ok(Self { store: Arc::new(store), shown, folder: Some(folder.to_owned()) })
+        let store = LocalFileSystem::new_with_prefix(directory);
+        let store = store.map_err(|source| Error::Store { what: location.clone(), source })?;
+        Ok(Self { store: Arc::new(store), location, directory: Some(directory.to_owned()) })
     }
 
-    fn bucket(place: &str, builder: AmazonS3Builder) -> Result<Self, Error> {
-        let shown = format!("s3://{place}");
-        let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
+    fn bucket(address: &str, builder: AmazonS3Builder) -> Result<Self, Error> {
+        let location = format!("s3://{address}");
+        let (bucket, prefix) = address.split_once('/').unwrap_or((address, ""));
         if bucket.is_empty() {
-            return Err(Error::Target(format!("{shown} has no bucket: use s3://bucket/prefix")));
+            return Err(Error::Target(format!("{location} has no bucket: use s3://bucket/prefix")));
         }
         // Query the instance metadata service only if it is configured explicitly: outside of the
         // cloud the request would hang, or an untrusted host could respond.
@@ -107,42 +107,42 @@ impl Target {
         let mut builder = builder
             .with_bucket_name(bucket)
             .with_retry(retry)
-            .with_config(Key::Client(ClientConfigKey::Timeout), REQUEST);
+            .with_config(Key::Client(ClientConfigKey::Timeout), REQUEST_TIMEOUT);
         if is_plain {
             builder = builder.with_allow_http(true);
         }
         // Fails only if a crypto provider is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let failed = |source| Error::Store { what: shown.clone(), source };
+        let failed = |source| Error::Store { what: location.clone(), source };
         let store = builder.build().map_err(failed)?;
         let prefix = Path::parse(prefix)
-            .map_err(|error| Error::Target(format!("invalid prefix in {shown}: {error}")))?;
-        Ok(Self { store: Arc::new(PrefixStore::new(store, prefix)), shown, folder: None })
+            .map_err(|error| Error::Target(format!("invalid prefix in {location}: {error}")))?;
+        Ok(Self { store: Arc::new(PrefixStore::new(store, prefix)), location, directory: None })
     }
 
-    fn failed(&self, path: &str) -> impl FnOnce(object_store::Error) -> Error {
-        let what = format!("{}/{path}", self.shown.trim_end_matches('/'));
+    fn store_error(&self, path: &str) -> impl FnOnce(object_store::Error) -> Error {
+        let what = format!("{}/{path}", self.location.trim_end_matches('/'));
         move |source| Error::Store { what, source }
     }
 
     /// Writes an object atomically.
     pub(crate) async fn put(&self, path: &str, bytes: Bytes) -> Result<(), Error> {
         let put = self.store.put(&Path::from(path), bytes.into()).await;
-        put.map(drop).map_err(self.failed(path))
+        put.map(drop).map_err(self.store_error(path))
     }
 
     /// Reads an object. Returns `None` if it does not exist.
     pub(crate) async fn get(&self, path: &str) -> Result<Option<Bytes>, Error> {
         match self.store.get(&Path::from(path)).await {
-            Ok(found) => found.bytes().await.map(Some).map_err(self.failed(path)),
+            Ok(found) => found.bytes().await.map(Some).map_err(self.store_error(path)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
-            Err(error) => Err(self.failed(path)(error)),
+            Err(error) => Err(self.store_error(path)(error)),
         }
     }
 
     /// Returns the names of all top-level directories, sorted.
-    pub(crate) async fn folders(&self) -> Result<Vec<String>, Error> {
-        let listed = self.store.list_with_delimiter(None).await.map_err(self.failed(""))?;
+    pub(crate) async fn list_directories(&self) -> Result<Vec<String>, Error> {
+        let listed = self.store.list_with_delimiter(None).await.map_err(self.store_error(""))?;
         let names = listed.common_prefixes.iter().filter_map(|path| path.filename());
         let mut names: Vec<String> = names.map(str::to_owned).collect();
         names.sort_unstable();
@@ -151,13 +151,13 @@ impl Target {
 
     /// Makes all writes durable. A no-op for object stores, where a completed write is durable.
     pub(crate) async fn sync(&self) -> Result<(), Error> {
-        let Some(folder) = self.folder.clone() else { return Ok(()) };
+        let Some(directory) = self.directory.clone() else { return Ok(()) };
         let sync = move || {
-            let open = std::fs::File::open(&folder);
-            open.and_then(|folder| rustix::fs::syncfs(&folder).map_err(std::io::Error::from))
+            let open = std::fs::File::open(&directory);
+            open.and_then(|directory| rustix::fs::syncfs(&directory).map_err(std::io::Error::from))
         };
         let synced = tokio::task::spawn_blocking(sync).await.map_err(std::io::Error::other);
-        let failed = |error| Error::Target(format!("failed to sync {}: {error}", self.shown));
+        let failed = |error| Error::Target(format!("failed to sync {}: {error}", self.location));
         synced.and_then(|synced| synced).map_err(failed)
     }
 }
@@ -166,37 +166,37 @@ impl Target {
 mod tests {
     use super::*;
 
-    fn refused(opened: Result<Target, Error>) -> String {
+    fn open_error(opened: Result<Target, Error>) -> String {
         opened.expect_err("the target is invalid").to_string()
     }
 
     #[test]
-    fn what_is_no_target_is_refused() {
-        assert!(refused(Target::open("gs://bucket", false)).contains("gs:// is not supported"));
-        assert!(refused(Target::open("", true)).contains("not be empty"));
-        assert!(refused(Target::open("/nowhere/at/all", false)).contains("/nowhere/at/all"));
+    fn invalid_targets_are_rejected() {
+        assert!(open_error(Target::open("gs://bucket", false)).contains("gs:// is not supported"));
+        assert!(open_error(Target::open("", true)).contains("not be empty"));
+        assert!(open_error(Target::open("/nowhere/at/all", false)).contains("/nowhere/at/all"));
         let keys = || {
             let builder = AmazonS3Builder::new().with_access_key_id("id");
             builder.with_secret_access_key("hidden-key")
         };
-        assert!(refused(Target::bucket("/prefix", keys())).contains("no bucket"));
-        let half = AmazonS3Builder::new().with_access_key_id("id");
-        assert!(refused(Target::bucket("bucket", half)).contains("SecretAccessKey"));
-        let none = refused(Target::bucket("bucket/prefix", AmazonS3Builder::new()));
+        assert!(open_error(Target::bucket("/prefix", keys())).contains("no bucket"));
+        let partial = AmazonS3Builder::new().with_access_key_id("id");
+        assert!(open_error(Target::bucket("bucket", partial)).contains("SecretAccessKey"));
+        let none = open_error(Target::bucket("bucket/prefix", AmazonS3Builder::new()));
         assert!(none.contains("AWS_ACCESS_KEY_ID"), "{none}");
-        let whole = Target::bucket("bucket/prefix", keys()).expect("opening sends no request");
-        assert!(!format!("{whole:?} {whole}").contains("hidden-key"));
+        let complete = Target::bucket("bucket/prefix", keys()).expect("opening sends no request");
+        assert!(!format!("{complete:?} {complete}").contains("hidden-key"));
     }
 
     #[tokio::test]
-    async fn a_folder_has_what_was_put_there() {
-        let folder = tempfile::tempdir().expect("temp dir is writable");
-        let path = folder.path().join("new").display().to_string();
+    async fn a_directory_target_puts_lists_and_gets_objects() {
+        let directory = tempfile::tempdir().expect("temp dir is writable");
+        let path = directory.path().join("new").display().to_string();
         let target = Target::open(&path, true).expect("temp dir is writable");
         target.put("b/1", "one".into()).await.expect("temp dir is writable");
         target.put("a/x/2", "two".into()).await.expect("temp dir is writable");
         target.sync().await.expect("temp dir supports sync");
-        assert_eq!(target.folders().await.expect("directory exists"), ["a", "b"]);
+        assert_eq!(target.list_directories().await.expect("directory exists"), ["a", "b"]);
         assert_eq!(target.get("a/x/2").await.expect("object exists"), Some("two".into()));
         assert_eq!(target.get("a/x/3").await.expect("a missing object is not an error"), None);
     }

@@ -5,7 +5,7 @@ use kontiki_client::v1::BackupPart;
 
 use crate::listing::find;
 use crate::manifest::File;
-use crate::{Error, Manifest, SHARDS_AT_ONCE, Target, file};
+use crate::{Error, Manifest, SHARD_CONCURRENCY, Target, file};
 
 /// Reads and verifies every file of the named backup, or of the newest one.
 ///
@@ -21,14 +21,14 @@ pub async fn verify(target: &Target, name: Option<&str>) -> Result<(String, Mani
         async move {
             match read(target, path, file).await {
                 Ok(_) => Ok(Vec::new()),
-                Err(Error::Damaged(what)) => Ok(what),
+                Err(Error::Corrupt(problems)) => Ok(problems),
                 Err(other) => Err(other),
             }
         }
     });
-    let damaged: Vec<Vec<String>> = read.buffered(SHARDS_AT_ONCE).try_collect().await?;
-    let damaged: Vec<String> = damaged.into_iter().flatten().collect();
-    if damaged.is_empty() { Ok((name, manifest)) } else { Err(Error::Damaged(damaged)) }
+    let corrupt: Vec<Vec<String>> = read.buffered(SHARD_CONCURRENCY).try_collect().await?;
+    let corrupt: Vec<String> = corrupt.into_iter().flatten().collect();
+    if corrupt.is_empty() { Ok((name, manifest)) } else { Err(Error::Corrupt(corrupt)) }
 }
 
 /// Downloads and verifies a file, and returns its parts.
@@ -37,11 +37,11 @@ pub(crate) async fn read(
     path: String,
     file: &File,
 ) -> Result<Vec<BackupPart>, Error> {
-    let damaged = |why: String| Error::Damaged(vec![format!("{path}: {why}")]);
+    let corrupt = |reason: String| Error::Corrupt(vec![format!("{path}: {reason}")]);
     let Some(packed) = target.get(&path).await? else {
-        return Err(damaged("file is missing".to_owned()));
+        return Err(corrupt("file is missing".to_owned()));
     };
     let file = file.clone();
     let unpacked = tokio::task::spawn_blocking(move || file::unpack(&packed, &file)).await;
-    unpacked.unwrap_or_else(|error| Err(error.to_string())).map_err(damaged)
+    unpacked.unwrap_or_else(|error| Err(error.to_string())).map_err(corrupt)
 }

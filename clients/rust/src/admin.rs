@@ -261,7 +261,7 @@ impl Admin {
         request: v1::RedriveRequest,
         mut progress: impl FnMut(&v1::RedriveProgress),
     ) -> Result<v1::RedriveProgress, Error> {
-        let mut steps = self
+        let mut updates = self
             .client
             .call(Repeat::IfNotDone, request, |channel, mut request| async move {
                 // No timeout: a redrive can run arbitrarily long.
@@ -271,10 +271,10 @@ impl Admin {
             .await?;
         let mut last = v1::RedriveProgress::default();
         loop {
-            match steps.message().await {
-                Ok(Some(step)) => {
-                    progress(&step);
-                    last = step;
+            match updates.message().await {
+                Ok(Some(update)) => {
+                    progress(&update);
+                    last = update;
                 }
                 Ok(None) if last.done => return Ok(last),
                 Ok(None) => {

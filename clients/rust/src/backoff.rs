@@ -24,14 +24,14 @@ impl Backoff {
         self.failures = 0;
     }
 
-    /// Counts a failure and returns the next delay, which is at least `least_ms`.
-    pub(crate) fn next(&mut self, least_ms: u32) -> Duration {
+    /// Counts a failure and returns the next delay, which is at least `floor_ms`.
+    pub(crate) fn next(&mut self, floor_ms: u32) -> Duration {
         let doubled = self.ms_min.saturating_mul(1 << self.failures.min(16));
         self.failures = self.failures.saturating_add(1);
         let ms = doubled.min(self.ms_max);
         // Jitter: 50% to 100% of the delay. The keys of a new hasher are random enough for this.
-        let spread = RandomState::new().build_hasher().finish() % (ms / 2 + 1);
-        Duration::from_millis((ms - spread).max(u64::from(least_ms)))
+        let jitter = RandomState::new().build_hasher().finish() % (ms / 2 + 1);
+        Duration::from_millis((ms - jitter).max(u64::from(floor_ms)))
     }
 }
 
@@ -40,11 +40,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_up_to_the_limit_and_begin_anew() {
+    fn delay_grows_up_to_the_limit_and_resets() {
         let mut backoff = Backoff::new(&Options::default());
-        let pauses: Vec<u128> = (0..10).map(|_| backoff.next(0).as_millis()).collect();
-        assert!((10..=20).contains(&pauses[0]), "{pauses:?}");
-        assert!((500..=1000).contains(&pauses[9]), "{pauses:?}");
+        let delays: Vec<u128> = (0..10).map(|_| backoff.next(0).as_millis()).collect();
+        assert!((10..=20).contains(&delays[0]), "{delays:?}");
+        assert!((500..=1000).contains(&delays[9]), "{delays:?}");
         backoff.reset();
         assert!(backoff.next(0).as_millis() <= 20);
         assert_eq!(backoff.next(700).as_millis(), 700);

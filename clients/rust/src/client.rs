@@ -12,11 +12,11 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use v1::log_client::LogClient;
 
+use crate::availability::Availability;
 use crate::backoff::Backoff;
-use crate::metadata::Metadata;
+use crate::metadata::MetadataCache;
 use crate::pool::{Connect, Pool, Tcp};
 use crate::security::Channel;
-use crate::trouble::Trouble;
 use crate::{
     Admin, Consumer, ConsumerOptions, Error, Options, Producer, ProducerOptions, Security,
 };
@@ -31,16 +31,16 @@ pub struct Client {
 struct Shared {
     options: Arc<Options>,
     pool: Arc<Pool>,
-    metadata: Arc<Metadata>,
+    metadata: Arc<MetadataCache>,
     refreshing: AtomicBool,
-    trouble: Trouble,
+    availability: Availability,
 }
 
 /// Timeout of a metadata request to one node. It is short because nodes serve metadata from memory.
-const METADATA_MAX: Duration = Duration::from_secs(2);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without a response after which a node is reported as unresponsive. The call keeps waiting,
 /// because some calls are slow.
-const SILENT: Duration = Duration::from_secs(3);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
 
 /// Whether a call may be retried after an attempt with an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl Client {
     /// # Errors
     /// Same as [`Client::new`].
     pub fn secured(options: Options, security: Security) -> Result<Self, Error> {
-        Self::connected(options, Arc::new(Tcp), security)
+        Self::build(options, Arc::new(Tcp), security)
     }
 
     /// Creates a client that opens its connections with a custom connector instead of TCP.
@@ -73,21 +73,21 @@ impl Client {
     /// # Errors
     /// Same as [`Client::new`].
     pub fn with_connect(options: Options, connect: Arc<dyn Connect>) -> Result<Self, Error> {
-        Self::connected(options, connect, Security::default())
+        Self::build(options, connect, Security::default())
     }
 
-    fn connected(
+    fn build(
         options: Options,
         connect: Arc<dyn Connect>,
         security: Security,
     ) -> Result<Self, Error> {
         options.validate()?;
-        let metadata = Arc::new(Metadata::new(&options));
+        let metadata = Arc::new(MetadataCache::new(&options));
         let options = Arc::new(options);
         let pool = Arc::new(Pool::new(options.clone(), connect, security, metadata.clone()));
         let refreshing = AtomicBool::new(false);
-        let trouble = Trouble::default();
-        Ok(Self { shared: Arc::new(Shared { options, pool, metadata, refreshing, trouble }) })
+        let availability = Availability::default();
+        Ok(Self { shared: Arc::new(Shared { options, pool, metadata, refreshing, availability }) })
     }
 
     /// Returns a watch channel that reports when the cluster is unavailable.
@@ -97,7 +97,7 @@ impl Client {
     /// [`Options::retry_timeout_ms`] elapses.
     #[must_use]
     pub fn trouble(&self) -> watch::Receiver<Option<Error>> {
-        self.shared.trouble.watch()
+        self.shared.availability.watch()
     }
 
     /// Returns the cluster's nodes and the partition leaders of `topics` (at most 10,000 names).
@@ -107,7 +107,7 @@ impl Client {
     /// Returns UNAVAILABLE or UNKNOWN if no node responds within `retry_timeout_ms`.
     pub async fn metadata(&self, topics: &[&str]) -> Result<v1::MetadataResponse, Error> {
         let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
-        self.ask_metadata(v1::MetadataRequest { topics, ..Default::default() }).await
+        self.fetch_metadata(v1::MetadataRequest { topics, ..Default::default() }).await
     }
 
     /// Like [`Client::metadata`], but for all topics.
@@ -121,11 +121,11 @@ impl Client {
             after,
             ..Default::default()
         };
-        let mut all = self.ask_metadata(page(String::new())).await?;
+        let mut all = self.fetch_metadata(page(String::new())).await?;
         while all.more
             && let Some(last) = all.topics.last()
         {
-            let next = self.ask_metadata(page(last.topic.clone())).await?;
+            let next = self.fetch_metadata(page(last.topic.clone())).await?;
             all.topics.extend(next.topics);
             all.more = next.more;
         }
@@ -161,7 +161,7 @@ impl Client {
         &self.shared.options
     }
 
-    pub(crate) fn cache(&self) -> &Metadata {
+    pub(crate) fn cache(&self) -> &MetadataCache {
         &self.shared.metadata
     }
 
@@ -177,25 +177,25 @@ impl Client {
             .max_encoding_message_size(bytes_max)
     }
 
-    async fn ask_metadata(
+    async fn fetch_metadata(
         &self,
         request: v1::MetadataRequest,
     ) -> Result<v1::MetadataResponse, Error> {
-        let answer = self
+        let response = self
             .call_within(
                 None,
-                self.patience().min(METADATA_MAX),
+                self.request_timeout().min(METADATA_TIMEOUT),
                 Repeat::Always,
                 request,
                 |channel, request| async move { self.log(channel).metadata(request).await },
             )
             .await?;
-        self.cache().learn(&answer);
+        self.cache().update(&response);
         // A node that is isolated from the cluster still responds, but never learns the new leader.
-        if answer.topics.iter().flat_map(|topic| &topic.partitions).any(|info| info.leader == 0) {
+        if response.topics.iter().flat_map(|topic| &topic.partitions).any(|info| info.leader == 0) {
             self.cache().prefer_next();
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Refreshes the metadata of a topic and returns its number of partitions.
@@ -203,11 +203,11 @@ impl Client {
     /// # Errors
     /// Returns NOT_FOUND if the topic does not exist; otherwise as [`Client::metadata`].
     pub(crate) async fn refresh(&self, topic: &str) -> Result<u32, Error> {
-        let answer = self.metadata(&[topic]).await?;
-        let about = answer.topics.into_iter().find(|about| about.topic == topic);
-        match about {
+        let response = self.metadata(&[topic]).await?;
+        let entry = response.topics.into_iter().find(|entry| entry.topic == topic);
+        match entry {
             Some(v1::TopicMetadata { error: Some(error), .. }) => Err(error.into()),
-            Some(about) => Ok(u32::try_from(about.partitions.len()).unwrap_or(u32::MAX)),
+            Some(entry) => Ok(u32::try_from(entry.partitions.len()).unwrap_or(u32::MAX)),
             None => {
                 let message = format!("metadata response does not include topic {topic}");
                 Err(Error::new(v1::ErrorKind::Internal, message))
@@ -247,11 +247,11 @@ impl Client {
         F: Fn(Channel, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
-        self.call_within(None, self.patience(), repeat, request, send).await
+        self.call_within(None, self.request_timeout(), repeat, request, send).await
     }
 
     /// Returns the timeout of one attempt.
-    fn patience(&self) -> Duration {
+    fn request_timeout(&self) -> Duration {
         Duration::from_millis(self.options().request_timeout_ms)
     }
 
@@ -269,7 +269,7 @@ impl Client {
         F: Fn(Channel, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
-        self.call_near_within(queue, self.patience(), repeat, request, send).await
+        self.call_near_within(queue, self.request_timeout(), repeat, request, send).await
     }
 
     /// Like [`Client::call_near`], but with `timeout` for each attempt.
@@ -295,7 +295,7 @@ impl Client {
     /// Like [`Client::call`], but with `timeout` for each attempt.
     async fn call_within<Q, A, F, Fut>(
         &self,
-        near: Option<&str>,
+        queue: Option<&str>,
         timeout: Duration,
         repeat: Repeat,
         request: Q,
@@ -307,57 +307,57 @@ impl Client {
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
         let options = self.options();
-        let end = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
+        let deadline = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
         let mut backoff = Backoff::new(options);
         // Once an attempt has an unknown outcome, later failures cannot rule out that it succeeded.
         let mut unknown = false;
-        let told = |unknown: bool, failure: Error| {
+        let finish = |unknown: bool, failure: Error| {
             if unknown { failure.after_unknown() } else { failure }
         };
         loop {
             let mut last = None;
-            for address in self.cache().candidates_near(near) {
+            for address in self.cache().candidates_near(queue) {
                 // Boxed to keep the futures of all callers small.
                 let attempt = Box::pin(self.attempt(&address, timeout, request.clone(), &send));
                 // A queue request may be a long poll, so a slow response is not reported.
-                let answer = if near.is_none() {
-                    self.or_silent(&address, attempt).await
+                let response = if queue.is_none() {
+                    self.report_if_slow(&address, attempt).await
                 } else {
                     attempt.await
                 };
-                let failure = match answer {
-                    Ok(answer) => {
-                        self.shared.trouble.answered();
+                let failure = match response {
+                    Ok(response) => {
+                        self.shared.availability.on_response();
                         // A queue's leader does not become the preferred node for other calls.
-                        if near.is_none() {
+                        if queue.is_none() {
                             self.cache().prefer(&address);
                         }
-                        return Ok(answer);
+                        return Ok(response);
                     }
                     Err(failure) => failure,
                 };
                 self.cache().avoid(&address);
-                let may = failure.surely_not_done() || repeat == Repeat::Always;
+                let safe = failure.surely_not_done() || repeat == Repeat::Always;
                 if !failure.is_retriable() {
-                    self.shared.trouble.answered();
+                    self.shared.availability.on_response();
                 }
-                if !(may && failure.is_retriable()) {
-                    return Err(told(unknown, failure));
+                if !(safe && failure.is_retriable()) {
+                    return Err(finish(unknown, failure));
                 }
-                self.shared.trouble.failed(&failure);
+                self.shared.availability.on_failure(&failure);
                 unknown |= !failure.surely_not_done();
                 tracing::debug!(%address, error = %failure, "request failed; retrying");
                 last = Some(failure);
-                if Instant::now() >= end {
+                if Instant::now() >= deadline {
                     break;
                 }
             }
             let last = last.expect("there is at least one bootstrap address");
-            let pause = backoff.next(last.retry_after_ms);
-            if Instant::now() + pause >= end {
-                return Err(told(unknown, last));
+            let delay = backoff.next(last.retry_after_ms);
+            if Instant::now() + delay >= deadline {
+                return Err(finish(unknown, last));
             }
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
         }
     }
 
@@ -376,7 +376,7 @@ impl Client {
         let mut request = Request::new(request);
         request.set_timeout(timeout);
         let failure = match tokio::time::timeout(timeout, send(channel, request)).await {
-            Ok(Ok(answer)) => return Ok(answer.into_inner()),
+            Ok(Ok(response)) => return Ok(response.into_inner()),
             Ok(Err(status)) => Error::from_status(&status, address),
             Err(_) => {
                 let ms = timeout.as_millis();
@@ -391,13 +391,13 @@ impl Client {
     }
 
     /// Awaits a response, and reports the node as unresponsive if it takes too long.
-    async fn or_silent<T>(&self, address: &str, answer: impl Future<Output = T>) -> T {
-        tokio::pin!(answer);
-        if let Ok(answer) = tokio::time::timeout(SILENT, &mut answer).await {
-            return answer;
+    async fn report_if_slow<T>(&self, address: &str, response: impl Future<Output = T>) -> T {
+        tokio::pin!(response);
+        if let Ok(response) = tokio::time::timeout(UNRESPONSIVE_AFTER, &mut response).await {
+            return response;
         }
-        let message = format!("{address} has not responded for {} s", SILENT.as_secs());
-        self.shared.trouble.silent(&Error::new(v1::ErrorKind::Unavailable, message));
-        answer.await
+        let message = format!("{address} has not responded for {} s", UNRESPONSIVE_AFTER.as_secs());
+        self.shared.availability.on_stall(&Error::new(v1::ErrorKind::Unavailable, message));
+        response.await
     }
 }

@@ -22,11 +22,11 @@ use tokio::sync::mpsc;
 pub use options::{ConsumerOptions, OutOfRange, Position};
 
 use crate::{Client, ConsumedRecord, Error};
-use driver::{Command, Driver};
-use reader::Returned;
+use driver::{Driver, DriverCommand};
+use reader::FreedCredit;
 
 /// A topic name and a partition number.
-pub(crate) type Key = (Arc<str>, u32);
+pub(crate) type PartitionKey = (Arc<str>, u32);
 
 /// Records fetched from one partition, in offset order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,16 +50,16 @@ pub struct Fetched {
 
 /// An entry in the prefetch queue: records, or the error of a partition.
 #[derive(Debug)]
-pub(crate) enum Item {
-    Fetched { fetched: Fetched, generation: u64, used: u32, returned: Arc<Returned> },
-    Failed { key: Key, generation: u64, error: Error, is_final: bool },
+pub(crate) enum PrefetchItem {
+    Fetched { fetched: Fetched, generation: u64, used: u32, freed_credit: Arc<FreedCredit> },
+    Failed { key: PartitionKey, generation: u64, error: Error, is_final: bool },
 }
 
 /// A fetch error and the partition that it affects.
 #[derive(Debug)]
-pub(crate) struct Failed {
+pub(crate) struct FetchFailure {
     /// `None` if the whole consumer has failed.
-    pub(crate) key: Option<Key>,
+    pub(crate) key: Option<PartitionKey>,
     /// Whether the error ended the partition's assignment.
     pub(crate) is_final: bool,
     pub(crate) error: Error,
@@ -74,10 +74,10 @@ pub struct Consumer {
     options: ConsumerOptions,
     /// The generation (assignment counter) of each partition. Prefetched items of an older
     /// generation are discarded.
-    assigned: HashMap<Key, u64>,
+    assigned: HashMap<PartitionKey, u64>,
     next_generation: u64,
-    commands: mpsc::Sender<Command>,
-    items: mpsc::Receiver<Item>,
+    commands: mpsc::Sender<DriverCommand>,
+    items: mpsc::Receiver<PrefetchItem>,
     /// The driver, until the first assignment spawns it.
     driver: Option<Driver>,
 }
@@ -112,7 +112,7 @@ impl Consumer {
         partition: u32,
         from: Position,
     ) -> Result<(), Error> {
-        let key: Key = (Arc::from(topic), partition);
+        let key: PartitionKey = (Arc::from(topic), partition);
         let max = self.options.partitions_max;
         if self.assigned.len() >= max && !self.assigned.contains_key(&key) {
             let message = format!(
@@ -124,7 +124,7 @@ impl Consumer {
         let offset = offsets::find(&self.client, topic, partition, from).await?;
         let generation = self.next_generation;
         self.next_generation += 1;
-        self.tell(Command::Assign { key: key.clone(), generation, offset }).await?;
+        self.send_command(DriverCommand::Assign { key: key.clone(), generation, offset }).await?;
         self.assigned.insert(key, generation);
         Ok(())
     }
@@ -135,9 +135,9 @@ impl Consumer {
     /// # Errors
     /// Returns UNAVAILABLE if the consumer's background task has stopped.
     pub async fn unassign(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
-        let key: Key = (Arc::from(topic), partition);
+        let key: PartitionKey = (Arc::from(topic), partition);
         if self.assigned.contains_key(&key) {
-            self.tell(Command::Unassign { key: key.clone() }).await?;
+            self.send_command(DriverCommand::Unassign { key: key.clone() }).await?;
             self.assigned.remove(&key);
         }
         Ok(())
@@ -160,35 +160,35 @@ impl Consumer {
     /// Returns UNAVAILABLE or UNKNOWN if a partition has been unreadable for `retry_timeout_ms`. In
     /// that case the consumer keeps retrying.
     pub async fn next(&mut self) -> Result<Fetched, Error> {
-        self.take().await.map_err(|failed| failed.error)
+        self.next_or_failure().await.map_err(|failed| failed.error)
     }
 
     /// Like [`Consumer::next`], but an error also identifies its partition.
-    pub(crate) async fn take(&mut self) -> Result<Fetched, Failed> {
+    pub(crate) async fn next_or_failure(&mut self) -> Result<Fetched, FetchFailure> {
         loop {
-            let ended = || Failed { key: None, is_final: true, error: stopped() };
+            let ended = || FetchFailure { key: None, is_final: true, error: stopped() };
             let item = self.items.recv().await.ok_or_else(ended)?;
             match item {
-                Item::Fetched { fetched, generation, used, returned } => {
-                    returned.add(used);
+                PrefetchItem::Fetched { fetched, generation, used, freed_credit } => {
+                    freed_credit.add(used);
                     let key = (fetched.topic.clone(), fetched.partition);
                     if self.assigned.get(&key) == Some(&generation) {
                         return Ok(fetched);
                     }
                 }
-                Item::Failed { key, generation, error, is_final } => {
+                PrefetchItem::Failed { key, generation, error, is_final } => {
                     if self.assigned.get(&key) == Some(&generation) {
                         if is_final {
                             self.assigned.remove(&key);
                         }
-                        return Err(Failed { key: Some(key), is_final, error });
+                        return Err(FetchFailure { key: Some(key), is_final, error });
                     }
                 }
             }
         }
     }
 
-    async fn tell(&mut self, command: Command) -> Result<(), Error> {
+    async fn send_command(&mut self, command: DriverCommand) -> Result<(), Error> {
         if let Some(driver) = self.driver.take() {
             tokio::spawn(driver.run());
         }

@@ -11,7 +11,7 @@ pub(crate) mod code {
     pub(crate) const STALE_LEADER_EPOCH: u32 = 108;
     pub(crate) const OFFSET_OUT_OF_RANGE: u32 = 1012;
     pub(crate) const SUBSCRIPTION_ATTACHED: u32 = 1026;
-    pub(crate) const NOBODY_WAITS: u32 = 1042;
+    pub(crate) const NO_WAITING_CALLER: u32 = 1042;
     pub(crate) const GROUP_UNKNOWN_MEMBER: u32 = 1100;
     pub(crate) const GROUP_INSTANCE_FENCED: u32 = 1103;
     pub(crate) const GROUP_INSTANCE_IN_USE: u32 = 1104;
@@ -165,15 +165,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_with_details_is_what_the_node_said() {
-        let said = v1::Error {
+    fn status_details_are_decoded_into_the_error() {
+        let sent = v1::Error {
             kind: ErrorKind::NotLeader.into(),
             code: 1030,
             message: "node 2 leads".to_owned(),
             leader: Some(v1::LeaderHint { node_id: 2, address: "b:1".to_owned() }),
             retry_after_ms: 7,
         };
-        let error = Error::from_status(&details::status(Code::Unavailable, &said), "a:1");
+        let error = Error::from_status(&details::status(Code::Unavailable, &sent), "a:1");
         assert_eq!((error.kind, error.code, error.retry_after_ms), (ErrorKind::NotLeader, 1030, 7));
         assert_eq!(error.leader.as_ref().map(|leader| leader.node_id), Some(2));
         assert!(error.surely_not_done() && error.is_retriable());
@@ -181,12 +181,12 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_connection_says_nothing_about_what_was_done() {
+    fn a_broken_connection_has_an_unknown_outcome() {
         let error = Error::from_status(&Status::unavailable("reset by peer"), "a:1");
         assert_eq!(error.kind, ErrorKind::Unknown);
         assert!(!error.surely_not_done());
         assert_eq!(error.to_string(), "a:1: reset by peer");
-        let strange = Error::from(v1::Error { kind: 99, ..v1::Error::default() });
-        assert_eq!(strange.kind, ErrorKind::Unknown);
+        let unrecognized = Error::from(v1::Error { kind: 99, ..v1::Error::default() });
+        assert_eq!(unrecognized.kind, ErrorKind::Unknown);
     }
 }

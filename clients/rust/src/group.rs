@@ -13,7 +13,7 @@
 mod commits;
 mod member;
 mod options;
-mod parts;
+mod partitions;
 mod shared;
 
 use std::collections::BTreeMap;
@@ -30,9 +30,9 @@ use v1::ErrorKind;
 pub use self::options::{Begin, GroupOptions};
 
 use self::member::Member;
-use self::parts::{Part, found};
-use self::shared::{Offset, Shared, Told};
-use crate::consumer::{Key, offsets};
+use self::partitions::{AssignedPartition, join_lookup};
+use self::shared::{CommitOffset, MemberAssignment, Shared};
+use crate::consumer::{PartitionKey, offsets};
 use crate::error::code;
 use crate::{Client, Consumer, ConsumerOptions, Error, Fetched, Position};
 
@@ -55,7 +55,7 @@ pub enum GroupEvent {
 }
 
 /// The looked-up start offsets of partitions that have no committed offset.
-type Found = Vec<(Key, Result<u64, Error>)>;
+type StartOffsets = Vec<(PartitionKey, Result<u64, Error>)>;
 
 /// A member of a consumer group, created by [`Client::join_group`].
 ///
@@ -68,23 +68,23 @@ pub struct GroupConsumer {
     options: GroupOptions,
     consumer: Consumer,
     shared: Arc<Shared>,
-    told: watch::Receiver<Told>,
+    assignments: watch::Receiver<MemberAssignment>,
     errors: mpsc::Receiver<Error>,
     /// The last error from the membership task.
-    ended: Option<Error>,
-    life: u64,
-    settled: u64,
-    parts: BTreeMap<Key, Part>,
+    last_error: Option<Error>,
+    incarnation: u64,
+    applied_version: u64,
+    partitions: BTreeMap<PartitionKey, AssignedPartition>,
     /// Partitions to start fetching once their start offset is known.
-    to_open: Vec<Key>,
-    to_find: Vec<Key>,
-    finding: Option<JoinHandle<Found>>,
+    to_open: Vec<PartitionKey>,
+    to_look_up: Vec<PartitionKey>,
+    lookup: Option<JoinHandle<StartOffsets>>,
     /// Partitions to retry, and the time of the retry.
-    again: (Vec<Key>, Instant),
+    retries: (Vec<PartitionKey>, Instant),
     /// Partition and next offset of the records returned last, which are not yet processed.
-    last: Option<(Key, u64)>,
+    last_returned: Option<(PartitionKey, u64)>,
     /// Processed offsets that await a manual commit (`commit_ms` is 0).
-    done: BTreeMap<Key, u64>,
+    processed: BTreeMap<PartitionKey, u64>,
 }
 
 impl Client {
@@ -102,7 +102,7 @@ impl Client {
         let on_out_of_range = options.begin.into();
         let consumer = ConsumerOptions { on_out_of_range, ..options.consumer.clone() };
         let shared = Shared::new();
-        let (sender, told) = watch::channel(Told::default());
+        let (sender, assignments) = watch::channel(MemberAssignment::default());
         let (errors, received) = mpsc::channel(1);
         let member =
             Member::new(self.clone(), options.clone(), Arc::clone(&shared), sender, errors);
@@ -112,25 +112,25 @@ impl Client {
             options,
             consumer: self.consumer(consumer)?,
             shared,
-            told,
+            assignments,
             errors: received,
-            ended: None,
-            life: 0,
-            settled: 0,
-            parts: BTreeMap::new(),
+            last_error: None,
+            incarnation: 0,
+            applied_version: 0,
+            partitions: BTreeMap::new(),
             to_open: Vec::new(),
-            to_find: Vec::new(),
-            finding: None,
-            again: (Vec::new(), Instant::now()),
-            last: None,
-            done: BTreeMap::new(),
+            to_look_up: Vec::new(),
+            lookup: None,
+            retries: (Vec::new(), Instant::now()),
+            last_returned: None,
+            processed: BTreeMap::new(),
         };
         tokio::select! {
             biased;
-            error = joined.errors.recv() => Err(joined.ended(error)),
-            changed = joined.told.changed() => match changed {
+            error = joined.errors.recv() => Err(joined.record_error(error)),
+            changed = joined.assignments.changed() => match changed {
                 Ok(()) => Ok(joined),
-                Err(_) => Err(joined.ended(None)),
+                Err(_) => Err(joined.record_error(None)),
             },
         }
     }
@@ -166,27 +166,27 @@ impl GroupConsumer {
     /// # Errors
     /// Same as [`next`](Self::next).
     pub async fn next_event(&mut self) -> Result<GroupEvent, Error> {
-        let _inside = self.shared.enter();
-        self.pass();
+        let _polling = self.shared.begin_poll();
+        self.mark_processed();
         loop {
-            if let Some(event) = self.look().await? {
+            if let Some(event) = self.apply_assignment().await? {
                 return Ok(event);
             }
-            self.open().await?;
-            let (again, at) = (!self.again.0.is_empty(), self.again.1);
+            self.start_fetching().await?;
+            let (has_retries, at) = (!self.retries.0.is_empty(), self.retries.1);
             tokio::select! {
                 biased;
-                error = self.errors.recv() => return Err(self.ended(error)),
+                error = self.errors.recv() => return Err(self.record_error(error)),
                 // An `Err` is ignored: the task sends its final error before it drops the sender.
-                Ok(()) = self.told.changed() => {}
-                found = found(&mut self.finding) => self.found(found)?,
-                taken = self.consumer.take() => {
-                    if let Some(fetched) = self.taken(taken)? {
+                Ok(()) = self.assignments.changed() => {}
+                found = join_lookup(&mut self.lookup) => self.apply_start_offsets(found)?,
+                result = self.consumer.next_or_failure() => {
+                    if let Some(fetched) = self.handle_fetch(result)? {
                         return Ok(GroupEvent::Records(fetched));
                     }
                 }
-                () = tokio::time::sleep_until(at), if again => {
-                    self.to_open.append(&mut self.again.0);
+                () = tokio::time::sleep_until(at), if has_retries => {
+                    self.to_open.append(&mut self.retries.0);
                 }
             }
         }
@@ -198,9 +198,9 @@ impl GroupConsumer {
     /// Returns CONFLICT or NOT_FOUND if the partitions now belong to other members, and UNKNOWN if
     /// no node confirms the commit within `retry_timeout_ms`.
     pub async fn commit(&mut self) -> Result<(), Error> {
-        self.done.extend(self.last.take());
-        let done = std::mem::take(&mut self.done);
-        self.flush(done.into_iter().map(|(key, offset)| (key, offset.into())).collect()).await
+        self.processed.extend(self.last_returned.take());
+        let processed = std::mem::take(&mut self.processed);
+        self.flush(processed.into_iter().map(|(key, offset)| (key, offset.into())).collect()).await
     }
 
     /// Commits the given offsets. Each is the offset of the next record that the group should read.
@@ -209,35 +209,40 @@ impl GroupConsumer {
     /// Returns CONFLICT, and commits nothing, if one of the partitions is not assigned to this
     /// member. Other errors are the same as for [`commit`](Self::commit).
     pub async fn commit_offsets(&mut self, offsets: Vec<v1::GroupOffset>) -> Result<(), Error> {
-        let mut due = BTreeMap::new();
+        let mut pending = BTreeMap::new();
         for v1::GroupOffset { topic, partition, offset, metadata } in offsets {
             let key = self.key(&topic, partition)?;
-            if self.last.as_ref().is_some_and(|(last, next)| *last == key && *next == offset) {
-                self.last = None;
+            if self
+                .last_returned
+                .as_ref()
+                .is_some_and(|(last_returned, next)| *last_returned == key && *next == offset)
+            {
+                self.last_returned = None;
             }
-            self.done.remove(&key);
-            due.insert(key, Offset { offset, metadata });
+            self.processed.remove(&key);
+            pending.insert(key, CommitOffset { offset, metadata });
         }
-        self.flush(due).await
+        self.flush(pending).await
     }
 
-    async fn flush(&self, due: BTreeMap<Key, Offset>) -> Result<(), Error> {
+    async fn flush(&self, pending: BTreeMap<PartitionKey, CommitOffset>) -> Result<(), Error> {
         self.shared.touch();
-        if self.told.has_changed().is_err() {
-            return Err(self.ended.clone().unwrap_or_else(over));
+        if self.assignments.has_changed().is_err() {
+            return Err(self.last_error.clone().unwrap_or_else(membership_ended));
         }
-        let (asker, answered) = oneshot::channel();
-        self.shared.say(|said| {
-            said.due.extend(due);
-            said.askers.retain(|asker| !asker.is_closed());
-            said.askers.push(asker);
+        let (waiter, committed) = oneshot::channel();
+        self.shared.update(|state| {
+            state.pending.extend(pending);
+            state.waiters.retain(|waiter| !waiter.is_closed());
+            state.waiters.push(waiter);
         });
-        let patience = Duration::from_millis(self.client.options().retry_timeout_ms);
-        let late = || Error::new(ErrorKind::Unknown, "timed out waiting for the offset commit");
-        match tokio::time::timeout(patience, answered).await {
+        let timeout = Duration::from_millis(self.client.options().retry_timeout_ms);
+        let timed_out =
+            || Error::new(ErrorKind::Unknown, "timed out waiting for the offset commit");
+        match tokio::time::timeout(timeout, committed).await {
             Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => Err(self.ended.clone().unwrap_or_else(over)),
-            Err(_) => Err(late()),
+            Ok(Err(_)) => Err(self.last_error.clone().unwrap_or_else(membership_ended)),
+            Err(_) => Err(timed_out()),
         }
     }
 
@@ -248,8 +253,8 @@ impl GroupConsumer {
     /// Returns CONFLICT if the partition is not assigned to this member.
     pub async fn pause(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let key = self.key(topic, partition)?;
-        self.close_part(&key).await?;
-        self.parts.entry(key).or_default().paused = true;
+        self.stop_fetching(&key).await?;
+        self.partitions.entry(key).or_default().paused = true;
         Ok(())
     }
 
@@ -259,7 +264,7 @@ impl GroupConsumer {
     /// Returns CONFLICT if the partition is not assigned to this member.
     pub fn resume(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let key = self.key(topic, partition)?;
-        self.parts.entry(key.clone()).or_default().paused = false;
+        self.partitions.entry(key.clone()).or_default().paused = false;
         self.to_open.push(key);
         Ok(())
     }
@@ -272,18 +277,18 @@ impl GroupConsumer {
     pub async fn seek(&mut self, topic: &str, partition: u32, to: Position) -> Result<(), Error> {
         let key = self.key(topic, partition)?;
         let offset = offsets::find(&self.client, topic, partition, to).await?;
-        self.close_part(&key).await?;
-        self.last.take_if(|(last, _)| *last == key);
-        self.parts.entry(key.clone()).or_default().next = Some(offset);
+        self.stop_fetching(&key).await?;
+        self.last_returned.take_if(|(last_returned, _)| *last_returned == key);
+        self.partitions.entry(key.clone()).or_default().next = Some(offset);
         self.to_open.push(key.clone());
-        self.note(key, offset);
+        self.store_offset(key, offset);
         Ok(())
     }
 
     /// Returns the assigned partitions as `(topic, partition, next offset)`. The offset is `None`
     /// until it has been looked up.
     pub fn assignment(&self) -> impl Iterator<Item = (&str, u32, Option<u64>)> {
-        self.parts.iter().map(|((topic, partition), part)| (&**topic, *partition, part.next))
+        self.partitions.iter().map(|((topic, partition), part)| (&**topic, *partition, part.next))
     }
 
     /// Leaves the group, so that its partitions are reassigned immediately. First commits the
@@ -293,23 +298,23 @@ impl GroupConsumer {
     /// Same as [`commit`](Self::commit). After an error, the uncommitted records are delivered
     /// again.
     pub async fn close(mut self) -> Result<(), Error> {
-        self.pass();
-        let done = match self.options.commit_ms {
+        self.mark_processed();
+        let result = match self.options.commit_ms {
             0 => Ok(()),
             _ => self.flush(BTreeMap::new()).await,
         };
-        self.shared.say(|said| said.leaves = true);
-        let patience = Duration::from_millis(self.client.options().request_timeout_ms);
-        let left = async { while self.told.changed().await.is_ok() {} };
+        self.shared.update(|state| state.leaving = true);
+        let timeout = Duration::from_millis(self.client.options().request_timeout_ms);
+        let left = async { while self.assignments.changed().await.is_ok() {} };
         // On timeout, the partitions are reassigned when the session expires.
-        let _ = tokio::time::timeout(patience, left).await;
-        done
+        let _ = tokio::time::timeout(timeout, left).await;
+        result
     }
 
     /// Returns the key of a partition, or CONFLICT if it is not assigned to this member.
-    fn key(&self, topic: &str, partition: u32) -> Result<Key, Error> {
-        let key: Key = (Arc::from(topic), partition);
-        if self.parts.contains_key(&key) {
+    fn key(&self, topic: &str, partition: u32) -> Result<PartitionKey, Error> {
+        let key: PartitionKey = (Arc::from(topic), partition);
+        if self.partitions.contains_key(&key) {
             return Ok(key);
         }
         let message = format!("{topic}/{partition} is not assigned to this member of the group");
@@ -318,13 +323,13 @@ impl GroupConsumer {
     }
 
     /// Stores and returns an error of the membership task. `None` means that the task has exited.
-    fn ended(&mut self, error: Option<Error>) -> Error {
-        let error = error.or_else(|| self.ended.take()).unwrap_or_else(over);
-        self.ended = Some(error.clone());
+    fn record_error(&mut self, error: Option<Error>) -> Error {
+        let error = error.or_else(|| self.last_error.take()).unwrap_or_else(membership_ended);
+        self.last_error = Some(error.clone());
         error
     }
 }
 
-fn over() -> Error {
+fn membership_ended() -> Error {
     Error::new(ErrorKind::Unavailable, "group membership has ended: join the group again")
 }

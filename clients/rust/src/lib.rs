@@ -17,24 +17,24 @@
 //! API, which are in [`v1`].
 
 mod admin;
+mod availability;
 mod backoff;
 mod client;
 mod connection;
 mod consumer;
 mod error;
 mod group;
-mod link;
 mod metadata;
 mod options;
 mod pool;
 mod producer;
 mod publisher;
 mod record;
+mod request_stream;
 mod requests;
 mod security;
 mod sender;
 mod subscription;
-mod trouble;
 mod worker;
 
 pub use admin::{Admin, BackupParts};

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::Options;
 
 /// Time for which a node that failed to respond is tried last.
-const AVOIDED: Duration = Duration::from_secs(10);
+const AVOID_DURATION: Duration = Duration::from_secs(10);
 
 /// The leader of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -42,14 +42,14 @@ struct State {
 
 /// The metadata cache, shared by all tasks of a client.
 #[derive(Debug)]
-pub(crate) struct Metadata {
+pub(crate) struct MetadataCache {
     bootstrap: Vec<Arc<str>>,
     max_age: Duration,
     topics_max: usize,
     state: RwLock<State>,
 }
 
-impl Metadata {
+impl MetadataCache {
     pub(crate) fn new(options: &Options) -> Self {
         Self {
             bootstrap: options.bootstrap.iter().map(|address| Arc::from(&address[..])).collect(),
@@ -82,7 +82,7 @@ impl Metadata {
     /// is unknown or avoided.
     pub(crate) fn candidates_near(&self, topic: Option<&str>) -> Vec<Arc<str>> {
         let mut all = self.candidates();
-        if let Some(leader) = topic.and_then(|topic| self.near(topic)) {
+        if let Some(leader) = topic.and_then(|topic| self.usable_leader(topic)) {
             all.retain(|address| *address != leader);
             all.insert(0, leader);
         }
@@ -90,7 +90,7 @@ impl Metadata {
     }
 
     /// Returns the leader of a single-partition topic, unless it is unknown or avoided.
-    pub(crate) fn near(&self, topic: &str) -> Option<Arc<str>> {
+    pub(crate) fn usable_leader(&self, topic: &str) -> Option<Arc<str>> {
         let leader = self.leader(topic, 0)?;
         let now = Instant::now();
         let avoided =
@@ -118,7 +118,9 @@ impl Metadata {
             let mut nodes: Vec<_> = state.nodes.iter().collect();
             nodes.retain(|(_, address)| state.avoided.get(*address).is_none_or(|end| *end <= now));
             nodes.sort_unstable_by_key(|(id, _)| **id);
-            let current = nodes.iter().position(|(_, its)| state.preferred.as_ref() == Some(*its));
+            let current = nodes
+                .iter()
+                .position(|(_, node_address)| state.preferred.as_ref() == Some(*node_address));
             let next = current.and_then(|index| nodes.get(index + 1)).or(nodes.first());
             if let Some(address) = next.map(|(_, address)| Arc::clone(address)) {
                 state.preferred = Some(address);
@@ -131,7 +133,7 @@ impl Metadata {
         self.write(|state| {
             let now = Instant::now();
             state.avoided.retain(|_, end| *end > now);
-            state.avoided.insert(address.clone(), now + AVOIDED);
+            state.avoided.insert(address.clone(), now + AVOID_DURATION);
             if state.preferred.as_ref() == Some(address) {
                 state.preferred = None;
             }
@@ -139,33 +141,33 @@ impl Metadata {
     }
 
     /// Updates the cache from a metadata response, keeping cached data that is newer.
-    pub(crate) fn learn(&self, answer: &v1::MetadataResponse) {
+    pub(crate) fn update(&self, response: &v1::MetadataResponse) {
         let now = Instant::now();
         self.write(|state| {
-            if state.cluster_id != answer.cluster_id {
+            if state.cluster_id != response.cluster_id {
                 // A restored cluster has the same topic ids, but its epochs start again.
-                state.cluster_id.clone_from(&answer.cluster_id);
+                state.cluster_id.clone_from(&response.cluster_id);
                 state.topics.clear();
                 state.version = 0;
             }
-            let outdated = answer.version < state.version;
+            let outdated = response.version < state.version;
             if !outdated {
-                state.version = answer.version;
-                let nodes = answer.nodes.iter().filter(|node| !node.address.is_empty());
+                state.version = response.version;
+                let nodes = response.nodes.iter().filter(|node| !node.address.is_empty());
                 state.nodes =
                     nodes.map(|node| (node.node_id, Arc::from(&node.address[..]))).collect();
             }
-            for topic in &answer.topics {
-                let former = state.topics.get(&topic.topic[..]);
-                let expired = |former: &Topic| now.duration_since(former.fetched_at) > self.max_age;
-                if outdated && former.is_some_and(|former| !expired(former)) {
+            for topic in &response.topics {
+                let cached = state.topics.get(&topic.topic[..]);
+                let expired = |cached: &Topic| now.duration_since(cached.fetched_at) > self.max_age;
+                if outdated && cached.is_some_and(|cached| !expired(cached)) {
                     continue;
                 }
                 if topic.error.is_some() {
                     state.topics.remove(&topic.topic[..]);
                     continue;
                 }
-                let merged = merge(former, topic, now);
+                let merged = merge(cached, topic, now);
                 if state.topics.len() >= self.topics_max {
                     // Evict all topics; they are fetched again on demand.
                     state.topics.clear();
@@ -176,7 +178,7 @@ impl Metadata {
     }
 
     /// Updates a partition's leader from the hint in a NOT_LEADER error.
-    pub(crate) fn learn_leader(&self, topic: &str, partition: u32, hint: &v1::LeaderHint) {
+    pub(crate) fn update_leader(&self, topic: &str, partition: u32, hint: &v1::LeaderHint) {
         if hint.node_id == 0 || hint.address.is_empty() {
             return;
         }
@@ -190,12 +192,12 @@ impl Metadata {
     }
 
     /// Clears a partition's cached leader if it is the failed node at `address`.
-    pub(crate) fn forget_leader(&self, topic: &str, partition: u32, address: &str) {
+    pub(crate) fn invalidate_leader(&self, topic: &str, partition: u32, address: &str) {
         self.write(|state| {
             let leaders = state.topics.get_mut(topic).map(|topic| &mut topic.leaders);
             if let Some(leader) = leaders.and_then(|all| all.get_mut(partition as usize)) {
-                let its = state.nodes.get(&leader.node_id);
-                if its.is_some_and(|its| &**its == address) {
+                let node_address = state.nodes.get(&leader.node_id);
+                if node_address.is_some_and(|node_address| &**node_address == address) {
                     leader.node_id = 0;
                 }
             }
@@ -228,8 +230,8 @@ impl Metadata {
         self.is_older(topic, self.max_age)
     }
 
-    fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        look(&self.state.read().unwrap_or_else(PoisonError::into_inner))
+    fn read<T>(&self, inspect: impl FnOnce(&State) -> T) -> T {
+        inspect(&self.state.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn write<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
@@ -238,18 +240,18 @@ impl Metadata {
 }
 
 /// Builds a topic's cache entry from a response, keeping cached leaders that have a newer epoch.
-fn merge(former: Option<&Topic>, answer: &v1::TopicMetadata, now: Instant) -> Topic {
-    let former = former.filter(|former| former.topic_id == answer.topic_id);
-    let mut leaders = vec![Leader::default(); answer.partitions.len()];
-    for info in &answer.partitions {
-        let Some(place) = leaders.get_mut(info.partition as usize) else { continue };
-        *place = Leader { node_id: info.leader, epoch: info.leader_epoch };
-        let known = former.and_then(|former| former.leaders.get(info.partition as usize));
-        if let Some(known) = known.filter(|known| known.epoch > place.epoch) {
-            *place = *known;
+fn merge(cached: Option<&Topic>, response: &v1::TopicMetadata, now: Instant) -> Topic {
+    let cached = cached.filter(|cached| cached.topic_id == response.topic_id);
+    let mut leaders = vec![Leader::default(); response.partitions.len()];
+    for info in &response.partitions {
+        let Some(slot) = leaders.get_mut(info.partition as usize) else { continue };
+        *slot = Leader { node_id: info.leader, epoch: info.leader_epoch };
+        let known = cached.and_then(|cached| cached.leaders.get(info.partition as usize));
+        if let Some(known) = known.filter(|known| known.epoch > slot.epoch) {
+            *slot = *known;
         }
     }
-    Topic { topic_id: answer.topic_id, leaders, fetched_at: now }
+    Topic { topic_id: response.topic_id, leaders, fetched_at: now }
 }
 
 #[cfg(test)]

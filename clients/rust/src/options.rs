@@ -106,17 +106,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_are_valid_and_each_range_is_held() {
+    fn defaults_are_valid_and_ranges_are_enforced() {
         assert!(Options::default().validate().is_ok());
-        let refused = |change: fn(&mut Options)| {
+        let error_for = |change: fn(&mut Options)| {
             let mut options = Options::default();
             change(&mut options);
             options.validate().expect_err("the option is out of range").message
         };
-        assert!(refused(|o| o.bootstrap.clear()).contains("bootstrap"));
-        assert!(refused(|o| o.bootstrap[0] = "nowhere".to_owned()).contains("nowhere"));
-        assert!(refused(|o| o.bootstrap[0] = ":9640".to_owned()).contains("host:port"));
-        assert!(refused(|o| o.retry_backoff_ms_max = 1).contains("expected 20 to 60000"));
-        assert!(refused(|o| o.message_bytes_max = 5).contains("message_bytes_max is 5"));
+        assert!(error_for(|o| o.bootstrap.clear()).contains("bootstrap"));
+        assert!(error_for(|o| o.bootstrap[0] = "nowhere".to_owned()).contains("nowhere"));
+        assert!(error_for(|o| o.bootstrap[0] = ":9640".to_owned()).contains("host:port"));
+        assert!(error_for(|o| o.retry_backoff_ms_max = 1).contains("expected 20 to 60000"));
+        assert!(error_for(|o| o.message_bytes_max = 5).contains("message_bytes_max is 5"));
     }
 }

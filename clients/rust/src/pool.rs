@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tonic::transport::Endpoint;
 
 use crate::connection::{Connection, Tasks};
-use crate::metadata::Metadata;
+use crate::metadata::MetadataCache;
 use crate::security::Channel;
 use crate::{Error, Options, Security};
 
@@ -31,7 +31,7 @@ pub(crate) struct Pool {
     connect: Arc<dyn Connect>,
     security: Security,
     channels: Mutex<HashMap<Arc<str>, Channel>>,
-    metadata: Arc<Metadata>,
+    metadata: Arc<MetadataCache>,
     /// Unresponsive nodes, each with the end of its quarantine.
     quarantined: Mutex<HashMap<Arc<str>, Instant>>,
 }
@@ -41,7 +41,7 @@ impl Pool {
         options: Arc<Options>,
         connect: Arc<dyn Connect>,
         security: Security,
-        metadata: Arc<Metadata>,
+        metadata: Arc<MetadataCache>,
     ) -> Self {
         let (channels, quarantined) = (Mutex::default(), Mutex::default());
         Self { options, connect, security, channels, metadata, quarantined }

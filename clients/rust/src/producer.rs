@@ -13,17 +13,17 @@
 //! | `partitioner`, `topic` | choose the partition of a record |
 
 mod accumulator;
-mod answer;
+mod adaptive_linger;
 mod delivery;
 mod identity;
-mod lane;
 mod options;
 mod partitioner;
 mod pipeline;
-mod refill;
+mod produce_stream;
+mod response;
 mod route;
 mod topic;
-mod writes;
+mod writer;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
@@ -39,34 +39,34 @@ use tokio::time::Instant;
 pub use delivery::{Delivered, Delivery};
 pub use options::{Acks, ProducerOptions};
 
-use accumulator::Parts;
-use identity::Identity;
+use accumulator::RecordFields;
+use identity::ProducerIdentity;
+use produce_stream::Job;
 use topic::Topic;
-use writes::Job;
 
 use crate::{Client, Error, NewRecord};
 
 /// Upper bound on the size of a produce request, excluding its batch.
-const AROUND_BATCH_BYTES: usize = 4 << 10;
+const REQUEST_OVERHEAD_BYTES: usize = 4 << 10;
 /// If `linger_ms` exceeds this, a full buffer causes lingering batches to be sent immediately.
 const LINGER_WHEN_FULL_MS: u64 = 100;
 
 /// State shared by all tasks of a producer.
 #[derive(Debug)]
-pub(crate) struct Core {
+pub(crate) struct ProducerCore {
     client: Client,
     options: ProducerOptions,
     limits: Limits,
     delivery_timeout: Duration,
     buffer: Arc<Semaphore>,
-    identity: Option<Identity>,
-    links: Mutex<HashMap<Arc<str>, mpsc::Sender<Job>>>,
+    identity: Option<ProducerIdentity>,
+    streams: Mutex<HashMap<Arc<str>, mpsc::Sender<Job>>>,
     fenced: OnceLock<Error>,
     closing: AtomicBool,
     partitions: AtomicUsize,
 }
 
-impl Core {
+impl ProducerCore {
     fn is_closing(&self) -> bool {
         self.closing.load(Ordering::Acquire)
     }
@@ -95,14 +95,14 @@ impl Core {
     }
 
     /// Returns the job channel of the produce stream to a node, starting its task if needed.
-    fn link(&self, address: &Arc<str>) -> mpsc::Sender<Job> {
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(link) = links.get(address).filter(|link| !link.is_closed()) {
-            return link.clone();
+    fn stream_to(&self, address: &Arc<str>) -> mpsc::Sender<Job> {
+        let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(stream) = streams.get(address).filter(|stream| !stream.is_closed()) {
+            return stream.clone();
         }
-        let (sender, jobs) = mpsc::channel(crate::link::QUEUE_MAX);
-        tokio::spawn(writes::run(self.client.clone(), address.clone(), jobs));
-        links.insert(address.clone(), sender.clone());
+        let (sender, jobs) = mpsc::channel(crate::request_stream::QUEUE_MAX);
+        tokio::spawn(produce_stream::run(self.client.clone(), address.clone(), jobs));
+        streams.insert(address.clone(), sender.clone());
         sender
     }
 }
@@ -121,22 +121,23 @@ pub struct Producer {
 
 #[derive(Debug)]
 struct Inner {
-    core: Arc<Core>,
+    core: Arc<ProducerCore>,
     topics: RwLock<HashMap<Arc<str>, Arc<Topic>>>,
 }
 
 impl Producer {
     pub(crate) async fn new(client: Client, options: ProducerOptions) -> Result<Self, Error> {
         options.validate()?;
-        let identity = if options.idempotent { Some(Identity::new(&client).await?) } else { None };
-        let batch_bytes_max = client.options().message_bytes_max - AROUND_BATCH_BYTES;
+        let identity =
+            if options.idempotent { Some(ProducerIdentity::new(&client).await?) } else { None };
+        let batch_bytes_max = client.options().message_bytes_max - REQUEST_OVERHEAD_BYTES;
         let batch_bytes_max = u32::try_from(batch_bytes_max).unwrap_or(u32::MAX);
-        let core = Core {
+        let core = ProducerCore {
             limits: Limits { batch_bytes_max, ..Limits::default() },
             delivery_timeout: Duration::from_millis(options.delivery_timeout_ms),
             buffer: Arc::new(Semaphore::new(options.buffer_bytes_max)),
             identity,
-            links: Mutex::default(),
+            streams: Mutex::default(),
             fenced: OnceLock::new(),
             closing: AtomicBool::new(false),
             partitions: AtomicUsize::new(0),
@@ -167,21 +168,21 @@ impl Producer {
             return Err(Error::closed());
         }
         let topic = self.topic(&record.topic).await?;
-        let parts = Parts {
+        let fields = RecordFields {
             timestamp_ms: record.timestamp_ms.unwrap_or_else(now_ms),
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: &record.headers,
         };
-        let bytes = parts.bytes_max();
-        let room = self.room(bytes).await?;
+        let bytes = fields.bytes_max();
+        let permit = self.reserve_buffer(bytes).await?;
         let partition = topic.partition(&record, &core.client).await?;
-        let lane = topic.lane(partition, core)?;
-        let pushed = lane.accumulator().push(Instant::now(), parts)?;
+        let writer = topic.writer(partition, core)?;
+        let pushed = writer.accumulator().push(Instant::now(), fields)?;
         // The batch now owns the reserved buffer space and frees it when it completes.
-        room.forget();
+        permit.forget();
         if pushed.wake {
-            lane.wake();
+            writer.wake();
         }
         Ok(pushed.delivery)
     }
@@ -192,15 +193,15 @@ impl Producer {
     /// # Errors
     /// Returns FENCED if a newer instance of this producer has taken over.
     pub async fn flush(&self) -> Result<(), Error> {
-        let mut unsettled = Vec::new();
-        for lane in self.lanes() {
-            let mut accumulator = lane.accumulator();
+        let mut incomplete = Vec::new();
+        for writer in self.writers() {
+            let mut accumulator = writer.accumulator();
             accumulator.seal();
-            unsettled.extend(accumulator.unsettled());
+            incomplete.extend(accumulator.incomplete());
             drop(accumulator);
-            lane.wake();
+            writer.wake();
         }
-        for batch in unsettled {
+        for batch in incomplete {
             // Waiting sequentially is enough, since the slowest batch determines the total time.
             let _ = Delivery::new(batch, 0).await;
         }
@@ -224,8 +225,8 @@ impl Producer {
         }
     }
 
-    fn lanes(&self) -> Vec<Arc<lane::LaneShared>> {
-        self.inner.lanes()
+    fn writers(&self) -> Vec<Arc<writer::WriterShared>> {
+        self.inner.writers()
     }
 
     async fn topic(&self, name: &Arc<str>) -> Result<Arc<Topic>, Error> {
@@ -248,7 +249,10 @@ impl Producer {
     }
 
     /// Reserves buffer space for a record, waiting while the buffer is full.
-    async fn room(&self, bytes: usize) -> Result<tokio::sync::SemaphorePermit<'_>, Error> {
+    async fn reserve_buffer(
+        &self,
+        bytes: usize,
+    ) -> Result<tokio::sync::SemaphorePermit<'_>, Error> {
         let core = &self.inner.core;
         let max = core.options.buffer_bytes_max;
         if bytes > max {
@@ -258,13 +262,13 @@ impl Producer {
             )));
         }
         let bytes = u32::try_from(bytes).expect("the buffer is at most 1 GiB");
-        if let Ok(room) = core.buffer.try_acquire_many(bytes) {
-            return Ok(room);
+        if let Ok(permit) = core.buffer.try_acquire_many(bytes) {
+            return Ok(permit);
         }
         if core.options.linger_ms > LINGER_WHEN_FULL_MS {
-            for lane in self.lanes() {
-                if lane.accumulator().seal() {
-                    lane.wake();
+            for writer in self.writers() {
+                if writer.accumulator().seal() {
+                    writer.wake();
                 }
             }
         }
@@ -275,12 +279,12 @@ impl Producer {
 impl Inner {
     fn close(&self) {
         self.core.closing.store(true, Ordering::Release);
-        self.lanes().iter().for_each(|lane| lane.wake());
+        self.writers().iter().for_each(|writer| writer.wake());
     }
 
-    fn lanes(&self) -> Vec<Arc<lane::LaneShared>> {
+    fn writers(&self) -> Vec<Arc<writer::WriterShared>> {
         let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
-        topics.values().flat_map(|topic| topic.lanes()).collect()
+        topics.values().flat_map(|topic| topic.writers()).collect()
     }
 }
 

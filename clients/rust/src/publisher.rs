@@ -13,10 +13,10 @@ use tonic::{Response, Status, Streaming};
 use v1::exchanges_client::ExchangesClient;
 use v1::publish_response::Result as Published;
 
-use crate::link::{self, Call, Link};
 use crate::options::in_range;
+use crate::request_stream::{self, RequestStream, StreamingCall};
 use crate::security::Channel;
-use crate::sender::{bytes_of, reach};
+use crate::sender::{connect_any, message_bytes};
 use crate::{Client, Error};
 
 /// Options for a [`Publisher`].
@@ -50,15 +50,15 @@ impl PublisherOptions {
 }
 
 /// The `PublishStream` RPC.
-struct Publish;
+struct PublishCall;
 
-type Job = link::Job<Publish>;
+type Job = request_stream::Job<PublishCall>;
 
-impl Call for Publish {
+impl StreamingCall for PublishCall {
     type Request = v1::PublishRequest;
-    type Answer = v1::PublishStreamResponse;
+    type StreamResponse = v1::PublishStreamResponse;
     type Outcome = Vec<Published>;
-    type Share = OwnedSemaphorePermit;
+    type Permit = OwnedSemaphorePermit;
 
     async fn open(
         client: &Client,
@@ -72,12 +72,14 @@ impl Call for Publish {
         service.publish_stream(requests).await
     }
 
-    fn number(request: &mut v1::PublishRequest, correlation_id: u64) {
+    fn set_correlation_id(request: &mut v1::PublishRequest, correlation_id: u64) {
         request.correlation_id = correlation_id;
     }
 
-    fn read(answer: v1::PublishStreamResponse) -> (u64, Option<Result<Vec<Published>, Error>>) {
-        let v1::PublishStreamResponse { correlation_id, error, results } = answer;
+    fn parse_response(
+        response: v1::PublishStreamResponse,
+    ) -> (u64, Option<Result<Vec<Published>, Error>>) {
+        let v1::PublishStreamResponse { correlation_id, error, results } = response;
         (correlation_id, Some(error.map_or(Ok(results), |error| Err(error.into()))))
     }
 }
@@ -92,7 +94,7 @@ impl Call for Publish {
 pub struct Publisher {
     options: PublisherOptions,
     jobs: mpsc::Sender<Job>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 impl Client {
@@ -102,15 +104,15 @@ impl Client {
     /// Returns INVALID if an option is out of range.
     pub fn publisher(&self, mut options: PublisherOptions) -> Result<Publisher, Error> {
         options.validate()?;
-        let most = self.options().request_timeout_ms;
-        in_range("timeout_ms", options.timeout_ms.into(), 0, most)?;
+        let timeout_max = self.options().request_timeout_ms;
+        in_range("timeout_ms", options.timeout_ms.into(), 0, timeout_max)?;
         if options.timeout_ms == 0 {
-            options.timeout_ms = u32::try_from(most).unwrap_or(0);
+            options.timeout_ms = u32::try_from(timeout_max).unwrap_or(0);
         }
-        let (sender, jobs) = mpsc::channel(link::QUEUE_MAX);
+        let (sender, jobs) = mpsc::channel(request_stream::QUEUE_MAX);
         tokio::spawn(run(self.clone(), jobs));
-        let room = Arc::new(Semaphore::new(options.in_flight_bytes_max));
-        Ok(Publisher { options, jobs: sender, room })
+        let capacity = Arc::new(Semaphore::new(options.in_flight_bytes_max));
+        Ok(Publisher { options, jobs: sender, capacity })
     }
 }
 
@@ -129,29 +131,29 @@ impl Publisher {
     ) -> Result<Publishing, Error> {
         in_range("the number of messages", messages.len() as u64, 1, 1_000)?;
         let bytes = messages.iter().map(bytes_of_publication).sum::<usize>();
-        let share = bytes.min(self.options.in_flight_bytes_max);
-        let share = u32::try_from(share).expect("the limit is at most 1 GiB");
-        let room = Arc::clone(&self.room).acquire_many_owned(share).await;
-        let share = room.expect("the semaphore is never closed");
+        let size = bytes.min(self.options.in_flight_bytes_max);
+        let permit = u32::try_from(size).expect("the limit is at most 1 GiB");
+        let acquired = Arc::clone(&self.capacity).acquire_many_owned(permit).await;
+        let permit = acquired.expect("the semaphore is never closed");
         let (exchange, timeout_ms) = (exchange.to_owned(), self.options.timeout_ms);
         let request = v1::PublishRequest { exchange, messages, timeout_ms, correlation_id: 0 };
-        let (answer, answered) = oneshot::channel();
+        let (response_tx, response_rx) = oneshot::channel();
         // The send fails only during runtime shutdown, in which case nothing is published.
-        let _ = self.jobs.send(Job { request, answer, share }).await;
-        Ok(Publishing { answered })
+        let _ = self.jobs.send(Job { request, response_tx, permit }).await;
+        Ok(Publishing { response_rx })
     }
 }
 
 fn bytes_of_publication(publication: &v1::Publication) -> usize {
     let v1::Publication { routing_key, message, cc, bcc, mandatory: _ } = publication;
     let keys = cc.iter().chain(bcc).map(String::len);
-    routing_key.len() + keys.sum::<usize>() + message.as_ref().map_or(0, bytes_of)
+    routing_key.len() + keys.sum::<usize>() + message.as_ref().map_or(0, message_bytes)
 }
 
 /// A future that resolves to the results of [`Publisher::publish`].
 #[must_use = "await this future to find out whether the messages were stored"]
 pub struct Publishing {
-    answered: oneshot::Receiver<Result<Vec<Published>, Error>>,
+    response_rx: oneshot::Receiver<Result<Vec<Published>, Error>>,
 }
 
 impl std::fmt::Debug for Publishing {
@@ -166,9 +168,9 @@ impl Future for Publishing {
     type Output = Result<Vec<Published>, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let gone = || Error::new(v1::ErrorKind::Unknown, "publisher task has stopped");
-        let outcome = ready!(self.answered.poll_unpin(context));
-        Poll::Ready(outcome.unwrap_or_else(|_| Err(gone())))
+        let stopped = || Error::new(v1::ErrorKind::Unknown, "publisher task has stopped");
+        let outcome = ready!(self.response_rx.poll_unpin(context));
+        Poll::Ready(outcome.unwrap_or_else(|_| Err(stopped())))
     }
 }
 
@@ -176,26 +178,26 @@ impl Future for Publishing {
 async fn run(client: Client, mut jobs: mpsc::Receiver<Job>) {
     let mut next = jobs.recv().await;
     while let Some(first) = next {
-        let (address, channel) = match reach(&client, None).await {
-            Ok(reached) => reached,
+        let (address, channel) = match connect_any(&client, None).await {
+            Ok(connected) => connected,
             Err(error) => {
                 // Nothing was sent. Also fail the queued jobs, which waited for this connection.
-                let _ = first.answer.send(Err(error.clone()));
+                let _ = first.response_tx.send(Err(error.clone()));
                 while let Ok(job) = jobs.try_recv() {
-                    let _ = job.answer.send(Err(error.clone()));
+                    let _ = job.response_tx.send(Err(error.clone()));
                 }
                 next = jobs.recv().await;
                 continue;
             }
         };
-        let mut link = Link::<Publish>::new(&client, &address);
-        next = match link.serve(&client, channel, first, &mut jobs, || false).await {
+        let mut stream = RequestStream::<PublishCall>::new(&client, &address);
+        next = match stream.serve(&client, channel, first, &mut jobs, || false).await {
             Ok(next) => next,
             Err(error) => {
                 tracing::debug!(%address, %error, "publish stream failed");
                 client.pool().discard(&address);
                 client.cache().avoid(&address);
-                link.fail(&error);
+                stream.fail(&error);
                 jobs.recv().await
             }
         };

@@ -16,7 +16,7 @@ const CORRELATION_ID: [&str; 2] = ["kontiki.correlation-id", "correlation-id"];
 /// Reply timeout of a request that specifies none.
 const TIMEOUT_MS_DEFAULT: u32 = 30_000;
 /// Extra time beyond the reply timeout, so that the node can report the timeout itself.
-const SPARE: Duration = Duration::from_secs(2);
+const TIMEOUT_GRACE: Duration = Duration::from_secs(2);
 
 /// The reply to a request message.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -38,8 +38,8 @@ impl Response {
 
     /// Creates an error reply with the given reason.
     #[must_use]
-    pub fn failed(why: impl Into<String>) -> Self {
-        Self { error: Some(why.into()), ..Self::default() }
+    pub fn failed(reason: impl Into<String>) -> Self {
+        Self { error: Some(reason.into()), ..Self::default() }
     }
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct ReplyAddress {
 
 impl ReplyAddress {
     /// Reads the address from a message's headers. Returns `None` if the message expects no reply.
-    pub(crate) fn of(message: &v1::IncomingMessage) -> Option<Self> {
+    pub(crate) fn from_message(message: &v1::IncomingMessage) -> Option<Self> {
         let header = |names: [&str; 2]| {
             let named = |name| message.headers.iter().find(|header| header.name == name);
             let value = names.into_iter().find_map(named)?.value.as_ref()?;
@@ -86,7 +86,7 @@ impl Client {
         let bytes_max = self.options().message_bytes_max;
         let timeout_ms =
             if request.timeout_ms == 0 { TIMEOUT_MS_DEFAULT } else { request.timeout_ms };
-        let timeout = Duration::from_millis(timeout_ms.into()) + SPARE;
+        let timeout = Duration::from_millis(timeout_ms.into()) + TIMEOUT_GRACE;
         let queue = request.queue.clone();
         let send = |channel, request| async move {
             RequestsClient::new(channel)
@@ -129,13 +129,13 @@ impl Client {
         message: &v1::IncomingMessage,
         response: Response,
     ) -> Result<(), Error> {
-        let back = ReplyAddress::of(message).ok_or_else(|| {
+        let address = ReplyAddress::from_message(message).ok_or_else(|| {
             Error::invalid(
                 "message has no kontiki.reply-to or reply-to header: acknowledge it \
                             instead of replying",
             )
         })?;
-        self.reply(back.request(response)).await.map(|_| ())
+        self.reply(address.request(response)).await.map(|_| ())
     }
 }
 
@@ -153,18 +153,20 @@ mod tests {
     }
 
     #[test]
-    fn the_nodes_own_address_wins_and_a_plain_one_is_good_too() {
+    fn reserved_reply_header_takes_precedence_over_the_plain_one() {
         let plain = [("reply-to", "queue:answers"), ("correlation-id", "17")];
-        let back = ReplyAddress::of(&message(&plain)).expect("the message has a reply address");
-        let reply = back.request(Response::failed("no"));
+        let address =
+            ReplyAddress::from_message(&message(&plain)).expect("the message has a reply address");
+        let reply = address.request(Response::failed("no"));
         assert_eq!(
             (reply.reply_to.as_str(), reply.correlation_id.as_str()),
             ("queue:answers", "17")
         );
         assert_eq!(reply.error.as_deref(), Some("no"));
         let both = [plain[0], plain[1], ("kontiki.reply-to", "node:1:ab")];
-        let back = ReplyAddress::of(&message(&both)).expect("the message has a reply address");
-        assert_eq!(back.request(Response::new("x")).reply_to, "node:1:ab");
-        assert!(ReplyAddress::of(&message(&[("correlation-id", "17")])).is_none());
+        let address =
+            ReplyAddress::from_message(&message(&both)).expect("the message has a reply address");
+        assert_eq!(address.request(Response::new("x")).reply_to, "node:1:ab");
+        assert!(ReplyAddress::from_message(&message(&[("correlation-id", "17")])).is_none());
     }
 }

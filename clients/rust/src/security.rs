@@ -20,7 +20,7 @@ use crate::Error;
 use crate::connection::Connection;
 
 /// Time after which a token file is read again.
-const TOKEN_AGE: Duration = Duration::from_secs(10);
+const TOKEN_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// TLS settings and credentials for [`Client::secured`](crate::Client::secured). By default,
 /// connections are unencrypted and unauthenticated.
@@ -38,14 +38,14 @@ const TOKEN_AGE: Duration = Duration::from_secs(10);
 pub struct Security {
     tls: Option<ClientTlsConfig>,
     has_authority: bool,
-    proof: Proof,
+    credentials: Credentials,
 }
 
 /// The credentials that are sent with each call.
 #[derive(Clone, Default)]
-enum Proof {
+enum Credentials {
     #[default]
-    Nothing,
+    Anonymous,
     Header(http::HeaderValue),
     /// A bearer token in a file that another process may rotate.
     TokenFile(Arc<TokenFile>),
@@ -70,7 +70,7 @@ impl Security {
         Self { tls: Some(ClientTlsConfig::new()), ..Self::default() }
     }
 
-    fn change(mut self, change: impl FnOnce(ClientTlsConfig) -> ClientTlsConfig) -> Self {
+    fn map_tls(mut self, change: impl FnOnce(ClientTlsConfig) -> ClientTlsConfig) -> Self {
         self.tls = Some(change(self.tls.unwrap_or_default()));
         self
     }
@@ -79,7 +79,7 @@ impl Security {
     /// root certificates.
     #[must_use]
     pub fn authority(self, pem: impl AsRef<[u8]>) -> Self {
-        let changed = self.change(|tls| tls.ca_certificate(Certificate::from_pem(pem)));
+        let changed = self.map_tls(|tls| tls.ca_certificate(Certificate::from_pem(pem)));
         Self { has_authority: true, ..changed }
     }
 
@@ -94,7 +94,7 @@ impl Security {
     /// Sets the PEM-encoded client certificate and private key for mutual TLS.
     #[must_use]
     pub fn certificate(self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
-        self.change(|tls| tls.identity(Identity::from_pem(certificate, key)))
+        self.map_tls(|tls| tls.identity(Identity::from_pem(certificate, key)))
     }
 
     /// Like [`certificate`](Self::certificate), but reads the certificate and key from files.
@@ -113,14 +113,17 @@ impl Security {
     /// example when connecting through a tunnel.
     #[must_use]
     pub fn server_name(self, name: impl Into<String>) -> Self {
-        self.change(|tls| tls.domain_name(name))
+        self.map_tls(|tls| tls.domain_name(name))
     }
 
     /// Authenticates with a user name and password, or with an access key and its secret.
     #[must_use]
     pub fn password(self, user: &str, password: &str) -> Self {
-        let both = STANDARD.encode(format!("{user}:{password}"));
-        Self { proof: Proof::Header(header(&format!("Basic {both}"))), ..self }
+        let encoded = STANDARD.encode(format!("{user}:{password}"));
+        Self {
+            credentials: Credentials::Header(sensitive_header(&format!("Basic {encoded}"))),
+            ..self
+        }
     }
 
     /// Authenticates with a bearer token.
@@ -131,7 +134,7 @@ impl Security {
         let value = bearer(token).ok_or_else(|| {
             Error::invalid("invalid token: expected visible ASCII characters without spaces")
         })?;
-        Ok(Self { proof: Proof::Header(value), ..self })
+        Ok(Self { credentials: Credentials::Header(value), ..self })
     }
 
     /// Authenticates with a bearer token from a file. The token is cached for 10 seconds and then
@@ -142,7 +145,7 @@ impl Security {
     pub fn token_file(self, path: impl Into<PathBuf>) -> Result<Self, Error> {
         let file = TokenFile { path: path.into(), read: Mutex::default() };
         file.read()?;
-        Ok(Self { proof: Proof::TokenFile(Arc::new(file)), ..self })
+        Ok(Self { credentials: Credentials::TokenFile(Arc::new(file)), ..self })
     }
 
     /// Returns the endpoint of the node at `host:port`.
@@ -156,13 +159,17 @@ impl Security {
 
     /// Wraps a connection in a channel that adds the credentials to each call.
     pub(crate) fn channel(&self, connection: Arc<Connection>) -> Channel {
-        Channel { transport: connection.transport.clone(), connection, proof: self.proof.clone() }
+        Channel {
+            transport: connection.transport.clone(),
+            connection,
+            credentials: self.credentials.clone(),
+        }
     }
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    let said = |error| Error::invalid(format!("failed to read {}: {error}", path.display()));
-    std::fs::read(path).map(to_utf8).map_err(said)
+    let to_error = |error| Error::invalid(format!("failed to read {}: {error}", path.display()));
+    std::fs::read(path).map(to_utf8).map_err(to_error)
 }
 
 /// Converts text with a byte-order mark, as Windows tools write it, to UTF-8 without the mark.
@@ -180,7 +187,7 @@ fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
 }
 
 /// Returns a header value that is marked as sensitive, so that logs omit it.
-fn header(text: &str) -> http::HeaderValue {
+fn sensitive_header(text: &str) -> http::HeaderValue {
     let mut value = http::HeaderValue::from_str(text).expect("Base64 is ASCII");
     value.set_sensitive(true);
     value
@@ -188,15 +195,15 @@ fn header(text: &str) -> http::HeaderValue {
 
 fn bearer(token: &str) -> Option<http::HeaderValue> {
     let token = token.trim();
-    let fits = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
-    fits.then(|| header(&format!("Bearer {token}")))
+    let is_valid = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
+    is_valid.then(|| sensitive_header(&format!("Bearer {token}")))
 }
 
 impl TokenFile {
     fn read(&self) -> Result<http::HeaderValue, Error> {
-        let mut known = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((when, value)) = &*known
-            && when.elapsed() < TOKEN_AGE
+        let mut cached = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((read_at, value)) = &*cached
+            && read_at.elapsed() < TOKEN_CACHE_TTL
         {
             return Ok(value.clone());
         }
@@ -208,7 +215,7 @@ impl TokenFile {
                 format!("{} contains no valid token", self.path.display()),
             )
         })?;
-        *known = Some((Instant::now(), value.clone()));
+        *cached = Some((Instant::now(), value.clone()));
         Ok(value)
     }
 }
@@ -218,7 +225,7 @@ impl TokenFile {
 pub(crate) struct Channel {
     transport: tonic::transport::Channel,
     pub(crate) connection: Arc<Connection>,
-    proof: Proof,
+    credentials: Credentials,
 }
 
 impl fmt::Debug for Channel {
@@ -237,11 +244,11 @@ impl Service<http::Request<Body>> for Channel {
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let value = match &self.proof {
-            Proof::Nothing => None,
-            Proof::Header(value) => Some(value.clone()),
+        let value = match &self.credentials {
+            Credentials::Anonymous => None,
+            Credentials::Header(value) => Some(value.clone()),
             // If the file is unreadable, send no credentials; the node reports the error.
-            Proof::TokenFile(file) => file.read().ok(),
+            Credentials::TokenFile(file) => file.read().ok(),
         };
         if let Some(value) = value {
             request.headers_mut().insert(http::header::AUTHORIZATION, value);
@@ -264,9 +271,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_not_shown() {
+    fn debug_output_omits_secrets() {
         let security = Security::tls().password("ann", "correct horse");
-        let Proof::Header(value) = &security.proof else { panic!("expected a password header") };
+        let Credentials::Header(value) = &security.credentials else {
+            panic!("expected a password header")
+        };
         assert_eq!(value.as_bytes(), b"Basic YW5uOmNvcnJlY3QgaG9yc2U=");
         let shown = format!("{security:?} {value:?}");
         assert!(!shown.contains("correct") && !shown.contains("YW5u"), "{shown}");

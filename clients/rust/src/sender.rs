@@ -20,15 +20,15 @@ use v1::send_response::Result as Sent;
 
 use crate::backoff::Backoff;
 use crate::client::Repeat;
-use crate::link::{self, Call, Link};
 use crate::options::in_range;
+use crate::request_stream::{self, RequestStream, StreamingCall};
 use crate::security::Channel;
 use crate::{Client, Error};
 
 /// Maximum age of the cached leader of the queue.
-const LEADER_AGE: Duration = Duration::from_secs(10);
+const LEADER_AGE_MAX: Duration = Duration::from_secs(10);
 /// Approximate size of a message, excluding its body, key and headers.
-const MESSAGE_BYTES: usize = 64;
+const MESSAGE_OVERHEAD_BYTES: usize = 64;
 
 /// Options for a [`Sender`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,15 +69,15 @@ impl SenderOptions {
 }
 
 /// The `SendStream` RPC.
-struct Send;
+struct SendCall;
 
-type Job = link::Job<Send>;
+type Job = request_stream::Job<SendCall>;
 
-impl Call for Send {
+impl StreamingCall for SendCall {
     type Request = v1::SendRequest;
-    type Answer = v1::SendStreamResponse;
+    type StreamResponse = v1::SendStreamResponse;
     type Outcome = Vec<Sent>;
-    type Share = OwnedSemaphorePermit;
+    type Permit = OwnedSemaphorePermit;
 
     async fn open(
         client: &Client,
@@ -87,12 +87,12 @@ impl Call for Send {
         service(client, channel).send_stream(requests).await
     }
 
-    fn number(request: &mut v1::SendRequest, correlation_id: u64) {
+    fn set_correlation_id(request: &mut v1::SendRequest, correlation_id: u64) {
         request.correlation_id = correlation_id;
     }
 
-    fn read(answer: v1::SendStreamResponse) -> (u64, Option<Result<Vec<Sent>, Error>>) {
-        let v1::SendStreamResponse { correlation_id, error, results } = answer;
+    fn parse_response(response: v1::SendStreamResponse) -> (u64, Option<Result<Vec<Sent>, Error>>) {
+        let v1::SendStreamResponse { correlation_id, error, results } = response;
         (correlation_id, Some(error.map_or(Ok(results), |error| Err(error.into()))))
     }
 }
@@ -114,7 +114,7 @@ pub struct Sender {
     queue: Arc<str>,
     options: SenderOptions,
     jobs: mpsc::Sender<Job>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     /// The random prefix and the counter for generated deduplication ids.
     ids: Arc<(u64, AtomicU64)>,
 }
@@ -127,17 +127,17 @@ impl Client {
     /// UNAVAILABLE or UNKNOWN if no node responds.
     pub async fn sender(&self, queue: &str, options: SenderOptions) -> Result<Sender, Error> {
         options.validate()?;
-        let most = self.options().request_timeout_ms;
-        in_range("timeout_ms", options.timeout_ms.into(), 0, most)?;
+        let timeout_max = self.options().request_timeout_ms;
+        in_range("timeout_ms", options.timeout_ms.into(), 0, timeout_max)?;
         self.refresh(queue).await?;
         let queue: Arc<str> = queue.into();
-        let (sender, jobs) = mpsc::channel(link::QUEUE_MAX);
+        let (sender, jobs) = mpsc::channel(request_stream::QUEUE_MAX);
         tokio::spawn(run(self.clone(), Arc::clone(&queue), jobs));
         let nonce = RandomState::new().build_hasher().finish();
         Ok(Sender {
             client: self.clone(),
             queue,
-            room: Arc::new(Semaphore::new(options.in_flight_bytes_max)),
+            capacity: Arc::new(Semaphore::new(options.in_flight_bytes_max)),
             options,
             jobs: sender,
             ids: Arc::new((nonce, AtomicU64::new(0))),
@@ -155,20 +155,20 @@ impl Sender {
     /// Returns INVALID if `messages` is empty or has more than 1,000 entries.
     pub async fn send(&self, mut messages: Vec<v1::OutgoingMessage>) -> Result<Sending, Error> {
         in_range("the number of messages", messages.len() as u64, 1, 1_000)?;
-        let bytes = messages.iter().map(bytes_of).sum::<usize>();
-        let share = bytes.min(self.options.in_flight_bytes_max);
-        let share = u32::try_from(share).expect("the limit is at most 1 GiB");
-        let room = Arc::clone(&self.room).acquire_many_owned(share).await;
-        let share = room.expect("the semaphore is never closed");
-        let again = self.options.deduplicate.then(|| {
-            messages.iter_mut().for_each(|message| self.identify(message));
+        let bytes = messages.iter().map(message_bytes).sum::<usize>();
+        let size = bytes.min(self.options.in_flight_bytes_max);
+        let permit = u32::try_from(size).expect("the limit is at most 1 GiB");
+        let acquired = Arc::clone(&self.capacity).acquire_many_owned(permit).await;
+        let permit = acquired.expect("the semaphore is never closed");
+        let retry_request = self.options.deduplicate.then(|| {
+            messages.iter_mut().for_each(|message| self.assign_id(message));
             (self.client.clone(), self.request(messages.clone()))
         });
-        let (answer, answered) = oneshot::channel();
+        let (response_tx, response_rx) = oneshot::channel();
         let request = self.request(messages);
         // The send fails only during runtime shutdown, in which case nothing is sent.
-        let _ = self.jobs.send(Job { request, answer, share }).await;
-        Ok(Sending { answered, again, repeated: None })
+        let _ = self.jobs.send(Job { request, response_tx, permit }).await;
+        Ok(Sending { response_rx, retry_request, retry: None })
     }
 
     fn request(&self, messages: Vec<v1::OutgoingMessage>) -> v1::SendRequest {
@@ -180,7 +180,7 @@ impl Sender {
         v1::SendRequest { queue, messages, timeout_ms, correlation_id: 0 }
     }
 
-    fn identify(&self, message: &mut v1::OutgoingMessage) {
+    fn assign_id(&self, message: &mut v1::OutgoingMessage) {
         if message.deduplication_id.is_empty() {
             let number = self.ids.1.fetch_add(1, Ordering::Relaxed);
             message.deduplication_id = format!("{:016x}.{number}", self.ids.0);
@@ -189,20 +189,20 @@ impl Sender {
 }
 
 /// Returns the approximate size of a message in bytes.
-pub(crate) fn bytes_of(message: &v1::OutgoingMessage) -> usize {
+pub(crate) fn message_bytes(message: &v1::OutgoingMessage) -> usize {
     let headers = message.headers.iter();
     let headers = headers.map(|one| one.name.len() + one.value.as_ref().map_or(0, |it| it.len()));
     let key = message.key.as_ref().map_or(0, |key| key.len());
-    MESSAGE_BYTES + key + message.body.len() + headers.sum::<usize>()
+    MESSAGE_OVERHEAD_BYTES + key + message.body.len() + headers.sum::<usize>()
 }
 
 /// A future that resolves to the results of [`Sender::send`].
 #[must_use = "await this future to find out whether the messages were stored"]
 pub struct Sending {
-    answered: oneshot::Receiver<Result<Vec<Sent>, Error>>,
+    response_rx: oneshot::Receiver<Result<Vec<Sent>, Error>>,
     /// A copy of the request for retries, if deduplication is enabled.
-    again: Option<(Client, v1::SendRequest)>,
-    repeated: Option<BoxFuture<'static, Result<Vec<Sent>, Error>>>,
+    retry_request: Option<(Client, v1::SendRequest)>,
+    retry: Option<BoxFuture<'static, Result<Vec<Sent>, Error>>>,
 }
 
 impl std::fmt::Debug for Sending {
@@ -218,14 +218,15 @@ impl Future for Sending {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         loop {
-            if let Some(repeated) = &mut self.repeated {
-                return repeated.poll_unpin(context);
+            if let Some(retry) = &mut self.retry {
+                return retry.poll_unpin(context);
             }
-            let gone = || Error::new(v1::ErrorKind::Unknown, "sender task has stopped");
-            let outcome = ready!(self.answered.poll_unpin(context)).unwrap_or_else(|_| Err(gone()));
-            match (outcome, self.again.take()) {
+            let stopped = || Error::new(v1::ErrorKind::Unknown, "sender task has stopped");
+            let outcome =
+                ready!(self.response_rx.poll_unpin(context)).unwrap_or_else(|_| Err(stopped()));
+            match (outcome, self.retry_request.take()) {
                 (Err(error), Some((client, request))) if error.is_retriable() => {
-                    self.repeated = Some(repeat(client, request).boxed());
+                    self.retry = Some(resend(client, request).boxed());
                 }
                 (outcome, _) => return Poll::Ready(outcome),
             }
@@ -234,48 +235,49 @@ impl Future for Sending {
 }
 
 /// Resends a request whose messages have deduplication ids, for up to `retry_timeout_ms`.
-async fn repeat(client: Client, request: v1::SendRequest) -> Result<Vec<Sent>, Error> {
+async fn resend(client: Client, request: v1::SendRequest) -> Result<Vec<Sent>, Error> {
     let queue = request.queue.clone();
     let sent = client.call_near(&queue, Repeat::Always, request, |channel, request| {
         let mut service = service(&client, channel);
         async move { service.send(request).await }
     });
-    sent.await.map(|answer| answer.results)
+    sent.await.map(|response| response.results)
 }
 
 /// The sender's stream task. Runs until all clones are dropped and all requests have completed.
 async fn run(client: Client, queue: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
     let mut next = jobs.recv().await;
     while let Some(first) = next {
-        let (address, channel) = match reach(&client, Some(&*queue)).await {
-            Ok(reached) => reached,
+        let (address, channel) = match connect_any(&client, Some(&*queue)).await {
+            Ok(connected) => connected,
             Err(error) => {
                 // Nothing was sent. Also fail the queued jobs, which waited for this connection.
-                let _ = first.answer.send(Err(error.clone()));
+                let _ = first.response_tx.send(Err(error.clone()));
                 while let Ok(job) = jobs.try_recv() {
-                    let _ = job.answer.send(Err(error.clone()));
+                    let _ = job.response_tx.send(Err(error.clone()));
                 }
                 next = jobs.recv().await;
                 continue;
             }
         };
         let connection = Arc::clone(&channel.connection);
-        let elsewhere = || {
+        let should_switch = || {
             let cache = client.cache();
-            if cache.is_older(&queue, LEADER_AGE) {
+            if cache.is_older(&queue, LEADER_AGE_MAX) {
                 client.refresh_soon(&queue);
             }
-            connection.is_retired() || cache.near(&queue).is_some_and(|leader| leader != address)
+            connection.is_retired()
+                || cache.usable_leader(&queue).is_some_and(|leader| leader != address)
         };
-        let mut link = Link::<Send>::new(&client, &address);
-        next = match link.serve(&client, channel, first, &mut jobs, elsewhere).await {
+        let mut stream = RequestStream::<SendCall>::new(&client, &address);
+        next = match stream.serve(&client, channel, first, &mut jobs, should_switch).await {
             Ok(next) => next,
             Err(error) => {
                 tracing::debug!(%address, %error, "send stream failed");
                 client.pool().discard(&address);
                 client.cache().avoid(&address);
                 client.refresh_soon(&queue);
-                link.fail(&error);
+                stream.fail(&error);
                 jobs.recv().await
             }
         };
@@ -283,12 +285,12 @@ async fn run(client: Client, queue: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
 }
 
 /// Connects to the queue's leader, or else to another node, which forwards the requests.
-pub(crate) async fn reach(
+pub(crate) async fn connect_any(
     client: &Client,
     queue: Option<&str>,
 ) -> Result<(Arc<str>, Channel), Error> {
     let options = client.options();
-    let end = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
+    let deadline = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
     let mut backoff = Backoff::new(options);
     loop {
         let mut last = None;
@@ -302,10 +304,10 @@ pub(crate) async fn reach(
             }
         }
         let last = last.expect("there is at least one bootstrap address");
-        let pause = backoff.next(last.retry_after_ms);
-        if Instant::now() + pause >= end {
+        let delay = backoff.next(last.retry_after_ms);
+        if Instant::now() + delay >= deadline {
             return Err(last);
         }
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(delay).await;
     }
 }

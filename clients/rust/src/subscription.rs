@@ -81,25 +81,25 @@ pub struct Published {
 pub struct Subscription {
     client: Client,
     options: SubscribeOptions,
-    open: Option<Open>,
+    stream: Option<OpenStream>,
     /// Whether a stream has been opened before.
-    begun: bool,
+    was_opened: bool,
     /// The next offset in each partition.
     positions: BTreeMap<(String, u32), u64>,
     /// Offsets acknowledged on the current stream. Only used by durable subscriptions.
     acknowledged: BTreeMap<(String, u32), u64>,
     unsent: BTreeMap<(String, u32), u64>,
     /// Acknowledged offsets of records from a failed stream, which may not have been committed.
-    owed: BTreeMap<(String, u32), u64>,
+    unconfirmed: BTreeMap<(String, u32), u64>,
     /// Credit that was consumed and not yet granted again.
-    used: u32,
+    credit_used: u32,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenStream {
     address: Arc<str>,
     requests: mpsc::Sender<v1::SubscribeRequest>,
-    answers: Streaming<v1::SubscribeResponse>,
+    responses: Streaming<v1::SubscribeResponse>,
 }
 
 impl Client {
@@ -118,13 +118,13 @@ impl Client {
         let mut subscription = Subscription {
             client: self.clone(),
             options,
-            open: None,
-            begun: false,
+            stream: None,
+            was_opened: false,
             positions: BTreeMap::new(),
             acknowledged: BTreeMap::new(),
             unsent: BTreeMap::new(),
-            owed: BTreeMap::new(),
-            used: 0,
+            unconfirmed: BTreeMap::new(),
+            credit_used: 0,
         };
         subscription.reopen().await?;
         Ok(subscription)
@@ -141,14 +141,14 @@ impl Subscription {
     /// it was deleted, and UNAVAILABLE if no node can resume it within `retry_timeout_ms`.
     pub async fn next(&mut self) -> Result<Published, Error> {
         loop {
-            if self.open.is_none() {
+            if self.stream.is_none() {
                 self.reopen().await?;
             }
-            self.send();
-            let Some(open) = &mut self.open else { continue };
-            let failure = match open.answers.message().await {
-                Ok(Some(answer)) => {
-                    if let Some(published) = self.take(answer) {
+            self.send_updates();
+            let Some(stream) = &mut self.stream else { continue };
+            let failure = match stream.responses.message().await {
+                Ok(Some(response)) => {
+                    if let Some(published) = self.handle_response(response) {
                         return Ok(published);
                     }
                     continue;
@@ -156,9 +156,9 @@ impl Subscription {
                 Ok(None) => {
                     Error::new(ErrorKind::Unavailable, "the node closed the subscription stream")
                 }
-                Err(status) => Error::from_status(&status, &open.address),
+                Err(status) => Error::from_status(&status, &stream.address),
             };
-            self.close_after(&failure);
+            self.handle_failure(&failure);
             if !failure.is_retriable() {
                 return Err(failure);
             }
@@ -175,17 +175,17 @@ impl Subscription {
         let key = (published.topic.clone(), published.partition);
         let offset = published.next_offset;
         let at = self.positions.get(&key);
-        if self.open.is_some() && at.is_none() {
+        if self.stream.is_some() && at.is_none() {
             // The topic was deleted.
             return;
         }
-        if self.open.is_none() || at.is_some_and(|at| offset > *at) {
-            let owed = self.owed.entry(key).or_default();
-            *owed = offset.max(*owed);
+        if self.stream.is_none() || at.is_some_and(|at| offset > *at) {
+            let unconfirmed = self.unconfirmed.entry(key).or_default();
+            *unconfirmed = offset.max(*unconfirmed);
             return;
         }
-        if self.owed.get(&key).is_some_and(|owed| *owed <= offset) {
-            self.owed.remove(&key);
+        if self.unconfirmed.get(&key).is_some_and(|unconfirmed| *unconfirmed <= offset) {
+            self.unconfirmed.remove(&key);
         }
         self.acknowledged.insert(key.clone(), offset);
         self.unsent.insert(key, offset);
@@ -197,12 +197,12 @@ impl Subscription {
     /// Returns an error if the node is unreachable, or if an earlier node failed before it
     /// committed an acknowledgment. The affected records may be redelivered.
     pub async fn close(mut self) -> Result<(), Error> {
-        if self.open.is_none() && !self.owed.is_empty() {
+        if self.stream.is_none() && !self.unconfirmed.is_empty() {
             // Reopen the stream: its start positions show which offsets were committed.
             self.reopen().await?;
         }
-        let ended = self.end().await;
-        let Some(((topic, partition), offset)) = self.owed.pop_first() else { return ended };
+        let ended = self.close_stream().await;
+        let Some(((topic, partition), offset)) = self.unconfirmed.pop_first() else { return ended };
         let message = format!(
             "acknowledgment of records below offset {offset} of {topic}/{partition} was not \
              committed before the node failed: the records may be redelivered"
@@ -210,9 +210,9 @@ impl Subscription {
         ended.and(Err(Error::new(ErrorKind::Unknown, message)))
     }
 
-    async fn end(&mut self) -> Result<(), Error> {
+    async fn close_stream(&mut self) -> Result<(), Error> {
         let acknowledged = self.unsent_positions();
-        let Some(Open { address, requests, mut answers }) = self.open.take() else {
+        let Some(OpenStream { address, requests, mut responses }) = self.stream.take() else {
             return Ok(());
         };
         let timeout = Duration::from_millis(self.client.options().request_timeout_ms);
@@ -224,7 +224,7 @@ impl Subscription {
             }
             drop(requests);
             // The node closes its side of the stream after committing.
-            while answers.message().await?.is_some() {}
+            while responses.message().await?.is_some() {}
             Ok(())
         };
         match tokio::time::timeout(timeout, ended).await {
@@ -237,43 +237,47 @@ impl Subscription {
     }
 
     /// Updates the positions from a response and returns its records, if any.
-    fn take(&mut self, answer: v1::SubscribeResponse) -> Option<Published> {
-        let next_offset = answer.positions.first().map_or(0, |position| position.offset);
-        for position in answer.positions {
+    fn handle_response(&mut self, response: v1::SubscribeResponse) -> Option<Published> {
+        let next_offset = response.positions.first().map_or(0, |position| position.offset);
+        for position in response.positions {
             let key = (position.topic, position.partition);
-            let former = self.positions.get(&key);
-            if former.is_some_and(|former| position.offset < *former) {
+            let previous = self.positions.get(&key);
+            if previous.is_some_and(|previous| position.offset < *previous) {
                 // The position moved backward: the topic was recreated with the same name.
-                for acknowledged in [&mut self.acknowledged, &mut self.unsent, &mut self.owed] {
+                for acknowledged in
+                    [&mut self.acknowledged, &mut self.unsent, &mut self.unconfirmed]
+                {
                     acknowledged.remove(&key);
                 }
             }
             self.positions.insert(key, position.offset);
         }
-        if answer.records.is_empty() {
+        if response.records.is_empty() {
             return None;
         }
-        let count = u32::try_from(answer.records.len()).unwrap_or(u32::MAX);
-        self.used = self.used.saturating_add(count);
+        let count = u32::try_from(response.records.len()).unwrap_or(u32::MAX);
+        self.credit_used = self.credit_used.saturating_add(count);
         Some(Published {
-            topic: answer.topic,
-            partition: answer.partition,
-            records: answer.records.into_iter().map(consumed).collect(),
+            topic: response.topic,
+            partition: response.partition,
+            records: response.records.into_iter().map(to_consumed).collect(),
             next_offset,
         })
     }
 
     /// Sends new credit and pending acknowledgments without blocking.
-    fn send(&mut self) {
-        if self.used < self.options.credit.div_ceil(2) && self.unsent.is_empty() {
+    fn send_updates(&mut self) {
+        if self.credit_used < self.options.credit.div_ceil(2) && self.unsent.is_empty() {
             return;
         }
-        let Some(requests) = self.open.as_ref().map(|open| open.requests.clone()) else { return };
+        let Some(requests) = self.stream.as_ref().map(|stream| stream.requests.clone()) else {
+            return;
+        };
         // If the channel is full, a later call sends them.
-        let Ok(room) = requests.try_reserve() else { return };
+        let Ok(permit) = requests.try_reserve() else { return };
         let acknowledged = self.unsent_positions();
-        let credit = std::mem::take(&mut self.used);
-        room.send(v1::SubscribeRequest { credit, acknowledged, ..Default::default() });
+        let credit = std::mem::take(&mut self.credit_used);
+        permit.send(v1::SubscribeRequest { credit, acknowledged, ..Default::default() });
     }
 
     fn unsent_positions(&mut self) -> Vec<v1::SubscriptionPosition> {
@@ -284,20 +288,20 @@ impl Subscription {
         positions(std::mem::replace(&mut self.unsent, later))
     }
 
-    fn close_after(&mut self, failure: &Error) {
+    fn handle_failure(&mut self, failure: &Error) {
         if failure.is_retriable() {
             // The node may not have committed these acknowledgments.
             for (key, offset) in std::mem::take(&mut self.acknowledged) {
-                let owed = self.owed.entry(key).or_default();
-                *owed = offset.max(*owed);
+                let unconfirmed = self.unconfirmed.entry(key).or_default();
+                *unconfirmed = offset.max(*unconfirmed);
             }
             self.unsent.clear();
         }
-        if let Some(open) = self.open.take() {
-            tracing::debug!(address = %open.address, error = %failure, "subscription failed");
-            self.client.cache().avoid(&open.address);
+        if let Some(stream) = self.stream.take() {
+            tracing::debug!(address = %stream.address, error = %failure, "subscription failed");
+            self.client.cache().avoid(&stream.address);
             if failure.kind == ErrorKind::Unknown && failure.code == 0 {
-                self.client.pool().discard(&open.address);
+                self.client.pool().discard(&stream.address);
             }
         }
     }
@@ -305,7 +309,7 @@ impl Subscription {
     /// Opens the stream, trying the nodes in turn for up to `retry_timeout_ms`.
     async fn reopen(&mut self) -> Result<(), Error> {
         let options = self.client.options();
-        let end = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
+        let deadline = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
         let mut backoff = Backoff::new(options);
         loop {
             let mut last = None;
@@ -318,11 +322,11 @@ impl Subscription {
                     Err(failure) => failure,
                 };
                 // The subscription may still be attached to this consumer's failed stream.
-                let held = self.begun && failure.code == code::SUBSCRIPTION_ATTACHED;
-                if !failure.is_retriable() && !held {
+                let still_attached = self.was_opened && failure.code == code::SUBSCRIPTION_ATTACHED;
+                if !failure.is_retriable() && !still_attached {
                     return Err(failure);
                 }
-                if !held {
+                if !still_attached {
                     self.client.cache().avoid(&address);
                 }
                 tracing::debug!(%address, error = %failure, "failed to open subscription; \
@@ -330,11 +334,11 @@ impl Subscription {
                 last = Some(failure);
             }
             let last = last.expect("there is at least one bootstrap address");
-            let pause = backoff.next(last.retry_after_ms);
-            if Instant::now() + pause >= end {
+            let delay = backoff.next(last.retry_after_ms);
+            if Instant::now() + delay >= deadline {
                 return Err(last);
             }
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
         }
     }
 
@@ -345,44 +349,45 @@ impl Subscription {
         let channel = self.client.pool().get(address).await?;
         let (requests, received) = mpsc::channel(REQUESTS_MAX);
         let first = v1::SubscribeRequest {
-            subscribe: Some(self.wanted()),
+            subscribe: Some(self.subscription_request()),
             credit: self.options.credit,
             acknowledged: Vec::new(),
         };
         requests.try_send(first).expect("the channel is empty");
         let opened = async {
             let mut client = PubSubClient::new(channel).max_decoding_message_size(bytes_max);
-            let answers = client.subscribe(ReceiverStream::new(received)).await;
-            let failed = |status: tonic::Status| Error::from_status(&status, address);
-            let mut answers = answers.map_err(failed)?.into_inner();
+            let responses = client.subscribe(ReceiverStream::new(received)).await;
+            let to_error = |status: tonic::Status| Error::from_status(&status, address);
+            let mut responses = responses.map_err(to_error)?.into_inner();
             // The first response confirms the subscription and lists its start positions.
             let ended =
                 || Error::new(ErrorKind::Unavailable, "the node closed the subscription stream");
-            let first = answers.message().await.map_err(failed)?.ok_or_else(ended)?;
-            Ok::<_, Error>((answers, first))
+            let first = responses.message().await.map_err(to_error)?.ok_or_else(ended)?;
+            Ok::<_, Error>((responses, first))
         };
-        let late = |_| {
+        let timed_out = |_| {
             let message = format!("{address} did not respond within {} ms", timeout.as_millis());
             Error::new(ErrorKind::Unavailable, message)
         };
-        let (answers, first) = tokio::time::timeout(timeout, opened).await.map_err(late)??;
-        self.open = Some(Open { address: Arc::clone(address), requests, answers });
-        self.begun = true;
-        self.used = 0;
+        let (responses, first) =
+            tokio::time::timeout(timeout, opened).await.map_err(timed_out)??;
+        self.stream = Some(OpenStream { address: Arc::clone(address), requests, responses });
+        self.was_opened = true;
+        self.credit_used = 0;
         // The first response lists all partitions; any others belong to deleted topics.
         self.positions.clear();
-        self.take(first);
+        self.handle_response(first);
         let positions = &self.positions;
-        self.owed.retain(|key, offset| positions.get(key).is_some_and(|at| at < offset));
+        self.unconfirmed.retain(|key, offset| positions.get(key).is_some_and(|at| at < offset));
         Ok(())
     }
 
-    fn wanted(&self) -> v1::subscribe_request::Subscription {
+    fn subscription_request(&self) -> v1::subscribe_request::Subscription {
         let options = &self.options;
-        let is_new = !self.begun;
-        let go_on = !is_new && options.name.is_empty();
-        let known = if go_on { self.positions.clone() } else { BTreeMap::new() };
-        let from = match (is_new, go_on) {
+        let is_new = !self.was_opened;
+        let resume = !is_new && options.name.is_empty();
+        let known = if resume { self.positions.clone() } else { BTreeMap::new() };
+        let from = match (is_new, resume) {
             (true, _) => options.from,
             // Partitions without a saved position are new, so read them from the start.
             (false, true) => Some(At::Earliest(true)),
@@ -407,7 +412,7 @@ fn positions(known: BTreeMap<(String, u32), u64>) -> Vec<v1::SubscriptionPositio
     known.into_iter().map(position).collect()
 }
 
-fn consumed(record: v1::Record) -> ConsumedRecord {
+fn to_consumed(record: v1::Record) -> ConsumedRecord {
     let header =
         |header: v1::Header| Header { name: header.name.into_bytes().into(), value: header.value };
     ConsumedRecord {
@@ -425,7 +430,7 @@ mod tests {
     use crate::Options;
 
     #[tokio::test]
-    async fn what_a_node_that_broke_may_not_have_committed_is_not_said_to_be() {
+    async fn close_fails_if_acknowledgments_are_unconfirmed() {
         // Bound but not listening: connections are refused, and no other process can take the port.
         let refusing = tokio::net::TcpSocket::new_v4().unwrap();
         refusing.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -437,15 +442,15 @@ mod tests {
         let mut subscription = Subscription {
             client: Client::new(options).unwrap(),
             options: SubscribeOptions { name: "s".to_owned(), ..SubscribeOptions::default() },
-            open: None,
-            begun: true,
+            stream: None,
+            was_opened: true,
             positions: BTreeMap::new(),
             acknowledged: BTreeMap::from([(("t".to_owned(), 0), 7)]),
             unsent: BTreeMap::new(),
-            owed: BTreeMap::new(),
-            used: 0,
+            unconfirmed: BTreeMap::new(),
+            credit_used: 0,
         };
-        subscription.close_after(&Error::new(ErrorKind::Unavailable, "node failed"));
+        subscription.handle_failure(&Error::new(ErrorKind::Unavailable, "node failed"));
         assert!(subscription.close().await.is_err(), "no node is available to commit");
     }
 }

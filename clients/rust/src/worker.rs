@@ -6,8 +6,8 @@
 //! * `leases`: tracks when each lease expires
 
 mod leases;
+mod scheduler;
 mod settler;
-mod turns;
 
 use std::any::Any;
 use std::future::{self, Future};
@@ -22,8 +22,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::leases::Leases;
+use self::scheduler::Scheduler;
 use self::settler::Settler;
-use self::turns::Turns;
 use crate::error::code;
 use crate::requests::ReplyAddress;
 use crate::{Client, Error, Response};
@@ -107,11 +107,11 @@ impl Failure {
     }
 
     /// Truncates and sanitizes the fields so that a node accepts them.
-    fn fit(self) -> Self {
+    fn sanitize(self) -> Self {
         let Self { class, mut error } = self;
-        let fits = |one: char| one.is_ascii_alphanumeric() || "._-".contains(one);
+        let is_valid = |one: char| one.is_ascii_alphanumeric() || "._-".contains(one);
         let class = class.chars().take(CLASS_BYTES_MAX);
-        let class = class.map(|one| if fits(one) { one } else { '_' }).collect();
+        let class = class.map(|one| if is_valid(one) { one } else { '_' }).collect();
         if error.len() > ERROR_BYTES_MAX {
             let end = (0..=ERROR_BYTES_MAX).rev().find(|end| error.is_char_boundary(*end));
             error.truncate(end.unwrap_or(0));
@@ -122,12 +122,12 @@ impl Failure {
 
 /// The action that settles a message.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Settle {
+enum SettleAction {
     Acknowledge,
     Retry(Failure),
     Reject(Failure),
     /// Release a message that was never passed to the handler.
-    GiveBack,
+    Release,
 }
 
 /// Message counts of a worker run, returned by [`Client::work`].
@@ -149,21 +149,21 @@ pub struct WorkerSummary {
 /// Maximum number of messages that are settled or extended in one request.
 const VERDICTS_MAX: usize = 1_000;
 /// Maximum number of attempts to send a reply.
-const REPLY_TRIES: u32 = 3;
+const REPLY_ATTEMPTS_MAX: u32 = 3;
 /// Time to wait for an in-flight receive request when the worker stops.
-const LAST_RECEIVE: Duration = Duration::from_secs(1);
+const LAST_RECEIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A message's receipt and the action that settles it.
-struct Judged {
+struct Settlement {
     receipt: String,
-    settle: Settle,
+    action: SettleAction,
     replied: bool,
 }
 
-impl Judged {
+impl Settlement {
     /// Returns the settlement that releases an unprocessed message.
-    fn given_back(receipt: String) -> Self {
-        Self { receipt, settle: Settle::GiveBack, replied: false }
+    fn unprocessed(receipt: String) -> Self {
+        Self { receipt, action: SettleAction::Release, replied: false }
     }
 }
 
@@ -198,64 +198,64 @@ impl Client {
         W: Fn(v1::IncomingMessage) -> F,
     {
         options.validate()?;
-        let (verdicts, settled) = mpsc::channel(VERDICTS_MAX);
-        let (taken, news) = mpsc::channel(VERDICTS_MAX);
+        let (verdicts, verdict_rx) = mpsc::channel(VERDICTS_MAX);
+        let (leased, leased_rx) = mpsc::channel(VERDICTS_MAX);
         let leases = Leases::new(Duration::from_millis(options.lease_ms));
         let settler = Settler::new(self.admin(), queue, leases.clone());
-        let settler = tokio::spawn(settler.run(news, settled));
-        let (under_way, turns) = (JoinSet::new(), Turns::default());
-        let mut shift =
-            Shift { client: self, queue, options, leases, taken, verdicts, under_way, turns };
-        let mut receiving: Option<Receiving> = None;
+        let settler = tokio::spawn(settler.run(leased_rx, verdict_rx));
+        let (tasks, scheduler) = (JoinSet::new(), Scheduler::default());
+        let mut state =
+            Worker { client: self, queue, options, leases, leased, verdicts, tasks, scheduler };
+        let mut receiving: Option<ReceiveFuture> = None;
         let mut not_before = Instant::now();
         let done = loop {
-            shift.begin(&work);
-            shift.give_back().await;
+            state.start_ready(&work);
+            state.release_skipped().await;
             if *stop.borrow() {
                 break Ok(());
             }
-            let room = shift.turns.room(shift.options.concurrency);
-            let rested = Instant::now() >= not_before;
-            if receiving.is_none() && room > 0 && rested {
-                receiving = Some(self.receive_some(queue, room, &shift.options));
+            let capacity = state.scheduler.capacity(state.options.concurrency);
+            let may_receive = Instant::now() >= not_before;
+            if receiving.is_none() && capacity > 0 && may_receive {
+                receiving = Some(self.start_receive(queue, capacity, &state.options));
             }
             tokio::select! {
-                received = under_way_of(&mut receiving) => {
+                received = await_receive(&mut receiving) => {
                     receiving = None;
                     match received {
-                        Ok(received) => shift.take(received.messages).await,
+                        Ok(received) => state.accept(received.messages).await,
                         Err(error) if error.kind == v1::ErrorKind::NotFound => break Err(error),
                         Err(error) => {
                             tracing::warn!(
                                 %queue, %error, "receive failed; retrying"
                             );
-                            not_before = Instant::now() + shift.pause();
+                            not_before = Instant::now() + state.retry_delay();
                         }
                     }
                 }
-                Some(ended) = shift.under_way.join_next_with_id(), if !shift.under_way.is_empty() =>
+                Some(ended) = state.tasks.join_next_with_id(), if !state.tasks.is_empty() =>
                     match ended {
-                        Ok((task, goes_on)) => shift.turns.ended(task, goes_on),
+                        Ok((task, proceed)) => state.scheduler.on_finished(task, proceed),
                         // A destructor panicked after the handler had finished.
-                        Err(error) => shift.turns.ended(error.id(), false),
+                        Err(error) => state.scheduler.on_finished(error.id(), false),
                     },
-                () = tokio::time::sleep_until(not_before), if !rested => {}
+                () = tokio::time::sleep_until(not_before), if !may_receive => {}
                 () = stopped(&mut stop) => break Ok(()),
             }
         };
-        let Shift { taken, verdicts, mut under_way, turns, .. } = shift;
-        for receipt in all_left(turns, receiving).await {
-            let _ = verdicts.send(Judged::given_back(receipt)).await;
+        let Worker { leased, verdicts, mut tasks, scheduler, .. } = state;
+        for receipt in unstarted_receipts(scheduler, receiving).await {
+            let _ = verdicts.send(Settlement::unprocessed(receipt)).await;
         }
-        while under_way.join_next().await.is_some() {}
-        drop((taken, verdicts));
+        while tasks.join_next().await.is_some() {}
+        drop((leased, verdicts));
         let summary = settler.await.map_err(|error| {
             Error::new(v1::ErrorKind::Internal, format!("settler task failed: {error}"))
         })?;
         done.map(|()| summary)
     }
 
-    fn receive_some(&self, queue: &str, max: usize, options: &WorkerOptions) -> Receiving {
+    fn start_receive(&self, queue: &str, max: usize, options: &WorkerOptions) -> ReceiveFuture {
         let request = v1::ReceiveRequest {
             queue: queue.to_owned(),
             max_messages: u32::try_from(max).unwrap_or(u32::MAX).min(1_000),
@@ -272,7 +272,9 @@ impl Client {
     async fn is_fifo(&self, queue: &str) -> Option<bool> {
         let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
         match self.admin().describe_queue(request).await {
-            Ok(about) => Some(about.settings.get("fifo").is_some_and(|fifo| fifo == "true")),
+            Ok(description) => {
+                Some(description.settings.get("fifo").is_some_and(|fifo| fifo == "true"))
+            }
             Err(error) => {
                 tracing::debug!(%queue, %error, "failed to check whether the queue is FIFO");
                 None
@@ -282,107 +284,107 @@ impl Client {
 }
 
 /// The state of a running worker.
-struct Shift<'a> {
+struct Worker<'a> {
     client: &'a Client,
     queue: &'a str,
     options: WorkerOptions,
     leases: Leases,
     /// Passes the receipts of received messages to the settler, which extends their leases.
-    taken: mpsc::Sender<String>,
-    verdicts: mpsc::Sender<Judged>,
+    leased: mpsc::Sender<String>,
+    verdicts: mpsc::Sender<Settlement>,
     /// The running handlers. Each returns whether the next message of its group may start.
-    under_way: JoinSet<bool>,
-    turns: Turns,
+    tasks: JoinSet<bool>,
+    scheduler: Scheduler,
 }
 
-impl Shift<'_> {
-    fn pause(&self) -> Duration {
+impl Worker<'_> {
+    fn retry_delay(&self) -> Duration {
         Duration::from_millis(self.options.retry_ms)
     }
 
     /// Starts the handler for every message that is ready.
-    fn begin<F, W>(&mut self, work: &W)
+    fn start_ready<F, W>(&mut self, work: &W)
     where
         F: Future<Output = Verdict> + Send + 'static,
         W: Fn(v1::IncomingMessage) -> F,
     {
-        while let Some(message) = self.turns.next() {
-            if !self.leases.hold(&message.receipt) {
+        while let Some(message) = self.scheduler.next() {
+            if !self.leases.is_held(&message.receipt) {
                 let (queue, id) = (self.queue, &message.message_id);
                 tracing::debug!(%queue, id, "lease expired before processing started");
-                self.turns.lost(message);
+                self.scheduler.on_lease_expired(message);
                 continue;
             }
             let group = message.group.clone();
-            let case = Case {
+            let task = MessageTask {
                 client: self.client.clone(),
                 receipt: message.receipt.clone(),
-                back: ReplyAddress::of(&message),
-                pause: self.pause(),
+                reply_to: ReplyAddress::from_message(&message),
+                retry_delay: self.retry_delay(),
                 verdicts: self.verdicts.clone(),
             };
-            let begun = catch_unwind(AssertUnwindSafe(|| work(message)));
-            self.turns.begun(self.under_way.spawn(case.judge(begun)).id(), group);
+            let started = catch_unwind(AssertUnwindSafe(|| work(message)));
+            self.scheduler.on_started(self.tasks.spawn(task.run(started)).id(), group);
         }
     }
 
     /// Releases the messages that must be redelivered after an earlier message of their group.
-    async fn give_back(&mut self) {
-        for receipt in self.turns.given_back() {
-            let _ = self.verdicts.send(Judged::given_back(receipt)).await;
+    async fn release_skipped(&mut self) {
+        for receipt in self.scheduler.take_releases() {
+            let _ = self.verdicts.send(Settlement::unprocessed(receipt)).await;
         }
     }
 
     /// Tracks the leases of received messages and schedules the messages.
-    async fn take(&mut self, messages: Vec<v1::IncomingMessage>) {
+    async fn accept(&mut self, messages: Vec<v1::IncomingMessage>) {
         self.leases.renew(messages.iter().map(|one| &one.receipt), Instant::now());
         for message in &messages {
             // The send cannot fail: the settler outlives the worker loop.
-            let _ = self.taken.send(message.receipt.clone()).await;
+            let _ = self.leased.send(message.receipt.clone()).await;
         }
-        if messages.len() > 1 && !self.turns.knows_order() {
-            self.turns.note_order(self.client.is_fifo(self.queue).await);
+        if messages.len() > 1 && !self.scheduler.knows_order() {
+            self.scheduler.set_ordered(self.client.is_fifo(self.queue).await);
         }
-        self.turns.came(messages);
+        self.scheduler.enqueue(messages);
     }
 }
 
 /// The context for processing one message.
-struct Case {
+struct MessageTask {
     client: Client,
     receipt: String,
     /// The reply address, if the message is a request.
-    back: Option<ReplyAddress>,
-    pause: Duration,
-    verdicts: mpsc::Sender<Judged>,
+    reply_to: Option<ReplyAddress>,
+    retry_delay: Duration,
+    verdicts: mpsc::Sender<Settlement>,
 }
 
-impl Case {
+impl MessageTask {
     /// Awaits the handler and passes its verdict to the settler. Returns whether the next message
     /// of the group may start.
-    async fn judge<F: Future<Output = Verdict>>(
+    async fn run<F: Future<Output = Verdict>>(
         self,
-        begun: Result<F, Box<dyn Any + Send>>,
+        started: Result<F, Box<dyn Any + Send>>,
     ) -> bool {
-        let Self { client, receipt, back, pause, verdicts } = self;
-        let (settle, replied) = match verdict(begun).await {
-            Verdict::Acknowledge => (Settle::Acknowledge, false),
-            Verdict::Retry => (Settle::Retry(Failure::default()), false),
-            Verdict::Reject => (Settle::Reject(Failure::default()), false),
-            Verdict::RetryBecause(failure) => (Settle::Retry(failure.fit()), false),
-            Verdict::RejectBecause(failure) => (Settle::Reject(failure.fit()), false),
-            Verdict::Reply(response) => hand_over(&client, back, response, pause).await,
+        let Self { client, receipt, reply_to, retry_delay, verdicts } = self;
+        let (action, replied) = match await_verdict(started).await {
+            Verdict::Acknowledge => (SettleAction::Acknowledge, false),
+            Verdict::Retry => (SettleAction::Retry(Failure::default()), false),
+            Verdict::Reject => (SettleAction::Reject(Failure::default()), false),
+            Verdict::RetryBecause(failure) => (SettleAction::Retry(failure.sanitize()), false),
+            Verdict::RejectBecause(failure) => (SettleAction::Reject(failure.sanitize()), false),
+            Verdict::Reply(response) => send_reply(&client, reply_to, response, retry_delay).await,
         };
-        let goes_on = match settle {
-            Settle::Acknowledge | Settle::Reject(_) => true,
-            Settle::Retry(_) | Settle::GiveBack => false,
+        let proceed = match action {
+            SettleAction::Acknowledge | SettleAction::Reject(_) => true,
+            SettleAction::Retry(_) | SettleAction::Release => false,
         };
-        let _ = verdicts.send(Judged { receipt, settle, replied }).await;
-        goes_on
+        let _ = verdicts.send(Settlement { receipt, action, replied }).await;
+        proceed
     }
 }
 
-type Receiving = BoxFuture<'static, Result<v1::ReceiveResponse, Error>>;
+type ReceiveFuture = BoxFuture<'static, Result<v1::ReceiveResponse, Error>>;
 
 async fn stopped(stop: &mut watch::Receiver<bool>) {
     // A dropped sender also stops the worker.
@@ -390,10 +392,10 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
 }
 
 /// Returns the receipts of all unstarted messages, including those of an in-flight receive.
-async fn all_left(turns: Turns, receiving: Option<Receiving>) -> Vec<String> {
-    let mut left = turns.all_waiting();
+async fn unstarted_receipts(scheduler: Scheduler, receiving: Option<ReceiveFuture>) -> Vec<String> {
+    let mut left = scheduler.into_unstarted();
     if let Some(receiving) = receiving
-        && let Ok(Ok(last)) = tokio::time::timeout(LAST_RECEIVE, receiving).await
+        && let Ok(Ok(last)) = tokio::time::timeout(LAST_RECEIVE_TIMEOUT, receiving).await
     {
         left.extend(last.messages.into_iter().map(|one| one.receipt));
     }
@@ -401,7 +403,9 @@ async fn all_left(turns: Turns, receiving: Option<Receiving>) -> Vec<String> {
 }
 
 /// Awaits the in-flight receive request. Never completes if there is none.
-async fn under_way_of(receiving: &mut Option<Receiving>) -> Result<v1::ReceiveResponse, Error> {
+async fn await_receive(
+    receiving: &mut Option<ReceiveFuture>,
+) -> Result<v1::ReceiveResponse, Error> {
     match receiving {
         Some(receiving) => receiving.await,
         None => future::pending().await,
@@ -409,12 +413,14 @@ async fn under_way_of(receiving: &mut Option<Receiving>) -> Result<v1::ReceiveRe
 }
 
 /// Awaits the handler's verdict, and converts a panic to a retry.
-async fn verdict<F: Future<Output = Verdict>>(begun: Result<F, Box<dyn Any + Send>>) -> Verdict {
-    let said = match begun {
-        Ok(working) => AssertUnwindSafe(working).catch_unwind().await,
+async fn await_verdict<F: Future<Output = Verdict>>(
+    started: Result<F, Box<dyn Any + Send>>,
+) -> Verdict {
+    let result = match started {
+        Ok(handler) => AssertUnwindSafe(handler).catch_unwind().await,
         Err(panic) => Err(panic),
     };
-    said.unwrap_or_else(|panic| {
+    result.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
         let text = text.unwrap_or("no panic message");
@@ -424,36 +430,36 @@ async fn verdict<F: Future<Output = Verdict>>(begun: Result<F, Box<dyn Any + Sen
 }
 
 /// Sends a reply. Returns the action that settles the message, and whether the reply was delivered.
-async fn hand_over(
+async fn send_reply(
     client: &Client,
-    back: Option<ReplyAddress>,
+    reply_to: Option<ReplyAddress>,
     response: Response,
-    pause: Duration,
-) -> (Settle, bool) {
-    let Some(back) = back else {
+    retry_delay: Duration,
+) -> (SettleAction, bool) {
+    let Some(reply_to) = reply_to else {
         tracing::warn!("message has no reply address; acknowledging without a reply");
-        return (Settle::Acknowledge, false);
+        return (SettleAction::Acknowledge, false);
     };
-    let mut tries = 0;
+    let mut attempts = 0;
     loop {
-        tries += 1;
-        match client.reply(back.request(response.clone())).await {
-            Ok(_) => return (Settle::Acknowledge, true),
-            Err(error) if error.code == code::NOBODY_WAITS => {
+        attempts += 1;
+        match client.reply(reply_to.request(response.clone())).await {
+            Ok(_) => return (SettleAction::Acknowledge, true),
+            Err(error) if error.code == code::NO_WAITING_CALLER => {
                 // An earlier attempt may have delivered the reply.
-                return (Settle::Acknowledge, tries > 1);
+                return (SettleAction::Acknowledge, attempts > 1);
             }
             Err(error) if error.kind == v1::ErrorKind::Invalid => {
                 tracing::warn!(%error, "reply is invalid; rejecting the message");
-                return (Settle::Reject(Failure::new("reply", &error)), false);
+                return (SettleAction::Reject(Failure::new("reply", &error)), false);
             }
-            Err(error) if tries == REPLY_TRIES => {
+            Err(error) if attempts == REPLY_ATTEMPTS_MAX => {
                 tracing::warn!(%error, "failed to send reply; message will be redelivered");
-                return (Settle::Retry(Failure::new("reply", &error)), false);
+                return (SettleAction::Retry(Failure::new("reply", &error)), false);
             }
             Err(error) => {
                 tracing::debug!(%error, "failed to send reply; retrying");
-                tokio::time::sleep(pause).await;
+                tokio::time::sleep(retry_delay).await;
             }
         }
     }
@@ -461,12 +467,14 @@ async fn hand_over(
 
 impl WorkerOptions {
     fn validate(&self) -> Result<(), Error> {
-        let wrong = |message: &str| Err(Error::new(v1::ErrorKind::Invalid, message));
+        let invalid = |message: &str| Err(Error::new(v1::ErrorKind::Invalid, message));
         if self.concurrency == 0 {
-            return wrong("worker: concurrency is 0, expected at least 1");
+            return invalid("worker: concurrency is 0, expected at least 1");
         }
         if self.lease_ms < 1_000 {
-            return wrong("worker: lease_ms is less than 1000, too short to extend leases in time");
+            return invalid(
+                "worker: lease_ms is less than 1000, too short to extend leases in time",
+            );
         }
         Ok(())
     }
@@ -477,12 +485,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_long_is_cut_and_a_class_has_only_its_characters() {
-        let Failure { class, error } = Failure::new("a b/ü", "é".repeat(600)).fit();
+    fn failure_is_truncated_and_its_class_is_sanitized() {
+        let Failure { class, error } = Failure::new("a b/ü", "é".repeat(600)).sanitize();
         assert_eq!((class.as_str(), error.len(), error.chars().count()), ("a_b__", 1_024, 512));
-        let long = Failure::new("x".repeat(70), "é".repeat(512) + "x").fit();
+        let long = Failure::new("x".repeat(70), "é".repeat(512) + "x").sanitize();
         assert_eq!((long.class.len(), long.error.len()), (64, 1_024));
-        let fits = Failure::new("http.500", "no answer");
-        assert_eq!(fits.clone().fit(), fits);
+        let is_valid = Failure::new("http.500", "no answer");
+        assert_eq!(is_valid.clone().sanitize(), is_valid);
     }
 }

@@ -39,12 +39,12 @@ fn refusing_socket() -> TcpSocket {
 
 /// A connector whose connections are refused until `open` is set.
 #[derive(Debug)]
-struct Closed {
+struct GatedConnector {
     open: AtomicBool,
     refusing: TcpSocket,
 }
 
-impl Connect for Closed {
+impl Connect for GatedConnector {
     fn connect(&self, endpoint: Endpoint) -> Connecting {
         let open = self.open.load(Ordering::SeqCst);
         let refusing = format!("http://{}", self.refusing.local_addr().unwrap());
@@ -54,22 +54,23 @@ impl Connect for Closed {
 }
 
 #[tokio::test]
-async fn that_nobody_answers_is_said_while_the_call_is_tried() {
+async fn an_outage_is_reported_while_the_call_is_retried() {
     let cluster = Cluster::start().await;
-    let closed = Arc::new(Closed { open: AtomicBool::new(false), refusing: refusing_socket() });
+    let connector =
+        Arc::new(GatedConnector { open: AtomicBool::new(false), refusing: refusing_socket() });
     let options = Options { bootstrap: cluster.bootstrap(), ..Options::default() };
-    let client = Client::with_connect(options, closed.clone()).unwrap();
+    let client = Client::with_connect(options, connector.clone()).unwrap();
     let mut trouble = client.trouble();
-    let asking = tokio::spawn({
+    let call = tokio::spawn({
         let client = client.clone();
         async move { client.metadata(&["t"]).await }
     });
-    let said = trouble.wait_for(Option::is_some).await.unwrap().clone().unwrap();
-    assert_eq!(said.kind, ErrorKind::Unavailable);
-    assert!(said.message.contains("is unreachable"), "{said}");
-    assert!(!asking.is_finished(), "the call is still being retried");
-    closed.open.store(true, Ordering::SeqCst);
-    asking.await.unwrap().unwrap();
+    let error = trouble.wait_for(Option::is_some).await.unwrap().clone().unwrap();
+    assert_eq!(error.kind, ErrorKind::Unavailable);
+    assert!(error.message.contains("is unreachable"), "{error}");
+    assert!(!call.is_finished(), "the call is still being retried");
+    connector.open.store(true, Ordering::SeqCst);
+    call.await.unwrap().unwrap();
     assert!(trouble.wait_for(Option::is_none).await.unwrap().is_none());
 }
 
@@ -107,64 +108,64 @@ async fn all_stored_once(faults: &[Fault], count: usize) -> Cluster {
     let offsets: Vec<u64> = outcomes.into_iter().map(Result::unwrap).collect();
     assert_eq!(offsets, (0..count as u64).collect::<Vec<_>>());
     producer.close().await.unwrap();
-    let world = cluster.world.lock().unwrap();
-    assert_eq!(world.values(), (0..count).map(value).collect::<Vec<_>>());
-    assert!(world.script.is_empty(), "not every fault was injected");
-    drop(world);
+    let state = cluster.state.lock().unwrap();
+    assert_eq!(state.values(), (0..count).map(value).collect::<Vec<_>>());
+    assert!(state.script.is_empty(), "not every fault was injected");
+    drop(state);
     cluster
 }
 
 #[tokio::test]
-async fn without_faults() {
+async fn records_are_stored_once_without_faults() {
     let cluster = all_stored_once(&[], 100).await;
-    let world = cluster.world.lock().unwrap();
-    assert_eq!((world.duplicates, world.forwarded, world.epoch), (0, 0, 0));
+    let state = cluster.state.lock().unwrap();
+    assert_eq!((state.duplicates, state.forwarded, state.epoch), (0, 0, 0));
 }
 
 #[tokio::test]
-async fn a_stream_that_breaks_after_the_batch_was_stored() {
+async fn a_batch_is_deduplicated_if_the_stream_breaks_after_storing() {
     let cluster = all_stored_once(&[Fault::None, Fault::BreakAfterStoring], 30).await;
-    let world = cluster.world.lock().unwrap();
-    assert!(world.duplicates > 0, "the batch was resent and deduplicated");
-    assert_eq!(world.epoch, 0, "no batch failed permanently");
+    let state = cluster.state.lock().unwrap();
+    assert!(state.duplicates > 0, "the batch was resent and deduplicated");
+    assert_eq!(state.epoch, 0, "no batch failed permanently");
 }
 
 #[tokio::test]
-async fn a_stream_that_breaks_again_and_again() {
+async fn records_are_stored_once_despite_repeated_stream_failures() {
     use Fault::{BreakAfterStoring, BreakBefore, None};
     let faults = [BreakBefore, BreakAfterStoring, None, None, None, BreakAfterStoring, BreakBefore];
     all_stored_once(&faults, 40).await;
 }
 
 #[tokio::test]
-async fn a_leader_that_moves_with_and_without_a_hint() {
+async fn the_producer_follows_leader_changes_with_and_without_a_hint() {
     use Fault::{LeaderMoves, LeaderMovesSilently, None};
     let faults = [None, LeaderMoves, None, None, LeaderMovesSilently, None, LeaderMoves];
     all_stored_once(&faults, 40).await;
 }
 
 #[tokio::test]
-async fn a_leader_that_hangs_while_another_one_takes_over() {
+async fn the_producer_fails_over_from_a_hung_leader() {
     let cluster = all_stored_once(&[Fault::None, Fault::Hang], 20).await;
-    assert_eq!(cluster.world.lock().unwrap().epoch, 0, "no batch failed permanently");
+    assert_eq!(cluster.state.lock().unwrap().epoch, 0, "no batch failed permanently");
 }
 
 #[tokio::test]
-async fn limits_that_are_reached_and_a_quorum_that_is_missing() {
+async fn transient_errors_are_retried() {
     let faults = [
-        Fault::Refuse(ErrorKind::Throttled, 1020),
+        Fault::Reject(ErrorKind::Throttled, 1020),
         Fault::None,
-        Fault::Refuse(ErrorKind::Unavailable, 1031),
-        Fault::Refuse(ErrorKind::Unknown, 1040),
-        Fault::Refuse(ErrorKind::Conflict, 108),
+        Fault::Reject(ErrorKind::Unavailable, 1031),
+        Fault::Reject(ErrorKind::Unknown, 1040),
+        Fault::Reject(ErrorKind::Conflict, 108),
     ];
     all_stored_once(&faults, 40).await;
 }
 
 #[tokio::test]
-async fn a_refused_batch_fails_alone_and_begins_a_new_epoch() {
+async fn a_rejected_batch_fails_alone_and_starts_a_new_epoch() {
     let cluster = Cluster::start().await;
-    cluster.script(&[Fault::None, Fault::Refuse(ErrorKind::Invalid, 103)]);
+    cluster.script(&[Fault::None, Fault::Reject(ErrorKind::Invalid, 103)]);
     let producer = client(&cluster).producer(options()).await.unwrap();
     let outcomes = outcomes(send(&producer, 0..20).await).await;
     let error = outcomes[1].as_ref().unwrap_err();
@@ -174,13 +175,13 @@ async fn a_refused_batch_fails_alone_and_begins_a_new_epoch() {
     assert_eq!(stored, 19, "{outcomes:?}");
     assert_eq!(producer.identity().await, Some((7, 1)));
     let expected: Vec<String> = (0..20).filter(|number| *number != 1).map(value).collect();
-    assert_eq!(cluster.world.lock().unwrap().values(), expected);
+    assert_eq!(cluster.state.lock().unwrap().values(), expected);
 }
 
 #[tokio::test]
 async fn a_fenced_producer_stops() {
     let cluster = Cluster::start().await;
-    cluster.script(&[Fault::None, Fault::Refuse(ErrorKind::Fenced, 105)]);
+    cluster.script(&[Fault::None, Fault::Reject(ErrorKind::Fenced, 105)]);
     let producer = client(&cluster).producer(options()).await.unwrap();
     send(&producer, 0..1).await.pop().unwrap().await.unwrap();
     let error = send(&producer, 1..2).await.pop().unwrap().await.unwrap_err();
@@ -190,41 +191,41 @@ async fn a_fenced_producer_stops() {
 }
 
 #[tokio::test]
-async fn what_cant_be_delivered_is_given_up_and_says_what_is_known() {
+async fn the_delivery_timeout_reports_whether_the_record_may_be_stored() {
     let cluster = Cluster::start().await;
-    let refusals = vec![Fault::Refuse(ErrorKind::Unavailable, 1031); 1_000_000];
-    cluster.script(&refusals);
+    let rejections = vec![Fault::Reject(ErrorKind::Unavailable, 1031); 1_000_000];
+    cluster.script(&rejections);
     // The timeout also covers connecting, and the last record has to be stored within it.
-    let impatient = ProducerOptions { delivery_timeout_ms: 5_000, ..options() };
-    let producer = client(&cluster).producer(impatient).await.unwrap();
+    let short_timeout = ProducerOptions { delivery_timeout_ms: 5_000, ..options() };
+    let producer = client(&cluster).producer(short_timeout).await.unwrap();
     let error = send(&producer, 0..1).await.pop().unwrap().await.unwrap_err();
     assert_eq!((error.kind, error.code), (ErrorKind::Unavailable, 1031));
     assert!(error.surely_not_done());
-    cluster.world.lock().unwrap().script.clear();
+    cluster.state.lock().unwrap().script.clear();
     cluster.script(&[Fault::BreakAfterStoring]);
-    cluster.script(&refusals);
+    cluster.script(&rejections);
     let error = send(&producer, 1..2).await.pop().unwrap().await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::Unknown);
     assert!(!error.surely_not_done());
-    cluster.world.lock().unwrap().script.clear();
+    cluster.state.lock().unwrap().script.clear();
     send(&producer, 2..3).await.pop().unwrap().await.unwrap();
-    assert_eq!(cluster.world.lock().unwrap().values(), [value(1), value(2)]);
+    assert_eq!(cluster.state.lock().unwrap().values(), [value(1), value(2)]);
 }
 
 #[tokio::test]
-async fn without_idempotence_an_unknown_outcome_is_told() {
+async fn without_idempotence_an_unknown_outcome_is_reported() {
     let cluster = Cluster::start().await;
     cluster.script(&[Fault::None, Fault::BreakAfterStoring]);
-    let careless = ProducerOptions { idempotent: false, in_flight_max: 1, ..options() };
-    let producer = client(&cluster).producer(careless).await.unwrap();
+    let non_idempotent = ProducerOptions { idempotent: false, in_flight_max: 1, ..options() };
+    let producer = client(&cluster).producer(non_idempotent).await.unwrap();
     let outcomes = outcomes(send(&producer, 0..10).await).await;
     assert_eq!(outcomes[1].as_ref().unwrap_err().kind, ErrorKind::Unknown);
     assert_eq!(outcomes.iter().filter(|outcome| outcome.is_ok()).count(), 9);
-    assert_eq!(cluster.world.lock().unwrap().values().len(), 10);
+    assert_eq!(cluster.state.lock().unwrap().values().len(), 10);
 }
 
 #[tokio::test]
-async fn a_small_buffer_makes_senders_wait_and_a_large_record_is_refused() {
+async fn a_full_buffer_blocks_send_and_invalid_records_are_rejected() {
     let cluster = Cluster::start().await;
     let small = ProducerOptions { buffer_bytes_max: 64 << 10, ..options() };
     let producer = client(&cluster).producer(small).await.unwrap();
@@ -233,17 +234,17 @@ async fn a_small_buffer_makes_senders_wait_and_a_large_record_is_refused() {
     assert!(outcomes.iter().all(Result::is_ok));
     let large = producer.send(NewRecord::new("t", vec![0; 65 << 10])).await.unwrap_err();
     assert!(large.message.contains("buffer_bytes_max"), "{large}");
-    let nowhere = producer.send(NewRecord::new("nowhere", "x")).await.unwrap_err();
-    assert_eq!((nowhere.kind, nowhere.code), (ErrorKind::NotFound, 1010));
-    let beyond = producer.send(NewRecord::new("t", "x").partition(9)).await.unwrap_err();
-    assert_eq!(beyond.kind, ErrorKind::NotFound);
+    let unknown_topic = producer.send(NewRecord::new("nowhere", "x")).await.unwrap_err();
+    assert_eq!((unknown_topic.kind, unknown_topic.code), (ErrorKind::NotFound, 1010));
+    let unknown_partition = producer.send(NewRecord::new("t", "x").partition(9)).await.unwrap_err();
+    assert_eq!(unknown_partition.kind, ErrorKind::NotFound);
     let clone = producer.clone();
     producer.close().await.unwrap();
     assert!(clone.send(NewRecord::new("t", "x")).await.is_err(), "the producer is closed");
 }
 
 #[tokio::test]
-async fn a_dropped_producer_still_sends_what_it_was_given() {
+async fn a_dropped_producer_still_sends_buffered_records() {
     let cluster = Cluster::start().await;
     let mut changed = cluster.changed.subscribe();
     let lingering = ProducerOptions { linger_ms: 60_000, ..ProducerOptions::default() };
@@ -253,13 +254,13 @@ async fn a_dropped_producer_still_sends_what_it_was_given() {
     assert!(outcomes(deliveries).await.iter().all(Result::is_ok));
     assert!(changed.has_changed().unwrap());
     changed.mark_unchanged();
-    assert_eq!(cluster.world.lock().unwrap().log.len(), 1, "the records share one batch");
+    assert_eq!(cluster.state.lock().unwrap().log.len(), 1, "the records share one batch");
 }
 
 #[tokio::test]
 async fn a_consumer_reads_everything_once_while_streams_break() {
     let cluster = Cluster::start().await;
-    cluster.world.lock().unwrap().fetch_breaks.extend([2, 0, 1, 5]);
+    cluster.state.lock().unwrap().fetch_breaks.extend([2, 0, 1, 5]);
     let client = client(&cluster);
     let batched = ProducerOptions {
         compression: Compression::Lz4,
@@ -270,8 +271,8 @@ async fn a_consumer_reads_everything_once_while_streams_break() {
     let deliveries = send(&producer, 0..200).await;
     producer.flush().await.unwrap();
     assert!(outcomes(deliveries).await.iter().all(Result::is_ok));
-    let little = ConsumerOptions { credit_bytes: 1_024, ..ConsumerOptions::default() };
-    let mut consumer = client.consumer(little).unwrap();
+    let small_window = ConsumerOptions { credit_bytes: 1_024, ..ConsumerOptions::default() };
+    let mut consumer = client.consumer(small_window).unwrap();
     consumer.assign("t", 0, Position::Offset(5)).await.unwrap();
     let mut read = Vec::new();
     while read.len() < 195 {
@@ -294,12 +295,12 @@ async fn a_consumer_reads_everything_once_while_streams_break() {
 }
 
 #[tokio::test]
-async fn a_consumer_from_a_time_gets_the_records_that_arrive_during_the_search() {
+async fn a_timestamp_lookup_does_not_skip_concurrent_records() {
     let cluster = Cluster::start().await;
     let client = client(&cluster);
     let producer = client.producer(options()).await.unwrap();
     assert!(outcomes(send(&producer, 0..10).await).await.iter().all(Result::is_ok));
-    cluster.world.lock().unwrap().end_before_search = Some(4);
+    cluster.state.lock().unwrap().end_before_search = Some(4);
     let mut consumer = client.consumer(ConsumerOptions::default()).unwrap();
     consumer.assign("t", 0, Position::Timestamp(1)).await.unwrap();
     assert!(outcomes(send(&producer, 10..11).await).await[0].is_ok());
@@ -307,12 +308,12 @@ async fn a_consumer_from_a_time_gets_the_records_that_arrive_during_the_search()
 }
 
 #[tokio::test]
-async fn an_offset_that_is_not_there() {
+async fn an_out_of_range_offset_fails_or_resets() {
     let cluster = Cluster::start().await;
     let client = client(&cluster);
     let producer = client.producer(options()).await.unwrap();
     assert!(outcomes(send(&producer, 0..10).await).await.iter().all(Result::is_ok));
-    cluster.world.lock().unwrap().log_start = 4;
+    cluster.state.lock().unwrap().log_start = 4;
     let mut strict = client.consumer(ConsumerOptions::default()).unwrap();
     strict.assign("t", 0, Position::Offset(2)).await.unwrap();
     let error = strict.next().await.unwrap_err();
@@ -326,7 +327,7 @@ async fn an_offset_that_is_not_there() {
 }
 
 #[tokio::test]
-async fn nodes_that_cant_be_reached_are_said_to_be_unavailable() {
+async fn unreachable_nodes_are_reported_as_unavailable() {
     let refusing = refusing_socket();
     let address = refusing.local_addr().unwrap().to_string();
     let bootstrap = vec![address.clone()];
@@ -342,7 +343,7 @@ async fn nodes_that_cant_be_reached_are_said_to_be_unavailable() {
 async fn relay_before_first_node(cluster: &Cluster, node: usize) -> watch::Sender<Option<usize>> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let nodes = cluster.bootstrap();
-    cluster.world.lock().unwrap().addresses[0] = listener.local_addr().unwrap().to_string();
+    cluster.state.lock().unwrap().addresses[0] = listener.local_addr().unwrap().to_string();
     let (control, target) = watch::channel(Some(node));
     tokio::spawn(async move {
         while let Ok((mut near, _)) = listener.accept().await {
@@ -363,7 +364,7 @@ async fn relay_before_first_node(cluster: &Cluster, node: usize) -> watch::Sende
 }
 
 #[tokio::test]
-async fn a_call_leaves_a_silent_node_without_waiting_for_the_keepalive() {
+async fn a_call_leaves_an_unresponsive_node_without_waiting_for_the_keepalive() {
     let cluster = Cluster::start().await;
     let relay = relay_before_first_node(&cluster, 0).await;
     let options = Options {
@@ -384,9 +385,9 @@ async fn a_call_leaves_a_silent_node_without_waiting_for_the_keepalive() {
 async fn a_producer_redials_a_connection_that_leads_to_the_wrong_node() {
     let cluster = Cluster::start().await;
     let relay = relay_before_first_node(&cluster, 1).await;
-    let patient = ProducerOptions { delivery_timeout_ms: 30_000, ..options() };
-    let producer = client(&cluster).producer(patient).await.unwrap();
+    let long_timeout = ProducerOptions { delivery_timeout_ms: 30_000, ..options() };
+    let producer = client(&cluster).producer(long_timeout).await.unwrap();
     relay.send_replace(Some(0));
     assert_eq!(outcomes(send(&producer, 0..1).await).await, [Ok(0)]);
-    assert!(cluster.world.lock().unwrap().forwarded > 0, "no request reached the wrong node");
+    assert!(cluster.state.lock().unwrap().forwarded > 0, "no request reached the wrong node");
 }

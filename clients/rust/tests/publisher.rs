@@ -20,14 +20,14 @@ use v1::exchanges_server::{Exchanges, ExchangesServer};
 enum Fault {
     None,
     /// The request is rejected, and the stream stays open.
-    Refuse,
+    Reject,
     /// The messages are stored, and the stream breaks before the response.
     Break,
 }
 
 /// State shared by all fake nodes.
 #[derive(Default)]
-struct World {
+struct QueueState {
     script: VecDeque<Fault>,
     /// The exchange, routing key and body of each message, in arrival order.
     stored: Vec<(String, String, String)>,
@@ -36,14 +36,14 @@ struct World {
 
 #[derive(Clone)]
 struct Node {
-    world: Arc<Mutex<World>>,
+    state: Arc<Mutex<QueueState>>,
     /// While true, the node handles no requests.
-    held: watch::Receiver<bool>,
+    paused: watch::Receiver<bool>,
 }
 
 struct Cluster {
-    world: Arc<Mutex<World>>,
-    hold: watch::Sender<bool>,
+    state: Arc<Mutex<QueueState>>,
+    pause: watch::Sender<bool>,
     addresses: Vec<String>,
     servers: Vec<tokio::task::JoinHandle<()>>,
 }
@@ -51,20 +51,21 @@ struct Cluster {
 impl Cluster {
     /// Starts two nodes.
     async fn start(script: &[Fault]) -> Self {
-        let world = World { script: script.iter().copied().collect(), ..World::default() };
-        let world = Arc::new(Mutex::new(world));
-        let (hold, held) = watch::channel(false);
+        let state =
+            QueueState { script: script.iter().copied().collect(), ..QueueState::default() };
+        let state = Arc::new(Mutex::new(state));
+        let (pause, paused) = watch::channel(false);
         let (mut addresses, mut servers) = (Vec::new(), Vec::new());
         for _ in 0..2 {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             addresses.push(listener.local_addr().unwrap().to_string());
-            let node = Node { world: Arc::clone(&world), held: held.clone() };
+            let node = Node { state: Arc::clone(&state), paused: paused.clone() };
             let server = tonic::transport::Server::builder()
                 .add_service(ExchangesServer::new(node))
                 .serve_with_incoming(TcpListenerStream::new(listener));
             servers.push(tokio::spawn(async move { server.await.unwrap() }));
         }
-        Self { world, hold, addresses, servers }
+        Self { state, pause, addresses, servers }
     }
 
     fn publisher(&self, options: PublisherOptions) -> Publisher {
@@ -74,7 +75,7 @@ impl Cluster {
     }
 
     fn bodies(&self) -> Vec<String> {
-        self.world.lock().unwrap().stored.iter().map(|(_, _, body)| body.clone()).collect()
+        self.state.lock().unwrap().stored.iter().map(|(_, _, body)| body.clone()).collect()
     }
 }
 
@@ -84,7 +85,7 @@ impl Drop for Cluster {
     }
 }
 
-fn refusal() -> v1::Error {
+fn rejection() -> v1::Error {
     let kind = v1::ErrorKind::NotFound.into();
     v1::Error {
         kind,
@@ -95,59 +96,62 @@ fn refusal() -> v1::Error {
 }
 
 impl Node {
-    fn answer(&self, request: v1::PublishRequest) -> Result<v1::PublishStreamResponse, Status> {
-        let mut world = self.world.lock().unwrap();
-        let fault = world.script.pop_front().unwrap_or(Fault::None);
+    fn handle_publish(
+        &self,
+        request: v1::PublishRequest,
+    ) -> Result<v1::PublishStreamResponse, Status> {
+        let mut state = self.state.lock().unwrap();
+        let fault = state.script.pop_front().unwrap_or(Fault::None);
         let v1::PublishRequest { exchange, messages, correlation_id, timeout_ms } = request;
         assert!(timeout_ms > 0, "the client must set a timeout");
-        if fault == Fault::Refuse {
-            let error = Some(refusal());
+        if fault == Fault::Reject {
+            let error = Some(rejection());
             return Ok(v1::PublishStreamResponse { correlation_id, error, results: Vec::new() });
         }
         let results = messages.into_iter().map(|publication| {
             let body = publication.message.unwrap().body;
             let body = String::from_utf8(body.to_vec()).unwrap();
             let message_ids = vec![format!("1-{body}")];
-            world.stored.push((exchange.clone(), publication.routing_key, body));
+            state.stored.push((exchange.clone(), publication.routing_key, body));
             v1::publish_response::Result { error: None, queues: 1, message_ids }
         });
         let results = results.collect();
         match fault {
             Fault::Break => Err(Status::unavailable("the node was killed")),
-            Fault::None | Fault::Refuse => {
+            Fault::None | Fault::Reject => {
                 Ok(v1::PublishStreamResponse { correlation_id, error: None, results })
             }
         }
     }
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-type Answer<T> = Result<Response<T>, Status>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
-fn not_scripted<T>() -> Answer<T> {
+fn not_scripted<T>() -> RpcResult<T> {
     Err(Status::unimplemented("not part of this fake"))
 }
 
 #[tonic::async_trait]
 impl Exchanges for Node {
-    type PublishStreamStream = Answers<v1::PublishStreamResponse>;
+    type PublishStreamStream = ResponseStream<v1::PublishStreamResponse>;
 
     async fn publish_stream(
         &self,
         request: Request<Streaming<v1::PublishRequest>>,
-    ) -> Answer<Self::PublishStreamStream> {
-        self.world.lock().unwrap().streams += 1;
+    ) -> RpcResult<Self::PublishStreamStream> {
+        self.state.lock().unwrap().streams += 1;
         let mut requests = request.into_inner();
-        let (answers, out) = mpsc::channel(64);
+        let (responses, out) = mpsc::channel(64);
         let mut node = self.clone();
         tokio::spawn(async move {
             while let Ok(Some(request)) = requests.message().await {
-                if node.held.wait_for(|held| !held).await.is_err() {
+                if node.paused.wait_for(|paused| !paused).await.is_err() {
                     return;
                 }
-                let answer = node.answer(request);
-                let over = answer.is_err();
-                if answers.send(answer).await.is_err() || over {
+                let response = node.handle_publish(request);
+                let failed = response.is_err();
+                if responses.send(response).await.is_err() || failed {
                     return;
                 }
             }
@@ -155,50 +159,50 @@ impl Exchanges for Node {
         Ok(Response::new(Box::pin(ReceiverStream::new(out))))
     }
 
-    async fn publish(&self, _: Request<v1::PublishRequest>) -> Answer<v1::PublishResponse> {
+    async fn publish(&self, _: Request<v1::PublishRequest>) -> RpcResult<v1::PublishResponse> {
         not_scripted()
     }
 
     async fn create_exchange(
         &self,
         _: Request<v1::CreateExchangeRequest>,
-    ) -> Answer<v1::CreateExchangeResponse> {
+    ) -> RpcResult<v1::CreateExchangeResponse> {
         not_scripted()
     }
 
     async fn delete_exchange(
         &self,
         _: Request<v1::DeleteExchangeRequest>,
-    ) -> Answer<v1::DeleteExchangeResponse> {
+    ) -> RpcResult<v1::DeleteExchangeResponse> {
         not_scripted()
     }
 
     async fn list_exchanges(
         &self,
         _: Request<v1::ListExchangesRequest>,
-    ) -> Answer<v1::ListExchangesResponse> {
+    ) -> RpcResult<v1::ListExchangesResponse> {
         not_scripted()
     }
 
     async fn describe_exchange(
         &self,
         _: Request<v1::DescribeExchangeRequest>,
-    ) -> Answer<v1::DescribeExchangeResponse> {
+    ) -> RpcResult<v1::DescribeExchangeResponse> {
         not_scripted()
     }
 
-    async fn bind(&self, _: Request<v1::BindRequest>) -> Answer<v1::BindResponse> {
+    async fn bind(&self, _: Request<v1::BindRequest>) -> RpcResult<v1::BindResponse> {
         not_scripted()
     }
 
-    async fn unbind(&self, _: Request<v1::UnbindRequest>) -> Answer<v1::UnbindResponse> {
+    async fn unbind(&self, _: Request<v1::UnbindRequest>) -> RpcResult<v1::UnbindResponse> {
         not_scripted()
     }
 
     async fn list_bindings(
         &self,
         _: Request<v1::ListBindingsRequest>,
-    ) -> Answer<v1::ListBindingsResponse> {
+    ) -> RpcResult<v1::ListBindingsResponse> {
         not_scripted()
     }
 }
@@ -219,9 +223,9 @@ fn numbers(range: impl Iterator<Item = usize>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn calls_are_published_in_their_order_and_one_that_is_refused_fails_alone() {
+async fn requests_are_published_in_order_and_a_rejected_one_fails_alone() {
     let mut script = vec![Fault::None; 300];
-    script[150] = Fault::Refuse;
+    script[150] = Fault::Reject;
     let cluster = Cluster::start(&script).await;
     let publisher = cluster.publisher(PublisherOptions::default());
     let mut all = Vec::new();
@@ -236,27 +240,27 @@ async fn calls_are_published_in_their_order_and_one_that_is_refused_fails_alone(
         }
     }
     assert_eq!(cluster.bodies(), numbers((0..300).filter(|number| *number != 150)));
-    let world = cluster.world.lock().unwrap();
-    assert_eq!(world.streams, 1);
-    assert!(world.stored.iter().all(|(exchange, key, body)| {
+    let state = cluster.state.lock().unwrap();
+    assert_eq!(state.streams, 1);
+    assert!(state.stored.iter().all(|(exchange, key, body)| {
         let even = body.parse::<usize>().unwrap() % 2 == 0;
         (exchange == "even") == even && key == "k"
     }));
 }
 
 #[tokio::test]
-async fn after_a_stream_that_broke_it_is_unknown_and_the_next_calls_have_another_one() {
+async fn a_broken_stream_fails_in_flight_requests_and_is_reopened() {
     let cluster = Cluster::start(&[Fault::None, Fault::None, Fault::Break]).await;
     let publisher = cluster.publisher(PublisherOptions::default());
     for number in 0..2 {
         publish(&publisher, "x", number).await.await.unwrap();
     }
-    cluster.hold.send_replace(true);
+    cluster.pause.send_replace(true);
     let mut all = Vec::new();
     for number in 2..5 {
         all.push(publish(&publisher, "x", number).await);
     }
-    cluster.hold.send_replace(false);
+    cluster.pause.send_replace(false);
     let mut expected = numbers(0..3);
     for (number, one) in (2..).zip(all) {
         // Requests that were still unsent when the stream broke use the next stream.
@@ -270,13 +274,13 @@ async fn after_a_stream_that_broke_it_is_unknown_and_the_next_calls_have_another
     expected.push("5".to_owned());
     // No request was retried.
     assert_eq!(cluster.bodies(), expected);
-    assert_eq!(cluster.world.lock().unwrap().streams, 2);
+    assert_eq!(cluster.state.lock().unwrap().streams, 2);
 }
 
 #[tokio::test]
-async fn what_is_not_answered_is_bounded() {
+async fn in_flight_bytes_are_limited() {
     let cluster = Cluster::start(&[]).await;
-    cluster.hold.send_replace(true);
+    cluster.pause.send_replace(true);
     let options = PublisherOptions { in_flight_bytes_max: 64 << 10, ..Default::default() };
     let publisher = cluster.publisher(options);
     let large = || vec![publication("k", "x".repeat(30 << 10))];
@@ -285,7 +289,7 @@ async fn what_is_not_answered_is_bounded() {
     let third = publisher.publish("x", large());
     tokio::pin!(third);
     assert!(third.as_mut().now_or_never().is_none(), "the in-flight limit is reached");
-    cluster.hold.send_replace(false);
+    cluster.pause.send_replace(false);
     for one in [first, second] {
         one.await.unwrap();
     }
@@ -293,7 +297,7 @@ async fn what_is_not_answered_is_bounded() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_refused() {
+async fn invalid_requests_and_options_are_rejected() {
     let cluster = Cluster::start(&[]).await;
     let publisher = cluster.publisher(PublisherOptions::default());
     let error = publisher.publish("x", Vec::new()).await.unwrap_err();

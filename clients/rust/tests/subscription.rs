@@ -19,35 +19,35 @@ use v1::pub_sub_server::{PubSub, PubSubServer};
 /// The script of one stream: it reports its start positions, then delivers three records of `t`.
 #[derive(Debug, Clone)]
 struct Script {
-    begins: Vec<(&'static str, u64)>,
+    start_positions: Vec<(&'static str, u64)>,
     /// Whether the stream breaks on the first acknowledgment.
     breaks: bool,
 }
 
 #[derive(Debug, Default)]
-struct World {
+struct QueueState {
     scripts: VecDeque<Script>,
     /// The acknowledgments received on all streams, as `topic@offset`.
     acknowledged: Vec<String>,
 }
 
-struct Fake {
-    world: Arc<Mutex<World>>,
+struct FakeServer {
+    state: Arc<Mutex<QueueState>>,
     address: String,
     server: tokio::task::JoinHandle<()>,
 }
 
-impl Fake {
+impl FakeServer {
     async fn start(scripts: &[Script]) -> Self {
         let scripts = scripts.iter().cloned().collect();
-        let world = Arc::new(Mutex::new(World { scripts, ..World::default() }));
+        let state = Arc::new(Mutex::new(QueueState { scripts, ..QueueState::default() }));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let server = tonic::transport::Server::builder()
-            .add_service(PubSubServer::new(Node(Arc::clone(&world))))
+            .add_service(PubSubServer::new(Node(Arc::clone(&state))))
             .serve_with_incoming(TcpListenerStream::new(listener));
         let server = tokio::spawn(async move { server.await.unwrap() });
-        Self { world, address, server }
+        Self { state, address, server }
     }
 
     async fn subscribe(&self) -> Subscription {
@@ -61,19 +61,19 @@ impl Fake {
     }
 
     fn acknowledged(&self) -> Vec<String> {
-        self.world.lock().unwrap().acknowledged.clone()
+        self.state.lock().unwrap().acknowledged.clone()
     }
 }
 
-impl Drop for Fake {
+impl Drop for FakeServer {
     fn drop(&mut self) {
         self.server.abort();
     }
 }
 
-struct Node(Arc<Mutex<World>>);
+struct Node(Arc<Mutex<QueueState>>);
 
-type Answers = Pin<Box<dyn Stream<Item = Result<v1::SubscribeResponse, Status>> + Send>>;
+type ResponseStream = Pin<Box<dyn Stream<Item = Result<v1::SubscribeResponse, Status>> + Send>>;
 
 fn position(topic: &str, offset: u64) -> v1::SubscriptionPosition {
     v1::SubscriptionPosition { topic: topic.to_owned(), partition: 0, offset }
@@ -85,20 +85,23 @@ fn not_scripted<T>() -> Result<Response<T>, Status> {
 
 #[tonic::async_trait]
 impl PubSub for Node {
-    type SubscribeStream = Answers;
+    type SubscribeStream = ResponseStream;
 
     async fn subscribe(
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
         let mut requests = request.into_inner();
-        let (answers, out) = mpsc::channel(8);
-        let world = Arc::clone(&self.0);
-        let script = world.lock().unwrap().scripts.pop_front();
+        let (responses, out) = mpsc::channel(8);
+        let state = Arc::clone(&self.0);
+        let script = state.lock().unwrap().scripts.pop_front();
         let script = script.ok_or_else(|| Status::unavailable("no more scripted streams"))?;
-        let begins = script.begins.iter().map(|(topic, offset)| position(topic, *offset));
-        let begins = v1::SubscribeResponse { positions: begins.collect(), ..Default::default() };
-        let from = script.begins.iter().find(|(topic, _)| *topic == "t").map_or(0, |at| at.1);
+        let start_positions =
+            script.start_positions.iter().map(|(topic, offset)| position(topic, *offset));
+        let start_positions =
+            v1::SubscribeResponse { positions: start_positions.collect(), ..Default::default() };
+        let from =
+            script.start_positions.iter().find(|(topic, _)| *topic == "t").map_or(0, |at| at.1);
         let record = |offset| v1::Record { offset, ..Default::default() };
         let records = v1::SubscribeResponse {
             topic: "t".to_owned(),
@@ -107,15 +110,15 @@ impl PubSub for Node {
             ..Default::default()
         };
         tokio::spawn(async move {
-            for answer in [begins, records] {
-                let _ = answers.send(Ok(answer)).await;
+            for response in [start_positions, records] {
+                let _ = responses.send(Ok(response)).await;
             }
             while let Ok(Some(request)) = requests.message().await {
-                let known = request.acknowledged.iter();
-                let known = known.map(|at| format!("{}@{}", at.topic, at.offset));
-                world.lock().unwrap().acknowledged.extend(known);
+                let positions = request.acknowledged.iter();
+                let positions = positions.map(|at| format!("{}@{}", at.topic, at.offset));
+                state.lock().unwrap().acknowledged.extend(positions);
                 if script.breaks && !request.acknowledged.is_empty() {
-                    let _ = answers.send(Err(Status::unavailable("killed"))).await;
+                    let _ = responses.send(Err(Status::unavailable("killed"))).await;
                     return;
                 }
             }
@@ -146,23 +149,32 @@ impl PubSub for Node {
 }
 
 /// Returns a subscription whose stream broke after three records of `t` were acknowledged, and
-/// which has resumed at the positions `begins` and received three more.
-async fn broken(begins: &[(&'static str, u64)]) -> (Fake, Subscription) {
-    let first = Script { begins: vec![("gone", 5), ("t", 0)], breaks: true };
-    let fake = Fake::start(&[first, Script { begins: begins.to_vec(), breaks: false }]).await;
+/// which has resumed at the positions `start_positions` and received three more.
+async fn resumed_subscription(
+    start_positions: &[(&'static str, u64)],
+) -> (FakeServer, Subscription) {
+    let first = Script { start_positions: vec![("gone", 5), ("t", 0)], breaks: true };
+    let fake = FakeServer::start(&[
+        first,
+        Script { start_positions: start_positions.to_vec(), breaks: false },
+    ])
+    .await;
     let mut subscription = fake.subscribe().await;
     let published = subscription.next().await.unwrap();
     assert_eq!(published.next_offset, 3);
     subscription.acknowledge(&published);
     let again = subscription.next().await.unwrap();
     assert_eq!(fake.acknowledged(), ["t@3"]);
-    assert_eq!(again.next_offset, begins.iter().find(|at| at.0 == "t").map_or(0, |at| at.1) + 3);
+    assert_eq!(
+        again.next_offset,
+        start_positions.iter().find(|at| at.0 == "t").map_or(0, |at| at.1) + 3
+    );
     (fake, subscription)
 }
 
 #[tokio::test]
-async fn what_a_node_that_broke_had_not_committed_is_not_said_to_be() {
-    let (fake, subscription) = broken(&[("t", 0)]).await;
+async fn close_fails_if_an_acknowledgment_was_lost_with_its_node() {
+    let (fake, subscription) = resumed_subscription(&[("t", 0)]).await;
     let error = subscription.close().await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::Unknown);
     assert!(error.message.contains("below offset 3 of t/0"), "{error}");
@@ -174,10 +186,10 @@ async fn what_a_node_that_broke_had_not_committed_is_not_said_to_be() {
 }
 
 #[tokio::test]
-async fn what_comes_again_is_acknowledged_again() {
-    let first = Script { begins: vec![("t", 0)], breaks: true };
-    let second = Script { begins: vec![("t", 0)], breaks: false };
-    let fake = Fake::start(&[first, second]).await;
+async fn redelivered_records_are_acknowledged_again() {
+    let first = Script { start_positions: vec![("t", 0)], breaks: true };
+    let second = Script { start_positions: vec![("t", 0)], breaks: false };
+    let fake = FakeServer::start(&[first, second]).await;
     let mut subscription = fake.subscribe().await;
     for _ in 0..2 {
         let published = subscription.next().await.unwrap();
@@ -188,15 +200,15 @@ async fn what_comes_again_is_acknowledged_again() {
 }
 
 #[tokio::test]
-async fn what_a_node_that_broke_had_committed_is_committed() {
-    let (fake, subscription) = broken(&[("t", 3)]).await;
+async fn close_succeeds_if_the_failed_node_had_committed() {
+    let (fake, subscription) = resumed_subscription(&[("t", 3)]).await;
     subscription.close().await.unwrap();
     assert_eq!(fake.acknowledged(), ["t@3"]);
 }
 
 #[tokio::test]
-async fn nothing_is_said_of_a_topic_that_is_gone() {
-    let (fake, mut subscription) = broken(&[("t", 3)]).await;
+async fn acknowledgments_for_a_deleted_topic_are_ignored() {
+    let (fake, mut subscription) = resumed_subscription(&[("t", 3)]).await;
     subscription.acknowledge(&Published {
         topic: "gone".to_owned(),
         partition: 0,

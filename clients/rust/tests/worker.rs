@@ -16,34 +16,34 @@ use tonic::{Request, Response, Status, Streaming};
 use v1::queue_server::{Queue, QueueServer};
 
 /// Timeout for an expected event.
-const LONG: Duration = Duration::from_secs(60);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The messages of the fake queue and the log of its events.
 #[derive(Debug, Default)]
-struct World {
+struct QueueState {
     fifo: bool,
-    waiting: VecDeque<String>,
+    available: VecDeque<String>,
     /// Events in order, such as `acknowledge a`.
-    asked: Vec<String>,
+    events: Vec<String>,
 }
 
 /// Pairs of events: the call that logs the first one blocks until the second is logged.
 const WAITS: [(&str, &str); 2] = [("acknowledge slow", "extend long"), ("lease last", "stopped")];
 
 /// A fake node with one queue, `q`.
-struct Fake {
+struct FakeServer {
     node: Node,
     address: String,
     server: tokio::task::JoinHandle<()>,
 }
 
-impl Fake {
+impl FakeServer {
     async fn start() -> Self {
-        let world = Arc::<Mutex<World>>::default();
+        let world = Arc::<Mutex<QueueState>>::default();
         let (changed, _) = watch::channel(());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let node = Node { world, changed };
+        let node = Node { state: world, changed };
         let server = tonic::transport::Server::builder()
             .add_service(QueueServer::new(node.clone()))
             .serve_with_incoming(TcpListenerStream::new(listener));
@@ -57,7 +57,7 @@ impl Fake {
 
     fn send(&self, bodies: &[&str]) {
         let bodies = bodies.iter().map(|body| (*body).to_owned());
-        self.node.world.lock().unwrap().waiting.extend(bodies);
+        self.node.state.lock().unwrap().available.extend(bodies);
         self.node.changed.send_replace(());
     }
 
@@ -70,18 +70,18 @@ impl Fake {
         let (stop, stopped) = watch::channel(false);
         let client = self.client();
         let stopping = async {
-            self.node.asked(until).await;
+            self.node.wait_for_event(until).await;
             stop.send_replace(true);
             // Yield so that the worker sees the stop signal first.
             tokio::task::yield_now().await;
-            self.node.note("stopped");
+            self.node.log_event("stopped");
         };
         let (summary, ()) = tokio::join!(client.work("q", options, stopped, work), stopping);
         summary.unwrap()
     }
 }
 
-impl Drop for Fake {
+impl Drop for FakeServer {
     fn drop(&mut self) {
         self.server.abort();
     }
@@ -89,48 +89,48 @@ impl Drop for Fake {
 
 #[derive(Clone)]
 struct Node {
-    world: Arc<Mutex<World>>,
+    state: Arc<Mutex<QueueState>>,
     changed: watch::Sender<()>,
 }
 
 impl Node {
-    fn note(&self, what: &str) {
-        self.world.lock().unwrap().asked.push(what.to_owned());
+    fn log_event(&self, event: &str) {
+        self.state.lock().unwrap().events.push(event.to_owned());
         self.changed.send_replace(());
     }
 
-    fn was_asked(&self, what: &str) -> bool {
-        self.world.lock().unwrap().asked.iter().any(|one| one == what)
+    fn has_event(&self, event: &str) -> bool {
+        self.state.lock().unwrap().events.iter().any(|one| one == event)
     }
 
     /// Waits until the event is logged.
-    async fn asked(&self, what: &str) {
+    async fn wait_for_event(&self, event: &str) {
         let mut changed = self.changed.subscribe();
-        let asked = async {
-            while !self.was_asked(what) {
+        let logged = async {
+            while !self.has_event(event) {
                 changed.changed().await.unwrap();
             }
         };
-        let in_time = tokio::time::timeout(LONG, asked).await;
-        assert!(in_time.is_ok(), "{what}: {:?}", self.world.lock().unwrap().asked);
+        let in_time = tokio::time::timeout(EVENT_TIMEOUT, logged).await;
+        assert!(in_time.is_ok(), "{event}: {:?}", self.state.lock().unwrap().events);
     }
 
     /// Logs an event, then blocks if `WAITS` lists an event that it depends on.
-    async fn begun(&self, what: &str) {
-        self.note(what);
-        if let Some((_, until)) = WAITS.iter().find(|(begun, _)| *begun == what) {
-            self.asked(until).await;
+    async fn log_and_block(&self, event: &str) {
+        self.log_event(event);
+        if let Some((_, until)) = WAITS.iter().find(|(begun, _)| *begun == event) {
+            self.wait_for_event(until).await;
         }
     }
 
     /// Logs a settle or extend request. Receipts are equal to the message bodies.
     async fn settled(
         &self,
-        how: &str,
+        action: &str,
         receipts: Vec<String>,
     ) -> Result<Response<v1::SettleResponse>, Status> {
         for receipt in &receipts {
-            self.begun(&format!("{how} {receipt}")).await;
+            self.log_and_block(&format!("{action} {receipt}")).await;
         }
         let result = |receipt| v1::settle_response::Result { receipt, ..Default::default() };
         let results = receipts.into_iter().map(result).collect();
@@ -138,15 +138,15 @@ impl Node {
     }
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 macro_rules! not_scripted {
     ($($name:ident($request:ty) -> $answer:ty;)*) => {
         #[tonic::async_trait]
         impl Queue for Node {
-            type RedriveStream = Answers<v1::RedriveProgress>;
-            type SendStreamStream = Answers<v1::SendStreamResponse>;
-            type StreamingReceiveStream = Answers<v1::StreamingReceiveResponse>;
+            type RedriveStream = ResponseStream<v1::RedriveProgress>;
+            type SendStreamStream = ResponseStream<v1::SendStreamResponse>;
+            type StreamingReceiveStream = ResponseStream<v1::StreamingReceiveResponse>;
 
             async fn receive(
                 &self,
@@ -159,7 +159,7 @@ macro_rules! not_scripted {
                 &self,
                 _: Request<v1::DescribeQueueRequest>,
             ) -> Result<Response<v1::DescribeQueueResponse>, Status> {
-                let fifo = self.world.lock().unwrap().fifo.to_string();
+                let fifo = self.state.lock().unwrap().fifo.to_string();
                 let settings = [("fifo".to_owned(), fifo)].into();
                 Ok(Response::new(v1::DescribeQueueResponse { settings, ..Default::default() }))
             }
@@ -221,9 +221,9 @@ not_scripted! {
 
 impl Node {
     fn take(&self, max: usize) -> Vec<String> {
-        let mut world = self.world.lock().unwrap();
-        let count = world.waiting.len().min(max);
-        world.waiting.drain(..count).collect()
+        let mut world = self.state.lock().unwrap();
+        let count = world.available.len().min(max);
+        world.available.drain(..count).collect()
     }
 
     async fn received(
@@ -243,7 +243,7 @@ impl Node {
         let wait = Duration::from_millis(request.wait_ms.into());
         let bodies = tokio::time::timeout(wait, some).await.unwrap_or_default();
         for body in &bodies {
-            self.begun(&format!("lease {body}")).await;
+            self.log_and_block(&format!("lease {body}")).await;
         }
         let message = |body: String| v1::IncomingMessage {
             receipt: body.clone(),
@@ -261,8 +261,8 @@ fn text(message: v1::IncomingMessage) -> String {
 
 /// Without a verdict, the message's lease would be extended for as long as the worker runs.
 #[tokio::test]
-async fn a_function_that_panics_has_failed() {
-    let fake = Fake::start().await;
+async fn a_panicking_handler_fails_its_message() {
+    let fake = FakeServer::start().await;
     fake.send(&["text", "formatted", "at once", "good"]);
     let options = WorkerOptions { concurrency: 1, ..WorkerOptions::default() };
     let summary = fake.work(options, "acknowledge good", |message| {
@@ -276,24 +276,24 @@ async fn a_function_that_panics_has_failed() {
             }
         }
     });
-    let wanted = WorkerSummary { acknowledged: 1, retried: 3, ..WorkerSummary::default() };
-    assert_eq!(summary.await, wanted);
+    let expected = WorkerSummary { acknowledged: 1, retried: 3, ..WorkerSummary::default() };
+    assert_eq!(summary.await, expected);
     let settled = |one: &&String| !one.starts_with("lease ") && *one != "stopped";
-    let world = fake.node.world.lock().unwrap();
-    let asked: Vec<&String> = world.asked.iter().filter(settled).collect();
+    let world = fake.node.state.lock().unwrap();
+    let events: Vec<&String> = world.events.iter().filter(settled).collect();
     let all = [
         "fail panic a text: text",
         "fail panic of formatted: formatted",
         "fail panic before its future: at once",
         "acknowledge good",
     ];
-    assert_eq!(asked, all);
+    assert_eq!(events, all);
 }
 
 /// Otherwise the other message would be redelivered while it is being processed.
 #[tokio::test]
-async fn leases_are_made_longer_while_a_settlement_takes_long() {
-    let fake = Fake::start().await;
+async fn leases_are_extended_during_a_slow_settle_request() {
+    let fake = FakeServer::start().await;
     fake.send(&["slow", "long"]);
     let node = fake.node.clone();
     let options = WorkerOptions { lease_ms: 1_000, ..WorkerOptions::default() };
@@ -301,20 +301,20 @@ async fn leases_are_made_longer_while_a_settlement_takes_long() {
         let (body, node) = (text(message), node.clone());
         async move {
             if body == "long" {
-                node.asked("extend long").await;
+                node.wait_for_event("extend long").await;
             }
             Verdict::Acknowledge
         }
     });
-    let wanted = WorkerSummary { acknowledged: 2, ..WorkerSummary::default() };
-    assert_eq!(summary.await, wanted);
+    let expected = WorkerSummary { acknowledged: 2, ..WorkerSummary::default() };
+    assert_eq!(summary.await, expected);
 }
 
 /// Earlier messages take longer, so concurrent processing would finish in a different order.
 #[tokio::test]
-async fn messages_of_a_group_are_done_in_their_order() {
-    let fake = Fake::start().await;
-    fake.node.world.lock().unwrap().fifo = true;
+async fn messages_of_a_group_are_processed_in_order() {
+    let fake = FakeServer::start().await;
+    fake.node.state.lock().unwrap().fifo = true;
     fake.send(&["3", "2", "1", "0"]);
     let done = Arc::<Mutex<Vec<u64>>>::default();
     let summary = fake.work(WorkerOptions::default(), "acknowledge 0", |message| {
@@ -331,9 +331,9 @@ async fn messages_of_a_group_are_done_in_their_order() {
 
 /// Otherwise a later message would finish before the one that is retried.
 #[tokio::test]
-async fn what_comes_behind_a_failure_in_its_group_is_given_back() {
-    let fake = Fake::start().await;
-    fake.node.world.lock().unwrap().fifo = true;
+async fn messages_behind_a_failure_in_their_group_are_released() {
+    let fake = FakeServer::start().await;
+    fake.node.state.lock().unwrap().fifo = true;
     fake.send(&["bad", "next", "third"]);
     let summary = fake.work(WorkerOptions::default(), "release third", |message| {
         let body = text(message);
@@ -345,14 +345,14 @@ async fn what_comes_behind_a_failure_in_its_group_is_given_back() {
 
 /// Messages leased during shutdown become available to other consumers immediately.
 #[tokio::test]
-async fn what_comes_after_the_stop_is_given_back() {
-    let fake = Fake::start().await;
+async fn messages_received_after_the_stop_are_released() {
+    let fake = FakeServer::start().await;
     fake.send(&["last"]);
     let options = WorkerOptions::default();
     let summary = fake.work(options, "lease last", |_| async { Verdict::Acknowledge }).await;
-    let wanted = WorkerSummary { retried: 1, ..WorkerSummary::default() };
-    assert_eq!(summary, wanted);
-    assert!(fake.node.was_asked("release last"));
+    let expected = WorkerSummary { retried: 1, ..WorkerSummary::default() };
+    assert_eq!(summary, expected);
+    assert!(fake.node.has_event("release last"));
 }
 
 /// Compile-time check that the worker's future can be spawned.

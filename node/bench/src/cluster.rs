@@ -10,20 +10,20 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use kontiki_client::{Client, v1};
 
-use super::connections::{Connections, Credentials};
+use super::security::{Credentials, SecurityMode};
 use crate::ReadinessProbe;
-use crate::stats::Cost;
+use crate::stats::ResourceUsage;
 
 /// Timeout for the cluster to become ready.
-const PATIENCE: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Number of clusters that this process has started. Keeps the directory names of concurrent
 /// clusters unique.
-static STARTED: AtomicU32 = AtomicU32::new(0);
+static CLUSTERS_STARTED: AtomicU32 = AtomicU32::new(0);
 
 /// A running cluster. Dropping it kills the nodes and removes their data.
 pub struct Cluster {
-    folder: PathBuf,
+    directory: PathBuf,
     binary: PathBuf,
     config: Option<PathBuf>,
     credentials: Credentials,
@@ -50,14 +50,14 @@ impl Cluster {
         dir: &Path,
         count: u32,
         config: Option<&Path>,
-        connections: Connections,
+        connections: SecurityMode,
         probe: ReadinessProbe,
     ) -> anyhow::Result<Self> {
-        let number = STARTED.fetch_add(1, Ordering::Relaxed);
-        let folder = dir.join(format!(".kontiki-bench-{}-{number}", std::process::id()));
-        fs::create_dir_all(&folder)
-            .with_context(|| format!("failed to create {}", folder.display()))?;
-        let folder = fs::canonicalize(&folder)?;
+        let number = CLUSTERS_STARTED.fetch_add(1, Ordering::Relaxed);
+        let directory = dir.join(format!(".kontiki-bench-{}-{number}", std::process::id()));
+        fs::create_dir_all(&directory)
+            .with_context(|| format!("failed to create {}", directory.display()))?;
+        let directory = fs::canonicalize(&directory)?;
         let ports = free_ports(5 * count as usize)?;
         let node = |(id, ports): (u32, &[u16])| Node {
             id,
@@ -72,15 +72,15 @@ impl Cluster {
         let member = |node: &Node| format!("{}=127.0.0.1:{}", node.id, node.peer);
         let members = nodes.iter().map(member).collect::<Vec<_>>().join(",");
         let (binary, config) = (binary.to_owned(), config.map(Path::to_owned));
-        let credentials = Credentials::make(connections, &folder)?;
-        let mut cluster = Self { folder, binary, config, credentials, probe, members, nodes };
-        cluster.start_again().await?;
-        cluster.credentials.admit(&cluster.addresses(), PATIENCE).await?;
+        let credentials = Credentials::create(connections, &directory)?;
+        let mut cluster = Self { directory, binary, config, credentials, probe, members, nodes };
+        cluster.start_stopped_nodes().await?;
+        cluster.credentials.create_user(&cluster.addresses(), READY_TIMEOUT).await?;
         Ok(cluster)
     }
 
     /// Starts all stopped nodes and waits until every node is ready.
-    pub async fn start_again(&mut self) -> anyhow::Result<()> {
+    pub async fn start_stopped_nodes(&mut self) -> anyhow::Result<()> {
         for index in 0..self.nodes.len() {
             if self.nodes[index].child.is_none() {
                 self.nodes[index].child = Some(self.spawn(&self.nodes[index])?);
@@ -90,14 +90,14 @@ impl Cluster {
     }
 
     fn spawn(&self, node: &Node) -> anyhow::Result<Child> {
-        let log = self.folder.join(format!("node-{}.log", node.id));
+        let log = self.directory.join(format!("node-{}.log", node.id));
         let log = fs::File::options().create(true).append(true).open(log)?;
         let mut command = Command::new(&self.binary);
         command
             .arg("server")
             .args(["--node-id", &node.id.to_string()])
             .arg("--data-dir")
-            .arg(self.folder.join(format!("node-{}", node.id)))
+            .arg(self.directory.join(format!("node-{}", node.id)))
             .args(["--client-listen", &format!("127.0.0.1:{}", node.client)])
             .args(["--peer-listen", &format!("127.0.0.1:{}", node.peer)])
             .args(["--http-listen", &format!("127.0.0.1:{}", node.http)])
@@ -119,21 +119,24 @@ impl Cluster {
     }
 
     async fn wait_ready(&mut self) -> anyhow::Result<()> {
-        let begun = tokio::time::Instant::now();
+        let started = tokio::time::Instant::now();
         for node in &mut self.nodes {
             loop {
                 let child = node.child.as_mut().context("node is not running")?;
                 if let Some(status) = child.try_wait()? {
-                    let log = self.folder.join(format!("node-{}.log", node.id));
+                    let log = self.directory.join(format!("node-{}.log", node.id));
                     let text = fs::read_to_string(log).unwrap_or_default();
                     bail!("node {} exited with {status}:\n{text}", node.id);
                 }
                 let tls = self.credentials.tls.as_deref();
-                let Err(why) = (self.probe)(node.http, tls).await else { break };
-                if begun.elapsed() > PATIENCE {
-                    let log = self.folder.join(format!("node-{}.log", node.id));
+                let Err(reason) = (self.probe)(node.http, tls).await else { break };
+                if started.elapsed() > READY_TIMEOUT {
+                    let log = self.directory.join(format!("node-{}.log", node.id));
                     let text = fs::read_to_string(log).unwrap_or_default();
-                    bail!("node {} is not ready after {PATIENCE:?}: {why}\n{text}", node.id);
+                    bail!(
+                        "node {} is not ready after {READY_TIMEOUT:?}: {reason}\n{text}",
+                        node.id
+                    );
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -170,7 +173,12 @@ impl Cluster {
     }
 
     /// Creates a topic.
-    pub async fn topic(&self, client: &Client, topic: &str, partitions: u32) -> anyhow::Result<()> {
+    pub async fn create_topic(
+        &self,
+        client: &Client,
+        topic: &str,
+        partitions: u32,
+    ) -> anyhow::Result<()> {
         let request = v1::CreateTopicRequest {
             topic: topic.to_owned(),
             partitions,
@@ -187,8 +195,8 @@ impl Cluster {
     }
 
     /// Returns the total resource usage of the nodes so far.
-    pub fn cost(&self) -> Cost {
-        Cost::of_trees(&self.pids())
+    pub fn cost(&self) -> ResourceUsage {
+        ResourceUsage::of_trees(&self.pids())
     }
 
     /// Kills a node with SIGKILL.
@@ -220,7 +228,7 @@ impl Drop for Cluster {
             let _ = child.wait();
         }
         if std::env::var_os("KONTIKI_BENCH_KEEP").is_none() {
-            let _ = fs::remove_dir_all(&self.folder);
+            let _ = fs::remove_dir_all(&self.directory);
         }
     }
 }
@@ -231,7 +239,7 @@ impl Drop for Cluster {
 /// Fails if not enough ports are available.
 pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
     // Keep all listeners open until the end, so that no port is returned twice.
-    let held: Result<Vec<TcpListener>, _> =
+    let listeners: Result<Vec<TcpListener>, _> =
         (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
-    held?.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
+    listeners?.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
 }

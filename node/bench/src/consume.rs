@@ -8,7 +8,7 @@ use kontiki_client::{Consumer, ConsumerOptions, Position};
 use super::BenchArgs;
 use super::produce::{Load, TOPIC};
 use super::report::Report;
-use crate::stats::{Cost, Latencies};
+use crate::stats::{Latencies, ResourceUsage};
 
 /// Options of `bench consume`.
 #[derive(Debug, Clone, Default, Args)]
@@ -19,25 +19,25 @@ pub struct ConsumeArgs {
 }
 
 /// Produces a backlog, then measures reading it.
-pub async fn run(args: &BenchArgs, own: &ConsumeArgs) -> anyhow::Result<Report> {
-    let records = args.records(own.records, 250_000, 1_500_000);
+pub async fn run(args: &BenchArgs, params: &ConsumeArgs) -> anyhow::Result<Report> {
+    let records = args.records(params.records, 250_000, 1_500_000);
     let cluster = args.cluster().await?;
     let client = cluster.client()?;
-    cluster.topic(&client, TOPIC, 1).await?;
+    cluster.create_topic(&client, TOPIC, 1).await?;
     let mut load = Load::start(&client, 1, args.record_bytes, None).await?;
     load.send(records, 8_192, &mut Latencies::default()).await?;
     drop(load);
     let mut consumer = client.consumer(ConsumerOptions::default())?;
-    let (cluster_before, client_before) = (cluster.cost(), Cost::own());
-    let begun = Instant::now();
+    let (cluster_before, client_before) = (cluster.cost(), ResourceUsage::of_this_process());
+    let started = Instant::now();
     consumer.assign(TOPIC, 0, Position::Earliest).await?;
     let read = read_all(&mut consumer, records).await?;
-    let elapsed = begun.elapsed().as_secs_f64();
-    let spent = cluster.cost().since(cluster_before);
-    let client_spent = Cost::own().since(client_before);
+    let elapsed = started.elapsed().as_secs_f64();
+    let cluster_cost = cluster.cost().since(cluster_before);
+    let client_cost = ResourceUsage::of_this_process().since(client_before);
     let mut report = Report::new("consume", args.nodes, args.record_bytes);
-    report.rate(read, elapsed);
-    report.costs(read, spent, client_spent);
+    report.set_throughput(read, elapsed);
+    report.set_costs(read, cluster_cost, client_cost);
     Ok(report)
 }
 

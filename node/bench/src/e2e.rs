@@ -8,9 +8,9 @@ use clap::Args;
 use kontiki_client::{ConsumerOptions, NewRecord, Position, ProducerOptions};
 
 use super::BenchArgs;
-use super::produce::{TOPIC, noise};
+use super::produce::{TOPIC, random_bytes};
 use super::report::Report;
-use crate::stats::{Cost, Latencies};
+use crate::stats::{Latencies, ResourceUsage};
 
 /// Options of `bench e2e`.
 #[derive(Debug, Clone, Args)]
@@ -31,20 +31,20 @@ impl Default for E2eArgs {
 
 /// Runs the workload. Each value starts with its scheduled send time, so that a producer that falls
 /// behind does not make latencies look lower than they are (coordinated omission).
-pub async fn run(args: &BenchArgs, own: &E2eArgs) -> anyhow::Result<Report> {
-    let seconds = own.seconds.unwrap_or(if args.short { 5 } else { 30 });
-    let records = own.rate * seconds;
+pub async fn run(args: &BenchArgs, params: &E2eArgs) -> anyhow::Result<Report> {
+    let seconds = params.seconds.unwrap_or(if args.short { 5 } else { 30 });
+    let records = params.rate * seconds;
     let cluster = args.cluster().await?;
     let client = cluster.client()?;
-    cluster.topic(&client, TOPIC, 1).await?;
+    cluster.create_topic(&client, TOPIC, 1).await?;
     let options = ProducerOptions { linger_ms: 0, ..Default::default() };
     let producer = client.producer(options).await?;
     let mut consumer = client.consumer(ConsumerOptions::default())?;
     consumer.assign(TOPIC, 0, Position::Earliest).await?;
-    let (cluster_before, client_before) = (cluster.cost(), Cost::own());
+    let (cluster_before, client_before) = (cluster.cost(), ResourceUsage::of_this_process());
     let epoch = Instant::now();
-    let (topic, noise): (Arc<str>, _) = (TOPIC.into(), noise(args.record_bytes));
-    let rate = own.rate;
+    let (topic, noise): (Arc<str>, _) = (TOPIC.into(), random_bytes(args.record_bytes));
+    let rate = params.rate;
     let sender = tokio::spawn(async move {
         for number in 0..records {
             let due = Duration::from_nanos(number * 1_000_000_000 / rate);
@@ -64,21 +64,22 @@ pub async fn run(args: &BenchArgs, own: &E2eArgs) -> anyhow::Result<Report> {
     let mut read = 0;
     while read < records {
         for record in consumer.next().await?.records {
-            let stamp = record.value.as_deref().and_then(|value| value.first_chunk::<8>());
-            let due = stamp.map(|stamp| Duration::from_nanos(u64::from_be_bytes(*stamp)));
+            let timestamp = record.value.as_deref().and_then(|value| value.first_chunk::<8>());
+            let due =
+                timestamp.map(|timestamp| Duration::from_nanos(u64::from_be_bytes(*timestamp)));
             if let Some(due) = due {
-                latencies.note(epoch.elapsed().saturating_sub(due));
+                latencies.record(epoch.elapsed().saturating_sub(due));
             }
             read += 1;
         }
     }
     let elapsed = epoch.elapsed().as_secs_f64();
     sender.await??;
-    let spent = cluster.cost().since(cluster_before);
-    let client_spent = Cost::own().since(client_before);
+    let cluster_cost = cluster.cost().since(cluster_before);
+    let client_cost = ResourceUsage::of_this_process().since(client_before);
     let mut report = Report::new("e2e", args.nodes, args.record_bytes);
-    report.rate(read, elapsed);
-    report.latencies(&latencies);
-    report.costs(read, spent, client_spent);
+    report.set_throughput(read, elapsed);
+    report.set_latencies(&latencies);
+    report.set_costs(read, cluster_cost, client_cost);
     Ok(report)
 }

@@ -34,66 +34,66 @@ impl Default for FailoverArgs {
 }
 
 /// Runs the workload. Each kill adds its longest gap to the report as one latency sample.
-pub async fn run(args: &BenchArgs, own: &FailoverArgs) -> anyhow::Result<Report> {
+pub async fn run(args: &BenchArgs, params: &FailoverArgs) -> anyhow::Result<Report> {
     let mut report = Report::new("failover", args.nodes, args.record_bytes);
-    report.in_flight = Some(own.in_flight);
+    report.in_flight = Some(params.in_flight);
     let mut gaps = Latencies::default();
     let (mut lost, mut duplicated, mut longest) = (0, 0, Duration::ZERO);
-    for _ in 0..own.kills.max(1) {
-        let kill = one(args, own.in_flight.max(1)).await?;
-        gaps.note(kill.gap);
-        longest = longest.max(kill.gap);
-        lost += kill.lost;
-        duplicated += kill.duplicated;
+    for _ in 0..params.kills.max(1) {
+        let result = measure_failover(args, params.in_flight.max(1)).await?;
+        gaps.record(result.gap);
+        longest = longest.max(result.gap);
+        lost += result.lost;
+        duplicated += result.duplicated;
     }
-    report.latencies(&gaps);
+    report.set_latencies(&gaps);
     report.longest_gap_ms = Some(longest.as_secs_f64() * 1_000.0);
     report.lost = Some(lost);
     report.duplicated = Some(duplicated);
     Ok(report)
 }
 
-struct Kill {
+struct FailoverResult {
     gap: Duration,
     lost: u64,
     duplicated: u64,
 }
 
-async fn one(args: &BenchArgs, window: usize) -> anyhow::Result<Kill> {
+async fn measure_failover(args: &BenchArgs, window: usize) -> anyhow::Result<FailoverResult> {
     let mut cluster = args.cluster().await?;
     let client = cluster.client()?;
-    cluster.topic(&client, TOPIC, 1).await?;
+    cluster.create_topic(&client, TOPIC, 1).await?;
     let (before, after) = if args.short { (1_000, 3_000) } else { (3_000, 6_000) };
     let options = ProducerOptions { linger_ms: 0, ..Default::default() };
     let producer = client.producer(options).await?;
     let topic: Arc<str> = TOPIC.into();
-    let mut waiting: VecDeque<(u64, Delivery)> = VecDeque::new();
+    let mut pending: VecDeque<(u64, Delivery)> = VecDeque::new();
     let mut acknowledged: BTreeMap<u64, Option<u64>> = BTreeMap::new();
     let (mut number, mut gap, mut killed) = (0_u64, Duration::ZERO, false);
-    let (begun, mut last) = (Instant::now(), Instant::now());
-    while begun.elapsed() < Duration::from_millis(before + after) {
-        if !killed && begun.elapsed() >= Duration::from_millis(before) {
+    let (started, mut last) = (Instant::now(), Instant::now());
+    while started.elapsed() < Duration::from_millis(before + after) {
+        if !killed && started.elapsed() >= Duration::from_millis(before) {
             kill_leader(&mut cluster, &client).await?;
             killed = true;
         }
-        while waiting.len() < window {
+        while pending.len() < window {
             let mut value = number.to_be_bytes().to_vec();
             value.resize(args.record_bytes.max(8), 0x5a);
             let record = NewRecord::new(Arc::clone(&topic), Bytes::from(value)).partition(0);
-            waiting.push_back((number, producer.send(record).await?));
+            pending.push_back((number, producer.send(record).await?));
             number += 1;
         }
-        if let Some((number, delivery)) = waiting.pop_front() {
+        if let Some((number, delivery)) = pending.pop_front() {
             acknowledged.insert(number, delivery.await?.offset);
             gap = gap.max(last.elapsed());
             last = Instant::now();
         }
     }
-    for (number, delivery) in waiting {
+    for (number, delivery) in pending {
         acknowledged.insert(number, delivery.await?.offset);
     }
-    let (lost, duplicated) = compare(&client, &acknowledged).await?;
-    Ok(Kill { gap, lost, duplicated })
+    let (lost, duplicated) = count_lost_and_duplicated(&client, &acknowledged).await?;
+    Ok(FailoverResult { gap, lost, duplicated })
 }
 
 async fn kill_leader(cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
@@ -105,7 +105,7 @@ async fn kill_leader(cluster: &mut Cluster, client: &Client) -> anyhow::Result<(
 
 /// Reads the whole topic and returns the numbers of lost and duplicated records. A record at
 /// another offset than the acknowledged one counts as lost.
-async fn compare(
+async fn count_lost_and_duplicated(
     client: &Client,
     acknowledged: &BTreeMap<u64, Option<u64>>,
 ) -> anyhow::Result<(u64, u64)> {
@@ -116,8 +116,8 @@ async fn compare(
     loop {
         let fetched = consumer.next().await?;
         for record in &fetched.records {
-            let stamp = record.value.as_deref().and_then(|value| value.first_chunk::<8>());
-            let number = u64::from_be_bytes(*stamp.context("record has no sequence number")?);
+            let prefix = record.value.as_deref().and_then(|value| value.first_chunk::<8>());
+            let number = u64::from_be_bytes(*prefix.context("record has no sequence number")?);
             if found.insert(number, record.offset).is_some() {
                 duplicated += 1;
             }
@@ -128,7 +128,7 @@ async fn compare(
     }
     let is_lost = |(number, offset): &(&u64, &Option<u64>)| match (found.get(number), offset) {
         (None, _) => true,
-        (Some(found), Some(said)) => found != said,
+        (Some(found), Some(expected)) => found != expected,
         (Some(_), None) => false,
     };
     let lost = acknowledged.iter().filter(is_lost).count();

@@ -7,7 +7,6 @@
 
 mod aged;
 mod cluster;
-mod connections;
 mod consume;
 mod disk;
 mod e2e;
@@ -20,6 +19,7 @@ mod produce;
 mod queue;
 mod report;
 mod restart;
+mod security;
 mod sqs;
 pub mod stats;
 
@@ -35,8 +35,8 @@ use kontiki_state::settings::Unit;
 use serde::Serialize;
 
 use self::cluster::Cluster;
-use self::connections::Connections;
 use self::report::{Report, Run};
+use self::security::SecurityMode;
 
 /// Checks `/readyz` on a node's loopback HTTP port. The error is the reason why it is not ready.
 pub type ReadinessProbe = for<'a> fn(u16, Option<&'a Tls>) -> BoxFuture<'a, Result<(), String>>;
@@ -105,7 +105,7 @@ pub struct BenchArgs {
     users: bool,
     /// The security mode, derived from `--tls` and `--users`.
     #[arg(skip)]
-    connections: Connections,
+    connections: SecurityMode,
     /// The probe of the [`Environment`], set by [`run`].
     #[arg(skip)]
     probe: Option<ReadinessProbe>,
@@ -156,28 +156,28 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
     }
     args.probe = Some(environment.probe);
     args.connections = match (args.users, environment.tls) {
-        (true, _) => Connections::Users,
-        (false, true) => Connections::Tls,
-        (false, false) => Connections::Plain,
+        (true, _) => SecurityMode::Users,
+        (false, true) => SecurityMode::Tls,
+        (false, false) => SecurityMode::Plain,
     };
     #[cfg(feature = "peers")]
-    if let Workload::Peers(own) = &args.workload {
+    if let Workload::Peers(params) = &args.workload {
         // `peers` prints its own table.
         anyhow::ensure!(
-            args.compare.is_empty() && args.connections == Connections::Plain,
+            args.compare.is_empty() && args.connections == SecurityMode::Plain,
             "bench peers does not support --compare, --tls or --users"
         );
-        return peers::run(&args, own, environment).await;
+        return peers::run(&args, params, environment).await;
     }
-    if let Workload::Aged(own) = &args.workload {
-        return Box::pin(aged::run(&args, own, environment)).await;
+    if let Workload::Aged(params) = &args.workload {
+        return Box::pin(aged::run(&args, params, environment)).await;
     }
     let repetitions = args.repetitions();
     let systems = args.systems();
     let mut runs = Vec::new();
     for repetition in 1..=repetitions {
         for (system, args) in systems.iter().enumerate() {
-            for report in once(args).await? {
+            for report in run_once(args).await? {
                 let binary = args.binary()?.display().to_string();
                 let run = Run { repetition, system, binary, connections: args.connections, report };
                 if environment.json {
@@ -193,27 +193,27 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
     Ok(())
 }
 
-async fn once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
+async fn run_once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
     Ok(match &args.workload {
         Workload::Disk => disk::run(&args.dir, args.short)?,
-        Workload::Produce(own) => produce::run(args, own).await?,
-        Workload::Consume(own) => vec![consume::run(args, own).await?],
-        Workload::E2e(own) => vec![e2e::run(args, own).await?],
-        Workload::Queue(own) => vec![queue::run(args, own).await?],
-        Workload::Failover(own) => vec![failover::run(args, own).await?],
-        Workload::Restart(own) => vec![restart::run(args, own).await?],
-        Workload::Partitions(own) => vec![partitions::run(args, own).await?],
+        Workload::Produce(params) => produce::run(args, params).await?,
+        Workload::Consume(params) => vec![consume::run(args, params).await?],
+        Workload::E2e(params) => vec![e2e::run(args, params).await?],
+        Workload::Queue(params) => vec![queue::run(args, params).await?],
+        Workload::Failover(params) => vec![failover::run(args, params).await?],
+        Workload::Restart(params) => vec![restart::run(args, params).await?],
+        Workload::Partitions(params) => vec![partitions::run(args, params).await?],
         #[cfg(feature = "peers")]
         Workload::Peers(_) => unreachable!("`run` handles the peers workload"),
         #[cfg(feature = "kafka-bench")]
-        Workload::Kafka(own) => kafka::run(args, own).await?,
-        Workload::Sqs(own) => Box::pin(sqs::run(args, own)).await?,
+        Workload::Kafka(params) => kafka::run(args, params).await?,
+        Workload::Sqs(params) => Box::pin(sqs::run(args, params)).await?,
         Workload::Aged(_) => unreachable!("`run` handles the aged workload"),
-        Workload::All => all(args).await?,
+        Workload::All => run_all(args).await?,
     })
 }
 
-async fn all(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
+async fn run_all(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
     let mut reports = disk::run(&args.dir, args.short)?;
     let raw = disk::reference_mb_per_s(&reports);
     reports.extend(produce::run(args, &produce::ProduceArgs::default()).await?);
@@ -256,7 +256,7 @@ impl BenchArgs {
 
     /// Returns the configurations to measure: this one, then one for each `--compare`.
     fn systems(&self) -> Vec<Self> {
-        let other = |other: &PathBuf| match other.to_str().and_then(Connections::named) {
+        let other = |other: &PathBuf| match other.to_str().and_then(SecurityMode::from_name) {
             Some(connections) => Self { connections, ..self.clone() },
             None => Self { binary: Some(other.clone()), ..self.clone() },
         };
@@ -280,7 +280,7 @@ impl BenchArgs {
     }
 
     /// Returns the requested number of records, or else the default for a short or a full run.
-    fn records(&self, asked: Option<u64>, short: u64, long: u64) -> u64 {
-        asked.unwrap_or(if self.short { short } else { long })
+    fn records(&self, requested: Option<u64>, short: u64, long: u64) -> u64 {
+        requested.unwrap_or(if self.short { short } else { long })
     }
 }

@@ -11,7 +11,7 @@ use super::report::Report;
 use crate::stats::Latencies;
 
 /// Number of topics created concurrently.
-const AT_ONCE: usize = 32;
+const CONCURRENCY: usize = 32;
 
 /// Options of `bench partitions`.
 #[derive(Debug, Clone, Default, Args)]
@@ -29,20 +29,20 @@ pub struct PartitionsArgs {
 }
 
 /// Creates the topics or queues, then measures the idle cluster.
-pub async fn run(args: &BenchArgs, own: &PartitionsArgs) -> anyhow::Result<Report> {
-    let topics = args.records(own.topics, 1_000, 10_000);
-    let seconds = own.seconds.unwrap_or(if args.short { 5 } else { 30 });
+pub async fn run(args: &BenchArgs, params: &PartitionsArgs) -> anyhow::Result<Report> {
+    let topics = args.records(params.topics, 1_000, 10_000);
+    let seconds = params.seconds.unwrap_or(if args.short { 5 } else { 30 });
     let cluster = args.cluster().await?;
     let client = cluster.client()?;
     let mut latencies = Latencies::default();
-    let begun = Instant::now();
+    let run_started = Instant::now();
     let mut created = stream::iter(0..topics)
         .map(|number| {
             let admin = client.admin();
             async move {
                 let started = Instant::now();
-                if own.queues {
-                    queue(&admin, format!("queue-{number:06}")).await?;
+                if params.queues {
+                    create_and_use_queue(&admin, format!("queue-{number:06}")).await?;
                 } else {
                     let topic = format!("topic-{number:06}");
                     let request =
@@ -52,27 +52,27 @@ pub async fn run(args: &BenchArgs, own: &PartitionsArgs) -> anyhow::Result<Repor
                 Ok::<Duration, anyhow::Error>(started.elapsed())
             }
         })
-        .buffer_unordered(AT_ONCE);
+        .buffer_unordered(CONCURRENCY);
     while let Some(latency) = created.try_next().await? {
-        latencies.note(latency);
+        latencies.record(latency);
     }
-    let elapsed = begun.elapsed().as_secs_f64();
+    let elapsed = run_started.elapsed().as_secs_f64();
     // Let the background work caused by creation finish, so that it is not counted as idle cost.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let before = cluster.cost();
     tokio::time::sleep(Duration::from_secs(seconds)).await;
-    let spent = cluster.cost().since(before);
-    let what = if own.queues { "queues" } else { "topics" };
-    let mut report = Report::new(format!("{topics} {what}, idle"), args.nodes, 0);
+    let cost = cluster.cost().since(before);
+    let kind = if params.queues { "queues" } else { "topics" };
+    let mut report = Report::new(format!("{topics} {kind}, idle"), args.nodes, 0);
     report.records_per_s = Some(topics as f64 / elapsed);
-    report.latencies(&latencies);
-    report.cluster_cpu_share = Some(spent.cpu_s / seconds as f64);
-    report.rss_mb_max = Some(spent.rss_bytes as f64 / f64::from(1 << 20));
+    report.set_latencies(&latencies);
+    report.cluster_cpu_share = Some(cost.cpu_s / seconds as f64);
+    report.rss_mb_max = Some(cost.rss_bytes as f64 / f64::from(1 << 20));
     Ok(report)
 }
 
 /// Creates a queue, then sends, receives and acknowledges one message.
-async fn queue(admin: &Admin, queue: String) -> anyhow::Result<()> {
+async fn create_and_use_queue(admin: &Admin, queue: String) -> anyhow::Result<()> {
     let request = v1::CreateQueueRequest { queue: queue.clone(), ..Default::default() };
     admin.create_queue(request).await?;
     let messages = vec![v1::OutgoingMessage { body: "used".into(), ..Default::default() }];
@@ -82,9 +82,9 @@ async fn queue(admin: &Admin, queue: String) -> anyhow::Result<()> {
     let received = admin.receive(request).await?.messages;
     anyhow::ensure!(received.len() == 1, "no message received from queue {queue}");
     let receipts = received.into_iter().map(|message| message.receipt).collect();
-    let answer =
+    let response =
         admin.acknowledge(v1::AcknowledgeRequest { queue, receipts, even_if_ended: false }).await?;
-    let refused = answer.results.into_iter().find_map(|result| result.error);
-    anyhow::ensure!(refused.is_none(), "failed to acknowledge a message: {refused:?}");
+    let error = response.results.into_iter().find_map(|result| result.error);
+    anyhow::ensure!(error.is_none(), "failed to acknowledge a message: {error:?}");
     Ok(())
 }

@@ -10,7 +10,7 @@ use kontiki_client::{Client, Delivery, NewRecord, Producer, ProducerOptions};
 
 use super::BenchArgs;
 use super::report::Report;
-use crate::stats::{Cost, Latencies};
+use crate::stats::{Latencies, ResourceUsage};
 
 /// The topic that the workloads produce to.
 pub const TOPIC: &str = "bench";
@@ -35,15 +35,15 @@ pub struct ProduceArgs {
 }
 
 /// Runs one measurement for each `--in-flight` value, all on the same cluster.
-pub async fn run(args: &BenchArgs, own: &ProduceArgs) -> anyhow::Result<Vec<Report>> {
-    let windows = match own.in_flight.as_slice() {
+pub async fn run(args: &BenchArgs, params: &ProduceArgs) -> anyhow::Result<Vec<Report>> {
+    let windows = match params.in_flight.as_slice() {
         [] => vec![1, 64, 1_024, 8_192],
         windows => windows.to_vec(),
     };
     let cluster = args.cluster().await?;
     let client = cluster.client()?;
-    let partitions = own.partitions.max(1);
-    cluster.topic(&client, TOPIC, partitions).await?;
+    let partitions = params.partitions.max(1);
+    cluster.create_topic(&client, TOPIC, partitions).await?;
     let mut reports = Vec::new();
     for window in windows {
         let (short, long) = match window {
@@ -52,22 +52,23 @@ pub async fn run(args: &BenchArgs, own: &ProduceArgs) -> anyhow::Result<Vec<Repo
             100..=4_999 => (150_000, 750_000),
             5_000.. => (250_000, 1_500_000),
         };
-        let records = args.records(own.records, short, long);
-        let mut load = Load::start(&client, partitions, args.record_bytes, own.linger_ms).await?;
+        let records = args.records(params.records, short, long);
+        let mut load =
+            Load::start(&client, partitions, args.record_bytes, params.linger_ms).await?;
         load.send(records / 10, window, &mut Latencies::default()).await?;
         let mut latencies = Latencies::default();
-        let (cluster_before, client_before) = (cluster.cost(), Cost::own());
-        let begun = Instant::now();
+        let (cluster_before, client_before) = (cluster.cost(), ResourceUsage::of_this_process());
+        let started = Instant::now();
         load.send(records, window, &mut latencies).await?;
-        let elapsed = begun.elapsed().as_secs_f64();
-        let spent = cluster.cost().since(cluster_before);
-        let client_spent = Cost::own().since(client_before);
+        let elapsed = started.elapsed().as_secs_f64();
+        let cluster_cost = cluster.cost().since(cluster_before);
+        let client_cost = ResourceUsage::of_this_process().since(client_before);
         let mut report = Report::new("produce", args.nodes, args.record_bytes);
         report.in_flight = Some(window);
-        report.rate(records, elapsed);
-        report.latencies(&latencies);
-        report.costs(records, spent, client_spent);
-        report.written(records, spent);
+        report.set_throughput(records, elapsed);
+        report.set_latencies(&latencies);
+        report.set_costs(records, cluster_cost, client_cost);
+        report.set_bytes_written(records, cluster_cost);
         reports.push(report);
     }
     Ok(reports)
@@ -95,7 +96,7 @@ impl Load {
             options.linger_ms = linger_ms;
         }
         let producer = client.producer(options).await?;
-        let value = Bytes::from(noise(record_bytes));
+        let value = Bytes::from(random_bytes(record_bytes));
         Ok(Self { producer, topic: TOPIC.into(), partitions, value, sent: 0 })
     }
 
@@ -106,38 +107,38 @@ impl Load {
         window: usize,
         latencies: &mut Latencies,
     ) -> anyhow::Result<()> {
-        let mut waiting: VecDeque<(Instant, Delivery)> = VecDeque::with_capacity(window);
+        let mut pending: VecDeque<(Instant, Delivery)> = VecDeque::with_capacity(window);
         for _ in 0..records {
-            if waiting.len() == window {
-                landed(&mut waiting, latencies).await?;
+            if pending.len() == window {
+                await_oldest(&mut pending, latencies).await?;
             }
             let partition = u32::try_from(self.sent % u64::from(self.partitions))?;
             let record = NewRecord::new(Arc::clone(&self.topic), self.value.clone());
             let record = record.partition(partition);
             let started = Instant::now();
-            waiting.push_back((started, self.producer.send(record).await?));
+            pending.push_back((started, self.producer.send(record).await?));
             self.sent += 1;
         }
-        while !waiting.is_empty() {
-            landed(&mut waiting, latencies).await?;
+        while !pending.is_empty() {
+            await_oldest(&mut pending, latencies).await?;
         }
         Ok(())
     }
 }
 
 /// Waits for the acknowledgement of the oldest pending record and records its latency.
-async fn landed(
-    waiting: &mut VecDeque<(Instant, Delivery)>,
+async fn await_oldest(
+    pending: &mut VecDeque<(Instant, Delivery)>,
     latencies: &mut Latencies,
 ) -> anyhow::Result<()> {
-    let Some((started, delivery)) = waiting.pop_front() else { return Ok(()) };
+    let Some((started, delivery)) = pending.pop_front() else { return Ok(()) };
     delivery.await?;
-    latencies.note(started.elapsed());
+    latencies.record(started.elapsed());
     Ok(())
 }
 
 /// Returns incompressible bytes (xorshift). Every call returns the same sequence.
-pub fn noise(bytes: usize) -> Vec<u8> {
+pub fn random_bytes(bytes: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = || {
         state ^= state << 13;

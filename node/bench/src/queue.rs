@@ -11,9 +11,9 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use super::BenchArgs;
-use super::produce::noise;
+use super::produce::random_bytes;
 use super::report::Report;
-use crate::stats::{Cost, Latencies};
+use crate::stats::{Latencies, ResourceUsage};
 
 const QUEUE: &str = "bench";
 /// Maximum time that a receive waits for messages.
@@ -72,12 +72,12 @@ impl Default for QueueArgs {
 
 /// The delivery time of all messages, relative to the start and as Unix time.
 #[derive(Debug, Clone, Copy)]
-struct Due {
+struct DeliveryTime {
     after: Duration,
     at_ms: i64,
 }
 
-impl Due {
+impl DeliveryTime {
     fn from_now(seconds: u64) -> anyhow::Result<Self> {
         let after = Duration::from_secs(seconds);
         let at = (SystemTime::now() + after).duration_since(UNIX_EPOCH)?;
@@ -92,24 +92,24 @@ struct Load {
     /// The streaming sender, or `None` to send with unary calls.
     sender: Option<Sender>,
     epoch: Instant,
-    noise: Bytes,
+    filler: Bytes,
     messages: u64,
     rate: u64,
-    due: Option<Due>,
+    due: Option<DeliveryTime>,
     next: AtomicU64,
     received: AtomicU64,
     latencies: Mutex<Latencies>,
 }
 
-pub async fn run(args: &BenchArgs, own: &QueueArgs) -> anyhow::Result<Report> {
-    let messages = args.records(own.messages, 200_000, 1_000_000);
+pub async fn run(args: &BenchArgs, params: &QueueArgs) -> anyhow::Result<Report> {
+    let messages = args.records(params.messages, 200_000, 1_000_000);
     let cluster = args.cluster().await?;
     let client = cluster.client()?;
     let request = v1::CreateQueueRequest { queue: QUEUE.to_owned(), ..Default::default() };
     client.admin().create_queue(request).await?;
-    let noise = Bytes::from(noise(args.record_bytes));
-    let due = own.due_in.map(Due::from_now).transpose()?;
-    let sender = match own.calls {
+    let filler = Bytes::from(random_bytes(args.record_bytes));
+    let due = params.due_in.map(DeliveryTime::from_now).transpose()?;
+    let sender = match params.calls {
         true => None,
         false => Some(client.sender(QUEUE, SenderOptions::default()).await?),
     };
@@ -117,7 +117,7 @@ pub async fn run(args: &BenchArgs, own: &QueueArgs) -> anyhow::Result<Report> {
         client: client.clone(),
         sender: sender.clone(),
         epoch: Instant::now(),
-        noise: noise.clone(),
+        filler: filler.clone(),
         messages,
         rate,
         due,
@@ -125,43 +125,44 @@ pub async fn run(args: &BenchArgs, own: &QueueArgs) -> anyhow::Result<Report> {
         received: AtomicU64::new(0),
         latencies: Mutex::new(Latencies::default()),
     };
-    if own.depth > 0 {
-        let backlog = Arc::new(load(own.depth, 0));
-        join(own.senders, |_| send(Arc::clone(&backlog), BACKLOG_BATCH)).await?;
+    if params.depth > 0 {
+        let backlog = Arc::new(load(params.depth, 0));
+        run_tasks(params.senders, |_| send(Arc::clone(&backlog), BACKLOG_BATCH)).await?;
     }
-    let load = Arc::new(load(messages, own.rate));
-    let (cluster_before, client_before) = (cluster.cost(), Cost::own());
-    let sending = join(own.senders, |_| send(Arc::clone(&load), own.send_batch));
-    let receiving = join(own.receivers, |_| receive(Arc::clone(&load), own.receive_batch));
+    let load = Arc::new(load(messages, params.rate));
+    let (cluster_before, client_before) = (cluster.cost(), ResourceUsage::of_this_process());
+    let sending = run_tasks(params.senders, |_| send(Arc::clone(&load), params.send_batch));
+    let receiving =
+        run_tasks(params.receivers, |_| receive(Arc::clone(&load), params.receive_batch));
     tokio::try_join!(sending, receiving)?;
     let waited = due.map_or(Duration::ZERO, |due| due.after);
     let elapsed = load.epoch.elapsed().saturating_sub(waited).as_secs_f64();
-    let spent = cluster.cost().since(cluster_before);
-    let client_spent = Cost::own().since(client_before);
-    let name = match own {
+    let cluster_cost = cluster.cost().since(cluster_before);
+    let client_cost = ResourceUsage::of_this_process().since(client_before);
+    let name = match params {
         QueueArgs { due_in: Some(_), .. } => format!("queue, {messages} due at once"),
         QueueArgs { depth: 0, .. } => "queue".to_owned(),
         QueueArgs { depth, .. } => format!("queue, {depth} deep"),
     };
     let mut report = Report::new(name, args.nodes, args.record_bytes);
-    report.in_flight = Some(own.senders * own.send_batch as usize);
-    report.rate(messages, elapsed);
+    report.in_flight = Some(params.senders * params.send_batch as usize);
+    report.set_throughput(messages, elapsed);
     // With a backlog, latencies would only show the time that messages spent in the queue.
-    if own.depth == 0 {
-        report.latencies(&*load.latencies.lock().await);
+    if params.depth == 0 {
+        report.set_latencies(&*load.latencies.lock().await);
     }
-    report.costs(messages, spent, client_spent);
-    report.written(messages, spent);
+    report.set_costs(messages, cluster_cost, client_cost);
+    report.set_bytes_written(messages, cluster_cost);
     Ok(report)
 }
 
-async fn join<F>(count: usize, task: impl Fn(usize) -> F) -> anyhow::Result<()>
+async fn run_tasks<F>(count: usize, task: impl Fn(usize) -> F) -> anyhow::Result<()>
 where
     F: Future<Output = anyhow::Result<()>> + Send + 'static,
 {
     let mut tasks: JoinSet<_> = (0..count).map(task).collect();
-    while let Some(done) = tasks.join_next().await {
-        done??;
+    while let Some(result) = tasks.join_next().await {
+        result??;
     }
     Ok(())
 }
@@ -173,7 +174,7 @@ async fn send(load: Arc<Load>, batch: u32) -> anyhow::Result<()> {
         if first >= load.messages {
             return Ok(());
         }
-        if let Some(Due { after, .. }) = load.due
+        if let Some(DeliveryTime { after, .. }) = load.due
             && load.epoch.elapsed() > after
         {
             anyhow::bail!(
@@ -191,9 +192,9 @@ async fn send(load: Arc<Load>, batch: u32) -> anyhow::Result<()> {
         }
         let due = load.due.map_or(due, |all| all.after);
         let message = |_| {
-            let mut body = BytesMut::with_capacity(load.noise.len().max(8));
+            let mut body = BytesMut::with_capacity(load.filler.len().max(8));
             body.put_u64(u64::try_from(due.as_nanos()).unwrap_or(u64::MAX));
-            body.extend_from_slice(load.noise.get(8..).unwrap_or_default());
+            body.extend_from_slice(load.filler.get(8..).unwrap_or_default());
             let deliver_at_ms = load.due.map(|due| due.at_ms);
             v1::OutgoingMessage { body: body.freeze(), deliver_at_ms, ..Default::default() }
         };
@@ -225,17 +226,17 @@ async fn receive(load: Arc<Load>, batch: u32) -> anyhow::Result<()> {
         let count = messages.len() as u64;
         let mut latencies = load.latencies.lock().await;
         for message in &messages {
-            if let Some(stamp) = message.body.first_chunk::<8>() {
-                let due = Duration::from_nanos(u64::from_be_bytes(*stamp));
-                latencies.note(now.saturating_sub(due));
+            if let Some(timestamp) = message.body.first_chunk::<8>() {
+                let due = Duration::from_nanos(u64::from_be_bytes(*timestamp));
+                latencies.record(now.saturating_sub(due));
             }
         }
         drop(latencies);
         let receipts = messages.into_iter().map(|message| message.receipt).collect();
         let request =
             v1::AcknowledgeRequest { queue: QUEUE.to_owned(), receipts, even_if_ended: false };
-        let answer = admin.acknowledge(request).await?;
-        if let Some(error) = answer.results.into_iter().find_map(|result| result.error) {
+        let response = admin.acknowledge(request).await?;
+        if let Some(error) = response.results.into_iter().find_map(|result| result.error) {
             anyhow::bail!("failed to acknowledge a message: {}", error.message);
         }
         load.received.fetch_add(count, Ordering::Relaxed);

@@ -2,8 +2,8 @@
 
 use serde::{Serialize, Serializer};
 
-use super::connections::Connections;
-use crate::stats::{Cost, Latencies, Spread, markdown};
+use super::security::SecurityMode;
+use crate::stats::{Latencies, ResourceUsage, Spread, markdown};
 
 /// The metrics of one run. Metrics that the workload does not measure are `None`.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -88,22 +88,22 @@ impl Report {
     }
 
     /// Sets the throughput from a number of records and the elapsed time.
-    pub fn rate(&mut self, records: u64, seconds: f64) {
+    pub fn set_throughput(&mut self, records: u64, seconds: f64) {
         let per_second = records as f64 / seconds;
         self.records_per_s = Some(per_second);
         self.mb_per_s = Some(per_second * self.record_bytes as f64 / 1e6);
     }
 
     /// Sets the latency percentiles and the maximum latency.
-    pub fn latencies(&mut self, latencies: &Latencies) {
-        self.p50_ms = latencies.ms(0.5);
-        self.p99_ms = latencies.ms(0.99);
-        self.p999_ms = latencies.ms(0.999);
+    pub fn set_latencies(&mut self, latencies: &Latencies) {
+        self.p50_ms = latencies.quantile_ms(0.5);
+        self.p99_ms = latencies.quantile_ms(0.99);
+        self.p999_ms = latencies.quantile_ms(0.999);
         self.max_ms = latencies.max_ms();
     }
 
     /// Sets the CPU and memory metrics from the resource usage for `records` records.
-    pub fn costs(&mut self, records: u64, cluster: Cost, client: Cost) {
+    pub fn set_costs(&mut self, records: u64, cluster: ResourceUsage, client: ResourceUsage) {
         let millions = records as f64 / 1e6;
         self.cluster_cpu_s_per_million = Some(cluster.cpu_s / millions);
         self.client_cpu_s_per_million = Some(client.cpu_s / millions);
@@ -111,12 +111,12 @@ impl Report {
     }
 
     /// Whether both reports have the same workload and in-flight limit.
-    fn is_like(&self, other: &Self) -> bool {
+    fn is_same_workload(&self, other: &Self) -> bool {
         self.workload == other.workload && self.in_flight == other.in_flight
     }
 
     /// Sets the write amplification from the bytes that the nodes wrote for `records` records.
-    pub fn written(&mut self, records: u64, cluster: Cost) {
+    pub fn set_bytes_written(&mut self, records: u64, cluster: ResourceUsage) {
         let payload = records as f64 * self.record_bytes as f64;
         self.disk_bytes_per_payload_byte = Some(cluster.written_bytes as f64 / payload);
     }
@@ -134,13 +134,13 @@ pub struct Run {
     pub binary: String,
     /// The security mode of the cluster.
     #[serde(serialize_with = "by_name")]
-    pub connections: Connections,
+    pub connections: SecurityMode,
     /// The results.
     #[serde(flatten)]
     pub report: Report,
 }
 
-fn by_name<S: Serializer>(connections: &Connections, serializer: S) -> Result<S::Ok, S::Error> {
+fn by_name<S: Serializer>(connections: &SecurityMode, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(connections.name())
 }
 
@@ -179,16 +179,17 @@ pub fn table(runs: &[Run]) -> String {
     let workloads = runs.iter().filter(|run| (run.system, run.repetition) == (0, first));
     for one in workloads {
         let of = |system| {
-            let same = |run: &&Run| run.system == system && run.report.is_like(&one.report);
+            let same =
+                |run: &&Run| run.system == system && run.report.is_same_workload(&one.report);
             runs.iter().filter(same).collect::<Vec<_>>()
         };
-        let ours = reports(&of(0));
-        let label = if one.connections == Connections::Plain {
+        let primary = reports(&of(0));
+        let label = if one.connections == SecurityMode::Plain {
             one.report.workload.clone()
         } else {
             format!("{}, {}", one.report.workload, one.connections.title())
         };
-        rows.push(row(&label, &ours));
+        rows.push(row(&label, &primary));
         for others in (1..).map(of).take_while(|others| !others.is_empty()) {
             let (row_label, ratio_label) = match others[0].connections {
                 same if same == one.connections => ("the other binary", "the other"),
@@ -196,7 +197,7 @@ pub fn table(runs: &[Run]) -> String {
             };
             let others = reports(&others);
             rows.push(row(&format!("- {row_label}"), &others));
-            rows.push(ratios(&format!("- the first / {ratio_label}"), &ours, &others));
+            rows.push(ratios(&format!("- the first / {ratio_label}"), &primary, &others));
         }
     }
     markdown(&rows)
@@ -207,12 +208,12 @@ fn reports<'a>(runs: &[&'a Run]) -> Vec<&'a Report> {
 }
 
 fn row(label: &str, reports: &[&Report]) -> Vec<String> {
-    let cell = |digits: usize, figure: &dyn Fn(&Report) -> Option<f64>| {
-        let values = reports.iter().filter_map(|report| figure(report));
+    let cell = |digits: usize, metric: &dyn Fn(&Report) -> Option<f64>| {
+        let values = reports.iter().filter_map(|report| metric(report));
         Spread::of(values).map_or_else(String::new, |spread| spread.show(digits))
     };
     let mut cells = vec![label.to_owned()];
-    cells.extend(COLUMNS.map(|(_, digits, figure)| cell(digits, &figure)));
+    cells.extend(COLUMNS.map(|(_, digits, metric)| cell(digits, &metric)));
     let mut notes = Vec::new();
     if reports.iter().any(|report| report.longest_gap_ms.is_some()) {
         notes.push(format!("longest gap {} ms", cell(0, &|report| report.longest_gap_ms)));
@@ -225,9 +226,9 @@ fn row(label: &str, reports: &[&Report]) -> Vec<String> {
         let duplicated = sum(|report| report.duplicated).unwrap_or(0);
         notes.push(format!("{lost} lost, {duplicated} doubled"));
     }
-    for (text, digits, figure) in NOTES {
-        if reports.iter().any(|report| figure(report).is_some()) {
-            notes.push(cell(digits, &figure) + text);
+    for (text, digits, metric) in NOTES {
+        if reports.iter().any(|report| metric(report).is_some()) {
+            notes.push(cell(digits, &metric) + text);
         }
     }
     cells.push(notes.join("; "));
@@ -236,11 +237,11 @@ fn row(label: &str, reports: &[&Report]) -> Vec<String> {
 
 /// Returns the row of ratios. They are computed per repetition, so that a temporary slowdown of the
 /// machine affects both sides.
-fn ratios(label: &str, ours: &[&Report], others: &[&Report]) -> Vec<String> {
+fn ratios(label: &str, primary: &[&Report], others: &[&Report]) -> Vec<String> {
     let mut cells = vec![label.to_owned()];
-    cells.extend(COLUMNS.map(|(_, _, figure)| {
-        let pairs = ours.iter().zip(others);
-        let ratios = pairs.filter_map(|(ours, other)| Some(figure(ours)? / figure(other)?));
+    cells.extend(COLUMNS.map(|(_, _, metric)| {
+        let pairs = primary.iter().zip(others);
+        let ratios = pairs.filter_map(|(primary, other)| Some(metric(primary)? / metric(other)?));
         Spread::of(ratios.filter(|ratio| ratio.is_finite()))
             .map_or_else(String::new, |spread| format!("{}x", spread.show(2)))
     }));
@@ -257,7 +258,7 @@ mod tests {
     fn run(system: usize, repetition: u32, in_flight: usize, rate: Option<f64>) -> Run {
         let report = Report { in_flight: Some(in_flight), ..Report::new("x", 3, 100) };
         let report = Report { records_per_s: rate, lost: Some(1), duplicated: Some(0), ..report };
-        let connections = Connections::Plain;
+        let connections = SecurityMode::Plain;
         Run { repetition, system, binary: "kontiki".to_owned(), connections, report }
     }
 
@@ -267,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_runs_are_a_median_and_a_range() {
+    fn repeated_runs_show_median_and_range() {
         let rates = [30.0, 10.0, 20.0];
         let runs = (1..).zip(rates).flat_map(|(repetition, rate)| {
             [run(0, repetition, 1, Some(rate)), run(0, repetition, 64, Some(rate * 10.0))]
@@ -281,11 +282,11 @@ mod tests {
     }
 
     #[test]
-    fn two_binaries_are_compared_turn_by_turn() {
-        let (ours, others) = ([100.0, 50.0, 80.0], [50.0, 25.0, 10.0]);
+    fn two_binaries_are_compared_per_repetition() {
+        let (primary, others) = ([100.0, 50.0, 80.0], [50.0, 25.0, 10.0]);
         let mut runs = Vec::new();
-        for (repetition, (ours, other)) in (1..).zip(ours.into_iter().zip(others)) {
-            runs.push(run(0, repetition, 1, Some(ours)));
+        for (repetition, (primary, other)) in (1..).zip(primary.into_iter().zip(others)) {
+            runs.push(run(0, repetition, 1, Some(primary)));
             runs.push(run(1, repetition, 1, Some(other)));
         }
         let table = table(&runs);
@@ -298,8 +299,8 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_compared_by_their_names() {
-        let all = [Connections::Tls, Connections::Plain, Connections::Users];
+    fn compared_security_modes_are_labeled_by_name() {
+        let all = [SecurityMode::Tls, SecurityMode::Plain, SecurityMode::Users];
         let runs = (0..).zip([60.0, 80.0, 50.0]).zip(all).map(|((system, rate), connections)| {
             Run { connections, ..run(system, 1, 1, Some(rate)) }
         });
@@ -315,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_figures_are_absent() {
+    fn unmeasured_metrics_are_omitted() {
         let run = run(0, 1, 1, None);
         let json = serde_json::to_string(&run).expect("a run is serializable");
         assert!(!json.contains("p50_ms"), "{json}");
@@ -332,12 +333,12 @@ mod tests {
     #[test]
     fn rates_and_costs_are_per_record() {
         let mut report = Report::new("x", 3, 1_000);
-        report.rate(500, 0.5);
+        report.set_throughput(500, 0.5);
         assert_eq!(report.records_per_s, Some(1_000.0));
         assert_eq!(report.mb_per_s, Some(1.0));
-        let cluster = Cost { cpu_s: 2.0, written_bytes: 1_500_000, rss_bytes: 1 << 20 };
-        report.costs(500, cluster, Cost::default());
-        report.written(500, cluster);
+        let cluster = ResourceUsage { cpu_s: 2.0, written_bytes: 1_500_000, rss_bytes: 1 << 20 };
+        report.set_costs(500, cluster, ResourceUsage::default());
+        report.set_bytes_written(500, cluster);
         assert_eq!(report.cluster_cpu_s_per_million, Some(4_000.0));
         assert_eq!(report.disk_bytes_per_payload_byte, Some(3.0));
         assert_eq!(report.rss_mb_max, Some(1.0));

@@ -20,26 +20,26 @@ pub struct RestartArgs {
 
 /// Produces records, then kills and restarts all nodes. The report has one latency sample: the time
 /// from the restart to the first acknowledgement.
-pub async fn run(args: &BenchArgs, own: &RestartArgs) -> anyhow::Result<Report> {
-    let records = args.records(own.records, 250_000, 1_000_000);
+pub async fn run(args: &BenchArgs, params: &RestartArgs) -> anyhow::Result<Report> {
+    let records = args.records(params.records, 250_000, 1_000_000);
     let mut cluster = args.cluster().await?;
     let client = cluster.client()?;
-    cluster.topic(&client, TOPIC, 1).await?;
+    cluster.create_topic(&client, TOPIC, 1).await?;
     let mut load = Load::start(&client, 1, args.record_bytes, None).await?;
     load.send(records, 8_192, &mut Latencies::default()).await?;
     drop(load);
     cluster.kill_all()?;
-    let begun = Instant::now();
-    cluster.start_again().await?;
+    let started = Instant::now();
+    cluster.start_stopped_nodes().await?;
     let client = cluster.client()?;
     let mut load = Load::start(&client, 1, args.record_bytes, None).await?;
     load.send(1, 1, &mut Latencies::default()).await?;
     let mut latencies = Latencies::default();
-    latencies.note(begun.elapsed());
+    latencies.record(started.elapsed());
     let mib = (records * args.record_bytes as u64) >> 20;
     let name = format!("restart after {mib} MiB");
     let mut report = Report::new(name, args.nodes, args.record_bytes);
-    report.latencies(&latencies);
+    report.set_latencies(&latencies);
     report.rss_mb_max = Some(cluster.cost().rss_bytes as f64 / f64::from(1 << 20));
     Ok(report)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
-use kontiki_access::{Client, Door};
+use kontiki_access::{Authenticator, Client};
 use kontiki_backup::Backups;
 use kontiki_cluster::{self as cluster, Cluster, ClusterDescription, Severity};
 use kontiki_cluster::{Identity, IdentityError};
@@ -24,15 +24,15 @@ use kontiki_topics::Topics;
 use prometheus_client::registry::Registry;
 use tonic::service::interceptor::InterceptedService;
 
-use crate::activity::Watch;
-use crate::counts::{Counts, ShowCounts};
+use crate::activity::Sampler;
+use crate::counters::{RequestCollector, RequestCounters};
 use crate::gateways::Responder;
 use crate::peer::PeerService;
-use crate::rooms::Rooms;
+use crate::services::Services;
 use crate::session::{Listener, Session};
 
 /// Dependencies and settings for starting a broker.
-pub struct Start {
+pub struct BrokerConfig {
     /// The node's description. Its disk id is read from the engine.
     pub spec: NodeSpec,
     /// Storage engine for rows.
@@ -63,7 +63,7 @@ pub struct Start {
     pub access: kontiki_access::Options,
 }
 
-impl Start {
+impl BrokerConfig {
     /// Raises the timeouts of calls between nodes to fit `raft.round_trip_ms_max`.
     fn fit_round_trip(&mut self) {
         let route = &mut self.options.route;
@@ -113,10 +113,10 @@ impl From<kontiki_shards::StartError> for StartError {
 /// A node's broker. Cheap to clone.
 #[derive(Clone)]
 pub struct Broker {
-    pub(crate) rooms: Arc<Rooms>,
+    pub(crate) services: Arc<Services>,
     pub(crate) cluster: Cluster,
-    pub(crate) door: Door,
-    counts: Arc<Counts>,
+    pub(crate) auth: Authenticator,
+    counters: Arc<RequestCounters>,
     pub(crate) responder: Arc<OnceLock<Responder>>,
 }
 
@@ -125,13 +125,13 @@ impl Broker {
     ///
     /// # Errors
     /// A setting is invalid, the data directory belongs to another node, or storage fails.
-    pub fn start(start: Start) -> BoxFuture<'static, Result<(Self, Committer), StartError>> {
+    pub fn start(start: BrokerConfig) -> BoxFuture<'static, Result<(Self, Committer), StartError>> {
         // Boxed, like `run` and `shutdown`, so that the future is compiled once in this crate and
         // not in each crate that awaits it.
-        Box::pin(Self::start_here(start))
+        Box::pin(Self::start_inner(start))
     }
 
-    async fn start_here(mut start: Start) -> Result<(Self, Committer), StartError> {
+    async fn start_inner(mut start: BrokerConfig) -> Result<(Self, Committer), StartError> {
         start.options.validate()?;
         start.fit_round_trip();
         let (engine, random) = (start.engine, start.random);
@@ -162,17 +162,17 @@ impl Broker {
             dialer: start.dialer,
             random,
         })?;
-        let door = Door::new(&node, start.access).map_err(StartError::Access)?;
+        let auth = Authenticator::new(&node, start.access).map_err(StartError::Access)?;
         let topics = Arc::new(Topics::new(&node));
         let log = Log::new(&node, &topics);
         let queues = Queues::new(&node, &topics, &events);
         let backups = Backups::new(&node);
         let groups = Groups::new(&node, &log);
-        let watch = Watch::default();
-        let rooms = Arc::new(Rooms { node, topics, log, queues, groups, backups, watch });
-        rooms.node.attach(Arc::downgrade(&rooms) as _);
+        let sampler = Sampler::default();
+        let services = Arc::new(Services { node, topics, log, queues, groups, backups, sampler });
+        services.node.attach(Arc::downgrade(&services) as _);
         Ok((
-            Self { rooms, cluster, door, counts: Arc::default(), responder: Arc::default() },
+            Self { services, cluster, auth, counters: Arc::default(), responder: Arc::default() },
             committer,
         ))
     }
@@ -180,13 +180,13 @@ impl Broker {
     /// Creates the session through which a connected client makes all its requests.
     #[must_use]
     pub fn session(&self, listener: Listener, client: Client) -> Session {
-        Session::new(self, Arc::clone(&self.counts), listener, client)
+        Session::new(self, Arc::clone(&self.counters), listener, client)
     }
 
     /// Returns the authenticator for clients.
     #[must_use]
-    pub fn door(&self) -> &Door {
-        &self.door
+    pub fn authenticator(&self) -> &Authenticator {
+        &self.auth
     }
 
     /// Bootstraps, joins or rejoins the cluster, and runs the background tasks. Returns after
@@ -195,25 +195,25 @@ impl Broker {
     /// # Errors
     /// The node cannot be a member of the cluster; the process should exit.
     pub fn run(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(self.run_here())
+        Box::pin(self.run_inner())
     }
 
-    async fn run_here(&self) -> Result<(), Error> {
-        let Rooms { node, topics, log, queues, groups, .. } = &*self.rooms;
+    async fn run_inner(&self) -> Result<(), Error> {
+        let Services { node, topics, log, queues, groups, .. } = &*self.services;
         tokio::select! {
-            done = self.cluster.run() => done,
+            result = self.cluster.run() => result,
             () = node.watch_shards() => Ok(()),
             () = topics.run() => Ok(()),
             () = log.run() => Ok(()),
             () = queues.run() => Ok(()),
             () = groups.run() => Ok(()),
-            () = self.door.run() => Ok(()),
+            () = self.auth.run() => Ok(()),
             () = node.stopped() => Ok(()),
         }
     }
 
     pub(crate) fn node(&self) -> &Arc<Node> {
-        &self.rooms.node
+        &self.services.node
     }
 
     /// Returns the memory budget for data buffered for clients.
@@ -253,9 +253,9 @@ impl Broker {
     /// Describes problems that need an operator's attention although the node serves clients.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
-        let seen = self.overview();
-        let bad = seen.problems.iter().filter(|it| it.kind.severity() > Severity::Notice);
-        let texts: Vec<String> = bad.map(|it| format!("{}: {}", it.text, it.advice)).collect();
+        let cluster = self.overview();
+        let serious = cluster.problems.iter().filter(|it| it.kind.severity() > Severity::Notice);
+        let texts: Vec<String> = serious.map(|it| format!("{}: {}", it.text, it.advice)).collect();
         (!texts.is_empty()).then(|| texts.join("; "))
     }
 
@@ -269,7 +269,7 @@ impl Broker {
     /// Whether this node's copy of the catalog lists `node` as permanently removed.
     #[must_use]
     pub fn has_left(&self, node: NodeId) -> bool {
-        self.node().catalog.look(|catalog: &Catalog| {
+        self.node().catalog.read(|catalog: &Catalog| {
             catalog.node(node).is_some_and(|node| node.state == NodeState::Removed)
         })
     }
@@ -287,7 +287,7 @@ impl Broker {
 
     /// Registers the metrics of the broker and of Raft.
     pub fn register_metrics(&self, registry: &mut Registry) {
-        let Rooms { node, topics, log, queues, groups, .. } = &*self.rooms;
+        let Services { node, topics, log, queues, groups, .. } = &*self.services;
         let broker = registry.sub_registry_with_prefix("broker");
         log.register(broker);
         node.register(broker);
@@ -295,12 +295,12 @@ impl Broker {
         queues.register(broker);
         groups.register(broker);
         node.register_shared(registry);
-        self.door.register(registry);
+        self.auth.register(registry);
         registry.register_collector(Box::new(queues.gauges()));
         registry.register_collector(groups.gauges());
-        log.collectors().into_iter().for_each(|figures| registry.register_collector(figures));
-        registry.register_collector(Box::new(self.cluster.figures()));
-        registry.register_collector(Box::new(ShowCounts(Arc::clone(&self.counts))));
+        log.collectors().into_iter().for_each(|collector| registry.register_collector(collector));
+        registry.register_collector(Box::new(self.cluster.metrics()));
+        registry.register_collector(Box::new(RequestCollector(Arc::clone(&self.counters))));
     }
 
     /// Returns the current status of this node's replicas.
@@ -313,7 +313,7 @@ impl Broker {
     /// requests and completes those in flight.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
-            self.cluster.hand_over().await;
+            self.cluster.transfer_leaderships().await;
             self.node().shutdown().await;
         })
     }

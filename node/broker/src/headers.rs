@@ -1,6 +1,6 @@
 //! Reserved header names. Only nodes may set them, so no client can impersonate a node.
 
-use kontiki_queues::Outgoing;
+use kontiki_queues::NewMessage;
 use kontiki_records::Header;
 use kontiki_shards::Error;
 use kontiki_shards::options::bounds::RESERVED_PREFIX;
@@ -9,7 +9,7 @@ use crate::session::Protocol;
 
 /// Returns the header prefix under which a gateway stores types and properties that records have no
 /// field for. The gateway itself rejects client headers with this prefix.
-fn own_prefix(protocol: Protocol) -> Option<&'static [u8]> {
+fn gateway_prefix(protocol: Protocol) -> Option<&'static [u8]> {
     match protocol {
         Protocol::Sqs => Some(b"kontiki.sqs"),
         Protocol::Amqp => Some(b"kontiki.amqp"),
@@ -22,7 +22,7 @@ fn own_prefix(protocol: Protocol) -> Option<&'static [u8]> {
 pub(crate) fn check(protocol: Protocol, headers: &[Header]) -> Result<(), Error> {
     let reserved = |header: &&Header| {
         header.name.starts_with(RESERVED_PREFIX.as_bytes())
-            && !own_prefix(protocol).is_some_and(|own| header.name.starts_with(own))
+            && !gateway_prefix(protocol).is_some_and(|own| header.name.starts_with(own))
     };
     match headers.iter().find(reserved) {
         None => Ok(()),
@@ -36,11 +36,11 @@ pub(crate) fn check(protocol: Protocol, headers: &[Header]) -> Result<(), Error>
 /// Checks the header names of all messages in a request.
 pub(crate) fn check_all<'a>(
     protocol: Protocol,
-    messages: impl IntoIterator<Item = &'a Outgoing>,
+    messages: impl IntoIterator<Item = &'a NewMessage>,
 ) -> Result<(), Error> {
-    for (at, message) in messages.into_iter().enumerate() {
+    for (index, message) in messages.into_iter().enumerate() {
         check(protocol, &message.headers)
-            .map_err(|error| error.about(format_args!("messages[{at}]")))?;
+            .map_err(|error| error.about(format_args!("messages[{index}]")))?;
     }
     Ok(())
 }
@@ -50,10 +50,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reserved_name_is_refused_with_its_place() {
-        let with = |name: &'static str| Outgoing {
+    fn a_reserved_name_is_rejected_with_its_message_index() {
+        let with = |name: &'static str| NewMessage {
             headers: vec![Header::new("color", "red"), Header::new(name, "1")],
-            ..Outgoing::default()
+            ..NewMessage::default()
         };
         assert_eq!(check_all(Protocol::Grpc, &[with("kontikiX"), with("a kontiki.")]), Ok(()));
         assert_eq!(check_all(Protocol::Sqs, &[with("kontiki.sqs.types")]), Ok(()));

@@ -17,11 +17,11 @@
 
 pub mod activity;
 mod broker;
-mod counts;
+mod counters;
 mod gateways;
 mod headers;
 mod peer;
-mod rooms;
+mod services;
 mod session;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -34,16 +34,16 @@ pub use kontiki_access::{Client, Principal};
 pub use kontiki_backup as backup;
 pub use kontiki_cluster as cluster;
 pub use kontiki_groups as groups;
-pub use kontiki_log::{RememberedProducer, fetch, offsets, produce, records, subscriptions};
+pub use kontiki_log::{ProducerInfo, fetch, offsets, produce, records, subscriptions};
 pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, requests};
 pub use kontiki_shards::{
-    Code, Error, InvalidOption, Kind, Open, Options, Routing, error, memory, options,
+    Code, Error, InvalidOption, Kind, Options, Routing, ShutdownGuard, error, memory, options,
 };
 pub use kontiki_state::catalog::{Component, FeatureLevel, Parameter, ParameterKey, host};
 pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;
 
-pub use self::broker::{Broker, Start, StartError};
+pub use self::broker::{Broker, BrokerConfig, StartError};
 pub use self::peer::PeerService;
 pub use self::session::{Destination, Listener, Protocol, Publisher, Session};

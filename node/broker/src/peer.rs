@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
-use kontiki_backup::wire;
+use kontiki_backup::part_to_wire;
 use kontiki_proto::node::peer_server::Peer;
 use kontiki_proto::node::{
     ActivityPart, ActivityRequest, BarrierRequest, BarrierResponse, ControlShardRequest,
@@ -45,12 +45,12 @@ impl Peer for PeerService {
         &self,
         request: Request<FoundRequest>,
     ) -> Result<Response<FoundResponse>, Status> {
-        self.0.cluster.take_part(request.into_inner()).await.map(Response::new)
+        self.0.cluster.handle_bootstrap(request.into_inner()).await.map(Response::new)
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        let answer = self.0.cluster.let_in(request.into_inner()).await;
-        Ok(Response::new(answer.unwrap_or_else(|error| JoinResponse {
+        let response = self.0.cluster.handle_join(request.into_inner()).await;
+        Ok(Response::new(response.unwrap_or_else(|error| JoinResponse {
             failure: Some(Failure::from(&error)),
             ..JoinResponse::default()
         })))
@@ -60,16 +60,16 @@ impl Peer for PeerService {
         &self,
         request: Request<InviteRequest>,
     ) -> Result<Response<InviteResponse>, Status> {
-        let answer = self.0.cluster.accept_invitation(request.get_ref());
-        let failed = |error: Error| InviteResponse { failure: Some(Failure::from(&error)) };
-        Ok(Response::new(answer.unwrap_or_else(failed)))
+        let response = self.0.cluster.accept_invitation(request.get_ref());
+        let to_response = |error: Error| InviteResponse { failure: Some(Failure::from(&error)) };
+        Ok(Response::new(response.unwrap_or_else(to_response)))
     }
 
     async fn propose(
         &self,
         request: Request<ProposeRequest>,
     ) -> Result<Response<ProposeResponse>, Status> {
-        Ok(Response::new(self.0.node().take_proposal(request.into_inner()).await))
+        Ok(Response::new(self.0.node().serve_proposal(request.into_inner()).await))
     }
 
     type ProposeStreamStream = ReceiverStream<Result<ProposeResponse, Status>>;
@@ -80,7 +80,7 @@ impl Peer for PeerService {
     ) -> Result<Response<Self::ProposeStreamStream>, Status> {
         let (sender, receiver) = mpsc::channel(64);
         let node = Arc::clone(self.0.node());
-        tokio::spawn(node.take_proposals(request.into_inner(), sender));
+        tokio::spawn(node.serve_proposals(request.into_inner(), sender));
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
@@ -99,8 +99,8 @@ impl Peer for PeerService {
         &self,
         request: Request<ControlShardRequest>,
     ) -> Result<Response<ControlShardResponse>, Status> {
-        let done = self.0.cluster.control(request.into_inner()).await;
-        let failure = done.err().map(|error| Failure::from(&error));
+        let result = self.0.cluster.control(request.into_inner()).await;
+        let failure = result.err().map(|error| Failure::from(&error));
         Ok(Response::new(ControlShardResponse { failure }))
     }
 
@@ -115,7 +115,7 @@ impl Peer for PeerService {
         &self,
         _: Request<SubscriptionsRequest>,
     ) -> Result<Response<SubscriptionsResponse>, Status> {
-        let open = self.0.rooms.log.open_subscriptions();
+        let open = self.0.services.log.open_subscriptions();
         Ok(Response::new(SubscriptionsResponse { subscriptions: open }))
     }
 
@@ -123,8 +123,8 @@ impl Peer for PeerService {
         &self,
         request: Request<PassReplyRequest>,
     ) -> Result<Response<PassReplyResponse>, Status> {
-        let done = self.0.rooms.queues.take_reply(request.into_inner());
-        let failure = done.err().map(|error| Failure::from(&error));
+        let result = self.0.services.queues.accept_forwarded_reply(request.into_inner());
+        let failure = result.err().map(|error| Failure::from(&error));
         Ok(Response::new(PassReplyResponse { failure }))
     }
 
@@ -146,21 +146,21 @@ impl Peer for PeerService {
         &self,
         request: Request<HoldShardsRequest>,
     ) -> Result<Response<HoldShardsResponse>, Status> {
-        Ok(Response::new(self.0.rooms.backups.take_hold(request.into_inner()).await))
+        Ok(Response::new(self.0.services.backups.handle_hold(request.into_inner()).await))
     }
 
     async fn release_shards(
         &self,
         request: Request<ReleaseShardsRequest>,
     ) -> Result<Response<ReleaseShardsResponse>, Status> {
-        Ok(Response::new(self.0.rooms.backups.take_release(request.into_inner()).await))
+        Ok(Response::new(self.0.services.backups.handle_release(request.into_inner()).await))
     }
 
     async fn keep_copies(
         &self,
         request: Request<KeepCopiesRequest>,
     ) -> Result<Response<KeepCopiesResponse>, Status> {
-        Ok(Response::new(self.0.rooms.backups.take_keep(request.get_ref())))
+        Ok(Response::new(self.0.services.backups.handle_keep(request.get_ref())))
     }
 
     type ActivityStream = BoxStream<'static, Result<ActivityPart, Status>>;
@@ -169,7 +169,7 @@ impl Peer for PeerService {
         &self,
         _: Request<ActivityRequest>,
     ) -> Result<Response<Self::ActivityStream>, Status> {
-        let parts = ReceiverStream::new(activity::tell(&self.0.rooms));
+        let parts = ReceiverStream::new(activity::stream_report(&self.0.services));
         Ok(Response::new(Box::pin(parts.map(Ok))))
     }
 
@@ -179,10 +179,13 @@ impl Peer for PeerService {
         &self,
         request: Request<ReadCopyRequest>,
     ) -> Result<Response<Self::ReadCopyStream>, Status> {
-        let parts: Self::ReadCopyStream = match self.0.rooms.backups.take_read(request.get_ref()) {
-            Ok(parts) => Box::pin(ReceiverStream::new(parts).map(|part| Ok(wire(part)))),
-            Err(error) => Box::pin(tokio_stream::once(Ok(wire(Err(error))))),
-        };
+        let parts: Self::ReadCopyStream =
+            match self.0.services.backups.handle_read(request.get_ref()) {
+                Ok(parts) => {
+                    Box::pin(ReceiverStream::new(parts).map(|part| Ok(part_to_wire(part))))
+                }
+                Err(error) => Box::pin(tokio_stream::once(Ok(part_to_wire(Err(error))))),
+            };
         Ok(Response::new(parts))
     }
 }

@@ -16,12 +16,12 @@ use kontiki_storage::memory::{MemoryEngine, MemoryPayloads};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{Broker, Client, Listener, Options, Protocol, Session, Start, access, cluster};
+use crate::{Broker, BrokerConfig, Client, Listener, Options, Protocol, Session, access, cluster};
 
 /// A dialer for a single-node cluster, which has no peers to connect to.
-struct Nowhere;
+struct NoPeers;
 
-impl Dialer for Nowhere {
+impl Dialer for NoPeers {
     fn dial(&self, _: &str) -> Channel {
         Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
     }
@@ -29,11 +29,11 @@ impl Dialer for Nowhere {
 
 /// Returns the configuration of a test node. Its clock starts at `begin_ms` and follows tokio's.
 #[must_use]
-pub fn start(disk: &Disk, begin_ms: i64) -> Start {
+pub fn start(disk: &Disk, begin_ms: i64) -> BrokerConfig {
     let mut options = Options::default();
     options.timers.topics_check_ms = 20;
-    let (began, numbers, peer) = (Instant::now(), AtomicU64::new(1), "127.0.0.1:1");
-    Start {
+    let (started, numbers, peer) = (Instant::now(), AtomicU64::new(1), "127.0.0.1:1");
+    BrokerConfig {
         spec: NodeSpec {
             node: NodeId(1),
             disk: DiskId([0; 16]),
@@ -46,8 +46,8 @@ pub fn start(disk: &Disk, begin_ms: i64) -> Start {
         },
         engine: MemoryEngine::open(disk),
         payloads: MemoryPayloads::open(disk, kontiki_storage::memory::Options::default()),
-        dialer: Arc::new(Nowhere),
-        clock: Arc::new(move || begin_ms + began.elapsed().as_millis() as i64),
+        dialer: Arc::new(NoPeers),
+        clock: Arc::new(move || begin_ms + started.elapsed().as_millis() as i64),
         random: Arc::new(move || u128::from(numbers.fetch_add(1, Ordering::SeqCst)).to_be_bytes()),
         fatal: Arc::new(|error| panic!("fatal: {error}")),
         probe: Arc::new(kontiki_raft::NoProbe),
@@ -69,7 +69,7 @@ pub fn start(disk: &Disk, begin_ms: i64) -> Start {
 ///
 /// # Panics
 /// The node fails to start.
-pub async fn run(start: Start) -> Broker {
+pub async fn run(start: BrokerConfig) -> Broker {
     TestNode::start(start).await.broker
 }
 
@@ -81,7 +81,7 @@ pub struct TestNode {
 
 impl TestNode {
     /// Starts a node and waits until it is ready.
-    pub async fn start(start: Start) -> Self {
+    pub async fn start(start: BrokerConfig) -> Self {
         let node = Self::prepare(start).await;
         node.spawn();
         node.wait_until_ready().await;
@@ -92,7 +92,7 @@ impl TestNode {
     ///
     /// # Panics
     /// The broker fails to start.
-    pub async fn prepare(start: Start) -> Self {
+    pub async fn prepare(start: BrokerConfig) -> Self {
         let started = Box::pin(Broker::start(start)).await;
         let (broker, committer) = started.expect("the test's options and disk are valid");
         tokio::spawn(committer.run());
@@ -113,7 +113,7 @@ impl TestNode {
     /// Returns an anonymous gRPC session, which has all permissions.
     #[must_use]
     pub fn session(&self) -> Session {
-        self.broker.session(Listener::own(Protocol::Grpc), Client::anonymous())
+        self.broker.session(Listener::unnamed(Protocol::Grpc), Client::anonymous())
     }
 
     /// Creates a user, without an audit entry. An empty `password` means no password.
@@ -124,7 +124,7 @@ impl TestNode {
         let (name, password) = (name.to_owned(), password.to_owned());
         let roles = roles.iter().map(|role| (*role).to_owned()).collect();
         let user = access::NewUser { name, password, roles, quota: None };
-        self.broker.door().create_user(user).await.expect("the user is new and valid");
+        self.broker.authenticator().create_user(user).await.expect("the user is new and valid");
     }
 }
 
@@ -183,7 +183,7 @@ impl AuditFile {
     /// A line is not a complete entry.
     pub fn take(&mut self, broker: &Broker) -> Vec<String> {
         // Another thread writes the file, in order: all earlier entries precede this marker.
-        let session = broker.session(Listener::own(Protocol::Http), Client::anonymous());
+        let session = broker.session(Listener::unnamed(Protocol::Http), Client::anonymous());
         session.audit_change("marker", "", "");
         loop {
             let text = std::fs::read_to_string(&self.path).expect("the audit file exists");
@@ -216,11 +216,11 @@ impl Drop for AuditFile {
 ///
 /// # Panics
 /// The condition does not hold within a minute.
-pub async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
+pub async fn eventually(description: &str, condition: impl AsyncFn() -> bool) {
     let waited = async {
-        while !holds().await {
+        while !condition().await {
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(60), waited).await.expect(what);
+    timeout(Duration::from_secs(60), waited).await.expect(description);
 }

@@ -166,14 +166,14 @@ impl SettingArgs {
         let variables = std::env::vars_os();
         let variables = variables.filter_map(|(name, value)| Some((text(name)?, text(value)?)));
         layers.extend(Layer::environment(variables)?);
-        let numbered = self.node_name.as_deref().map(number_of).transpose()?;
+        let id_from_name = self.node_name.as_deref().map(node_id_from_name).transpose()?;
         // An environment variable that is set from a Kubernetes label is empty if the label is
         // missing.
         let rack = self.rack.clone().filter(|rack| !rack.is_empty());
         let data_dir = self.data_dir.as_ref().map(|path| path.display().to_string());
         let flags = [
             ("--node-id", "node.id", &self.node_id),
-            ("--node-name", "node.id", &numbered),
+            ("--node-name", "node.id", &id_from_name),
             ("--data-dir", "node.data_dir", &data_dir),
             ("--client-listen", "node.client_listen", &self.client_listen),
             ("--kafka-listen", "node.kafka_listen", &self.kafka_listen),
@@ -198,7 +198,7 @@ impl SettingArgs {
             let origin = format!("--set {setting}");
             let Some((key, value)) = setting.split_once('=') else {
                 let why = "must be KEY=VALUE, such as raft.heartbeat_ms=100".to_owned();
-                return Err(ConfigError::Text { origin, why });
+                return Err(ConfigError::Override { origin, reason: why });
             };
             layers.push(Layer::setting(&origin, key.trim(), value.trim())?);
         }
@@ -215,11 +215,11 @@ impl SettingArgs {
 }
 
 /// Returns the node id for a name such as `kontiki-0`: the numeric suffix plus one.
-fn number_of(name: &str) -> Result<String, ConfigError> {
+fn node_id_from_name(name: &str) -> Result<String, ConfigError> {
     let number = name.rsplit_once('-').and_then(|(_, number)| number.parse::<u32>().ok());
     number.and_then(|number| number.checked_add(1)).map(|id| id.to_string()).ok_or_else(|| {
         let why = format!("{name:?} must end in a dash and a number, such as kontiki-0");
-        ConfigError::Text { origin: "--node-name".to_owned(), why }
+        ConfigError::Override { origin: "--node-name".to_owned(), reason: why }
     })
 }
 
@@ -232,18 +232,18 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Server(args) => server::run(args),
         Command::Dev(args) => dev::run(args),
-        Command::Client(command) => client(commands::run(command, &globals)),
+        Command::Client(command) => block_on_command(commands::run(command, &globals)),
         Command::Bench(args) => {
             let environment = kontiki_bench::Environment {
                 tls: globals.security.tls,
                 json: globals.output == Output::Json,
                 print: |text| Ok(commands::print(text)?),
-                probe: |port, tls| Box::pin(dev::ready::ask(port, tls)),
+                probe: |port, tls| Box::pin(dev::ready::probe(port, tls)),
             };
-            client(kontiki_bench::run(args, environment))
+            block_on_command(kontiki_bench::run(args, environment))
         }
         Command::Sim(args) => commands::simulate(&args),
-        Command::Config(command) => configuration(command, globals.output),
+        Command::Config(command) => run_config_command(command, globals.output),
         Command::Version => Ok(commands::print(&version(globals.output))?),
         Command::Completion { shell } => {
             let mut command = <Cli as clap::CommandFactory>::command();
@@ -255,7 +255,7 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
 }
 
 /// Runs an async command to completion on a new Tokio runtime.
-fn client<E>(command: impl Future<Output = Result<(), E>>) -> Result<(), Failure>
+fn block_on_command<E>(command: impl Future<Output = Result<(), E>>) -> Result<(), Failure>
 where
     Failure: From<E>,
 {
@@ -264,7 +264,7 @@ where
     Ok(runtime.context("failed to start the async runtime")?.block_on(command)?)
 }
 
-fn configuration(command: ConfigCommand, output: Output) -> Result<(), Failure> {
+fn run_config_command(command: ConfigCommand, output: Output) -> Result<(), Failure> {
     match command {
         ConfigCommand::Print { settings } => {
             let config = settings.load()?;
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_are_the_last_word() {
+    fn flags_override_settings() {
         let cli = Cli::parse_from([
             "kontiki",
             "config",
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_flag_is_named() {
+    fn error_names_the_invalid_flag() {
         let settings = SettingArgs { node_id: Some("three".to_owned()), ..SettingArgs::default() };
         let text = settings.load().expect_err("the id is not a number").to_string();
         assert!(text.starts_with("--node-id: node.id = \"three\": "), "{text}");
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_counts_from_0_gives_the_number_of_the_node() {
+    fn node_id_is_derived_from_the_name_suffix() {
         let named = |name: &str| {
             let settings = SettingArgs {
                 node_name: Some(name.to_owned()),

@@ -4,7 +4,7 @@
 use std::io::Write as _;
 
 use crate::cli::SettingArgs;
-use crate::config::{self, Config, ConfigError, Invalid, Layer};
+use crate::config::{self, Config, ConfigError, InvalidSetting, Layer};
 use crate::exit::Failure;
 
 /// Arguments of `kontiki server`.
@@ -28,7 +28,7 @@ pub struct Args {
 /// The configuration is invalid, or the node fails to start or fails while running.
 pub fn run(args: Args) -> Result<(), Failure> {
     if let Some(parent) = args.parent_pid {
-        kontiki_server::end_with(parent)?;
+        kontiki_server::exit_with_parent(parent)?;
     }
     kontiki_server::run(load(&args.settings.layers()?, args.insecure)?)
 }
@@ -62,8 +62,9 @@ fn load(layers: &[Layer], insecure: bool) -> Result<Config, ConfigError> {
 
 fn check_settings(layers: &[Layer], config: &Config, insecure: bool) -> Result<(), ConfigError> {
     config.node.validate_server().map_err(|(key, why)| {
-        let invalid = Invalid { key: format!("node.{key}"), text: format!("node.{key} {why}") };
-        config::blame(layers, invalid)
+        let invalid =
+            InvalidSetting { key: format!("node.{key}"), text: format!("node.{key} {why}") };
+        config::with_origin(layers, invalid)
     })?;
     check_exposure(layers, config, insecure)
 }
@@ -72,7 +73,7 @@ fn check_exposure(layers: &[Layer], config: &Config, insecure: bool) -> Result<(
     if insecure {
         return Ok(());
     }
-    config.check_exposure().map_err(|invalid| config::blame(layers, invalid))
+    config.check_exposure().map_err(|invalid| config::with_origin(layers, invalid))
 }
 
 #[cfg(test)]

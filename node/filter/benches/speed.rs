@@ -34,24 +34,24 @@ fn body_of_1_kib() -> String {
     format!("{{\"id\":7,\"customer\":{{\"name\":\"Ada\",\"zip\":\"01067\"}},\"lines\":[{lines}]}}")
 }
 
-fn measure(name: &str, filter: &Filter, body: &str, is_parsed_before: bool) {
-    const TIMES: u32 = 200_000;
+fn measure(name: &str, filter: &Filter, body: &str, is_body_cached: bool) {
+    const ITERATIONS: u32 = 200_000;
     let headers =
         [("kind", "order.placed"), ("shop", "west"), ("shop", "north"), ("price", "210.75")];
     let shared = Message::new(&headers, Some(b"k-1"), body.as_bytes(), META);
     let mut matches = 0_u32;
     let start = Instant::now();
-    for _ in 0..TIMES {
-        let outcome = if is_parsed_before {
+    for _ in 0..ITERATIONS {
+        let outcome = if is_body_cached {
             black_box(filter).evaluate(black_box(&shared))
         } else {
-            let each = Message::new(&headers, Some(b"k-1"), body.as_bytes(), META);
-            black_box(filter).evaluate(black_box(&each))
+            let message = Message::new(&headers, Some(b"k-1"), body.as_bytes(), META);
+            black_box(filter).evaluate(black_box(&message))
         };
         matches += u32::from(outcome == Ok(true));
     }
-    let ns = start.elapsed().as_nanos() / u128::from(TIMES);
-    println!("{name}: {ns} ns each, {matches} of {TIMES} match");
+    let ns = start.elapsed().as_nanos() / u128::from(ITERATIONS);
+    println!("{name}: {ns} ns each, {matches} of {ITERATIONS} match");
 }
 
 fn typical_evaluations() {
@@ -128,9 +128,9 @@ fn compilations() {
     ] {
         let start = Instant::now();
         let outcome = Filter::cel(&text).map(|_| ());
-        let taken = start.elapsed();
+        let elapsed = start.elapsed();
         let outcome = if outcome.is_ok() { "compiled" } else { "rejected" };
-        println!("{name}: {outcome} after {taken:?}");
+        println!("{name}: {outcome} after {elapsed:?}");
     }
 }
 
@@ -165,8 +165,8 @@ fn regular_expressions() {
             let regex = builder.size_limit(bytes).dfa_size_limit(dfa).build().unwrap();
             let start = Instant::now();
             let matches = regex.is_match(&text);
-            let taken = start.elapsed().as_nanos() as f64 / text.len() as f64;
-            println!("{pattern}: {bytes} bytes, dfa {dfa}, {taken:.1} ns per byte, {matches}");
+            let elapsed = start.elapsed().as_nanos() as f64 / text.len() as f64;
+            println!("{pattern}: {bytes} bytes, dfa {dfa}, {elapsed:.1} ns per byte, {matches}");
         }
     }
 }

@@ -9,42 +9,42 @@ const BYTES_PER_STEP: usize = 32;
 const ENTRIES_PER_STEP: usize = 4;
 /// Bytes processed per step when a string is handled character by character (lowercased, or parsed
 /// as JSON).
-const LETTERS_PER_STEP: usize = 4;
+const CHARS_PER_STEP: usize = 4;
 /// Digits parsed per step.
 const DIGITS_PER_STEP: usize = 8;
 /// Numbers with more digits than this may need a second, slow parsing pass.
-const DIGITS_EASY: usize = 19;
+const FAST_PATH_DIGITS_MAX: usize = 19;
 /// Extra steps charged for the slow parsing pass of a long number.
-const HARD_NUMBER: usize = 64;
+const SLOW_PARSE_STEPS: usize = 64;
 
 /// The remaining steps of one evaluation.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    left: u64,
+    remaining: u64,
 }
 
 impl Budget {
     /// Creates a full budget of [`COST_MAX`] steps.
     pub(crate) fn new() -> Self {
-        Self { left: COST_MAX }
+        Self { remaining: COST_MAX }
     }
 
     /// Returns the steps used so far, or the whole budget if it was exceeded.
     pub(crate) fn spent(&self) -> u64 {
-        COST_MAX.saturating_sub(self.left)
+        COST_MAX.saturating_sub(self.remaining)
     }
 
     /// Deducts `steps`, or fails if fewer remain.
     pub(crate) fn charge(&mut self, steps: usize) -> Result<(), EvaluationError> {
         let steps = u64::try_from(steps).unwrap_or(u64::MAX);
         // An exceeded budget stays at zero, even if an operator ignores the error.
-        match self.left.checked_sub(steps) {
-            Some(left) => {
-                self.left = left;
+        match self.remaining.checked_sub(steps) {
+            Some(remaining) => {
+                self.remaining = remaining;
                 Ok(())
             }
             None => {
-                self.left = 0;
+                self.remaining = 0;
                 Err(EvaluationError::TooCostly { max: COST_MAX })
             }
         }
@@ -56,21 +56,21 @@ impl Budget {
         entries: usize,
         name_bytes: usize,
     ) -> Result<(), EvaluationError> {
-        let long = entries.saturating_mul(name_bytes / BYTES_PER_STEP);
-        self.charge((entries / ENTRIES_PER_STEP).saturating_add(long))
+        let name_steps = entries.saturating_mul(name_bytes / BYTES_PER_STEP);
+        self.charge((entries / ENTRIES_PER_STEP).saturating_add(name_steps))
     }
 
     /// Charges for looking up or inserting `names` names, of `bytes` bytes in total, in a sorted
     /// collection of `entries` entries.
-    pub(crate) fn charge_order(
+    pub(crate) fn charge_sorted_lookup(
         &mut self,
         names: usize,
         bytes: usize,
         entries: usize,
     ) -> Result<(), EvaluationError> {
         let depth = depth(entries);
-        let long = (bytes / BYTES_PER_STEP).saturating_mul(depth);
-        self.charge((names.saturating_mul(depth) / 2).saturating_add(long))
+        let name_steps = (bytes / BYTES_PER_STEP).saturating_mul(depth);
+        self.charge((names.saturating_mul(depth) / 2).saturating_add(name_steps))
     }
 
     /// Charges for comparing, searching or copying `bytes` bytes.
@@ -79,14 +79,14 @@ impl Budget {
     }
 
     /// Charges for processing a string of `bytes` bytes character by character.
-    pub(crate) fn charge_letters(&mut self, bytes: usize) -> Result<(), EvaluationError> {
-        self.charge(bytes / LETTERS_PER_STEP)
+    pub(crate) fn charge_chars(&mut self, bytes: usize) -> Result<(), EvaluationError> {
+        self.charge(bytes / CHARS_PER_STEP)
     }
 
     /// Charges for parsing a string of `bytes` bytes as a number.
     pub(crate) fn charge_number(&mut self, bytes: usize) -> Result<(), EvaluationError> {
-        let hard = if bytes > DIGITS_EASY { HARD_NUMBER } else { 0 };
-        self.charge((bytes / DIGITS_PER_STEP).saturating_add(hard))
+        let slow_steps = if bytes > FAST_PATH_DIGITS_MAX { SLOW_PARSE_STEPS } else { 0 };
+        self.charge((bytes / DIGITS_PER_STEP).saturating_add(slow_steps))
     }
 }
 

@@ -163,7 +163,7 @@ pub enum EvaluationError {
 impl EvaluationError {
     /// Whether the error aborts the whole evaluation. Other errors can be ignored by an operator:
     /// `error || true` is true.
-    pub(crate) fn is_final(&self) -> bool {
+    pub(crate) fn is_fatal(&self) -> bool {
         matches!(self, Self::TooCostly { .. })
     }
 }

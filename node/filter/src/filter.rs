@@ -114,12 +114,12 @@ impl Filter {
     /// See [`EvaluationError`]. An error applies to this message only: the filter remains usable
     /// for others.
     pub fn evaluate(&self, message: &Message<'_>) -> Result<bool, EvaluationError> {
-        self.evaluate_counted(message).matches
+        self.evaluate_with_cost(message).matches
     }
 
     /// Evaluates the filter on `message`, and returns the result with its cost.
     #[must_use]
-    pub fn evaluate_counted(&self, message: &Message<'_>) -> Evaluation {
+    pub fn evaluate_with_cost(&self, message: &Message<'_>) -> Evaluation {
         let mut budget = Budget::new();
         let parsed_before = message.parse_steps();
         let matches = match &self.compiled.program {

@@ -50,4 +50,4 @@ mod tests;
 
 pub use error::{EvaluationError, FilterError, Position};
 pub use filter::{Evaluation, Filter, Kind, Scope};
-pub use message::{Each, Headers, Message, Meta};
+pub use message::{HeaderIter, Headers, Message, Meta};

@@ -12,43 +12,43 @@ use crate::limits::BODY_BYTES_MAX;
 /// Steps charged for parsing and dropping one JSON value of a body.
 const STEPS_PER_VALUE: usize = 1;
 /// Bytes of a body parsed per step.
-const LETTERS_PER_STEP: usize = 16;
+const BYTES_PER_STEP: usize = 16;
 
 /// The headers of a message, in order.
 ///
 /// If a name occurs more than once, filters use its last value.
 pub trait Headers {
     /// Calls the callback with the name and value of each header.
-    fn visit<'a>(&'a self, see: &mut dyn FnMut(&'a str, &'a [u8]));
+    fn visit<'a>(&'a self, visitor: &mut dyn FnMut(&'a str, &'a [u8]));
 }
 
 impl<N: AsRef<str>, V: AsRef<[u8]>> Headers for Vec<(N, V)> {
-    fn visit<'a>(&'a self, see: &mut dyn FnMut(&'a str, &'a [u8])) {
-        self.iter().for_each(|(name, value)| see(name.as_ref(), value.as_ref()));
+    fn visit<'a>(&'a self, visitor: &mut dyn FnMut(&'a str, &'a [u8])) {
+        self.iter().for_each(|(name, value)| visitor(name.as_ref(), value.as_ref()));
     }
 }
 
 impl<N: AsRef<str>, V: AsRef<[u8]>> Headers for &[(N, V)] {
-    fn visit<'a>(&'a self, see: &mut dyn FnMut(&'a str, &'a [u8])) {
-        self.iter().for_each(|(name, value)| see(name.as_ref(), value.as_ref()));
+    fn visit<'a>(&'a self, visitor: &mut dyn FnMut(&'a str, &'a [u8])) {
+        self.iter().for_each(|(name, value)| visitor(name.as_ref(), value.as_ref()));
     }
 }
 
 impl<N: AsRef<str>, V: AsRef<[u8]>, const COUNT: usize> Headers for [(N, V); COUNT] {
-    fn visit<'a>(&'a self, see: &mut dyn FnMut(&'a str, &'a [u8])) {
-        self.iter().for_each(|(name, value)| see(name.as_ref(), value.as_ref()));
+    fn visit<'a>(&'a self, visitor: &mut dyn FnMut(&'a str, &'a [u8])) {
+        self.iter().for_each(|(name, value)| visitor(name.as_ref(), value.as_ref()));
     }
 }
 
 /// Adapts an iterator to [`Headers`], for example one that decodes headers from a record. The
 /// iterator is cloned for each traversal.
 #[derive(Debug, Clone)]
-pub struct Each<'h, I> {
+pub struct HeaderIter<'h, I> {
     headers: I,
     lifetime: PhantomData<&'h ()>,
 }
 
-impl<'h, I: Iterator<Item = (&'h str, &'h [u8])> + Clone> Each<'h, I> {
+impl<'h, I: Iterator<Item = (&'h str, &'h [u8])> + Clone> HeaderIter<'h, I> {
     /// Wraps an iterator that yields header names and values in order.
     #[must_use]
     pub fn new(headers: I) -> Self {
@@ -56,9 +56,9 @@ impl<'h, I: Iterator<Item = (&'h str, &'h [u8])> + Clone> Each<'h, I> {
     }
 }
 
-impl<'h, I: Iterator<Item = (&'h str, &'h [u8])> + Clone> Headers for Each<'h, I> {
-    fn visit<'a>(&'a self, see: &mut dyn FnMut(&'a str, &'a [u8])) {
-        self.headers.clone().for_each(|(name, value)| see(name, value));
+impl<'h, I: Iterator<Item = (&'h str, &'h [u8])> + Clone> Headers for HeaderIter<'h, I> {
+    fn visit<'a>(&'a self, visitor: &mut dyn FnMut(&'a str, &'a [u8])) {
+        self.headers.clone().for_each(|(name, value)| visitor(name, value));
     }
 }
 
@@ -88,8 +88,8 @@ pub struct Message<'a> {
     key: Option<&'a [u8]>,
     body: &'a [u8],
     meta: Meta<'a>,
-    json: OnceCell<Parsed>,
-    header_names: OnceCell<(usize, usize)>,
+    json: OnceCell<ParsedBody>,
+    header_stats: OnceCell<(usize, usize)>,
 }
 
 impl<'a> Message<'a> {
@@ -101,13 +101,13 @@ impl<'a> Message<'a> {
         body: &'a [u8],
         meta: Meta<'a>,
     ) -> Self {
-        Self { headers, key, body, meta, json: OnceCell::new(), header_names: OnceCell::new() }
+        Self { headers, key, body, meta, json: OnceCell::new(), header_stats: OnceCell::new() }
     }
 
     /// Returns the number of headers and the total bytes of their names. These determine the cost
     /// of a header lookup, which scans all headers.
-    pub(crate) fn header_names(&self) -> (usize, usize) {
-        *self.header_names.get_or_init(|| {
+    pub(crate) fn header_stats(&self) -> (usize, usize) {
+        *self.header_stats.get_or_init(|| {
             let (mut count, mut bytes) = (0_usize, 0_usize);
             self.headers.visit(&mut |name, _| {
                 count = count.saturating_add(1);
@@ -120,8 +120,8 @@ impl<'a> Message<'a> {
     /// Returns the value of the last header called `name`.
     pub(crate) fn header(&self, name: &str) -> Option<&[u8]> {
         let mut found = None;
-        self.headers.visit(&mut |each, value| {
-            if each == name {
+        self.headers.visit(&mut |header_name, value| {
+            if header_name == name {
                 found = Some(value);
             }
         });
@@ -154,18 +154,18 @@ impl<'a> Message<'a> {
     /// Fails if the body is invalid JSON, nests deeper than 128 levels, or exceeds
     /// [`BODY_BYTES_MAX`].
     pub(crate) fn json(&self) -> Result<&Value, EvaluationError> {
-        let parsed = self.json.get_or_init(|| Parsed::new(self.body));
+        let parsed = self.json.get_or_init(|| ParsedBody::new(self.body));
         parsed.json.as_ref().map_err(Clone::clone)
     }
 }
 
 /// The result and cost of parsing a body as JSON.
-struct Parsed {
+struct ParsedBody {
     json: Result<Value, EvaluationError>,
     steps: u64,
 }
 
-impl Parsed {
+impl ParsedBody {
     fn new(body: &[u8]) -> Self {
         let bytes = body.len();
         if bytes > BODY_BYTES_MAX {
@@ -182,9 +182,9 @@ impl Parsed {
 /// each value but the first follows one of `,:[{`. Delimiters inside strings are counted too, which
 /// keeps the estimate much cheaper than parsing.
 fn steps_to_parse(body: &[u8]) -> u64 {
-    let is_mark = |byte: &&u8| matches!(byte, b',' | b':' | b'[' | b'{');
-    let marks = body.iter().filter(is_mark).count().saturating_mul(STEPS_PER_VALUE);
-    u64::try_from(marks.saturating_add(body.len() / LETTERS_PER_STEP)).unwrap_or(u64::MAX)
+    let is_delimiter = |byte: &&u8| matches!(byte, b',' | b':' | b'[' | b'{');
+    let value_steps = body.iter().filter(is_delimiter).count().saturating_mul(STEPS_PER_VALUE);
+    u64::try_from(value_steps.saturating_add(body.len() / BYTES_PER_STEP)).unwrap_or(u64::MAX)
 }
 
 impl fmt::Debug for Message<'_> {

@@ -5,13 +5,13 @@ use std::cmp::Ordering;
 /// A finite number.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Number {
-    Whole(i128),
-    Real(f64),
+    Integer(i128),
+    Float(f64),
 }
 
 impl Number {
     pub(crate) fn from_json(number: &serde_json::Number) -> Option<Self> {
-        number.as_i128().map(Self::Whole).or_else(|| number.as_f64().map(Self::Real))
+        number.as_i128().map(Self::Integer).or_else(|| number.as_f64().map(Self::Float))
     }
 
     /// Parses a number in JSON notation. A leading `+` is also accepted, as in SNS attribute
@@ -24,24 +24,24 @@ impl Number {
         // The JSON parser reads integers beyond 64 bits as doubles. Do the same here, so that
         // identical digits compare equal.
         let exact = i128::from(i64::MIN)..=i128::from(u64::MAX);
-        if let Some(whole) = text.parse().ok().filter(|whole| exact.contains(whole)) {
-            return Some(Self::Whole(whole));
+        if let Some(integer) = text.parse().ok().filter(|integer| exact.contains(integer)) {
+            return Some(Self::Integer(integer));
         }
-        text.parse().ok().filter(|real: &f64| real.is_finite()).map(Self::Real)
+        text.parse().ok().filter(|float: &f64| float.is_finite()).map(Self::Float)
     }
 
     pub(crate) fn compare(self, other: Self) -> Option<Ordering> {
         match (self, other) {
-            (Self::Whole(a), Self::Whole(b)) => Some(a.cmp(&b)),
-            (a, b) => a.real().partial_cmp(&b.real()),
+            (Self::Integer(a), Self::Integer(b)) => Some(a.cmp(&b)),
+            (a, b) => a.to_f64().partial_cmp(&b.to_f64()),
         }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "only to compare with a double")]
-    fn real(self) -> f64 {
+    fn to_f64(self) -> f64 {
         match self {
-            Self::Whole(whole) => whole as f64,
-            Self::Real(real) => real,
+            Self::Integer(integer) => integer as f64,
+            Self::Float(float) => float,
         }
     }
 }

@@ -53,10 +53,10 @@ fn on_body(policy: &str, body: &str) -> bool {
 }
 
 #[test]
-fn a_filter_is_shared_and_shows_its_text() {
-    fn is_shared<T: Send + Sync + Clone>(_: &T) {}
+fn filter_is_thread_safe_and_displays_its_source_text() {
+    fn assert_thread_safe<T: Send + Sync + Clone>(_: &T) {}
     let filter = Filter::cel("key == 'a'").unwrap();
-    is_shared(&filter);
+    assert_thread_safe(&filter);
     assert_eq!(filter.to_string(), "key == 'a'");
     assert_eq!(filter.kind(), crate::Kind::Cel);
     assert_eq!(filter.clone(), filter);
@@ -68,7 +68,7 @@ fn a_filter_is_shared_and_shows_its_text() {
 #[test]
 fn headers_may_come_from_an_iterator() {
     let raw = [("a", b"1".as_slice()), ("b", b"2".as_slice())];
-    let each = crate::Each::new(raw.iter().copied());
-    let message = Message::new(&each, None, b"", META);
+    let headers = crate::HeaderIter::new(raw.iter().copied());
+    let message = Message::new(&headers, None, b"", META);
     assert_eq!(Filter::cel("headers.b == '2'").unwrap().evaluate(&message), Ok(true));
 }

@@ -4,7 +4,7 @@
 //! cannot distinguish that from a hung node. A connection that sends nothing is closed after a
 //! timeout.
 //!
-//! [`Acceptor`] accepts sockets. An [`Arrival`] has not completed its handshake yet. A
+//! [`Acceptor`] accepts sockets. An [`PendingConnection`] has not completed its handshake yet. A
 //! [`Connection`](crate::connection::Connection) is ready for its protocol.
 
 use std::io;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt as _};
-use kontiki_broker::memory::{Memory, Purpose as Held, Share};
+use kontiki_broker::memory::{Memory, Purpose as MemoryPurpose, Share};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
@@ -21,13 +21,13 @@ use tokio::time::Instant;
 use crate::budget::ConnectionBudget;
 use crate::closing::{ClosableListener, CloseSignal};
 use crate::connection::{Connection, Wire};
-use crate::connections::{Connections, Counted};
-use crate::line::Line;
+use crate::connections::{ConnectionMetrics, OpenConnectionGuard};
+use crate::peer_info::PeerInfo;
 use crate::secret::{self, Secret};
-use crate::tls::{PlainText, Purpose, Tls};
+use crate::tls::{ListenerKind, PlainText, Tls};
 
 /// Backoff after a failed accept, such as when file descriptors or memory are exhausted.
-const BREATHER: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Minimum interval between two warnings of one listener.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -36,10 +36,10 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 const CONNECTION_BYTES: usize = 16 << 10;
 
 /// The first byte of a TLS connection: the handshake record type.
-const HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 /// Maximum number of established connections that wait for the server to take them.
-const READY: usize = 16;
+const ESTABLISHED_MAX: usize = 16;
 
 /// Limits of an acceptor.
 #[derive(Debug, Clone, Copy)]
@@ -56,26 +56,26 @@ pub struct Acceptor {
     listener: ClosableListener,
     name: Arc<str>,
     options: AcceptOptions,
-    room: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     budget: ConnectionBudget,
     warned_at: Option<Instant>,
-    connections: Connections,
+    connections: ConnectionMetrics,
     memory: Option<Arc<Memory>>,
-    guard: Guard,
+    security: ListenerSecurity,
 }
 
 /// The encryption and peer authentication that a listener requires.
 #[derive(Debug, Clone, Default)]
-pub struct Guard {
+pub struct ListenerSecurity {
     /// The TLS configuration and the kind of listener; `None` for plain text.
-    pub tls: Option<(Arc<Tls>, Purpose)>,
+    pub tls: Option<(Arc<Tls>, ListenerKind)>,
     /// The cluster secret, which connecting nodes must prove that they know.
     pub secret: Option<Secret>,
 }
 
-impl Guard {
+impl ListenerSecurity {
     /// Whether plain text is accepted alongside TLS, as during a migration to TLS.
-    fn takes_plain_text(&self) -> bool {
+    fn accepts_plain_text(&self) -> bool {
         let plain = self.tls.as_ref().map(|(tls, _)| tls.plain_text());
         plain.is_some_and(|plain| plain != PlainText::Refused)
     }
@@ -98,33 +98,33 @@ impl Acceptor {
         name: &str,
         address: &str,
         options: AcceptOptions,
-        connections: Connections,
+        connections: ConnectionMetrics,
     ) -> io::Result<Self> {
         let listener = ClosableListener::bind(address).await?;
         tracing::debug!(listener = name, address = %listener.address(), "listening");
-        let room = Arc::new(Semaphore::new(options.connections_max.min(Semaphore::MAX_PERMITS)));
+        let slots = Arc::new(Semaphore::new(options.connections_max.min(Semaphore::MAX_PERMITS)));
         Ok(Self {
             listener,
             name: name.into(),
             options,
-            room,
+            slots,
             budget: ConnectionBudget::new(usize::MAX),
             warned_at: None,
             connections,
             memory: None,
-            guard: Guard::default(),
+            security: ListenerSecurity::default(),
         })
     }
 
     /// Counts connections against the client memory budget, and rejects new ones when memory is
     /// low.
-    pub fn counted(self, memory: Arc<Memory>) -> Self {
+    pub fn with_memory(self, memory: Arc<Memory>) -> Self {
         Self { memory: Some(memory), ..self }
     }
 
     /// Counts connections against `budget` from the moment they are accepted.
     #[must_use]
-    pub fn within(self, budget: ConnectionBudget) -> Self {
+    pub fn with_budget(self, budget: ConnectionBudget) -> Self {
         Self { budget, ..self }
     }
 
@@ -137,8 +137,8 @@ impl Acceptor {
 
     /// Sets the TLS and cluster secret handshakes that connections must complete.
     #[must_use]
-    pub fn guarded(self, guard: Guard) -> Self {
-        Self { guard, ..self }
+    pub fn with_security(self, security: ListenerSecurity) -> Self {
+        Self { security, ..self }
     }
 
     /// Keeps the port and all its connections closed while `closed` is true.
@@ -152,10 +152,10 @@ impl Acceptor {
     ///
     /// # Errors
     /// The memory budget is exhausted.
-    fn memory(&self) -> Result<Option<Share>, kontiki_broker::Error> {
+    fn reserve_memory(&self) -> Result<Option<Share>, kontiki_broker::Error> {
         let Some(memory) = &self.memory else { return Ok(None) };
-        let share = memory.take(CONNECTION_BYTES, Held::Open);
-        share.map(Some).ok_or_else(|| memory.refusal(CONNECTION_BYTES, Held::Open))
+        let share = memory.try_reserve(CONNECTION_BYTES, MemoryPurpose::Open);
+        share.map(Some).ok_or_else(|| memory.limit_error(CONNECTION_BYTES, MemoryPurpose::Open))
     }
 
     /// Returns the local address, including the port that the system chose if port 0 was requested.
@@ -169,28 +169,28 @@ impl Acceptor {
     /// Returns the TLS configuration, if the listener uses TLS.
     #[must_use]
     pub fn tls(&self) -> Option<Arc<Tls>> {
-        self.guard.tls.as_ref().map(|(tls, _)| Arc::clone(tls))
+        self.security.tls.as_ref().map(|(tls, _)| Arc::clone(tls))
     }
 
     /// Accepts the next connection that is within the limits, without performing its handshake.
-    pub async fn accept(&mut self) -> Arrival {
+    pub async fn accept(&mut self) -> PendingConnection {
         loop {
             let (stream, from, close) = match self.listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     self.warn(&format!("accept failed: {error}; retrying"));
-                    tokio::time::sleep(BREATHER).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
-            let Ok(room) = Arc::clone(&self.room).try_acquire_owned() else {
-                self.connections.refused(&self.name);
+            let Ok(slots) = Arc::clone(&self.slots).try_acquire_owned() else {
+                self.connections.record_rejected(&self.name);
                 let limit = self.options.connections_max;
                 self.warn(&format!("rejecting connections: connections_max ({limit}) reached"));
                 continue;
             };
-            let Some(descriptor) = self.budget.take() else {
-                self.connections.refused(&self.name);
+            let Some(descriptor) = self.budget.try_acquire() else {
+                self.connections.record_rejected(&self.name);
                 let limit = self.budget.connections_max();
                 self.warn(&format!(
                     "rejecting connections: the open file limit (RLIMIT_NOFILE) allows only \
@@ -198,11 +198,11 @@ impl Acceptor {
                 ));
                 continue;
             };
-            let memory = match self.memory() {
+            let memory = match self.reserve_memory() {
                 Ok(memory) => memory,
                 Err(error) => {
                     tracing::debug!(listener = &*self.name, %error, "connection rejected");
-                    self.connections.refused(&self.name);
+                    self.connections.record_rejected(&self.name);
                     continue;
                 }
             };
@@ -211,15 +211,15 @@ impl Acceptor {
                 tracing::debug!(listener = &*self.name, %error, "connection closed during accept");
                 continue;
             }
-            return Arrival {
+            return PendingConnection {
                 stream,
                 from,
                 first_byte: self.options.first_byte,
-                guard: self.guard.clone(),
+                security: self.security.clone(),
                 name: Arc::clone(&self.name),
-                place: Place {
-                    _counted: self.connections.opened(&self.name),
-                    _room: room,
+                resources: ConnectionResources {
+                    _metrics: self.connections.opened(&self.name),
+                    _slot: slots,
                     _descriptor: descriptor,
                     _memory: memory,
                     close: Some(close),
@@ -230,24 +230,24 @@ impl Acceptor {
 
     /// Returns the connections that complete their handshake, as an endless stream without errors.
     pub fn into_stream(mut self) -> impl Stream<Item = io::Result<Connection>> + Send {
-        if self.guard.tls.is_none() && self.guard.secret.is_none() {
+        if self.security.tls.is_none() && self.security.secret.is_none() {
             let next = async |mut acceptor: Self| {
-                let connection = acceptor.accept().await.plain();
+                let connection = acceptor.accept().await.into_plain();
                 Some((Ok(connection), acceptor))
             };
             return stream::unfold(self, next).left_stream();
         }
         // Each handshake runs in its own task, so that a slow peer does not block others.
-        let (ready, connections) = mpsc::channel(READY);
+        let (ready, connections) = mpsc::channel(ESTABLISHED_MAX);
         tokio::spawn(async move {
             loop {
-                let arrival = tokio::select! {
-                    arrival = self.accept() => arrival,
+                let pending = tokio::select! {
+                    pending = self.accept() => pending,
                     () = ready.closed() => return,
                 };
                 let ready = ready.clone();
                 tokio::spawn(async move {
-                    if let Some(connection) = arrival.prove().await {
+                    if let Some(connection) = pending.handshake().await {
                         // The server may have stopped in the meantime.
                         let _ = ready.send(Ok(connection)).await;
                     }
@@ -264,9 +264,9 @@ impl Acceptor {
 
 /// The resources that a connection holds until it is closed.
 #[derive(Debug)]
-pub(crate) struct Place {
-    _counted: Counted,
-    _room: OwnedSemaphorePermit,
+pub(crate) struct ConnectionResources {
+    _metrics: OpenConnectionGuard,
+    _slot: OwnedSemaphorePermit,
     _descriptor: OwnedSemaphorePermit,
     _memory: Option<Share>,
     /// `None` once the signal has fired, or the listener was dropped without closing its
@@ -276,27 +276,27 @@ pub(crate) struct Place {
 
 /// An accepted connection that has not completed its TLS or cluster secret handshake.
 #[derive(Debug)]
-pub struct Arrival {
+pub struct PendingConnection {
     stream: TcpStream,
     from: SocketAddr,
     first_byte: Duration,
-    guard: Guard,
+    security: ListenerSecurity,
     name: Arc<str>,
-    place: Place,
+    resources: ConnectionResources,
 }
 
-impl Arrival {
+impl PendingConnection {
     /// Returns the connection without any handshake.
-    fn plain(self) -> Connection {
-        let line = Line::new(Some(self.from), None);
-        Connection::new(Wire::Plain(self.stream), line, self.first_byte, self.place)
+    fn into_plain(self) -> Connection {
+        let peer_info = PeerInfo::new(Some(self.from), None);
+        Connection::new(Wire::Plain(self.stream), peer_info, self.first_byte, self.resources)
     }
 
     /// Performs the TLS handshake and verifies the certificate and the cluster secret. On failure,
     /// logs the reason and returns `None`.
-    pub async fn prove(self) -> Option<Connection> {
-        let (from, name, within) = (self.from, Arc::clone(&self.name), self.first_byte);
-        let why = match tokio::time::timeout(within, self.proved()).await {
+    pub async fn handshake(self) -> Option<Connection> {
+        let (from, name, timeout) = (self.from, Arc::clone(&self.name), self.first_byte);
+        let why = match tokio::time::timeout(timeout, self.try_handshake()).await {
             Ok(Ok(connection)) => return Some(connection),
             Ok(Err(error)) => error,
             Err(_) => io::Error::new(io::ErrorKind::TimedOut, "handshake timed out"),
@@ -309,32 +309,33 @@ impl Arrival {
         None
     }
 
-    async fn proved(self) -> io::Result<Connection> {
-        let Self { stream, from, first_byte, guard, place, .. } = self;
-        let is_changing = guard.takes_plain_text();
+    async fn try_handshake(self) -> io::Result<Connection> {
+        let Self { stream, from, first_byte, security, resources, .. } = self;
+        let is_migrating = security.accepts_plain_text();
         let (mut certificate, mut valid_for) = (None, None);
-        let mut wire = match guard.tls {
+        let mut wire = match security.tls {
             Some((tls, purpose)) if is_encrypted(&stream, tls.plain_text()).await? => {
                 let stream = tls.acceptor(purpose).accept(stream).await?;
-                let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-                if let (Purpose::Nodes, Some(shown)) = (purpose, shown) {
+                let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+                if let (ListenerKind::Nodes, Some(presented)) = (purpose, presented) {
                     let denied = |why| io::Error::new(io::ErrorKind::PermissionDenied, why);
-                    tls.check_node(shown).map_err(denied)?;
+                    tls.check_node(presented).map_err(denied)?;
                 }
-                certificate = shown.and_then(Tls::owner);
-                valid_for = shown.filter(|_| purpose != Purpose::Nodes).and_then(Tls::valid_for);
+                certificate = presented.and_then(Tls::subject);
+                valid_for =
+                    presented.filter(|_| purpose != ListenerKind::Nodes).and_then(Tls::valid_for);
                 Wire::Tls(Box::new(stream))
             }
             Some(_) | None => Wire::Plain(stream),
         };
-        if let Some(secret) = &guard.secret {
+        if let Some(secret) = &security.secret {
             // During a migration to TLS, some nodes have no secret yet.
-            if !is_changing || secret::begins(wire.first_byte().await?) {
+            if !is_migrating || secret::is_handshake_start(wire.first_byte().await?) {
                 secret.accept(&mut wire).await?;
             }
         }
-        let line = Line::new(Some(from), certificate);
-        Ok(Connection::new(wire, line, first_byte, place).expiring(valid_for))
+        let peer_info = PeerInfo::new(Some(from), certificate);
+        Ok(Connection::new(wire, peer_info, first_byte, resources).with_expiry(valid_for))
     }
 }
 
@@ -345,7 +346,7 @@ async fn is_encrypted(stream: &TcpStream, plain: PlainText) -> io::Result<bool> 
         PlainText::Accepted | PlainText::Preferred => {
             let mut first = [0];
             let read = stream.peek(&mut first).await?;
-            Ok(read == 1 && first[0] == HANDSHAKE)
+            Ok(read == 1 && first[0] == TLS_HANDSHAKE_BYTE)
         }
     }
 }

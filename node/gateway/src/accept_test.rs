@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 
 async fn acceptor(connections_max: usize, first_byte_ms: u64) -> (Acceptor, Registry) {
-    let connections = Connections::default();
+    let connections = ConnectionMetrics::default();
     let mut registry = Registry::default();
     connections.register(&mut registry);
     let first_byte = Duration::from_millis(first_byte_ms);
@@ -26,65 +26,68 @@ fn value(registry: &Registry, name: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn one_too_many_is_closed_and_the_next_is_taken_when_there_is_room() {
+async fn a_connection_over_the_limit_is_closed_until_a_slot_is_free() {
     let (mut acceptor, registry) = acceptor(1, 60_000).await;
     let address = acceptor.address().unwrap();
     let first = TcpStream::connect(address).await.unwrap();
-    let taken = acceptor.accept().await;
+    let accepted = acceptor.accept().await;
     let mut second = TcpStream::connect(address).await.unwrap();
     let mut byte = [0];
-    let refused = tokio::select! {
+    let rejected = tokio::select! {
         _ = acceptor.accept() => panic!("the limit is reached"),
         read = second.read(&mut byte) => read,
     };
-    assert!(matches!(refused, Ok(0) | Err(_)), "{refused:?}");
+    assert!(matches!(rejected, Ok(0) | Err(_)), "{rejected:?}");
     assert_eq!(value(&registry, "connections"), 1);
     assert_eq!(value(&registry, "connections_refused_total"), 1);
 
-    drop((taken, first));
+    drop((accepted, first));
     assert_eq!(value(&registry, "connections"), 0);
     let _third = TcpStream::connect(address).await.unwrap();
-    let _taken = acceptor.accept().await;
+    let _accepted = acceptor.accept().await;
     assert_eq!(value(&registry, "connections_accepted_total"), 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_says_nothing_is_closed_and_who_has_spoken_is_not() {
+async fn the_first_byte_timeout_closes_only_silent_connections() {
     let (mut acceptor, _) = acceptor(2, 1_000).await;
     let address = acceptor.address().unwrap();
     let _silent = TcpStream::connect(address).await.unwrap();
-    let mut taken = acceptor.accept().await.plain();
+    let mut accepted = acceptor.accept().await.into_plain();
     let mut byte = [0];
-    let error = taken.read(&mut byte).await.expect_err("the first byte times out");
+    let error = accepted.read(&mut byte).await.expect_err("the first byte times out");
     assert_eq!(error.kind(), io::ErrorKind::TimedOut);
 
-    let mut speaker = TcpStream::connect(address).await.unwrap();
-    let arrival = acceptor.accept().await;
-    speaker.write_all(b"k").await.unwrap();
+    let mut active = TcpStream::connect(address).await.unwrap();
+    let pending = acceptor.accept().await;
+    active.write_all(b"k").await.unwrap();
     // Wait for readiness first: the paused clock could otherwise skip to the timeout.
-    arrival.stream.readable().await.unwrap();
-    let mut taken = arrival.plain();
-    assert_eq!(taken.read(&mut byte).await.unwrap(), 1);
-    let more = tokio::time::timeout(Duration::from_secs(60), taken.read(&mut byte)).await;
+    pending.stream.readable().await.unwrap();
+    let mut accepted = pending.into_plain();
+    assert_eq!(accepted.read(&mut byte).await.unwrap(), 1);
+    let more = tokio::time::timeout(Duration::from_secs(60), accepted.read(&mut byte)).await;
     assert!(more.is_err(), "no timeout after the first byte: {more:?}");
 }
 
 #[tokio::test]
-async fn connections_of_one_user_take_turns_with_small_portions() {
+async fn rate_limited_connections_transfer_small_chunks() {
     let (mut acceptor, _) = acceptor(1, 60_000).await;
     let mut client = TcpStream::connect(acceptor.address().unwrap()).await.unwrap();
-    let mut taken = acceptor.accept().await.plain();
+    let mut accepted = acceptor.accept().await.into_plain();
     let quota = Quota { bytes_per_s: 1 << 20, ..Quota::default() };
-    taken.line().owned_by(Arc::new(Usage::new("ann".into(), quota))).expect("within the quota");
-    let much = [7; 64 << 10];
-    assert_eq!(taken.write(&much).await.unwrap(), 4 << 10);
-    let slices = [io::IoSlice::new(&[]), io::IoSlice::new(&much), io::IoSlice::new(&much)];
-    assert_eq!(taken.write_vectored(&slices).await.unwrap(), 4 << 10);
-    client.write_all(&much).await.unwrap();
+    accepted
+        .peer_info()
+        .set_owner(Arc::new(Usage::new("ann".into(), quota)))
+        .expect("within the quota");
+    let data = [7; 64 << 10];
+    assert_eq!(accepted.write(&data).await.unwrap(), 4 << 10);
+    let slices = [io::IoSlice::new(&[]), io::IoSlice::new(&data), io::IoSlice::new(&data)];
+    assert_eq!(accepted.write_vectored(&slices).await.unwrap(), 4 << 10);
+    client.write_all(&data).await.unwrap();
     let mut read = vec![0; 64 << 10];
-    assert_eq!(taken.read(&mut read).await.unwrap(), 4 << 10);
-    taken.read_exact(&mut read[4 << 10..]).await.expect("the rest follows");
-    assert!(read == much, "the data is unchanged");
+    assert_eq!(accepted.read(&mut read).await.unwrap(), 4 << 10);
+    accepted.read_exact(&mut read[4 << 10..]).await.expect("the rest follows");
+    assert!(read == data, "the data is unchanged");
 }
 
 #[tokio::test]
@@ -93,13 +96,13 @@ async fn a_closed_listener_ends_its_connections_and_listens_again_later() {
     let mut acceptor = acceptor(10, 60_000).await.0.closed_while(is_closed);
     let address = acceptor.address().unwrap();
     let _client = TcpStream::connect(address).await.unwrap();
-    let mut taken = acceptor.accept().await.plain();
+    let mut accepted = acceptor.accept().await.into_plain();
 
     closed.send_replace(true);
     let mut byte = [0];
     let read = tokio::select! {
         _ = acceptor.accept() => panic!("the port is closed"),
-        read = taken.read(&mut byte) => read,
+        read = accepted.read(&mut byte) => read,
     };
     assert_eq!(read.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
     assert!(TcpStream::connect(address).await.is_err());
@@ -113,29 +116,29 @@ async fn a_closed_listener_ends_its_connections_and_listens_again_later() {
             }
         }
     };
-    let (arrival, client) = tokio::join!(acceptor.accept(), connect);
-    assert_eq!(arrival.from, client.local_addr().unwrap());
+    let (pending, client) = tokio::join!(acceptor.accept(), connect);
+    assert_eq!(pending.from, client.local_addr().unwrap());
 }
 
 #[tokio::test]
 async fn listeners_share_a_budget_from_before_the_handshake() {
     let budget = ConnectionBudget::new(1);
-    let mut first = acceptor(10, 60_000).await.0.within(budget.clone());
+    let mut first = acceptor(10, 60_000).await.0.with_budget(budget.clone());
     let (second, registry) = acceptor(10, 60_000).await;
-    let mut second = second.within(budget);
+    let mut second = second.with_budget(budget);
     let address = second.address().unwrap();
     let _idle = TcpStream::connect(first.address().unwrap()).await.unwrap();
-    let arrival = first.accept().await;
+    let pending = first.accept().await;
     let mut excess = TcpStream::connect(address).await.unwrap();
     let mut byte = [0];
-    let refused = tokio::select! {
+    let rejected = tokio::select! {
         _ = second.accept() => panic!("the budget is exhausted"),
         read = excess.read(&mut byte) => read,
     };
-    assert!(matches!(refused, Ok(0) | Err(_)), "{refused:?}");
+    assert!(matches!(rejected, Ok(0) | Err(_)), "{rejected:?}");
     assert_eq!(value(&registry, "connections_refused_total"), 1);
 
-    drop(arrival);
+    drop(pending);
     let _next = TcpStream::connect(address).await.unwrap();
-    let _taken = second.accept().await;
+    let _accepted = second.accept().await;
 }

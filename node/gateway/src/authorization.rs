@@ -6,12 +6,12 @@ use http::header::AUTHORIZATION;
 use kontiki_broker::access::Credentials;
 use kontiki_broker::{Code, Error, Kind};
 
-use crate::line::Line;
+use crate::peer_info::PeerInfo;
 
 /// The credentials in an `authorization` header.
 pub enum Authorization {
     /// The request has no such header.
-    Nothing,
+    Absent,
     /// A user name and a password, from the `Basic` scheme.
     Password(String, String),
     /// A bearer token.
@@ -22,38 +22,38 @@ impl Authorization {
     /// Parses the `authorization` header.
     ///
     /// # Errors
-    /// The header is not valid `Basic` or `Bearer`. The error omits its value, which may be a
+    /// The header is not valid `Basic` or `VerifiedToken`. The error omits its value, which may be a
     /// secret.
-    pub fn of(headers: &http::HeaderMap) -> Result<Self, Error> {
-        let Some(header) = headers.get(AUTHORIZATION) else { return Ok(Self::Nothing) };
-        let wrong = || {
+    pub fn from_headers(headers: &http::HeaderMap) -> Result<Self, Error> {
+        let Some(header) = headers.get(AUTHORIZATION) else { return Ok(Self::Absent) };
+        let invalid = || {
             let expected = "Basic with Base64-encoded user:password, or Bearer with a token";
             let detail = format!("invalid authorization header: expected {expected}");
             Error::new(Kind::Denied, Code::NOT_AUTHENTICATED, detail)
         };
-        let text = header.to_str().map_err(|_| wrong())?;
-        let (scheme, rest) = text.split_once(' ').ok_or_else(wrong)?;
+        let text = header.to_str().map_err(|_| invalid())?;
+        let (scheme, rest) = text.split_once(' ').ok_or_else(invalid)?;
         if scheme.eq_ignore_ascii_case("bearer") {
             return Ok(Self::Token(rest.trim().to_owned()));
         }
         if !scheme.eq_ignore_ascii_case("basic") {
-            return Err(wrong());
+            return Err(invalid());
         }
-        let decoded = STANDARD.decode(rest.trim()).map_err(|_| wrong())?;
-        let text = String::from_utf8(decoded).map_err(|_| wrong())?;
-        let (name, password) = text.split_once(':').ok_or_else(wrong)?;
+        let decoded = STANDARD.decode(rest.trim()).map_err(|_| invalid())?;
+        let text = String::from_utf8(decoded).map_err(|_| invalid())?;
+        let (name, password) = text.split_once(':').ok_or_else(invalid)?;
         Ok(Self::Password(name.to_owned(), password.to_owned()))
     }
 
     /// Returns the credentials to authenticate with. The connection's client certificate is used
     /// only if the request has no header.
     #[must_use]
-    pub fn credentials<'a>(&'a self, line: &'a Line) -> Credentials<'a> {
-        match (self, line.certificate()) {
+    pub fn credentials<'a>(&'a self, peer_info: &'a PeerInfo) -> Credentials<'a> {
+        match (self, peer_info.certificate()) {
             (Self::Password(name, password), _) => Credentials::Password { name, password },
             (Self::Token(token), _) => Credentials::Token(token),
-            (Self::Nothing, Some(name)) => Credentials::Certificate(name),
-            (Self::Nothing, None) => Credentials::Nothing,
+            (Self::Absent, Some(name)) => Credentials::Certificate(name),
+            (Self::Absent, None) => Credentials::Missing,
         }
     }
 }
@@ -62,38 +62,38 @@ impl Authorization {
 mod tests {
     use super::*;
 
-    fn said(header: Option<&str>) -> Result<Authorization, Error> {
+    fn parse(header: Option<&str>) -> Result<Authorization, Error> {
         let mut headers = http::HeaderMap::new();
         header.map(|header| {
             headers.insert(AUTHORIZATION, header.parse().expect("a valid header value"))
         });
-        Authorization::of(&headers)
+        Authorization::from_headers(&headers)
     }
 
     #[test]
-    fn a_header_says_who_calls() {
-        assert!(matches!(said(None), Ok(Authorization::Nothing)));
+    fn basic_and_bearer_headers_are_parsed() {
+        assert!(matches!(parse(None), Ok(Authorization::Absent)));
         let basic = format!("basic {}", STANDARD.encode("ann:a:b"));
-        let password = said(Some(&basic));
+        let password = parse(Some(&basic));
         assert!(matches!(password, Ok(Authorization::Password(n, p)) if n == "ann" && p == "a:b"));
-        let token = said(Some("Bearer x.y.z"));
+        let token = parse(Some("Bearer x.y.z"));
         assert!(matches!(token, Ok(Authorization::Token(token)) if token == "x.y.z"));
     }
 
     #[test]
-    fn what_cannot_be_read_is_refused_and_not_repeated() {
+    fn an_invalid_header_is_rejected_without_echoing_it() {
         for header in ["Basic secret", "secret", "Digest secret", "Basic c2VjcmV0"] {
-            let error = said(Some(header)).err().expect("the header is invalid");
+            let error = parse(Some(header)).err().expect("the header is invalid");
             assert_eq!(error.code, Code::NOT_AUTHENTICATED);
             assert!(!error.detail.contains("secret"), "{error}");
         }
     }
 
     #[test]
-    fn a_header_counts_before_a_certificate() {
-        let line = Line::default();
+    fn a_header_takes_precedence_over_a_certificate() {
+        let peer_info = PeerInfo::default();
         let token = Authorization::Token("t".to_owned());
-        assert!(matches!(token.credentials(&line), Credentials::Token("t")));
-        assert!(matches!(Authorization::Nothing.credentials(&line), Credentials::Nothing));
+        assert!(matches!(token.credentials(&peer_info), Credentials::Token("t")));
+        assert!(matches!(Authorization::Absent.credentials(&peer_info), Credentials::Missing));
     }
 }

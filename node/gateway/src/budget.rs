@@ -23,7 +23,7 @@ impl ConnectionBudget {
         self.connections_max
     }
 
-    pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
+    pub(crate) fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.free).try_acquire_owned().ok()
     }
 }

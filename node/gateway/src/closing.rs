@@ -47,7 +47,7 @@ impl ClosableListener {
             };
             tokio::select! {
                 biased;
-                () = becomes(&mut self.closed, true) => {}
+                () = wait_for_value(&mut self.closed, true) => {}
                 accepted = socket.accept() => {
                     let (stream, from) = accepted?;
                     return Ok((stream, from, self.register()));
@@ -62,7 +62,7 @@ impl ClosableListener {
     }
 
     async fn reopen(&mut self) -> io::Result<()> {
-        becomes(&mut self.closed, false).await;
+        wait_for_value(&mut self.closed, false).await;
         match TcpListener::bind(self.address).await {
             Ok(socket) => {
                 self.socket = Some(socket);
@@ -87,8 +87,8 @@ impl ClosableListener {
     }
 }
 
-async fn becomes(closed: &mut watch::Receiver<bool>, wanted: bool) {
-    if closed.wait_for(|closed| *closed == wanted).await.is_err() {
+async fn wait_for_value(closed: &mut watch::Receiver<bool>, value: bool) {
+    if closed.wait_for(|closed| *closed == value).await.is_err() {
         std::future::pending::<()>().await;
     }
 }

@@ -11,8 +11,8 @@ use tokio::time::Sleep;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use crate::accept::Place;
-use crate::line::Line;
+use crate::accept::ConnectionResources;
+use crate::peer_info::PeerInfo;
 
 /// The byte stream of a connection.
 #[derive(Debug)]
@@ -41,32 +41,45 @@ impl Wire {
 #[derive(Debug)]
 pub struct Connection {
     wire: Wire,
-    line: Line,
+    peer_info: PeerInfo,
     /// The first-byte timeout; `None` once data has arrived.
-    silence: Option<Pin<Box<Sleep>>>,
+    first_byte_timer: Option<Pin<Box<Sleep>>>,
     /// Set while the principal exceeds its byte rate quota: reads and writes wait for this timer.
-    pause: Option<Pin<Box<Sleep>>>,
+    throttle: Option<Pin<Box<Sleep>>>,
     /// Fires when the client certificate expires.
     expiry: Option<Pin<Box<Sleep>>>,
-    place: Place,
+    resources: ConnectionResources,
     is_closed: bool,
 }
 
 impl Connection {
-    pub(crate) fn new(wire: Wire, line: Line, first_byte: Duration, place: Place) -> Self {
-        let silence = Some(Box::pin(tokio::time::sleep(first_byte)));
-        Self { wire, line, silence, pause: None, expiry: None, place, is_closed: false }
+    pub(crate) fn new(
+        wire: Wire,
+        peer_info: PeerInfo,
+        first_byte: Duration,
+        resources: ConnectionResources,
+    ) -> Self {
+        let first_byte_timer = Some(Box::pin(tokio::time::sleep(first_byte)));
+        Self {
+            wire,
+            peer_info,
+            first_byte_timer,
+            throttle: None,
+            expiry: None,
+            resources,
+            is_closed: false,
+        }
     }
 
     /// Makes reads fail after the given time, because TLS checks expiry only during the handshake.
-    pub(crate) fn expiring(self, after: Option<Duration>) -> Self {
+    pub(crate) fn with_expiry(self, after: Option<Duration>) -> Self {
         Self { expiry: after.map(|after| Box::pin(tokio::time::sleep(after))), ..self }
     }
 
     /// Returns the peer's address, certificate and quota.
     #[must_use]
-    pub fn line(&self) -> &Line {
-        &self.line
+    pub fn peer_info(&self) -> &PeerInfo {
+        &self.peer_info
     }
 
     /// Whether the connection uses TLS.
@@ -76,34 +89,34 @@ impl Connection {
     }
 
     /// Waits while the connection is throttled. Fails once the listener has closed the connection.
-    fn poll_pause(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if let Some(close) = &mut self.place.close
+    fn poll_throttle(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Some(close) = &mut self.resources.close
             && let Poll::Ready(signal) = Pin::new(close).poll(context)
         {
-            (self.place.close, self.is_closed) = (None, signal.is_ok());
+            (self.resources.close, self.is_closed) = (None, signal.is_ok());
         }
         if self.is_closed {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
-        if let Some(pause) = &mut self.pause {
-            std::task::ready!(pause.as_mut().poll(context));
-            self.pause = None;
+        if let Some(throttle) = &mut self.throttle {
+            std::task::ready!(throttle.as_mut().poll(context));
+            self.throttle = None;
         }
         Poll::Ready(Ok(()))
     }
 
-    fn transferred(&mut self, bytes: usize) {
-        if let Some(pause) = self.line.transferred(bytes) {
-            self.pause = Some(Box::pin(tokio::time::sleep(pause)));
+    fn record_transfer(&mut self, bytes: usize) {
+        if let Some(throttle) = self.peer_info.record_transfer(bytes) {
+            self.throttle = Some(Box::pin(tokio::time::sleep(throttle)));
         }
     }
 }
 
 impl Connected for Connection {
-    type ConnectInfo = Line;
+    type ConnectInfo = PeerInfo;
 
-    fn connect_info(&self) -> Line {
-        self.line.clone()
+    fn connect_info(&self) -> PeerInfo {
+        self.peer_info.clone()
     }
 }
 
@@ -114,15 +127,19 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.expiry.as_mut().is_some_and(|expiry| expiry.as_mut().poll(context).is_ready()) {
-            let why = "the client certificate has expired";
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, why)));
+            let reason = "the client certificate has expired";
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, reason)));
         }
-        std::task::ready!(self.poll_pause(context))?;
+        std::task::ready!(self.poll_throttle(context))?;
         let before = buffer.filled().len();
-        let read = match self.line.portion().filter(|portion| *portion < buffer.remaining()) {
+        let read = match self
+            .peer_info
+            .chunk_bytes_max()
+            .filter(|chunk_max| *chunk_max < buffer.remaining())
+        {
             None => Pin::new(&mut self.wire).poll_read(context, buffer),
-            Some(portion) => {
-                let mut part = ReadBuf::new(buffer.initialize_unfilled_to(portion));
+            Some(chunk_max) => {
+                let mut part = ReadBuf::new(buffer.initialize_unfilled_to(chunk_max));
                 let read = Pin::new(&mut self.wire).poll_read(context, &mut part);
                 let bytes = part.filled().len();
                 buffer.advance(bytes);
@@ -131,15 +148,15 @@ impl AsyncRead for Connection {
         };
         let bytes = buffer.filled().len() - before;
         if bytes > 0 {
-            self.silence = None;
-            self.transferred(bytes);
+            self.first_byte_timer = None;
+            self.record_transfer(bytes);
         }
         if read.is_pending()
-            && let Some(silence) = &mut self.silence
-            && silence.as_mut().poll(context).is_ready()
+            && let Some(first_byte_timer) = &mut self.first_byte_timer
+            && first_byte_timer.as_mut().poll(context).is_ready()
         {
-            let why = "no data received on a new connection before the timeout";
-            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)));
+            let reason = "no data received on a new connection before the timeout";
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, reason)));
         }
         read
     }
@@ -151,11 +168,11 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        std::task::ready!(self.poll_pause(context))?;
-        let portion = self.line.portion().unwrap_or(bytes.len()).min(bytes.len());
-        let written = Pin::new(&mut self.wire).poll_write(context, &bytes[..portion]);
+        std::task::ready!(self.poll_throttle(context))?;
+        let chunk_max = self.peer_info.chunk_bytes_max().unwrap_or(bytes.len()).min(bytes.len());
+        let written = Pin::new(&mut self.wire).poll_write(context, &bytes[..chunk_max]);
         let written = std::task::ready!(written);
-        self.transferred(written.as_ref().copied().unwrap_or_default());
+        self.record_transfer(written.as_ref().copied().unwrap_or_default());
         Poll::Ready(written)
     }
 
@@ -172,7 +189,7 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if self.line.portion().is_some() {
+        if self.peer_info.chunk_bytes_max().is_some() {
             // A rate-limited write is small, so write only the first slice; the caller retries the
             // rest.
             let first = slices.iter().find(|slice| !slice.is_empty());
@@ -180,7 +197,7 @@ impl AsyncWrite for Connection {
         }
         let written = Pin::new(&mut self.wire).poll_write_vectored(context, slices);
         let written = std::task::ready!(written);
-        self.transferred(written.as_ref().copied().unwrap_or_default());
+        self.record_transfer(written.as_ref().copied().unwrap_or_default());
         Poll::Ready(written)
     }
 

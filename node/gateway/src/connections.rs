@@ -9,13 +9,13 @@ use prometheus_client::registry::Registry;
 
 /// Counters of open, accepted and rejected connections, by listener.
 #[derive(Debug, Clone, Default)]
-pub struct Connections {
+pub struct ConnectionMetrics {
     open: Family<[(&'static str, String); 1], Gauge>,
     accepted: Family<[(&'static str, String); 1], Counter>,
     refused: Family<[(&'static str, String); 1], Counter>,
 }
 
-impl Connections {
+impl ConnectionMetrics {
     /// Registers the counters.
     pub fn register(&self, registry: &mut Registry) {
         let help = "Open connections of a listener";
@@ -29,10 +29,10 @@ impl Connections {
 
     /// Records an accepted connection, which counts as open until the returned guard is dropped.
     #[must_use]
-    pub fn opened(&self, listener: &Arc<str>) -> Counted {
+    pub fn opened(&self, listener: &Arc<str>) -> OpenConnectionGuard {
         self.open.get_or_create(&[("listener", listener.to_string())]).inc();
         self.accepted.get_or_create(&[("listener", listener.to_string())]).inc();
-        Counted { name: Arc::clone(listener), connections: self.clone() }
+        OpenConnectionGuard { name: Arc::clone(listener), connections: self.clone() }
     }
 
     fn closed(&self, listener: &str) {
@@ -40,19 +40,19 @@ impl Connections {
     }
 
     /// Records a connection that was rejected at a limit.
-    pub fn refused(&self, listener: &str) {
+    pub fn record_rejected(&self, listener: &str) {
         self.refused.get_or_create(&[("listener", listener.to_owned())]).inc();
     }
 }
 
 /// A guard that counts a connection as open until it is dropped.
 #[derive(Debug)]
-pub struct Counted {
+pub struct OpenConnectionGuard {
     name: Arc<str>,
-    connections: Connections,
+    connections: ConnectionMetrics,
 }
 
-impl Drop for Counted {
+impl Drop for OpenConnectionGuard {
     fn drop(&mut self) {
         self.connections.closed(&self.name);
     }

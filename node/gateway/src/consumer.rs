@@ -6,7 +6,7 @@
 //! leases to expire.
 //!
 //! Memory is bounded by at most [`CREDIT_MAX`] receipts of unsettled messages, about
-//! [`SETTLING_MAX`] in-flight settle calls, and the messages of one receive.
+//! [`SETTLE_CALLS_MAX`] in-flight settle calls, and the messages of one receive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,82 +14,82 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use futures_util::{FutureExt as _, future};
-use kontiki_broker::queues::{Action, MESSAGES_MAX, Message, Receive, Settle, Settled};
+use kontiki_broker::queues::{Action, MESSAGES_MAX, Message, Receive, Settle, SettlementResult};
 use kontiki_broker::{Code, Error, Kind, Session};
 use tokio::time::Instant;
 
 /// Maximum credit of a consumer, and maximum number of its unsettled messages.
 pub const CREDIT_MAX: u32 = 10_000;
 /// Maximum number of messages per receive.
-pub const AT_ONCE: u32 = 256;
+pub const RECEIVE_MESSAGES_MAX: u32 = 256;
 /// Maximum number of in-flight settle calls.
-pub const SETTLING_MAX: usize = 256;
+pub const SETTLE_CALLS_MAX: usize = 256;
 /// Maximum number of consecutive receives with an unknown outcome that are retried. Each may leave
 /// messages leased until their leases expire.
-pub const LOST_MAX: u32 = 3;
+pub const LOST_RECEIVES_MAX: u32 = 3;
 /// Maximum long-poll time of one receive. Also bounds how long a consumer on a node without a
 /// quorum waits for the error that makes it switch nodes.
 const WAIT_MS_MAX: u32 = 30_000;
 /// Backoff after a receive that was throttled or had an unknown outcome.
-const LOST_PAUSE: Duration = Duration::from_millis(500);
+const RECEIVE_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The future of a receive call.
-pub type Receiving = BoxFuture<'static, Result<Vec<Message>, Error>>;
+pub type ReceiveFuture = BoxFuture<'static, Result<Vec<Message>, Error>>;
 /// The future of a settle call, with one result per receipt.
-pub type Settling = BoxFuture<'static, Result<Vec<Result<Settled, Error>>, Error>>;
+pub type SettleFuture = BoxFuture<'static, Result<Vec<Result<SettlementResult, Error>>, Error>>;
 /// The future of a heartbeat or detach call.
-pub type Telling = BoxFuture<'static, Result<(), Error>>;
+pub type NotifyFuture = BoxFuture<'static, Result<(), Error>>;
 /// A receipt and the result of settling it.
-pub type Outcome = (String, Result<Settled, Error>);
+pub type SettleOutcome = (String, Result<SettlementResult, Error>);
 
 /// The queue operations that a consumer needs. Queues are identified by name.
-pub trait Queues: Send + Sync + 'static {
+pub trait QueueOperations: Send + Sync + 'static {
     /// See [`Session::receive`].
-    fn receive(&self, receive: Receive) -> Receiving;
+    fn receive(&self, receive: Receive) -> ReceiveFuture;
     /// See [`Session::settle`].
-    fn settle(&self, queue: &str, settlements: Vec<Settle>) -> Settling;
+    fn settle(&self, queue: &str, settlements: Vec<Settle>) -> SettleFuture;
     /// See [`Session::give_back`].
-    fn give_back(&self, queue: &str, settlements: Vec<Settle>) -> Settling {
+    fn release_held(&self, queue: &str, settlements: Vec<Settle>) -> SettleFuture {
         self.settle(queue, settlements)
     }
     /// See [`Session::attend`].
-    fn attend(&self, queue: &str, consumer: &str) -> Telling;
-    /// See [`Session::attend_every`].
-    fn attend_every(&self, queue: &str) -> Duration;
+    fn heartbeat(&self, queue: &str, consumer: &str) -> NotifyFuture;
+    /// See [`Session::heartbeat_interval`].
+    fn heartbeat_interval(&self, queue: &str) -> Duration;
     /// See [`Session::detach`].
-    fn detach(&self, queue: &str, consumer: &str) -> Telling;
+    fn detach(&self, queue: &str, consumer: &str) -> NotifyFuture;
     /// See [`Session::consumer_id`].
     fn consumer_id(&self) -> String;
     /// See [`Session::time_ms`].
     fn time_ms(&self) -> i64;
 }
 
-impl Queues for Session {
-    fn receive(&self, receive: Receive) -> Receiving {
+impl QueueOperations for Session {
+    fn receive(&self, receive: Receive) -> ReceiveFuture {
         let session = self.clone();
         Box::pin(async move { session.receive(receive).await })
     }
 
-    fn settle(&self, queue: &str, settlements: Vec<Settle>) -> Settling {
+    fn settle(&self, queue: &str, settlements: Vec<Settle>) -> SettleFuture {
         let (session, queue) = (self.clone(), queue.to_owned());
         Box::pin(async move { session.settle(&queue, settlements).await })
     }
 
-    fn give_back(&self, queue: &str, settlements: Vec<Settle>) -> Settling {
+    fn release_held(&self, queue: &str, settlements: Vec<Settle>) -> SettleFuture {
         let (session, queue) = (self.clone(), queue.to_owned());
-        Box::pin(async move { session.give_back(&queue, settlements).await })
+        Box::pin(async move { session.release_held(&queue, settlements).await })
     }
 
-    fn attend(&self, queue: &str, consumer: &str) -> Telling {
+    fn heartbeat(&self, queue: &str, consumer: &str) -> NotifyFuture {
         let (session, queue, consumer) = (self.clone(), queue.to_owned(), consumer.to_owned());
-        Box::pin(async move { session.attend(&queue, &consumer).await })
+        Box::pin(async move { session.consumer_heartbeat(&queue, &consumer).await })
     }
 
-    fn attend_every(&self, queue: &str) -> Duration {
-        Self::attend_every(self, queue)
+    fn heartbeat_interval(&self, queue: &str) -> Duration {
+        Self::heartbeat_interval(self, queue)
     }
 
-    fn detach(&self, queue: &str, consumer: &str) -> Telling {
+    fn detach(&self, queue: &str, consumer: &str) -> NotifyFuture {
         let (session, queue, consumer) = (self.clone(), queue.to_owned(), consumer.to_owned());
         Box::pin(async move { session.detach(&queue, &consumer).await })
     }
@@ -105,7 +105,7 @@ impl Queues for Session {
 
 /// The parameters of a consumer.
 #[derive(Debug, Clone, Default)]
-pub struct Consume {
+pub struct ConsumerConfig {
     /// The queue's name.
     pub queue: String,
     /// Lease duration; `None` uses the queue's default.
@@ -118,57 +118,57 @@ pub struct Consume {
 
 /// An event that the gateway passes on to the client.
 #[derive(Debug)]
-pub enum Event {
+pub enum ConsumerEvent {
     /// Messages that are now leased to the client.
     Received(Vec<Message>),
     /// Settlement results, in request order.
-    Settled(Vec<Outcome>),
+    Settled(Vec<SettleOutcome>),
 }
 
 /// A completed settle call.
-struct Done {
+struct CompletedSettle {
     /// Each receipt, and whether its action ends the lease.
-    asked: Vec<(String, bool)>,
-    outcomes: Vec<Result<Settled, Error>>,
+    receipts: Vec<(String, bool)>,
+    outcomes: Vec<Result<SettlementResult, Error>>,
 }
 
 /// One client's consumer of a queue, with its credit and unsettled messages.
-pub struct Consumer<Q: Queues = Session> {
+pub struct Consumer<Q: QueueOperations = Session> {
     queues: Q,
-    consume: Consume,
+    config: ConsumerConfig,
     credit: u32,
     /// Receipts of messages not yet settled through this consumer, with their lease expiry in
     /// milliseconds since the Unix epoch.
-    held: BTreeMap<String, i64>,
+    unsettled: BTreeMap<String, i64>,
     /// Number of consecutive receives with an unknown outcome.
-    lost: u32,
+    lost_receives: u32,
     /// Whether a receive was throttled since the last successful one.
     throttled: bool,
     /// The in-flight receive. It is kept across other events, because dropping it could lose
     /// messages that are already leased.
-    receiving: Option<Receiving>,
-    attending: Option<Telling>,
-    settling: FuturesOrdered<BoxFuture<'static, Done>>,
-    next_look: Instant,
+    receiving: Option<ReceiveFuture>,
+    pending_heartbeat: Option<NotifyFuture>,
+    settling: FuturesOrdered<BoxFuture<'static, CompletedSettle>>,
+    next_tick: Instant,
 }
 
-impl<Q: Queues> Consumer<Q> {
+impl<Q: QueueOperations> Consumer<Q> {
     /// Creates a consumer without credit.
-    pub fn new(queues: Q, mut consume: Consume) -> Self {
-        if consume.consumer.is_empty() {
-            consume.consumer = queues.consumer_id();
+    pub fn new(queues: Q, mut config: ConsumerConfig) -> Self {
+        if config.consumer.is_empty() {
+            config.consumer = queues.consumer_id();
         }
         Self {
             queues,
-            consume,
+            config,
             credit: 0,
-            held: BTreeMap::new(),
-            lost: 0,
+            unsettled: BTreeMap::new(),
+            lost_receives: 0,
             throttled: false,
             receiving: None,
-            attending: None,
+            pending_heartbeat: None,
             settling: FuturesOrdered::new(),
-            next_look: Instant::now(),
+            next_tick: Instant::now(),
         }
     }
 
@@ -176,7 +176,7 @@ impl<Q: Queues> Consumer<Q> {
     ///
     /// # Errors
     /// The total credit would exceed [`CREDIT_MAX`].
-    pub fn credit(&mut self, more: u32) -> Result<(), Error> {
+    pub fn add_credit(&mut self, more: u32) -> Result<(), Error> {
         let all = self.credit.saturating_add(more);
         if all > CREDIT_MAX {
             let expected = format!("at most {CREDIT_MAX} in total");
@@ -186,90 +186,90 @@ impl<Q: Queues> Consumer<Q> {
         Ok(())
     }
 
-    /// Whether fewer than [`SETTLING_MAX`] settle calls are in flight, so that another may start.
+    /// Whether fewer than [`SETTLE_CALLS_MAX`] settle calls are in flight, so that another may start.
     #[must_use]
     pub fn may_settle(&self) -> bool {
-        self.settling.len() < SETTLING_MAX
+        self.settling.len() < SETTLE_CALLS_MAX
     }
 
     /// Starts settling messages, split into as many calls as the per-call limit requires.
     pub fn settle(&mut self, mut settlements: Vec<Settle>) {
         while !settlements.is_empty() {
             let rest = settlements.split_off(settlements.len().min(MESSAGES_MAX));
-            self.settle_some(std::mem::replace(&mut settlements, rest));
+            self.settle_batch(std::mem::replace(&mut settlements, rest));
         }
     }
 
-    fn settle_some(&mut self, settlements: Vec<Settle>) {
+    fn settle_batch(&mut self, settlements: Vec<Settle>) {
         let ends = |one: &Settle| !matches!(one.action, Action::Extend { .. });
-        let asked: Vec<(String, bool)> =
+        let receipts: Vec<(String, bool)> =
             settlements.iter().map(|one| (one.receipt.clone(), ends(one))).collect();
-        let settled = self.queues.settle(&self.consume.queue, settlements);
+        let settled = self.queues.settle(&self.config.queue, settlements);
         self.settling.push_back(Box::pin(async move {
             // If the whole call fails, every receipt gets its error.
-            let outcomes = settled.await.unwrap_or_else(|error| vec![Err(error); asked.len()]);
-            Done { asked, outcomes }
+            let outcomes = settled.await.unwrap_or_else(|error| vec![Err(error); receipts.len()]);
+            CompletedSettle { receipts, outcomes }
         }));
     }
 
-    /// Waits for the next event. Starts a new receive only if `can_take` is true. Cancel safe.
+    /// Waits for the next event. Starts a new receive only if `can_deliver` is true. Cancel safe.
     ///
     /// # Errors
     /// The queue does not exist, is exclusive to another consumer, or cannot be served by this
     /// node.
-    pub async fn next(&mut self, can_take: bool) -> Result<Event, Error> {
+    pub async fn next(&mut self, can_deliver: bool) -> Result<ConsumerEvent, Error> {
         loop {
-            if self.receiving.is_none() && can_take {
+            if self.receiving.is_none() && can_deliver {
                 self.receiving = self.receive();
             }
             // A pending receive doubles as a heartbeat, so an idle consumer needs no timer.
-            let must_look = self.receiving.is_none() || self.room() < AT_ONCE;
+            let needs_tick = self.receiving.is_none() || self.capacity() < RECEIVE_MESSAGES_MAX;
             tokio::select! {
                 Some(done) = self.settling.next(), if !self.settling.is_empty() => {
-                    return Ok(Event::Settled(self.settled(done)));
+                    return Ok(ConsumerEvent::Settled(self.on_settled(done)));
                 }
-                received = under_way(&mut self.receiving) => {
+                received = await_optional(&mut self.receiving) => {
                     self.receiving = None;
                     let now = Instant::now();
-                    if !must_look && self.next_look <= now {
-                        self.next_look = now + self.queues.attend_every(&self.consume.queue);
+                    if !needs_tick && self.next_tick <= now {
+                        self.next_tick = now + self.queues.heartbeat_interval(&self.config.queue);
                     }
-                    if let Some(messages) = self.received(received)? {
-                        return Ok(Event::Received(messages));
+                    if let Some(messages) = self.on_received(received)? {
+                        return Ok(ConsumerEvent::Received(messages));
                     }
                 }
-                attended = under_way(&mut self.attending) => {
-                    self.attending = None;
-                    refused(attended)?;
+                heartbeat_result = await_optional(&mut self.pending_heartbeat) => {
+                    self.pending_heartbeat = None;
+                    fatal_heartbeat_error(heartbeat_result)?;
                 }
                 // A fixed deadline, so that other events do not delay the heartbeat.
-                () = tokio::time::sleep_until(self.next_look), if must_look => self.look(),
+                () = tokio::time::sleep_until(self.next_tick), if needs_tick => self.tick(),
             }
         }
     }
 
     /// Sends a heartbeat unless a receive is pending, and prunes expired receipts.
-    fn look(&mut self) {
-        let Consume { queue, consumer, .. } = &self.consume;
-        self.next_look = Instant::now() + self.queues.attend_every(queue);
-        if self.receiving.is_none() && self.attending.is_none() {
-            self.attending = Some(self.queues.attend(queue, consumer));
+    fn tick(&mut self) {
+        let ConsumerConfig { queue, consumer, .. } = &self.config;
+        self.next_tick = Instant::now() + self.queues.heartbeat_interval(queue);
+        if self.receiving.is_none() && self.pending_heartbeat.is_none() {
+            self.pending_heartbeat = Some(self.queues.heartbeat(queue, consumer));
         }
         // Near the limit, drop receipts whose leases have expired by cluster time: those messages
         // were settled elsewhere or not in time.
-        if self.room() < AT_ONCE {
+        if self.capacity() < RECEIVE_MESSAGES_MAX {
             let now_ms = self.queues.time_ms();
-            self.held.retain(|_, until_ms| *until_ms > now_ms);
+            self.unsettled.retain(|_, until_ms| *until_ms > now_ms);
         }
     }
 
     /// Starts a receive, if the consumer has credit and is below its limit of unsettled messages.
-    fn receive(&self) -> Option<Receiving> {
-        let max = self.credit.min(AT_ONCE).min(self.room());
+    fn receive(&self) -> Option<ReceiveFuture> {
+        let max = self.credit.min(RECEIVE_MESSAGES_MAX).min(self.capacity());
         if max == 0 {
             return None;
         }
-        let Consume { queue, lease_ms, consumer, priority } = self.consume.clone();
+        let ConsumerConfig { queue, lease_ms, consumer, priority } = self.config.clone();
         let receive = Receive {
             queue,
             max,
@@ -280,35 +280,35 @@ impl<Q: Queues> Consumer<Q> {
             ..Receive::default()
         };
         let receiving = self.queues.receive(receive);
-        if self.lost == 0 && !self.throttled {
+        if self.lost_receives == 0 && !self.throttled {
             return Some(receiving);
         }
-        Some(tokio::time::sleep(LOST_PAUSE).then(|()| receiving).boxed())
+        Some(tokio::time::sleep(RECEIVE_BACKOFF).then(|()| receiving).boxed())
     }
 
-    fn room(&self) -> u32 {
-        CREDIT_MAX.saturating_sub(u32::try_from(self.held.len()).unwrap_or(u32::MAX))
+    fn capacity(&self) -> u32 {
+        CREDIT_MAX.saturating_sub(u32::try_from(self.unsettled.len()).unwrap_or(u32::MAX))
     }
 
-    fn received(
+    fn on_received(
         &mut self,
         received: Result<Vec<Message>, Error>,
     ) -> Result<Option<Vec<Message>>, Error> {
         let error = match received {
             Ok(messages) => {
-                (self.lost, self.throttled) = (0, false);
+                (self.lost_receives, self.throttled) = (0, false);
                 let count = u32::try_from(messages.len()).unwrap_or(u32::MAX);
                 self.credit = self.credit.saturating_sub(count);
                 let receipt = |message: &Message| (message.receipt.clone(), message.lease_until_ms);
-                self.held.extend(messages.iter().map(receipt));
+                self.unsettled.extend(messages.iter().map(receipt));
                 return Ok(Some(messages).filter(|messages| !messages.is_empty()));
             }
             Err(error) => error,
         };
         if error.kind == Kind::Throttled {
             self.throttled = true;
-        } else if error.kind == Kind::Unknown && self.lost < LOST_MAX {
-            self.lost += 1;
+        } else if error.kind == Kind::Unknown && self.lost_receives < LOST_RECEIVES_MAX {
+            self.lost_receives += 1;
         } else {
             return Err(error);
         }
@@ -316,21 +316,23 @@ impl<Q: Queues> Consumer<Q> {
         Ok(None)
     }
 
-    fn settled(&mut self, done: Done) -> Vec<Outcome> {
-        let Done { asked, outcomes } = done;
-        assert_eq!(asked.len(), outcomes.len(), "one outcome per receipt");
-        let mut results = Vec::with_capacity(asked.len());
-        for ((receipt, ends), outcome) in asked.into_iter().zip(outcomes) {
+    fn on_settled(&mut self, done: CompletedSettle) -> Vec<SettleOutcome> {
+        let CompletedSettle { receipts, outcomes } = done;
+        assert_eq!(receipts.len(), outcomes.len(), "one outcome per receipt");
+        let mut results = Vec::with_capacity(receipts.len());
+        for ((receipt, ends), outcome) in receipts.into_iter().zip(outcomes) {
             match &outcome {
-                Ok(_) if ends => drop(self.held.remove(&receipt)),
-                Ok(Settled { lease_until_ms }) => {
+                Ok(_) if ends => drop(self.unsettled.remove(&receipt)),
+                Ok(SettlementResult { lease_until_ms }) => {
                     if let (Some(known), Some(until_ms)) =
-                        (self.held.get_mut(&receipt), lease_until_ms)
+                        (self.unsettled.get_mut(&receipt), lease_until_ms)
                     {
                         *known = *until_ms;
                     }
                 }
-                Err(error) if error.code == Code::LEASE_ENDED => drop(self.held.remove(&receipt)),
+                Err(error) if error.code == Code::LEASE_ENDED => {
+                    self.unsettled.remove(&receipt);
+                }
                 // Keep the receipt: the client may retry, or the message is released at the end.
                 Err(_) => {}
             }
@@ -341,20 +343,21 @@ impl<Q: Queues> Consumer<Q> {
 
     /// Waits for the next in-flight settle call, after the client's last request. Returns `None` if
     /// none is left.
-    pub async fn rest(&mut self) -> Option<Vec<Outcome>> {
+    pub async fn drain_settlement(&mut self) -> Option<Vec<SettleOutcome>> {
         let done = self.settling.next().await?;
-        Some(self.settled(done))
+        Some(self.on_settled(done))
     }
 
     /// Releases all unsettled messages to other consumers. Unless `failed` is set, the delivery
     /// does not count as an attempt, so a node shutdown uses up no attempts.
-    pub async fn give_back(&mut self, failed: bool) {
+    pub async fn release_unsettled(&mut self, failed: bool) {
         let action =
             if failed { Action::Release { delay_ms: None, failed } } else { Action::Return };
-        let settle = |receipt| Settle { receipt, action, said: None };
-        let held: Vec<Settle> = std::mem::take(&mut self.held).into_keys().map(settle).collect();
-        for some in held.chunks(MESSAGES_MAX) {
-            let done = self.queues.give_back(&self.consume.queue, some.to_vec()).await;
+        let settle = |receipt| Settle { receipt, action, cause: None };
+        let unsettled: Vec<Settle> =
+            std::mem::take(&mut self.unsettled).into_keys().map(settle).collect();
+        for batch in unsettled.chunks(MESSAGES_MAX) {
+            let done = self.queues.release_held(&self.config.queue, batch.to_vec()).await;
             if let Err(error) = done {
                 tracing::debug!(%error, "failed to release messages; they become available when \
                      their leases expire");
@@ -364,24 +367,24 @@ impl<Q: Queues> Consumer<Q> {
 
     /// Detaches the consumer from its queue, so that another consumer can take over.
     pub async fn leave(self) {
-        let Consume { queue, consumer, .. } = &self.consume;
+        let ConsumerConfig { queue, consumer, .. } = &self.config;
         if let Err(error) = self.queues.detach(queue, consumer).await {
             tracing::debug!(%error, "failed to detach consumer; it will time out instead");
         }
     }
 }
 
-/// Returns a consumer's long-poll time: between half of `most_ms` and `most_ms`, derived from its
+/// Returns a consumer's long-poll time: between half of `max_ms` and `max_ms`, derived from its
 /// ID so that consumers that started together do not renew their receives in one burst.
 #[must_use]
-pub fn staggered_wait_ms(consumer: &str, most_ms: u32) -> u32 {
+pub fn staggered_wait_ms(consumer: &str, max_ms: u32) -> u32 {
     // FNV-1a, which is deterministic across simulation runs.
     let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    most_ms - consumer.bytes().fold(0x811c_9dc5, mix) % (most_ms / 2 + 1)
+    max_ms - consumer.bytes().fold(0x811c_9dc5, mix) % (max_ms / 2 + 1)
 }
 
 /// Awaits the future, or waits forever if there is none.
-async fn under_way<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
+async fn await_optional<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
     match future.as_mut() {
         Some(future) => future.await,
         None => future::pending().await,
@@ -390,8 +393,8 @@ async fn under_way<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
 
 /// Returns a heartbeat's error if the consumer is rejected or the queue does not exist. Other
 /// errors are transient and ignored, because the next heartbeat is a retry.
-fn refused(attended: Result<(), Error>) -> Result<(), Error> {
-    match attended {
+fn fatal_heartbeat_error(heartbeat_result: Result<(), Error>) -> Result<(), Error> {
+    match heartbeat_result {
         Err(error) if matches!(error.kind, Kind::Invalid | Kind::NotFound | Kind::Conflict) => {
             Err(error)
         }

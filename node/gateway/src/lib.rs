@@ -5,15 +5,14 @@
 //! * [`accept`]: a listener with limits, and [`connections`], its metrics
 //! * [`budget`]: the file descriptors that listeners share
 //! * [`tls`], [`secret`]: encryption and peer authentication of a [`connection`]
-//! * [`line`]: the address, certificate and quota of a connection's peer
+//! * [`peer_info`]: the address, certificate and quota of a connection's peer
 //! * [`http`](mod@crate::http): the HTTP/1.1 server
 //! * [`authorization`]: credentials in the `authorization` header
-//! * [`answers`]: pipelined requests, with responses in request or completion order
+//! * [`pipeline`]: pipelined requests, with responses in request or completion order
 //! * [`consumer`]: credit and unsettled messages of a queue consumer
 //! * [`options`]: validation of settings
 
 pub mod accept;
-pub mod answers;
 pub mod authorization;
 pub mod budget;
 mod closing;
@@ -21,7 +20,8 @@ pub mod connection;
 pub mod connections;
 pub mod consumer;
 pub mod http;
-pub mod line;
 pub mod options;
+pub mod peer_info;
+pub mod pipeline;
 pub mod secret;
 pub mod tls;

@@ -15,7 +15,7 @@ const PROOF_BYTES: usize = 32;
 const SECRET_BYTES_MIN: usize = 16;
 
 /// Whether a connection with this first byte starts the cluster secret handshake.
-pub(crate) fn begins(first: Option<u8>) -> bool {
+pub(crate) fn is_handshake_start(first: Option<u8>) -> bool {
     first == Some(HELLO[0])
 }
 
@@ -52,8 +52,8 @@ impl Secret {
     }
 
     fn check(&self, side: &[u8], dialer: &Nonce, listener: &Nonce, proof: &[u8]) -> io::Result<()> {
-        let right = hmac::verify(&self.0, &message(side, dialer, listener), proof);
-        right.map_err(|_| refused("peer has a different secret (access.peer_secret_file)"))
+        let verified = hmac::verify(&self.0, &message(side, dialer, listener), proof);
+        verified.map_err(|_| denied("peer has a different secret (access.peer_secret_file)"))
     }
 
     /// Performs the connecting side of the handshake. The listener proves the secret first.
@@ -63,7 +63,7 @@ impl Secret {
     pub async fn dial(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
         let dialer = nonce();
         stream.write_all(&hello(&dialer)).await?;
-        let listener = heard(stream).await?;
+        let listener = read_hello(stream).await?;
         let mut proof = [0; PROOF_BYTES];
         stream.read_exact(&mut proof).await?;
         self.check(b"listener", &dialer, &listener, &proof)?;
@@ -79,11 +79,11 @@ impl Secret {
         &self,
         stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     ) -> io::Result<()> {
-        let dialer = heard(stream).await?;
+        let dialer = read_hello(stream).await?;
         let listener = nonce();
-        let mut answer = hello(&listener).to_vec();
-        answer.extend(self.proof(b"listener", &dialer, &listener).as_ref());
-        stream.write_all(&answer).await?;
+        let mut response = hello(&listener).to_vec();
+        response.extend(self.proof(b"listener", &dialer, &listener).as_ref());
+        stream.write_all(&response).await?;
         stream.flush().await?;
         let mut proof = [0; PROOF_BYTES];
         stream.read_exact(&mut proof).await?;
@@ -109,26 +109,26 @@ fn hello(nonce: &Nonce) -> [u8; HELLO.len() + NONCE_BYTES] {
     all
 }
 
-async fn heard(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Nonce> {
+async fn read_hello(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Nonce> {
     let mut head = [0; HELLO.len()];
     stream.read_exact(&mut head).await?;
     if head != *HELLO {
-        return Err(refused("peer is not a Kontiki node, or has no access.peer_secret_file"));
+        return Err(denied("peer is not a Kontiki node, or has no access.peer_secret_file"));
     }
     let mut nonce = [0; NONCE_BYTES];
     stream.read_exact(&mut nonce).await?;
     Ok(nonce)
 }
 
-fn refused(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, why)
+fn denied(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, reason)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    async fn meet(one: &str, other: &str) -> (io::Result<()>, io::Result<()>) {
+    async fn handshake(one: &str, other: &str) -> (io::Result<()>, io::Result<()>) {
         let (mut here, mut there) = tokio::io::duplex(256);
         let (one, other) = (Secret::new(one.as_bytes()), Secret::new(other.as_bytes()));
         let (one, other) = (one.expect("a valid secret"), other.expect("a valid secret"));
@@ -138,20 +138,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nodes_of_one_cluster_let_each_other_in() {
-        let (dialed, accepted) = meet("correct horse battery", " correct horse battery\n").await;
+    async fn nodes_with_the_same_secret_authenticate() {
+        let (dialed, accepted) =
+            handshake("correct horse battery", " correct horse battery\n").await;
         assert!(dialed.is_ok() && accepted.is_ok(), "{dialed:?} {accepted:?}");
     }
 
     #[tokio::test]
-    async fn another_secret_is_noticed_by_both() {
-        let (dialed, accepted) = meet("correct horse battery", "correct horse staples").await;
+    async fn different_secrets_fail_on_both_sides() {
+        let (dialed, accepted) = handshake("correct horse battery", "correct horse staples").await;
         assert_eq!(dialed.expect_err("the secrets differ").kind(), io::ErrorKind::PermissionDenied);
         assert!(accepted.is_err());
     }
 
     #[tokio::test]
-    async fn who_speaks_something_else_is_refused_at_once() {
+    async fn another_protocol_is_rejected_immediately() {
         let (mut here, mut there) = tokio::io::duplex(256);
         here.write_all(b"PRI * HTTP/2.0\r\n").await.unwrap();
         let secret = Secret::new(b"correct horse battery").unwrap();

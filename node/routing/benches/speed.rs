@@ -11,7 +11,7 @@ use fixtures::{
     BINDINGS, BYTES, Message, direct, fanout, headers, key, messages, mixed_pattern, ring,
     route_all, table, topic,
 };
-use kontiki_routing::{Binding, Kind, QueueId, Routed, Table};
+use kontiki_routing::{Binding, Kind, QueueId, RouteOutput, Table};
 
 fn main() {
     // `cargo test --all-targets` also runs this program, but without `--bench`.
@@ -22,10 +22,10 @@ fn main() {
         "{:42} {:>9} {:>9} {:>9} {:>9} {:>9}",
         "100,000 bindings", "ns/route", "queues", "B/bind", "ns/bind", "ns/unbind"
     );
-    let usual = messages();
-    measure("topic, distinct literal patterns", &usual, || topic(key));
-    measure("topic, distinct with wildcards", &usual, || topic(mixed_pattern));
-    measure("topic, all of them between #", &usual, || topic(|i| format!("#.device{i}.#")));
+    let typical = messages();
+    measure("topic, distinct literal patterns", &typical, || topic(key));
+    measure("topic, distinct with wildcards", &typical, || topic(mixed_pattern));
+    measure("topic, all of them between #", &typical, || topic(|i| format!("#.device{i}.#")));
     let long = (0..1000).map(|first| {
         let words: Vec<String> = (first..first + 49).map(|n| format!("n{}", n % 100)).collect();
         (format!("{}.k{}", words.join("."), first % 10), Vec::new())
@@ -33,16 +33,16 @@ fn main() {
     measure("topic, 50 # that match, key of 50 words", &long.collect::<Vec<_>>(), || {
         topic(|i| format!("#.n{}.#.n{}.k{}", i % 100, i / 100 % 100, i / 10_000))
     });
-    let worst = [(letters().join("."), Vec::new())];
-    measure("topic, worst known case: near matches", &worst, almost);
-    measure("direct, distinct keys", &usual, direct);
-    measure("headers, all of 3 pairs", &usual, || headers("all"));
-    measure("headers, any of 2 pairs", &usual, || headers("any"));
+    let worst = [(single_char_words().join("."), Vec::new())];
+    measure("topic, worst known case: near matches", &worst, near_match_table);
+    measure("direct, distinct keys", &typical, direct);
+    measure("headers, all of 3 pairs", &typical, || headers("all"));
+    measure("headers, any of 2 pairs", &typical, || headers("any"));
     println!("fewer bindings");
-    measure("consistent hash, 100 of weight 10", &usual, || ring(100, "10"));
-    measure("consistent hash, 10 of weight 1000", &usual, || ring(10, "1000"));
-    measure("fanout, 100 queues", &usual, || fanout(100));
-    measure("fanout, 10,000 queues", &usual, || fanout(10_000));
+    measure("consistent hash, 100 of weight 10", &typical, || ring(100, "10"));
+    measure("consistent hash, 10 of weight 1000", &typical, || ring(10, "1000"));
+    measure("fanout, 100 queues", &typical, || fanout(100));
+    measure("fanout, 10,000 queues", &typical, || fanout(10_000));
 }
 
 fn measure(name: &str, messages: &[Message], build: impl FnOnce() -> Table) {
@@ -51,7 +51,7 @@ fn measure(name: &str, messages: &[Message], build: impl FnOnce() -> Table) {
     let mut table = build();
     let bind = start.elapsed();
     let bytes = BYTES.get() - bytes;
-    let mut routed = Routed::new();
+    let mut routed = RouteOutput::new();
     let queues = route_all(&table, messages, &mut routed);
     let rounds = if queues > 1_000_000 { 1 } else { 20 };
     let start = Instant::now();
@@ -77,16 +77,16 @@ fn measure(name: &str, messages: &[Message], build: impl FnOnce() -> Table) {
 }
 
 /// Returns 86 distinct one-character words.
-fn letters() -> Vec<String> {
+fn single_char_words() -> Vec<String> {
     let letters = ('!'..='~').filter(|letter| !".*#>".contains(*letter));
     letters.take(86).map(String::from).collect()
 }
 
 /// Builds the worst case: patterns of three words in order, each after a `#`, followed by a word
 /// that never occurs. Routing visits every trie node and matches nothing.
-fn almost() -> Table {
+fn near_match_table() -> Table {
     let mut table = table(Kind::Topic);
-    let words = letters();
+    let words = single_char_words();
     let mut queues = 0..BINDINGS;
     for (at, a) in words.iter().enumerate() {
         for (at, b) in words.iter().enumerate().skip(at + 1) {

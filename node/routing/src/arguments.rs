@@ -8,7 +8,7 @@ use crate::limits::{ARGUMENT_NAME_BYTES_MAX, ARGUMENT_VALUE_BYTES_MAX, ARGUMENTS
 pub(crate) type Argument<'a> = (&'a str, Option<&'a [u8]>);
 
 /// Name of the argument that selects the match mode of a headers binding.
-const MATCH: &str = "x-match";
+const X_MATCH: &str = "x-match";
 
 /// Binding arguments, sorted by name and without duplicates.
 #[derive(Debug, Clone)]
@@ -19,18 +19,18 @@ impl<'a> Arguments<'a> {
     ///
     /// # Errors
     /// [`Error::TooMany`], [`Error::TooLong`], or [`Error::BadArgument`] for a duplicate name.
-    pub(crate) fn new(exchange: &str, given: &[Argument<'a>]) -> Result<Self, Error> {
-        if given.len() > ARGUMENTS_MAX {
+    pub(crate) fn new(exchange: &str, arguments: &[Argument<'a>]) -> Result<Self, Error> {
+        if arguments.len() > ARGUMENTS_MAX {
             return Err(Error::TooMany {
                 what: format!(
                     "too many arguments ({}) in a binding of exchange {exchange:?}",
-                    given.len()
+                    arguments.len()
                 ),
                 limit: ARGUMENTS_MAX,
                 advice: "split them across several bindings",
             });
         }
-        for (name, value) in given {
+        for (name, value) in arguments {
             Error::check_length("argument name", name, ARGUMENT_NAME_BYTES_MAX)?;
             let bytes = value.map_or(0, <[u8]>::len);
             if bytes > ARGUMENT_VALUE_BYTES_MAX {
@@ -42,10 +42,14 @@ impl<'a> Arguments<'a> {
                 });
             }
         }
-        let mut sorted = given.to_vec();
+        let mut sorted = arguments.to_vec();
         sorted.sort_unstable();
-        if let Some(twice) = sorted.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-            return Err(bad(exchange, twice[0].0, "must not be specified more than once"));
+        if let Some(duplicate) = sorted.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+            return Err(invalid_argument(
+                exchange,
+                duplicate[0].0,
+                "must not be specified more than once",
+            ));
         }
         Ok(Self(sorted))
     }
@@ -70,34 +74,34 @@ impl<'a> Arguments<'a> {
     ///
     /// # Errors
     /// [`Error::BadArgument`] if `x-match` has an unknown value.
-    pub(crate) fn demand(&self, exchange: &str) -> Result<Demand<'a>, Error> {
-        let mode = self.0.iter().find(|(name, _)| *name == MATCH).and_then(|(_, value)| *value);
-        let (how, with_x) = match mode {
-            None | Some(b"all") => (How::All, false),
-            Some(b"any") => (How::Any, false),
-            Some(b"all-with-x") => (How::All, true),
-            Some(b"any-with-x") => (How::Any, true),
+    pub(crate) fn header_condition(&self, exchange: &str) -> Result<HeaderCondition<'a>, Error> {
+        let mode = self.0.iter().find(|(name, _)| *name == X_MATCH).and_then(|(_, value)| *value);
+        let (match_mode, with_x) = match mode {
+            None | Some(b"all") => (MatchMode::All, false),
+            Some(b"any") => (MatchMode::Any, false),
+            Some(b"all-with-x") => (MatchMode::All, true),
+            Some(b"any-with-x") => (MatchMode::Any, true),
             Some(_) => {
                 let problem = "must be all (the default), any, all-with-x or any-with-x";
-                return Err(bad(exchange, MATCH, problem));
+                return Err(invalid_argument(exchange, X_MATCH, problem));
             }
         };
-        let asked = self.0.iter().filter(|(name, _)| {
+        let required = self.0.iter().filter(|(name, _)| {
             let is_x = name.starts_with("x-");
-            *name != MATCH && (with_x || !is_x)
+            *name != X_MATCH && (with_x || !is_x)
         });
-        Ok(Demand { how, pairs: asked.copied().collect() })
+        Ok(HeaderCondition { match_mode, pairs: required.copied().collect() })
     }
 }
 
-fn bad(exchange: &str, argument: &str, problem: &'static str) -> Error {
+fn invalid_argument(exchange: &str, argument: &str, problem: &'static str) -> Error {
     let (exchange, argument) = (exchange.to_owned(), argument.to_owned());
     Error::BadArgument { exchange, argument, problem }
 }
 
 /// The `x-match` mode: whether all or any of a binding's name-value pairs must match.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum How {
+pub(crate) enum MatchMode {
     /// Every pair must match. Without pairs, every message matches.
     All,
     /// At least one pair must match. Without pairs, no message matches.
@@ -106,8 +110,8 @@ pub(crate) enum How {
 
 /// The condition that a binding of a headers exchange places on a message's headers.
 #[derive(Debug, Clone)]
-pub(crate) struct Demand<'a> {
-    pub(crate) how: How,
+pub(crate) struct HeaderCondition<'a> {
+    pub(crate) match_mode: MatchMode,
     pub(crate) pairs: Vec<Argument<'a>>,
 }
 
@@ -120,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn other_arguments_have_other_bytes() {
+    fn different_arguments_have_different_encodings() {
         assert_eq!(encoded(&[]), Box::from([]), "the common case of no arguments uses no memory");
         let (one, other) = (encoded(&[("a", None)]), encoded(&[("a", Some(b""))]));
         assert_ne!(one, other);

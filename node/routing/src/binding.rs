@@ -37,7 +37,7 @@ pub enum Verdict {
     /// The message is routed to the candidate.
     Accepted,
     /// The message is not routed to the candidate.
-    Refused,
+    Rejected,
     /// The decision is pending: the message is routed neither to the candidate nor to the alternate
     /// exchange.
     Undecided,
@@ -45,7 +45,7 @@ pub enum Verdict {
 
 impl From<bool> for Verdict {
     fn from(accepted: bool) -> Self {
-        if accepted { Self::Accepted } else { Self::Refused }
+        if accepted { Self::Accepted } else { Self::Rejected }
     }
 }
 
@@ -99,14 +99,14 @@ impl<'a> Binding<'a> {
 
     /// Sets the binding's arguments.
     #[must_use]
-    pub fn with(mut self, arguments: &'a [(&'a str, Option<&'a [u8]>)]) -> Self {
+    pub fn with_arguments(mut self, arguments: &'a [(&'a str, Option<&'a [u8]>)]) -> Self {
         self.arguments = arguments;
         self
     }
 
     /// Sets the syntax of the binding's pattern.
     #[must_use]
-    pub fn in_syntax(mut self, syntax: Syntax) -> Self {
+    pub fn with_syntax(mut self, syntax: Syntax) -> Self {
         self.syntax = syntax;
         self
     }
@@ -114,7 +114,7 @@ impl<'a> Binding<'a> {
 
 /// A binding as stored in the routing table. All IDs are internal to that table.
 #[derive(Debug, Clone)]
-pub(crate) struct Record {
+pub(crate) struct StoredBinding {
     pub(crate) source: u32,
     pub(crate) target: u32,
     pub(crate) syntax: Syntax,
@@ -122,17 +122,17 @@ pub(crate) struct Record {
     /// The arguments in their [canonical encoding](crate::arguments::Arguments::encoded).
     pub(crate) arguments: Box<[u8]>,
     /// Position in the source exchange's list of outgoing bindings.
-    pub(crate) at_source: u32,
+    pub(crate) source_position: u32,
     /// Position in the target's list of incoming bindings.
-    pub(crate) at_target: u32,
-    pub(crate) place: Place,
+    pub(crate) target_position: u32,
+    pub(crate) location: IndexLocation,
 }
 
 /// The location of a binding in the index of its source exchange.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct IndexLocation {
     /// ID of the trie node or header matcher that holds the binding; 0 in other indexes.
-    pub(crate) part: u32,
+    pub(crate) entry_id: u32,
     /// Position in the list of sinks that holds the binding.
     pub(crate) position: u32,
 }

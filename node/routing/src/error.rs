@@ -102,7 +102,7 @@ pub enum Error {
 }
 
 /// Number of leading characters that a length error quotes.
-const START_LETTERS: usize = 24;
+const QUOTED_PREFIX_CHARS: usize = 24;
 
 impl Error {
     /// Fails with [`Error::TooLong`] if `text` is longer than `limit` bytes.
@@ -110,7 +110,7 @@ impl Error {
         if text.len() <= limit {
             return Ok(());
         }
-        let start = text.chars().take(START_LETTERS).collect();
+        let start = text.chars().take(QUOTED_PREFIX_CHARS).collect();
         Err(Self::TooLong { what, start, bytes: text.len(), limit })
     }
 }

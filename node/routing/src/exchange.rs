@@ -7,15 +7,15 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use crate::Error;
-use crate::arguments::{Arguments, Demand};
-use crate::binding::{Binding, Place, Record};
-use crate::choice::Choice;
+use crate::arguments::{Arguments, HeaderCondition};
+use crate::binding::{Binding, IndexLocation, StoredBinding};
 use crate::hash::xxh64;
 use crate::headers::{HeaderIndex, Headers};
 use crate::limits::{ARGUMENT_NAME_BYTES_MAX, NAME_BYTES_MAX, WEIGHT_MAX};
+use crate::output::Scratch;
 use crate::pattern::Pattern;
 use crate::ring::Ring;
-use crate::routed::Scratch;
+use crate::selector::Selector;
 use crate::sinks::{Sink, Sinks};
 use crate::trie::Trie;
 
@@ -43,7 +43,7 @@ pub enum Kind {
         /// empty.
         header: Option<Box<str>>,
     },
-    /// Routes to one binding, selected by the seed set with [`Routed::draw`](crate::Routed::draw).
+    /// Routes to one binding, selected by the seed set with [`RouteOutput::random_seed`](crate::RouteOutput::random_seed).
     Random,
     /// Routes to one binding: the hash of the routing key modulo the number of bindings.
     ModulusHash,
@@ -102,20 +102,24 @@ impl Declaration {
     }
 
     /// Fails if a redeclaration of the exchange has different properties.
-    pub(crate) fn check_same(&self, name: &str, wanted: &Self) -> Result<(), Error> {
+    pub(crate) fn check_equivalent(&self, name: &str, requested: &Self) -> Result<(), Error> {
         let differs = |field, current, wanted| {
             Err(Error::Inequivalent { name: name.to_owned(), field, current, wanted })
         };
-        if self.kind != wanted.kind {
-            return differs("kind", self.kind.to_string(), wanted.kind.to_string());
+        if self.kind != requested.kind {
+            return differs("kind", self.kind.to_string(), requested.kind.to_string());
         }
-        if self.internal != wanted.internal {
-            return differs("internal", self.internal.to_string(), wanted.internal.to_string());
+        if self.internal != requested.internal {
+            return differs("internal", self.internal.to_string(), requested.internal.to_string());
         }
-        if self.alternate != wanted.alternate {
+        if self.alternate != requested.alternate {
             let named =
                 |a: &Option<Box<str>>| a.as_ref().map_or("none".into(), |a| format!("{a:?}"));
-            return differs("alternate exchange", named(&self.alternate), named(&wanted.alternate));
+            return differs(
+                "alternate exchange",
+                named(&self.alternate),
+                named(&requested.alternate),
+            );
         }
         Ok(())
     }
@@ -150,22 +154,22 @@ pub(crate) enum Index {
     Fanout(Sinks),
     Headers(HeaderIndex),
     ConsistentHash(Ring, Option<Box<str>>),
-    Random(Choice),
-    ModulusHash(Choice),
+    Random(Selector),
+    ModulusHash(Selector),
 }
 
 /// A binding's match rule, validated against the type of its source exchange.
 #[derive(Debug)]
-pub(crate) enum Plan<'a> {
+pub(crate) enum MatchRule<'a> {
     Key(&'a str),
     Pattern(Pattern),
     Always,
-    Headers(Demand<'a>),
+    Headers(HeaderCondition<'a>),
     Weight(u16),
 }
 
 /// Parses a binding key as a consistent-hash weight.
-fn weight(key: &str) -> Option<u16> {
+fn parse_weight(key: &str) -> Option<u16> {
     let is_number = key.bytes().all(|byte| byte.is_ascii_digit());
     let weight = key.parse().ok().filter(|_| is_number)?;
     (1..=WEIGHT_MAX).contains(&weight).then_some(weight)
@@ -177,8 +181,8 @@ impl Index {
             Kind::Direct => Self::Direct(HashMap::with_hasher(hasher)),
             Kind::Topic => Self::Topic(Trie::new(hasher)),
             Kind::Fanout => Self::Fanout(Sinks::Empty),
-            Kind::Random => Self::Random(Choice::default()),
-            Kind::ModulusHash => Self::ModulusHash(Choice::default()),
+            Kind::Random => Self::Random(Selector::default()),
+            Kind::ModulusHash => Self::ModulusHash(Selector::default()),
             Kind::Headers => Self::Headers(HeaderIndex::new(hasher)),
             Kind::ConsistentHash { header } => {
                 Self::ConsistentHash(Ring::new(hasher), header.clone())
@@ -187,56 +191,65 @@ impl Index {
     }
 
     /// Validates `binding` for this exchange type and returns its match rule.
-    pub(crate) fn plan<'a>(
+    pub(crate) fn match_rule<'a>(
         &self,
         binding: &Binding<'a>,
         arguments: &Arguments<'a>,
-    ) -> Result<Plan<'a>, Error> {
+    ) -> Result<MatchRule<'a>, Error> {
         match self {
-            Self::Direct(_) => Ok(Plan::Key(binding.key)),
-            Self::Topic(_) => Ok(Plan::Pattern(Pattern::compile(binding.key, binding.syntax)?)),
-            Self::Fanout(_) | Self::Random(_) | Self::ModulusHash(_) => Ok(Plan::Always),
-            Self::Headers(_) => Ok(Plan::Headers(arguments.demand(binding.source)?)),
+            Self::Direct(_) => Ok(MatchRule::Key(binding.key)),
+            Self::Topic(_) => {
+                Ok(MatchRule::Pattern(Pattern::compile(binding.key, binding.syntax)?))
+            }
+            Self::Fanout(_) | Self::Random(_) | Self::ModulusHash(_) => Ok(MatchRule::Always),
+            Self::Headers(_) => Ok(MatchRule::Headers(arguments.header_condition(binding.source)?)),
             Self::ConsistentHash(..) => {
                 let (exchange, key) = (binding.source.to_owned(), binding.key.to_owned());
-                let weight = weight(binding.key);
-                weight.map(Plan::Weight).ok_or(Error::BadWeight { exchange, key })
+                let weight = parse_weight(binding.key);
+                weight.map(MatchRule::Weight).ok_or(Error::BadWeight { exchange, key })
             }
         }
     }
 
     /// Adds a binding and returns its location. `identity` is the stable hash of its destination,
     /// which is the same on every node.
-    pub(crate) fn insert(&mut self, plan: &Plan<'_>, sink: Sink, identity: u64) -> Place {
-        match (self, plan) {
-            (Self::Direct(keys), Plan::Key(key)) => {
+    pub(crate) fn insert(
+        &mut self,
+        rule: &MatchRule<'_>,
+        sink: Sink,
+        identity: u64,
+    ) -> IndexLocation {
+        match (self, rule) {
+            (Self::Direct(keys), MatchRule::Key(key)) => {
                 let position = keys.entry((*key).into()).or_default().push(sink);
-                Place { part: 0, position }
+                IndexLocation { entry_id: 0, position }
             }
-            (Self::Topic(trie), Plan::Pattern(pattern)) => {
+            (Self::Topic(trie), MatchRule::Pattern(pattern)) => {
                 let (part, position) = trie.insert(pattern, sink);
-                Place { part, position }
+                IndexLocation { entry_id: part, position }
             }
-            (Self::Fanout(sinks), Plan::Always) => Place { part: 0, position: sinks.push(sink) },
-            (Self::Headers(index), Plan::Headers(demand)) => {
-                let (part, position) = index.insert(demand, sink);
-                Place { part, position }
+            (Self::Fanout(sinks), MatchRule::Always) => {
+                IndexLocation { entry_id: 0, position: sinks.push(sink) }
             }
-            (Self::ConsistentHash(ring, _), Plan::Weight(weight)) => {
+            (Self::Headers(index), MatchRule::Headers(condition)) => {
+                let (part, position) = index.insert(condition, sink);
+                IndexLocation { entry_id: part, position }
+            }
+            (Self::ConsistentHash(ring, _), MatchRule::Weight(weight)) => {
                 ring.insert(sink.target, identity, *weight);
-                Place::default()
+                IndexLocation::default()
             }
-            (Self::Random(choice) | Self::ModulusHash(choice), Plan::Always) => {
-                choice.insert(sink.target, identity);
-                Place::default()
+            (Self::Random(selector) | Self::ModulusHash(selector), MatchRule::Always) => {
+                selector.insert(sink.target, identity);
+                IndexLocation::default()
             }
-            (index, plan) => unreachable!("{plan:?} does not match the type of index {index:?}"),
+            (index, rule) => unreachable!("{rule:?} does not match the type of index {index:?}"),
         }
     }
 
     /// Removes a binding. Returns the ID of the binding that was moved into its position, if any.
-    pub(crate) fn remove(&mut self, id: u32, record: &Record) -> Option<u32> {
-        let Place { part, position } = record.place;
+    pub(crate) fn remove(&mut self, id: u32, record: &StoredBinding) -> Option<u32> {
+        let IndexLocation { entry_id: part, position } = record.location;
         match self {
             Self::Direct(keys) => {
                 let sinks = keys
@@ -248,15 +261,15 @@ impl Index {
                 }
                 moved
             }
-            Self::Random(choice) | Self::ModulusHash(choice) => {
-                choice.remove(record.target);
+            Self::Random(selector) | Self::ModulusHash(selector) => {
+                selector.remove(record.target);
                 None
             }
             Self::Topic(trie) => trie.remove(part, position, id),
             Self::Fanout(sinks) => sinks.remove(position, id),
             Self::Headers(index) => index.remove(part, position, id),
             Self::ConsistentHash(ring, _) => {
-                let weight = weight(&record.key);
+                let weight = parse_weight(&record.key);
                 ring.remove(record.target, weight.expect("the weight was validated on bind"));
                 None
             }
@@ -277,19 +290,19 @@ impl Index {
                 keys.iter().filter_map(|key| bound.get(*key)).for_each(|s| all(s.as_slice()));
             }
             Self::Topic(trie) => {
-                keys.iter().for_each(|key| trie.route(key, &mut scratch.walk, &mut all));
+                keys.iter().for_each(|key| trie.route(key, &mut scratch.trie, &mut all));
             }
             Self::Fanout(sinks) => all(sinks.as_slice()),
-            Self::Headers(index) => index.route(headers, &mut scratch.present, all),
-            Self::Random(choice) => {
+            Self::Headers(index) => index.route(headers, &mut scratch.headers, all),
+            Self::Random(selector) => {
                 // Rehashes the seed, so that a second random exchange does not repeat the selection
                 // of the first.
-                scratch.draw = xxh64(&scratch.draw.to_le_bytes(), 0);
-                choice.route(scratch.draw).into_iter().for_each(found);
+                scratch.random_seed = xxh64(&scratch.random_seed.to_le_bytes(), 0);
+                selector.route(scratch.random_seed).into_iter().for_each(found);
             }
-            Self::ModulusHash(choice) => {
+            Self::ModulusHash(selector) => {
                 keys.iter()
-                    .filter_map(|key| choice.route(xxh64(key.as_bytes(), 0)))
+                    .filter_map(|key| selector.route(xxh64(key.as_bytes(), 0)))
                     .for_each(found);
             }
             Self::ConsistentHash(ring, None) => {
@@ -298,10 +311,10 @@ impl Index {
             Self::ConsistentHash(ring, Some(header)) => {
                 let value = &mut scratch.value;
                 value.clear();
-                let mut is_there = false;
-                headers.each(&mut |name, bytes| {
-                    if *name == **header && !is_there {
-                        is_there = true;
+                let mut is_present = false;
+                headers.for_each_header(&mut |name, bytes| {
+                    if *name == **header && !is_present {
+                        is_present = true;
                         value.extend_from_slice(bytes);
                     }
                 });

@@ -27,8 +27,8 @@ pub(crate) fn xxh64(bytes: &[u8], seed: u64) -> u64 {
                 *lane = round(*lane, u64::from_le_bytes(*word));
             }
         }
-        let turned = [1, 7, 12, 18].into_iter().zip(lanes).map(|(by, l)| l.rotate_left(by));
-        let mixed = turned.fold(0, u64::wrapping_add);
+        let rotated = [1, 7, 12, 18].into_iter().zip(lanes).map(|(by, l)| l.rotate_left(by));
+        let mixed = rotated.fold(0, u64::wrapping_add);
         lanes.into_iter().fold(mixed, |hash, lane| {
             (hash ^ round(0, lane)).wrapping_mul(PRIME_1).wrapping_add(PRIME_4)
         })
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_xxh64() {
+    fn output_matches_the_reference_implementation() {
         // Test vectors from the reference implementation.
         assert_eq!(xxh64(b"", 0), 0xEF46_DB37_51D8_E999);
         assert_eq!(xxh64(b"a", 0), 0xD24E_C4F1_A98C_6E5B);

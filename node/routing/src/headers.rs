@@ -11,7 +11,7 @@ use std::hash::BuildHasher;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
-use crate::arguments::{Argument, Demand, How};
+use crate::arguments::{Argument, HeaderCondition, MatchMode};
 use crate::sinks::{Sink, Sinks};
 use crate::slab::Slab;
 
@@ -21,11 +21,11 @@ use crate::slab::Slab;
 /// prefix both with a type tag. If a name occurs more than once, each of its values can match.
 pub trait Headers {
     /// Calls `visit` with the name and the value of every header.
-    fn each(&self, visit: &mut dyn FnMut(&str, &[u8]));
+    fn for_each_header(&self, visit: &mut dyn FnMut(&str, &[u8]));
 }
 
 impl<N: AsRef<str>, V: AsRef<[u8]>> Headers for [(N, V)] {
-    fn each(&self, visit: &mut dyn FnMut(&str, &[u8])) {
+    fn for_each_header(&self, visit: &mut dyn FnMut(&str, &[u8])) {
         for (name, value) in self {
             visit(name.as_ref(), value.as_ref());
         }
@@ -33,14 +33,14 @@ impl<N: AsRef<str>, V: AsRef<[u8]>> Headers for [(N, V)] {
 }
 
 impl<N: AsRef<str>, V: AsRef<[u8]>, const COUNT: usize> Headers for [(N, V); COUNT] {
-    fn each(&self, visit: &mut dyn FnMut(&str, &[u8])) {
-        self[..].each(visit);
+    fn for_each_header(&self, visit: &mut dyn FnMut(&str, &[u8])) {
+        self[..].for_each_header(visit);
     }
 }
 
 /// An empty set of headers.
 impl Headers for () {
-    fn each(&self, _visit: &mut dyn FnMut(&str, &[u8])) {}
+    fn for_each_header(&self, _visit: &mut dyn FnMut(&str, &[u8])) {}
 }
 
 #[derive(Debug, Clone)]
@@ -48,7 +48,7 @@ struct Pair {
     name: Box<str>,
     value: Option<Box<[u8]>>,
     /// Number of bindings that require this pair.
-    uses: u32,
+    ref_count: u32,
     /// The `x-match: all` bindings that are listed under this pair.
     all: Sinks,
     /// The `x-match: any` bindings that include this pair.
@@ -62,27 +62,27 @@ impl Pair {
 }
 
 #[derive(Debug, Clone)]
-struct Asker {
-    how: How,
+struct Matcher {
+    match_mode: MatchMode,
     /// The required pair IDs, sorted, each with this binding's position in that pair's sink list.
     /// In mode `all`, only the position for the anchor pair is set.
     pairs: Box<[(u32, u32)]>,
     /// The pair under which an `all` binding is listed. `None` for `any` bindings and for bindings
     /// without pairs.
-    through: Option<u32>,
+    anchor_pair: Option<u32>,
 }
 
 /// Scratch buffer for the pair IDs found in a message, reused between messages.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Present {
+pub(crate) struct HeaderScratch {
     pairs: Vec<u32>,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct HeaderIndex {
     pairs: Slab<Pair>,
-    numbers: HashTable<u32>,
-    askers: Slab<Asker>,
+    ids: HashTable<u32>,
+    matchers: Slab<Matcher>,
     /// The `all` bindings without pairs, which match every message.
     always: Sinks,
     hasher: FixedState,
@@ -90,64 +90,64 @@ pub(crate) struct HeaderIndex {
 
 impl HeaderIndex {
     pub(crate) fn new(hasher: FixedState) -> Self {
-        let (pairs, askers) = (Slab::new(), Slab::new());
-        Self { pairs, numbers: HashTable::new(), askers, always: Sinks::Empty, hasher }
+        let (pairs, matchers) = (Slab::new(), Slab::new());
+        Self { pairs, ids: HashTable::new(), matchers, always: Sinks::Empty, hasher }
     }
 
     /// Adds a binding. Returns its matcher ID and, if it is stored in `always`, its position there.
     /// Sinks in `always` are owned by the binding ID; all other sinks by the matcher ID.
-    pub(crate) fn insert(&mut self, demand: &Demand<'_>, sink: Sink) -> (u32, u32) {
-        let mut pairs: Vec<u32> = demand.pairs.iter().map(|pair| self.take(*pair)).collect();
+    pub(crate) fn insert(&mut self, condition: &HeaderCondition<'_>, sink: Sink) -> (u32, u32) {
+        let mut pairs: Vec<u32> = condition.pairs.iter().map(|pair| self.acquire(*pair)).collect();
         pairs.sort_unstable();
-        let rarest = pairs.iter().copied().min_by_key(|pair| self.pairs.get(*pair).uses);
-        let through = rarest.filter(|_| demand.how == How::All);
-        let mut asker = Asker {
-            how: demand.how,
+        let rarest = pairs.iter().copied().min_by_key(|pair| self.pairs.get(*pair).ref_count);
+        let anchor_pair = rarest.filter(|_| condition.match_mode == MatchMode::All);
+        let mut matcher = Matcher {
+            match_mode: condition.match_mode,
             pairs: pairs.into_iter().map(|pair| (pair, 0)).collect(),
-            through,
+            anchor_pair,
         };
         let mut position = 0;
-        let owner = self.askers.insert(asker.clone());
-        let own = Sink { target: sink.target, owner };
-        match asker.how {
-            How::All if asker.pairs.is_empty() => position = self.always.push(sink),
-            How::All => {
-                for (pair, at) in &mut asker.pairs {
-                    if Some(*pair) == through {
-                        *at = self.pairs.get_mut(*pair).all.push(own);
+        let owner = self.matchers.insert(matcher.clone());
+        let matcher_sink = Sink { target: sink.target, owner };
+        match matcher.match_mode {
+            MatchMode::All if matcher.pairs.is_empty() => position = self.always.push(sink),
+            MatchMode::All => {
+                for (pair, at) in &mut matcher.pairs {
+                    if Some(*pair) == anchor_pair {
+                        *at = self.pairs.get_mut(*pair).all.push(matcher_sink);
                     }
                 }
             }
-            How::Any => {
-                for (pair, at) in &mut asker.pairs {
-                    *at = self.pairs.get_mut(*pair).any.push(own);
+            MatchMode::Any => {
+                for (pair, at) in &mut matcher.pairs {
+                    *at = self.pairs.get_mut(*pair).any.push(matcher_sink);
                 }
             }
         }
-        *self.askers.get_mut(owner) = asker;
+        *self.matchers.get_mut(owner) = matcher;
         (owner, position)
     }
 
     /// Removes the binding with the given matcher ID. Returns the owner of the sink that was moved
     /// into its position in `always`, if any.
-    pub(crate) fn remove(&mut self, number: u32, position: u32, owner: u32) -> Option<u32> {
-        let asker = self.askers.remove(number);
+    pub(crate) fn remove(&mut self, matcher_id: u32, position: u32, owner: u32) -> Option<u32> {
+        let matcher = self.matchers.remove(matcher_id);
         let mut moved = None;
-        if asker.how == How::All && asker.pairs.is_empty() {
+        if matcher.match_mode == MatchMode::All && matcher.pairs.is_empty() {
             moved = self.always.remove(position, owner);
         }
-        for (pair, at) in &asker.pairs {
-            let sinks = match asker.how {
-                How::All if asker.through != Some(*pair) => None,
-                How::All => Some(&mut self.pairs.get_mut(*pair).all),
-                How::Any => Some(&mut self.pairs.get_mut(*pair).any),
+        for (pair, at) in &matcher.pairs {
+            let sinks = match matcher.match_mode {
+                MatchMode::All if matcher.anchor_pair != Some(*pair) => None,
+                MatchMode::All => Some(&mut self.pairs.get_mut(*pair).all),
+                MatchMode::Any => Some(&mut self.pairs.get_mut(*pair).any),
             };
-            if let Some(other) = sinks.and_then(|sinks| sinks.remove(*at, number)) {
-                let pairs = &mut self.askers.get_mut(other).pairs;
+            if let Some(other) = sinks.and_then(|sinks| sinks.remove(*at, matcher_id)) {
+                let pairs = &mut self.matchers.get_mut(other).pairs;
                 let index = pairs.binary_search_by_key(pair, |(pair, _)| *pair);
                 pairs[index.expect("a binding listed under a pair requires that pair")].1 = *at;
             }
-            self.give_back(*pair);
+            self.release(*pair);
         }
         moved
     }
@@ -156,7 +156,7 @@ impl HeaderIndex {
     pub(crate) fn route<H: Headers + ?Sized>(
         &self,
         headers: &H,
-        present: &mut Present,
+        scratch: &mut HeaderScratch,
         mut found: impl FnMut(&[Sink]),
     ) {
         if !self.always.is_empty() {
@@ -165,9 +165,9 @@ impl HeaderIndex {
         if self.pairs.len() == 0 {
             return;
         }
-        let Present { pairs } = present;
+        let HeaderScratch { pairs } = scratch;
         pairs.clear();
-        headers.each(&mut |name, value| {
+        headers.for_each_header(&mut |name, value| {
             pairs.extend(self.find((name, Some(value))));
             pairs.extend(self.find((name, None)));
         });
@@ -179,8 +179,8 @@ impl HeaderIndex {
                 found(pair.any.as_slice());
             }
             for sink in pair.all.as_slice() {
-                let asked = &self.askers.get(sink.owner).pairs;
-                if asked.iter().all(|(pair, _)| pairs.binary_search(pair).is_ok()) {
+                let required = &self.matchers.get(sink.owner).pairs;
+                if required.iter().all(|(pair, _)| pairs.binary_search(pair).is_ok()) {
                     found(std::slice::from_ref(sink));
                 }
             }
@@ -189,35 +189,35 @@ impl HeaderIndex {
 
     fn find(&self, pair: Argument<'_>) -> Option<u32> {
         let hash = self.hasher.hash_one(pair);
-        self.numbers.find(hash, |id| self.pairs.get(*id).is(pair)).copied()
+        self.ids.find(hash, |id| self.pairs.get(*id).is(pair)).copied()
     }
 
     /// Interns a pair, increments its reference count and returns its ID.
-    fn take(&mut self, pair: Argument<'_>) -> u32 {
+    fn acquire(&mut self, pair: Argument<'_>) -> u32 {
         if let Some(id) = self.find(pair) {
-            self.pairs.get_mut(id).uses += 1;
+            self.pairs.get_mut(id).ref_count += 1;
             return id;
         }
         let (name, value) = (pair.0.into(), pair.1.map(Into::into));
-        let new = Pair { name, value, uses: 1, all: Sinks::Empty, any: Sinks::Empty };
+        let new = Pair { name, value, ref_count: 1, all: Sinks::Empty, any: Sinks::Empty };
         let id = self.pairs.insert(new);
         let rehash = |id: &u32| {
             let pair = self.pairs.get(*id);
             self.hasher.hash_one((&*pair.name, pair.value.as_deref()))
         };
-        self.numbers.insert_unique(self.hasher.hash_one(pair), id, rehash);
+        self.ids.insert_unique(self.hasher.hash_one(pair), id, rehash);
         id
     }
 
-    fn give_back(&mut self, id: u32) {
+    fn release(&mut self, id: u32) {
         let pair = self.pairs.get_mut(id);
-        pair.uses -= 1;
-        if pair.uses > 0 {
+        pair.ref_count -= 1;
+        if pair.ref_count > 0 {
             return;
         }
         assert!(pair.all.is_empty() && pair.any.is_empty(), "an unused pair must have no bindings");
         let hash = self.hasher.hash_one((&*pair.name, pair.value.as_deref()));
-        let entry = self.numbers.find_entry(hash, |other| *other == id);
+        let entry = self.ids.find_entry(hash, |other| *other == id);
         entry.expect("every pair is in the ID table").remove();
         self.pairs.remove(id);
     }
@@ -225,6 +225,6 @@ impl HeaderIndex {
     /// Returns the numbers of pairs, ID table entries and bindings.
     #[cfg(test)]
     pub(crate) fn sizes(&self) -> (usize, usize, usize) {
-        (self.pairs.len(), self.numbers.len(), self.askers.len())
+        (self.pairs.len(), self.ids.len(), self.matchers.len())
     }
 }

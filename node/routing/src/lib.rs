@@ -11,7 +11,7 @@
 //! | [`headers`](Headers), `arguments` | binding arguments and the index of headers exchanges |
 //! | `ring`, `hash` | consistent hashing; the hash function must never change |
 //! | `selector` | destination selection for random and modulus-hash exchanges |
-//! | [`output`](Routed) | the destination queues of a message, and reusable buffers |
+//! | [`output`](RouteOutput) | the destination queues of a message, and reusable buffers |
 //! | [`limits`] | size and count limits |
 //! | `slab`, `sinks`, `visited` | containers for small integer IDs |
 //!
@@ -27,20 +27,20 @@
 
 mod arguments;
 mod binding;
-mod choice;
 mod error;
 mod exchange;
 mod hash;
 mod headers;
 pub mod limits;
-mod marks;
+mod output;
 mod pattern;
 mod ring;
-mod routed;
+mod selector;
 mod sinks;
 mod slab;
 mod table;
 mod trie;
+mod visited;
 mod words;
 
 #[cfg(test)]
@@ -50,6 +50,6 @@ pub use binding::{Binding, Candidate, Destination, GateId, QueueId, Verdict};
 pub use error::Error;
 pub use exchange::{Declaration, Kind};
 pub use headers::Headers;
+pub use output::RouteOutput;
 pub use pattern::{Pattern, Syntax};
-pub use routed::Routed;
 pub use table::Table;

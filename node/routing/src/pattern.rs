@@ -58,9 +58,9 @@ impl Pattern {
             let pattern = pattern.to_owned();
             return Err(Error::TooManyWords { pattern, words: count, limit: PATTERN_WORDS_MAX });
         }
-        let bad = |problem| Error::BadPattern { pattern: pattern.to_owned(), problem };
+        let invalid = |problem| Error::BadPattern { pattern: pattern.to_owned(), problem };
         if syntax == Syntax::Nats && pattern.is_empty() {
-            return Err(bad(EMPTY_WORD));
+            return Err(invalid(EMPTY_WORD));
         }
         let mut tokens = Vec::with_capacity(count + 1);
         for (index, word) in words(pattern).enumerate() {
@@ -71,11 +71,11 @@ impl Pattern {
                     tokens.extend([Token::One, Token::Any]);
                 }
                 (">", Syntax::Nats) => {
-                    return Err(bad(
+                    return Err(invalid(
                         "`>` must be the last word; use `*` to match one word elsewhere",
                     ));
                 }
-                ("", Syntax::Nats) => return Err(bad(EMPTY_WORD)),
+                ("", Syntax::Nats) => return Err(invalid(EMPTY_WORD)),
                 (word, _) => tokens.push(Token::Word(word.into())),
             }
         }
@@ -129,6 +129,6 @@ const EMPTY_WORD: &str = "empty word; remove the extra dot, or use `*` to match 
 /// Splits a pattern or key into words. As in RabbitMQ, the empty string has no words, and `a.` has
 /// two, the second of them empty.
 pub(crate) fn words(key: &str) -> impl Iterator<Item = &str> + Clone {
-    let most = if key.is_empty() { 0 } else { usize::MAX };
-    key.split('.').take(most)
+    let max_words = if key.is_empty() { 0 } else { usize::MAX };
+    key.split('.').take(max_words)
 }

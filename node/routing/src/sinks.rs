@@ -54,8 +54,8 @@ impl Sinks {
     /// that position, if any.
     pub(crate) fn remove(&mut self, position: u32, owner: u32) -> Option<u32> {
         let at = position as usize;
-        let there = self.as_slice().get(at).map(|sink| sink.owner);
-        assert_eq!(there, Some(owner), "the owner's stored position must be current");
+        let actual_owner = self.as_slice().get(at).map(|sink| sink.owner);
+        assert_eq!(actual_owner, Some(owner), "the owner's stored position must be current");
         match self {
             Self::Empty | Self::One(_) => {
                 *self = Self::Empty;

@@ -13,7 +13,7 @@ use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashTable};
 
 use crate::Error;
-use crate::binding::{GateId, QueueId, Record};
+use crate::binding::{GateId, QueueId, StoredBinding};
 use crate::exchange::{Declaration, Exchange, Index, check_alternate};
 use crate::limits::{EXCHANGES_MAX, NAME_BYTES_MAX};
 use crate::slab::Slab;
@@ -65,7 +65,7 @@ enum Node {
 pub struct Table {
     exchanges: Slab<Exchange>,
     names: HashMap<Box<str>, u32, FixedState>,
-    bindings: Slab<Record>,
+    bindings: Slab<StoredBinding>,
     /// Binding IDs, hashed by source, target, syntax, key and arguments.
     identities: HashTable<u32>,
     targets: Slab<Target>,
@@ -111,7 +111,7 @@ impl Table {
         Error::check_length("exchange name", name, NAME_BYTES_MAX)?;
         declaration.check()?;
         if let Some(id) = self.names.get(name) {
-            self.exchanges.get(*id).declaration.check_same(name, &declaration)?;
+            self.exchanges.get(*id).declaration.check_equivalent(name, &declaration)?;
             return Ok(false);
         }
         if self.exchanges.len() >= EXCHANGES_MAX {
@@ -143,9 +143,9 @@ impl Table {
         let id = self.find_exchange(name)?;
         check_alternate(alternate)?;
         let current = &mut self.exchanges.get_mut(id).declaration.alternate;
-        let changes = current.as_deref() != alternate;
+        let is_changed = current.as_deref() != alternate;
         *current = alternate.map(Into::into);
-        Ok(changes)
+        Ok(is_changed)
     }
 
     /// Deletes an exchange and all bindings from and to it. Returns false if it does not exist.
@@ -219,8 +219,8 @@ impl Table {
 
     /// Returns the numbers of binding identities, of queues plus gates, and of targets.
     #[cfg(test)]
-    pub(crate) fn parts(&self) -> (usize, usize, usize) {
-        let ends = self.queues.len() + self.gates.len();
-        (self.identities.len(), ends, self.targets.len())
+    pub(crate) fn sizes(&self) -> (usize, usize, usize) {
+        let queues_and_gates = self.queues.len() + self.gates.len();
+        (self.identities.len(), queues_and_gates, self.targets.len())
     }
 }

@@ -1,16 +1,16 @@
 //! Tests of the public routing API, and their shared fixtures.
 
+mod cleanup;
 mod errors;
 mod exchanges;
 mod gates;
 mod headers;
-mod leftovers;
 mod model;
 mod random;
 mod ring;
 mod topics;
 
-use crate::{Binding, Declaration, Headers, Kind, QueueId, Routed, Table};
+use crate::{Binding, Declaration, Headers, Kind, QueueId, RouteOutput, Table};
 
 /// Creates a table with one exchange of the given type.
 fn table(name: &str, kind: Kind) -> Table {
@@ -25,18 +25,18 @@ fn bind(table: &mut Table, source: &str, queue: u64, key: &str) {
 
 /// Routes a message and returns its sorted queue IDs.
 fn route<H: Headers + ?Sized>(table: &Table, exchange: &str, key: &str, headers: &H) -> Vec<u64> {
-    let mut routed = Routed::new();
-    let is_routed = table.route(exchange, key, headers, &mut routed).unwrap();
-    assert_eq!(is_routed, routed.is_routed());
-    assert_eq!(is_routed, !routed.queues().is_empty());
-    let mut queues: Vec<u64> = routed.queues().iter().map(|queue| queue.0).collect();
+    let mut output = RouteOutput::new();
+    let is_routed = table.route(exchange, key, headers, &mut output).unwrap();
+    assert_eq!(is_routed, output.is_routed());
+    assert_eq!(is_routed, !output.queues().is_empty());
+    let mut queues: Vec<u64> = output.queues().iter().map(|queue| queue.0).collect();
     queues.sort_unstable();
     queues
 }
 
 #[test]
-fn a_table_may_be_read_by_many_threads() {
-    fn shared<T: Send + Sync>() {}
-    shared::<Table>();
-    shared::<Routed>();
+fn table_is_send_and_sync() {
+    fn assert_send_sync<T: Send + Sync>() {}
+    assert_send_sync::<Table>();
+    assert_send_sync::<RouteOutput>();
 }

@@ -9,11 +9,11 @@ use std::num::NonZeroU32;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use crate::marks::Marks;
 use crate::pattern::{Pattern, Token, words};
 use crate::sinks::{Sink, Sinks};
 use crate::slab::Slab;
-use crate::words::Words;
+use crate::visited::VisitedSet;
+use crate::words::WordInterner;
 
 const ROOT: u32 = 0;
 
@@ -34,7 +34,7 @@ struct Node {
     branches: u32,
     /// Bloom-style bitmask of the outgoing word edges and the `*` edge. Bits of removed words may
     /// stay set until the last word edge is removed.
-    leads: u64,
+    edge_mask: u64,
     /// The child for `*`. It is nonzero because ID 0 is the root, which is never a child.
     one: Option<NonZeroU32>,
     /// The child for `#`.
@@ -45,41 +45,41 @@ struct Node {
 
 impl Node {
     fn new(parent: u32, edge: Edge) -> Self {
-        Self { parent, edge, branches: 0, leads: 0, one: None, any: None, sinks: Sinks::Empty }
+        Self { parent, edge, branches: 0, edge_mask: 0, one: None, any: None, sinks: Sinks::Empty }
     }
 
-    fn is_bare(&self) -> bool {
+    fn is_unused(&self) -> bool {
         self.sinks.is_empty() && self.branches == 0 && self.one.is_none() && self.any.is_none()
     }
 }
 
 /// The bit of a node's edge mask that indicates an outgoing `*` edge.
-const ONE: u64 = 1 << 63;
+const STAR_BIT: u64 = 1 << 63;
 
 /// Returns the edge mask bits for a key word: a node can match the word only if it has one of them.
 /// This rules out most nodes without a hash lookup.
-fn bits(word: Option<u32>) -> u64 {
-    ONE | word.map_or(0, |word| 1 << (word % 63))
+fn word_mask(word: Option<u32>) -> u64 {
+    STAR_BIT | word.map_or(0, |word| 1 << (word % 63))
 }
 
 /// Scratch buffers for matching a key, reused between messages.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Walk {
+pub(crate) struct TrieScratch {
     words: Vec<Option<u32>>,
     /// The nodes reached at the current word, except `#` nodes.
     active: Vec<u32>,
     next: Vec<u32>,
     /// The `#` nodes reached so far, each with its edge mask. They stay active for the rest of the
     /// key, because `#` matches any word.
-    lasting: Vec<(u32, u64)>,
-    is_lasting: Marks,
+    sticky: Vec<(u32, u64)>,
+    is_sticky: VisitedSet,
 }
 
 /// The patterns of a topic exchange with their bindings.
 #[derive(Debug, Clone)]
 pub(crate) struct Trie {
     nodes: Slab<Node>,
-    words: Words,
+    words: WordInterner,
     branches: HashMap<(u32, u32), u32, FixedState>,
 }
 
@@ -89,7 +89,7 @@ impl Trie {
         let root = nodes.insert(Node::new(ROOT, Edge::Root));
         assert_eq!(root, ROOT, "the first node must be the root");
         let branches = HashMap::with_hasher(hasher);
-        Self { nodes, words: Words::new(hasher), branches }
+        Self { nodes, words: WordInterner::new(hasher), branches }
     }
 
     /// Adds a sink for `pattern`. Returns the pattern's node ID and the sink's position in that
@@ -101,11 +101,11 @@ impl Trie {
                 Token::Word(word) => self.branch(at, word),
                 Token::One => {
                     let child = self.nodes.get(at).one;
-                    child.map_or_else(|| self.grow(at, Edge::One), NonZeroU32::get)
+                    child.map_or_else(|| self.add_child(at, Edge::One), NonZeroU32::get)
                 }
                 Token::Any => {
                     let child = self.nodes.get(at).any;
-                    child.map_or_else(|| self.grow(at, Edge::Any), NonZeroU32::get)
+                    child.map_or_else(|| self.add_child(at, Edge::Any), NonZeroU32::get)
                 }
             };
         }
@@ -118,11 +118,11 @@ impl Trie {
         {
             return *child;
         }
-        let id = self.words.take(word);
-        self.grow(at, Edge::Word(id))
+        let id = self.words.acquire(word);
+        self.add_child(at, Edge::Word(id))
     }
 
-    fn grow(&mut self, parent: u32, edge: Edge) -> u32 {
+    fn add_child(&mut self, parent: u32, edge: Edge) -> u32 {
         let child = self.nodes.insert(Node::new(parent, edge));
         let link = NonZeroU32::new(child);
         assert!(link.is_some(), "a child must not have the root's ID");
@@ -131,12 +131,12 @@ impl Trie {
             Edge::Root => {}
             Edge::Word(word) => {
                 node.branches += 1;
-                node.leads |= bits(Some(word)) & !ONE;
+                node.edge_mask |= word_mask(Some(word)) & !STAR_BIT;
                 self.branches.insert((parent, word), child);
             }
             Edge::One => {
                 node.one = link;
-                node.leads |= ONE;
+                node.edge_mask |= STAR_BIT;
             }
             Edge::Any => node.any = link,
         }
@@ -153,7 +153,7 @@ impl Trie {
 
     /// Removes node `at` if it has no children and no sinks, then does the same for its ancestors.
     fn prune(&mut self, mut at: u32) {
-        while at != ROOT && self.nodes.get(at).is_bare() {
+        while at != ROOT && self.nodes.get(at).is_unused() {
             let Node { parent, edge, .. } = self.nodes.remove(at);
             let node = self.nodes.get_mut(parent);
             match edge {
@@ -161,15 +161,15 @@ impl Trie {
                 Edge::Word(word) => {
                     node.branches -= 1;
                     if node.branches == 0 {
-                        node.leads &= ONE;
+                        node.edge_mask &= STAR_BIT;
                     }
-                    let gone = self.branches.remove(&(parent, word));
-                    assert_eq!(gone, Some(at), "the parent's edge must point to this child");
-                    self.words.give_back(word);
+                    let removed = self.branches.remove(&(parent, word));
+                    assert_eq!(removed, Some(at), "the parent's edge must point to this child");
+                    self.words.release(word);
                 }
                 Edge::One => {
                     node.one = None;
-                    node.leads &= !ONE;
+                    node.edge_mask &= !STAR_BIT;
                 }
                 Edge::Any => node.any = None,
             }
@@ -178,33 +178,38 @@ impl Trie {
     }
 
     /// Calls `found` with the sinks of each pattern that matches `key`.
-    pub(crate) fn route(&self, key: &str, walk: &mut Walk, mut found: impl FnMut(&[Sink])) {
-        let Walk { words: numbers, active, next, lasting, is_lasting } = walk;
-        numbers.clear();
-        numbers.extend(words(key).map(|word| self.words.find(word)));
-        is_lasting.clear(self.nodes.bound());
-        lasting.clear();
+    pub(crate) fn route(
+        &self,
+        key: &str,
+        scratch: &mut TrieScratch,
+        mut found: impl FnMut(&[Sink]),
+    ) {
+        let TrieScratch { words: word_ids, active, next, sticky, is_sticky } = scratch;
+        word_ids.clear();
+        word_ids.extend(words(key).map(|word| self.words.find(word)));
+        is_sticky.clear(self.nodes.bound());
+        sticky.clear();
         active.clear();
         active.push(ROOT);
-        self.open(ROOT, lasting, is_lasting);
-        for word in numbers.iter() {
+        self.activate_hash_nodes(ROOT, sticky, is_sticky);
+        for word in word_ids.iter() {
             next.clear();
             for node in active.iter() {
                 self.step(*node, *word, next);
             }
-            let bits = bits(*word);
-            for (node, _) in lasting.iter().filter(|(_, leads)| leads & bits != 0) {
+            let bits = word_mask(*word);
+            for (node, _) in sticky.iter().filter(|(_, edge_mask)| edge_mask & bits != 0) {
                 self.step(*node, *word, next);
             }
             for node in next.iter() {
-                self.open(*node, lasting, is_lasting);
+                self.activate_hash_nodes(*node, sticky, is_sticky);
             }
             std::mem::swap(active, next);
-            if active.is_empty() && lasting.is_empty() {
+            if active.is_empty() && sticky.is_empty() {
                 return;
             }
         }
-        for node in active.iter().chain(lasting.iter().map(|(node, _)| node)) {
+        for node in active.iter().chain(sticky.iter().map(|(node, _)| node)) {
             let sinks = &self.nodes.get(*node).sinks;
             if !sinks.is_empty() {
                 found(sinks.as_slice());
@@ -217,7 +222,7 @@ impl Trie {
     fn step(&self, at: u32, word: Option<u32>, next: &mut Vec<u32>) {
         let node = self.nodes.get(at);
         if let Some(word) = word
-            && node.leads & bits(Some(word)) & !ONE != 0
+            && node.edge_mask & word_mask(Some(word)) & !STAR_BIT != 0
             && let Some(child) = self.branches.get(&(at, word))
         {
             next.push(*child);
@@ -227,13 +232,18 @@ impl Trie {
 
     /// Activates the chain of `#` nodes below node `at`, which are reachable without consuming a
     /// word.
-    fn open(&self, mut at: u32, lasting: &mut Vec<(u32, u64)>, is_lasting: &mut Marks) {
+    fn activate_hash_nodes(
+        &self,
+        mut at: u32,
+        sticky: &mut Vec<(u32, u64)>,
+        is_sticky: &mut VisitedSet,
+    ) {
         while let Some(any) = self.nodes.get(at).any {
             at = any.get();
-            if !is_lasting.mark(at) {
+            if !is_sticky.mark(at) {
                 return;
             }
-            lasting.push((at, self.nodes.get(at).leads));
+            sticky.push((at, self.nodes.get(at).edge_mask));
         }
     }
 

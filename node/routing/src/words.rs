@@ -12,54 +12,54 @@ use crate::slab::Slab;
 struct Word {
     text: Box<str>,
     /// Number of trie edges labeled with this word.
-    uses: u32,
+    ref_count: u32,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Words {
+pub(crate) struct WordInterner {
     words: Slab<Word>,
-    numbers: HashTable<u32>,
+    ids: HashTable<u32>,
     hasher: FixedState,
 }
 
-impl Words {
+impl WordInterner {
     pub(crate) fn new(hasher: FixedState) -> Self {
-        Self { words: Slab::new(), numbers: HashTable::new(), hasher }
+        Self { words: Slab::new(), ids: HashTable::new(), hasher }
     }
 
     pub(crate) fn find(&self, text: &str) -> Option<u32> {
         let hash = self.hasher.hash_one(text);
-        self.numbers.find(hash, |id| *self.words.get(*id).text == *text).copied()
+        self.ids.find(hash, |id| *self.words.get(*id).text == *text).copied()
     }
 
     /// Interns a word, increments its reference count and returns its ID.
-    pub(crate) fn take(&mut self, text: &str) -> u32 {
+    pub(crate) fn acquire(&mut self, text: &str) -> u32 {
         if let Some(id) = self.find(text) {
-            self.words.get_mut(id).uses += 1;
+            self.words.get_mut(id).ref_count += 1;
             return id;
         }
-        let id = self.words.insert(Word { text: text.into(), uses: 1 });
+        let id = self.words.insert(Word { text: text.into(), ref_count: 1 });
         let rehash = |id: &u32| self.hasher.hash_one(&*self.words.get(*id).text);
-        self.numbers.insert_unique(self.hasher.hash_one(text), id, rehash);
+        self.ids.insert_unique(self.hasher.hash_one(text), id, rehash);
         id
     }
 
     /// Decrements the reference count of a word, and removes the word at zero.
-    pub(crate) fn give_back(&mut self, id: u32) {
+    pub(crate) fn release(&mut self, id: u32) {
         let word = self.words.get_mut(id);
-        word.uses -= 1;
-        if word.uses > 0 {
+        word.ref_count -= 1;
+        if word.ref_count > 0 {
             return;
         }
         let hash = self.hasher.hash_one(&*word.text);
-        let entry = self.numbers.find_entry(hash, |other| *other == id);
+        let entry = self.ids.find_entry(hash, |other| *other == id);
         entry.expect("every word is in the ID table").remove();
         self.words.remove(id);
     }
 
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        assert_eq!(self.words.len(), self.numbers.len(), "every word must have one ID table entry");
+        assert_eq!(self.words.len(), self.ids.len(), "every word must have one ID table entry");
         self.words.len()
     }
 }

@@ -8,10 +8,10 @@ mod fixtures;
 use fixtures::{
     CALLS, direct, fanout, headers, key, messages, mixed_pattern, ring, route_all, topic,
 };
-use kontiki_routing::{Headers, Routed};
+use kontiki_routing::{Headers, RouteOutput};
 
 #[test]
-fn nothing_is_allocated_in_the_long_run() {
+fn routing_does_not_allocate_after_warm_up() {
     let messages = messages();
     let tables = [
         topic(key),
@@ -22,23 +22,23 @@ fn nothing_is_allocated_in_the_long_run() {
         ring(10, "10"),
         fanout(100),
     ];
-    let mut routed = Routed::new();
+    let mut output = RouteOutput::new();
     for table in &tables {
-        route_all(table, &messages, &mut routed);
+        route_all(table, &messages, &mut output);
     }
     let before = CALLS.get();
     for table in &tables {
-        assert!(route_all(table, &messages, &mut routed) >= messages.len() / 4);
+        assert!(route_all(table, &messages, &mut output) >= messages.len() / 4);
     }
     assert_eq!(CALLS.get() - before, 0, "allocations while routing");
 }
 
 /// Checks from outside the crate that `()`, arrays and slices all implement `Headers`.
 #[test]
-fn headers_are_taken_in_every_shape() {
+fn unit_arrays_and_slices_implement_headers() {
     fn count<H: Headers + ?Sized>(headers: &H) -> usize {
         let mut count = 0;
-        headers.each(&mut |_, _| count += 1);
+        headers.for_each_header(&mut |_, _| count += 1);
         count
     }
     assert_eq!(count(&()), 0);

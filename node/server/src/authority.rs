@@ -18,7 +18,7 @@ use rcgen::{
 const NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// The TLS setup of a local cluster.
-pub struct Security {
+pub struct LocalTls {
     /// Path of the CA certificate, for clients to trust.
     pub authority: PathBuf,
     /// Command-line arguments that enable TLS on a node.
@@ -27,13 +27,13 @@ pub struct Security {
     pub tls: Arc<Tls>,
 }
 
-impl Security {
+impl LocalTls {
     /// Generates the certificates in a directory.
     ///
     /// # Errors
     /// A file cannot be read or written.
-    pub fn begin(folder: &Path) -> anyhow::Result<Self> {
-        let options = issue(folder)?;
+    pub fn generate(dir: &Path) -> anyhow::Result<Self> {
+        let options = issue(dir)?;
         let files = [
             ("certificate_file", &options.certificate_file),
             ("key_file", &options.key_file),
@@ -44,38 +44,38 @@ impl Security {
             Some(format!("--set=tls.{name}={}", path.display()))
         };
         let settings = files.into_iter().filter_map(setting).collect();
-        let tls = Tls::load(&options).map_err(|why| anyhow!("{why}"))?;
+        let tls = Tls::load(&options).map_err(|reason| anyhow!("{reason}"))?;
         let tls = tls.context("no certificate is configured")?;
-        Ok(Self { authority: certificate(folder), settings, tls })
+        Ok(Self { authority: certificate(dir), settings, tls })
     }
 }
 
 /// Returns the path of the CA certificate.
-fn certificate(folder: &Path) -> PathBuf {
-    folder.join("authority.crt")
+fn certificate(dir: &Path) -> PathBuf {
+    dir.join("authority.crt")
 }
 
 /// Creates the CA if it does not exist, and issues a new certificate shared by all nodes.
 ///
 /// # Errors
 /// A file cannot be read or written.
-pub(crate) fn issue(folder: &Path) -> anyhow::Result<TlsOptions> {
-    fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
-    let (authority, authority_key) = (certificate(folder), folder.join("authority.key"));
+pub(crate) fn issue(dir: &Path) -> anyhow::Result<TlsOptions> {
+    fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
+    let (authority, authority_key) = (certificate(dir), dir.join("authority.key"));
     if !authority.exists() || !authority_key.exists() {
         let key = KeyPair::generate()?;
-        write(&authority, &of_authority()?.self_signed(&key)?.pem())?;
+        write(&authority, &authority_params()?.self_signed(&key)?.pem())?;
         write(&authority_key, &key.serialize_pem())?;
     }
     let key = fs::read_to_string(&authority_key);
     let key = KeyPair::from_pem(&key.with_context(|| authority_key.display().to_string())?)?;
-    let issuer = Issuer::new(of_authority()?, key);
+    let issuer = Issuer::new(authority_params()?, key);
     let node_key = KeyPair::generate()?;
     let mut node = params(&NAMES, "node")?;
     node.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     let node = node.signed_by(&node_key, &issuer)?;
-    let (certificate_file, key_file) = (folder.join("node.crt"), folder.join("node.key"));
+    let (certificate_file, key_file) = (dir.join("node.crt"), dir.join("node.key"));
     write(&certificate_file, &node.pem())?;
     write(&key_file, &node_key.serialize_pem())?;
     Ok(TlsOptions {
@@ -86,7 +86,7 @@ pub(crate) fn issue(folder: &Path) -> anyhow::Result<TlsOptions> {
     })
 }
 
-fn of_authority() -> anyhow::Result<CertificateParams> {
+fn authority_params() -> anyhow::Result<CertificateParams> {
     let mut params = params(&[], "Kontiki on this machine")?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
@@ -112,14 +112,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_it_issues_is_trusted_and_the_authority_stays() {
-        let folder = tempfile::tempdir().expect("temp dir is created");
-        let options = issue(folder.path()).expect("the directory is writable");
+    fn issued_certificates_load_and_the_authority_is_reused() {
+        let dir = tempfile::tempdir().expect("temp dir is created");
+        let options = issue(dir.path()).expect("the directory is writable");
         assert!(Tls::load(&options).expect("the certificate is valid").is_some());
-        let authority = fs::read(certificate(folder.path())).unwrap();
-        let node = fs::read(folder.path().join("node.crt")).unwrap();
-        issue(folder.path()).expect("the directory is writable");
-        assert_eq!(fs::read(certificate(folder.path())).unwrap(), authority);
-        assert_ne!(fs::read(folder.path().join("node.crt")).unwrap(), node);
+        let authority = fs::read(certificate(dir.path())).unwrap();
+        let node = fs::read(dir.path().join("node.crt")).unwrap();
+        issue(dir.path()).expect("the directory is writable");
+        assert_eq!(fs::read(certificate(dir.path())).unwrap(), authority);
+        assert_ne!(fs::read(dir.path().join("node.crt")).unwrap(), node);
     }
 }

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_ends_have_the_same_status() {
+    fn exit_statuses_are_unique_and_nonzero() {
         let codes: std::collections::BTreeSet<u8> = Exit::ALL.iter().map(|e| e.code()).collect();
         assert_eq!(codes.len(), Exit::ALL.len());
         assert!(!codes.contains(&0), "0 is success");

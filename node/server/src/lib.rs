@@ -11,5 +11,5 @@ mod telemetry;
 use kontiki_config as config;
 
 pub use self::exit::{Exit, Failure};
-pub use self::server::{check, end_with, run};
+pub use self::server::{check, exit_with_parent, run};
 pub use self::telemetry::install_for_commands;

@@ -10,10 +10,10 @@ use crate::error::{Code, Error};
 use crate::options::ProduceOptions;
 
 /// The smallest limit on a batch's decompressed size, however small the topic's message limit is.
-const EXPANDED_BYTES_LEAST: u32 = 10 << 20;
+const DECOMPRESSED_LIMIT_MIN: u32 = 10 << 20;
 
 /// Permissive limits for parsing stored batches, which were validated when they were written.
-pub const ANY: Limits = Limits {
+pub const STORED_LIMITS: Limits = Limits {
     batch_bytes_max: 1 << 30,
     decompressed_bytes_max: i32::MAX.cast_unsigned(),
     records_max: i32::MAX.cast_unsigned(),
@@ -37,10 +37,10 @@ pub struct Record {
 /// Returns the batch limits for a topic with these settings.
 #[must_use]
 pub fn limits(options: &ProduceOptions, settings: &Settings) -> Limits {
-    let expanded = settings.message_bytes_max.saturating_mul(10).max(EXPANDED_BYTES_LEAST);
+    let decompressed = settings.message_bytes_max.saturating_mul(10).max(DECOMPRESSED_LIMIT_MIN);
     Limits {
         batch_bytes_max: settings.message_bytes_max,
-        decompressed_bytes_max: expanded.min(options.decompressed_bytes_max),
+        decompressed_bytes_max: decompressed.min(options.decompressed_bytes_max),
         records_max: options.records_max,
         headers_max: options.headers_max,
         ..Limits::default()
@@ -51,12 +51,12 @@ pub fn limits(options: &ProduceOptions, settings: &Settings) -> Limits {
 ///
 /// # Errors
 /// The batch exceeds the topic's limits.
-pub fn own<'a>(
+pub fn build_for_topic<'a>(
     records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
     options: &ProduceOptions,
     settings: &Settings,
 ) -> Result<(BatchHeader, Bytes), Error> {
-    built(records, limits(options, settings)).map_err(|error| too_large(error, settings))
+    build(records, limits(options, settings)).map_err(|error| explain_too_large(error, settings))
 }
 
 /// Builds a batch of records that a queue has already accepted, for transfer to another queue.
@@ -65,13 +65,13 @@ pub fn own<'a>(
 ///
 /// # Errors
 /// The batch exceeds the absolute size limit.
-pub fn moved<'a>(
+pub fn build_for_transfer<'a>(
     records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
 ) -> Result<(BatchHeader, Bytes), Error> {
-    built(records, Limits { batch_bytes_max: settings::MOVED_BYTES_MAX, ..ANY })
+    build(records, Limits { batch_bytes_max: settings::TRANSFER_BYTES_MAX, ..STORED_LIMITS })
 }
 
-fn built<'a>(
+fn build<'a>(
     records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
     limits: Limits,
 ) -> Result<(BatchHeader, Bytes), Error> {
@@ -90,7 +90,7 @@ fn built<'a>(
 
 /// Adds the topic's `message_bytes_max` setting to a "batch too large" error.
 #[must_use]
-pub fn too_large(error: Error, settings: &Settings) -> Error {
+pub fn explain_too_large(error: Error, settings: &Settings) -> Error {
     if error.code != Code::BATCH_TOO_LARGE {
         return error;
     }
@@ -113,7 +113,7 @@ pub fn codec(wanted: settings::Compression) -> Compression {
     }
 }
 
-fn of_codec(codec: Compression) -> settings::Compression {
+fn compression_setting(codec: Compression) -> settings::Compression {
     match codec {
         Compression::None => settings::Compression::None,
         Compression::Gzip => settings::Compression::Gzip,
@@ -138,7 +138,7 @@ pub fn header(batch: &Batch) -> BatchHeader {
         max_timestamp: header.max_timestamp.max(-1),
         bytes: header.batch_bytes,
         attributes: Attributes {
-            compression: of_codec(header.compression),
+            compression: compression_setting(header.compression),
             transactional: header.transactional,
             control: header.control,
         },

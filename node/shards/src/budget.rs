@@ -20,7 +20,7 @@ impl Budget {
     /// Reserves bytes until the share is dropped; `None` if that exceeds the limit. An unused
     /// budget grants a reservation of any size.
     #[must_use]
-    pub fn take(self: &Arc<Self>, bytes: usize) -> Option<Share> {
+    pub fn try_reserve(self: &Arc<Self>, bytes: usize) -> Option<Share> {
         let before = self.used.fetch_add(bytes, Ordering::AcqRel);
         let share = Share { budget: Arc::clone(self), bytes };
         (before == 0 || before + bytes <= self.limit).then_some(share)

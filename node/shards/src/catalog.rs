@@ -22,7 +22,7 @@ const LEASE_CHECK: Duration = Duration::from_millis(400);
 /// The catalog as applied on this node. It may be stale: a shard's leader rechecks that an object
 /// exists, and an object's absence is reliable only while [`is_current`](Self::is_current).
 pub struct CatalogCopy {
-    held: RwLock<Held>,
+    state: RwLock<CopyState>,
     version: watch::Sender<CatalogVersion>,
     streams_version: watch::Sender<CatalogVersion>,
     created: Instant,
@@ -32,34 +32,34 @@ pub struct CatalogCopy {
     expiry: Notify,
 }
 
-struct Held {
+struct CopyState {
     machine: ShardMachine,
     /// The state of the previous replica, served until a rebuilt replica, which starts empty, has
     /// caught up. Without it, users would be denied and peer connections closed in the meantime.
-    earlier: Option<Box<ShardMachine>>,
+    previous: Option<Box<ShardMachine>>,
 }
 
-impl Held {
-    fn shown(&self) -> &Catalog {
-        let machine = self.earlier.as_deref().unwrap_or(&self.machine);
+impl CopyState {
+    fn visible(&self) -> &Catalog {
+        let machine = self.previous.as_deref().unwrap_or(&self.machine);
         machine.catalog().expect("shard 0 holds the catalog")
     }
 
     /// Switches to the replica's own state once that has caught up. Returns whether it switched.
     fn catch_up(&mut self) -> bool {
         let own = self.machine.catalog().map(Catalog::version);
-        let earlier = self.earlier.as_ref().and_then(|earlier| earlier.catalog());
-        let is_as_new = earlier.is_some_and(|earlier| Some(earlier.version()) <= own);
-        if is_as_new {
-            self.earlier = None;
+        let previous = self.previous.as_ref().and_then(|previous| previous.catalog());
+        let has_caught_up = previous.is_some_and(|previous| Some(previous.version()) <= own);
+        if has_caught_up {
+            self.previous = None;
         }
-        is_as_new
+        has_caught_up
     }
 }
 
 /// The ids that locate a partition: its topic, partition and shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct PartitionLocation {
     /// The topic or queue.
     pub topic: TopicId,
     /// The partition's cluster-wide id.
@@ -76,14 +76,14 @@ impl CatalogCopy {
     /// Storage fails.
     pub fn new(view: &dyn View) -> Result<Arc<Self>, Error> {
         // State generations start at 1, so generation 0 has no rows.
-        let nothing = Space { shard: ShardId::CATALOG, generation: 0 };
-        let held = Held { machine: ShardMachine::load(view, nothing)?, earlier: None };
+        let empty = Space { shard: ShardId::CATALOG, generation: 0 };
+        let state = CopyState { machine: ShardMachine::load(view, empty)?, previous: None };
         let version = watch::channel(CatalogVersion(0)).0;
         let streams_version = watch::channel(CatalogVersion(0)).0;
         let (created, lease_end_ms) = (Instant::now(), AtomicU64::new(0));
         let expiry = Notify::new();
         Ok(Arc::new(Self {
-            held: RwLock::new(held),
+            state: RwLock::new(state),
             version,
             streams_version,
             created,
@@ -92,52 +92,52 @@ impl CatalogCopy {
         }))
     }
 
-    fn held(&self) -> RwLockReadGuard<'_, Held> {
-        self.held.read().expect("nothing panics under this lock")
+    fn state(&self) -> RwLockReadGuard<'_, CopyState> {
+        self.state.read().expect("nothing panics under this lock")
     }
 
-    fn held_mut(&self) -> RwLockWriteGuard<'_, Held> {
-        self.held.write().expect("a panic while updating the catalog is fatal")
+    fn state_mut(&self) -> RwLockWriteGuard<'_, CopyState> {
+        self.state.write().expect("a panic while updating the catalog is fatal")
     }
 
     /// Runs a closure on the catalog under a read lock. Not reentrant.
-    pub fn look<T>(&self, look: impl FnOnce(&Catalog) -> T) -> T {
-        look(self.held().shown())
+    pub fn read<T>(&self, read: impl FnOnce(&Catalog) -> T) -> T {
+        read(self.state().visible())
     }
 
     /// Runs a closure under the write lock. Only for the state machine of shard 0.
-    pub fn change<T>(&self, change: impl FnOnce(&mut ShardMachine) -> T) -> T {
-        change(&mut self.held_mut().machine)
+    pub fn write<T>(&self, write: impl FnOnce(&mut ShardMachine) -> T) -> T {
+        write(&mut self.state_mut().machine)
     }
 
     /// Installs the state of a new replica. The previous state is served until the new one has
     /// caught up.
     pub(crate) fn load(&self, loaded: ShardMachine) {
-        let mut held = self.held_mut();
-        let before = std::mem::replace(&mut held.machine, loaded);
-        held.earlier.get_or_insert_with(|| Box::new(before));
-        held.catch_up();
+        let mut state = self.state_mut();
+        let before = std::mem::replace(&mut state.machine, loaded);
+        state.previous.get_or_insert_with(|| Box::new(before));
+        state.catch_up();
     }
 
     /// Whether the previous replica's state is still being served.
     pub(crate) fn is_behind(&self) -> bool {
-        self.held().earlier.is_some()
+        self.state().previous.is_some()
     }
 
     /// Called after the replica has applied entries. Returns whether readers have just switched to
     /// its state.
     pub(crate) fn catch_up(&self) -> bool {
-        self.is_behind() && self.held_mut().catch_up()
+        self.is_behind() && self.state_mut().catch_up()
     }
 
     /// Clears the copy and its lease, when the node rejoins the cluster without its data.
-    pub fn forget(&self) {
+    pub fn reset(&self) {
         self.lease_end_ms.store(0, Ordering::Release);
-        let mut held = self.held_mut();
-        if let Some(known) = held.machine.catalog() {
-            held.machine = ShardMachine::Catalog(known.emptied());
+        let mut state = self.state_mut();
+        if let Some(known) = state.machine.catalog() {
+            state.machine = ShardMachine::Catalog(known.emptied());
         }
-        held.earlier = None;
+        state.previous = None;
     }
 
     fn elapsed_ms(&self, at: Instant) -> u64 {
@@ -149,7 +149,7 @@ impl CatalogCopy {
     }
 
     /// Whether the copy has every change that has been acknowledged so far. Check it before reading
-    /// the copy, and not from within [`look`](Self::look).
+    /// the copy, and not from within [`read`](Self::read).
     #[must_use]
     pub fn is_current(&self) -> bool {
         match self.lease_end_ms.load(Ordering::Acquire) {
@@ -157,7 +157,7 @@ impl CatalogCopy {
             end if self.elapsed_ms(Instant::now()) < end => true,
             _ if mutant::is(Mutant::CatalogLeaseNeverEnds) => true,
             // The only node of a cluster takes part in every change.
-            _ => self.look(|catalog| catalog.nodes().count() == 1),
+            _ => self.read(|catalog| catalog.nodes().count() == 1),
         }
     }
 
@@ -169,7 +169,7 @@ impl CatalogCopy {
         if self.is_current() {
             return Ok(());
         }
-        let is_member = self.look(|catalog| catalog.cluster().is_some());
+        let is_member = self.read(|catalog| catalog.cluster().is_some());
         Err(if is_member { error::Error::not_caught_up() } else { error::Error::not_ready() })
     }
 
@@ -203,11 +203,11 @@ impl CatalogCopy {
         &self,
         find: impl Fn(&Catalog) -> Result<T, error::Error>,
     ) -> Result<T, error::Error> {
-        match self.look(&find) {
+        match self.read(&find) {
             Err(error) if error.kind == error::Kind::NotFound => {
                 self.require_current()?;
                 // The copy may have become current after the first lookup.
-                self.look(&find)
+                self.read(&find)
             }
             found => found,
         }
@@ -215,9 +215,9 @@ impl CatalogCopy {
 
     /// Notifies watchers of the new version. Called once applied entries are written to the engine.
     pub fn publish(&self) {
-        let version = self.look(Catalog::version);
+        let version = self.read(Catalog::version);
         self.version.send_if_modified(|known| std::mem::replace(known, version) != version);
-        let streams = self.look(Catalog::streams_version);
+        let streams = self.read(Catalog::streams_version);
         self.streams_version.send_if_modified(|known| std::mem::replace(known, streams) != streams);
     }
 
@@ -235,7 +235,7 @@ impl CatalogCopy {
     ///
     /// # Errors
     /// The topic or partition does not exist, or the node has no catalog yet.
-    pub fn place(&self, topic: &str, partition: u32) -> Result<Place, error::Error> {
+    pub fn locate(&self, topic: &str, partition: u32) -> Result<PartitionLocation, error::Error> {
         self.look_up(|catalog| {
             if catalog.cluster().is_none() {
                 return Err(error::Error::not_ready());
@@ -245,14 +245,14 @@ impl CatalogCopy {
             let at = found.partitions.get(partition as usize).ok_or_else(|| {
                 error::Error::unknown_partition(topic, partition, found.partitions.len())
             })?;
-            Ok(Place { topic: found.topic, partition: at.partition, shard: at.shard })
+            Ok(PartitionLocation { topic: found.topic, partition: at.partition, shard: at.shard })
         })
     }
 
     /// Returns a topic's settings, or the defaults if the topic does not exist.
     #[must_use]
     pub fn settings_of(&self, topic: TopicId) -> Settings {
-        self.look(|catalog| catalog.topic(topic).map(|topic| topic.settings())).unwrap_or_default()
+        self.read(|catalog| catalog.topic(topic).map(|topic| topic.settings())).unwrap_or_default()
     }
 }
 

@@ -104,7 +104,7 @@ impl Node {
         if self.catalog.is_current() {
             return Ok(());
         }
-        self.catalog.look(|catalog| catalog.cluster().map(drop)).ok_or_else(Error::not_ready)?;
+        self.catalog.read(|catalog| catalog.cluster().map(drop)).ok_or_else(Error::not_ready)?;
         Box::pin(self.catalog_barrier(deadline)).await
     }
 

@@ -8,7 +8,7 @@ use kontiki_state::catalog::{
     Command, CreateExchange, DiskId, ExchangeKind, FeatureLevel, FeatureRange, InitCluster, Limits,
     NodeSpec, Routes, RoutingChange,
 };
-use kontiki_state::queue::{Brings, Queues};
+use kontiki_state::queue::{ConsumerWakeup, Queues};
 use kontiki_state::shard;
 use kontiki_storage::Engine;
 use kontiki_storage::WriteBatch;
@@ -16,14 +16,14 @@ use kontiki_storage::id::{LogIndex, NodeId};
 use kontiki_storage::memory::{Disk, MemoryEngine};
 
 use super::*;
-use crate::hub::Hub;
+use crate::hub::ChangeHub;
 use crate::machine::{Machines, QueueEvents};
 
 /// Records the exchange names that are reported through [`QueueEvents`].
 #[derive(Default)]
-struct Told(Mutex<Vec<String>>);
+struct RecordedExchanges(Mutex<Vec<String>>);
 
-impl QueueEvents for Told {
+impl QueueEvents for RecordedExchanges {
     fn routes_loaded(&self, routes: &Routes) {
         let names = routes.exchanges().map(|exchange| exchange.name.clone());
         *self.0.lock().unwrap() = names.collect();
@@ -40,7 +40,7 @@ impl QueueEvents for Told {
 
     fn queues_loaded(&self, _: ShardId, _: &Queues) {}
     fn queues_changed(&self, _: ShardId, _: Option<&Queues>, _: BTreeSet<PartitionId>) {}
-    fn submitted(&self, _: &Shard, _: Brings) {}
+    fn submitted(&self, _: &Shard, _: ConsumerWakeup) {}
 }
 
 fn commands() -> [Command; 3] {
@@ -86,7 +86,7 @@ struct Replica {
 }
 
 impl Replica {
-    fn begin(machines: &Machines) -> Self {
+    fn start(machines: &Machines) -> Self {
         let mut machine = machines.create(ShardId::CATALOG);
         let engine: Arc<dyn Engine> = MemoryEngine::open(&Disk::new());
         let space = Space { shard: ShardId::CATALOG, generation: 1 };
@@ -108,20 +108,20 @@ impl Replica {
 }
 
 #[test]
-fn what_is_known_stays_while_a_replica_is_made_anew() {
+fn the_previous_state_is_served_while_a_replica_is_rebuilt() {
     let engine = MemoryEngine::open(&Disk::new());
     let catalog = CatalogCopy::new(engine.as_ref()).unwrap();
-    let told = Arc::new(Told::default());
-    let queues: Arc<dyn QueueEvents> = told.clone();
+    let recorded = Arc::new(RecordedExchanges::default());
+    let queues: Arc<dyn QueueEvents> = recorded.clone();
     let machines =
-        Machines { catalog: Arc::clone(&catalog), hub: Arc::new(Hub::default()), queues };
+        Machines { catalog: Arc::clone(&catalog), hub: Arc::new(ChangeHub::default()), queues };
     let exchanges = || {
-        let known = catalog.look(|catalog| catalog.routes().exchanges_count());
-        (known, told.0.lock().unwrap().clone())
+        let known = catalog.read(|catalog| catalog.routes().exchanges_count());
+        (known, recorded.0.lock().unwrap().clone())
     };
     let [init, a, b] = commands();
-    let mut first = Replica::begin(&machines);
-    assert!(catalog.look(|catalog| catalog.cluster().is_none()));
+    let mut first = Replica::start(&machines);
+    assert!(catalog.read(|catalog| catalog.cluster().is_none()));
     first.apply(&init);
     first.apply(&a);
     first.apply(&b);
@@ -129,7 +129,7 @@ fn what_is_known_stays_while_a_replica_is_made_anew() {
     assert_eq!(all, (2, vec!["a".to_owned(), "b".to_owned()]));
     let version = *catalog.watch().borrow();
 
-    let mut second = Replica::begin(&machines);
+    let mut second = Replica::start(&machines);
     for command in [&init, &a] {
         assert_eq!(exchanges(), all);
         second.apply(command);
@@ -141,10 +141,10 @@ fn what_is_known_stays_while_a_replica_is_made_anew() {
 
     catalog.extend_lease(tokio::time::Instant::now() + std::time::Duration::from_secs(3_600));
     assert!(catalog.is_current());
-    catalog.forget();
+    catalog.reset();
     assert!(!catalog.is_current());
-    Replica::begin(&machines);
-    assert!(catalog.look(|catalog| catalog.cluster().is_none()), "a reset clears the copy");
+    Replica::start(&machines);
+    assert!(catalog.read(|catalog| catalog.cluster().is_none()), "a reset clears the copy");
 }
 
 #[test]
@@ -154,15 +154,16 @@ fn an_unknown_feature_level_stops_a_replica_by_log_and_by_snapshot() {
         panic!("the first command initializes the cluster")
     };
     (init.feature_level, init.nodes[0].features.newest) = (level, level);
-    let follow = kontiki_state::partition::Command::Follow { level };
+    let follow = kontiki_state::partition::Command::RaiseLevel { level };
     for (id, command) in [
         (ShardId::CATALOG, shard::Command::from(Command::InitCluster(init))),
         (ShardId(1), shard::Command::from(follow)),
     ] {
         let engine: Arc<dyn Engine> = MemoryEngine::open(&Disk::new());
         let catalog = CatalogCopy::new(engine.as_ref()).unwrap();
-        let queues = Arc::new(Told::default());
-        let mut machine = Machines { catalog, hub: Arc::new(Hub::default()), queues }.create(id);
+        let queues = Arc::new(RecordedExchanges::default());
+        let mut machine =
+            Machines { catalog, hub: Arc::new(ChangeHub::default()), queues }.create(id);
         let space = Space { shard: id, generation: 1 };
         machine.reload(engine.as_ref(), space).unwrap();
         let stamp = Stamp { index: LogIndex(1), term: 1, time_ms: 1 };

@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_first_one_has_it() {
+    fn only_the_first_take_succeeds() {
         let claim = Claim::default();
         let other = claim.clone();
         assert!(claim.take());

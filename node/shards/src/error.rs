@@ -161,13 +161,13 @@ impl Error {
 
     /// This node is not the leader; the request was not applied.
     #[must_use]
-    pub fn not_leader(thing: &str, leader: Option<NodeId>) -> Self {
+    pub fn not_leader(subject: &str, leader: Option<NodeId>) -> Self {
         let detail = match leader {
             Some(node) => {
-                format!("this node is not the leader of {thing}: send the request to node {node}")
+                format!("this node is not the leader of {subject}: send the request to node {node}")
             }
             None => {
-                format!("this node is not the leader of {thing}, and no leader is known: retry")
+                format!("this node is not the leader of {subject}, and no leader is known: retry")
             }
         };
         Self { leader, ..Self::new(Kind::NotLeader, Code::NOT_LEADER, detail) }
@@ -175,9 +175,9 @@ impl Error {
 
     /// The deadline passed before a leader accepted the request; it was not applied.
     #[must_use]
-    pub fn not_done_in_time(thing: &str) -> Self {
+    pub fn leader_timeout(subject: &str) -> Self {
         let detail = format!(
-            "no leader responded in time for {thing}; the request was not applied: retry, and run \
+            "no leader responded in time for {subject}; the request was not applied: retry, and run \
              `kontiki cluster health` if this persists"
         );
         Self::new(Kind::Unavailable, Code::NO_LEADER, detail)
@@ -185,9 +185,9 @@ impl Error {
 
     /// The request timed out or its connection failed after it was sent; it may have been applied.
     #[must_use]
-    pub fn outcome_unknown(thing: &str) -> Self {
+    pub fn outcome_unknown(subject: &str) -> Self {
         let detail = format!(
-            "timed out waiting for {thing}; the request may have been applied, or may still be: an \
+            "timed out waiting for {subject}; the request may have been applied, or may still be: an \
              idempotent producer can retry, other clients must check the result first"
         );
         Self::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
@@ -202,9 +202,9 @@ impl Error {
 
     /// The client's credentials or permissions have changed since its stream started.
     #[must_use]
-    pub fn rights_changed() -> Self {
+    pub fn permissions_changed() -> Self {
         let detail = "the login has ended or its permissions have changed: retry the request";
-        Self::new(Kind::Unavailable, Code::RIGHTS_CHANGED, detail)
+        Self::new(Kind::Unavailable, Code::PERMISSIONS_CHANGED, detail)
     }
 
     /// An internal error, which indicates a bug.
@@ -215,8 +215,8 @@ impl Error {
 
     /// Prefixes the message with the object that it concerns.
     #[must_use]
-    pub fn about(mut self, thing: impl std::fmt::Display) -> Self {
-        self.detail = format!("{thing}: {}", self.detail);
+    pub fn about(mut self, subject: impl std::fmt::Display) -> Self {
+        self.detail = format!("{subject}: {}", self.detail);
         self
     }
 

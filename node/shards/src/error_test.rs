@@ -19,19 +19,19 @@ const S: ShardId = ShardId(2);
 
 fn invalid() -> Vec<Rejection> {
     let name = || "a".to_owned();
-    let policy = Policy::Compression { wanted: Compression::Zstd, got: Compression::None };
+    let policy = Policy::Compression { required: Compression::Zstd, got: Compression::None };
     let setting = SettingName::RetentionMs;
     vec![
         Rejection::invalid("limit", 0, "at least 1"),
         Rejection::InvalidSetting { name: setting, value: -2, min: -1, max: 9 },
-        Rejection::UnsupportedSetting { name: setting, value: name(), offered: name() },
+        Rejection::UnsupportedSetting { name: setting, value: name(), supported: name() },
         Rejection::RecordTooLarge { partition: P, bytes: 2, bytes_max: 1 },
         Rejection::InvalidRecord { partition: P, fault: BatchFault::Empty },
         Rejection::PolicyViolation { partition: P, policy },
         Rejection::TransactionsUnsupported(P),
         Rejection::InvalidTopicName { name: name(), fault: TopicNameFault::Dots },
-        Rejection::TopicPartitionsLimit { asked: 2, partitions_max: 1 },
-        Rejection::PartitionsFall { topic: T, partitions: 2, asked: 1 },
+        Rejection::TopicPartitionsLimit { requested: 2, partitions_max: 1 },
+        Rejection::PartitionCountDecrease { topic: T, partitions: 2, requested: 1 },
     ]
 }
 
@@ -55,7 +55,7 @@ fn exists() -> Vec<Rejection> {
     vec![
         Rejection::TopicExists { name: name(), topic: T },
         Rejection::TopicNameCollision { name: name(), other: name() },
-        Rejection::AlreadyFounded(name()),
+        Rejection::AlreadyBootstrapped(name()),
         Rejection::AddressInUse { address: name(), node: N },
         Rejection::SubscriptionExists(name()),
     ]
@@ -74,12 +74,12 @@ fn conflict() -> Vec<Rejection> {
         Rejection::LeaderEpochChanged { partition: P, expected: 1, current: 2 },
         Rejection::NodeNotReady { node: N, state, advice: "wait".to_owned() },
         Rejection::NodeHasReplicas { node: N, replicas: 1, shard: S },
-        Rejection::FeatureLevelUnsupported { node: N, level, speaks },
-        Rejection::FeatureLevelFalls { current: level, asked: level },
+        Rejection::FeatureLevelUnsupported { node: N, level, supported: speaks },
+        Rejection::FeatureLevelDowngrade { current: level, requested: level },
         Rejection::SettingsChanged { topic: T, expected: 1, current: 2 },
         Rejection::TopicNotDeleting(T),
         Rejection::PlacementChanged { shard: S, expected: before, current: now },
-        Rejection::ShardNotFounded(S),
+        Rejection::ShardNotInitialized(S),
     ]
 }
 
@@ -93,13 +93,13 @@ fn others() -> Vec<(Kind, Rejection)> {
         (Kind::Throttled, Rejection::TopicsLimit { topics: 1, topics_max: 1 }),
         (
             Kind::Throttled,
-            Rejection::PartitionsLimit { asked: 1, partitions: 1, partitions_max: 1 },
+            Rejection::PartitionsLimit { requested: 1, partitions: 1, partitions_max: 1 },
         ),
-        (Kind::Throttled, Rejection::ProducerIdsExhausted { asked: 1, left: 0 }),
-        (Kind::Unavailable, Rejection::NotFounded),
+        (Kind::Throttled, Rejection::ProducerIdsExhausted { requested: 1, remaining: 0 }),
+        (Kind::Unavailable, Rejection::NotBootstrapped),
         (Kind::Internal, Rejection::UnsupportedCommand { version: 9, supported: 1, bytes: 3 }),
         (Kind::Internal, Rejection::WrongShard { shard: S }),
-        (Kind::Internal, Rejection::PartitionExists { partition: P, topic: T, asked: T }),
+        (Kind::Internal, Rejection::PartitionExists { partition: P, topic: T, requested: T }),
     ]
 }
 
@@ -114,7 +114,7 @@ fn all() -> Vec<(Kind, Rejection)> {
 }
 
 #[test]
-fn every_refusal_keeps_its_code_and_words_and_has_its_kind() {
+fn every_rejection_keeps_its_code_and_message_and_has_a_kind() {
     let mut codes = BTreeSet::new();
     for (kind, rejection) in all() {
         let error = Error::from(rejection.clone());
@@ -134,7 +134,7 @@ fn every_refusal_keeps_its_code_and_words_and_has_its_kind() {
 }
 
 #[test]
-fn numbers_of_kinds_are_there_and_back() {
+fn kind_numbers_round_trip() {
     let numbers: Vec<u32> = Kind::ALL.into_iter().map(Kind::number).collect();
     assert_eq!(numbers, (1..=11).collect::<Vec<u32>>());
     for kind in Kind::ALL {
@@ -148,7 +148,7 @@ fn numbers_of_kinds_are_there_and_back() {
 }
 
 #[test]
-fn a_failure_travels_between_nodes_unchanged() {
+fn errors_round_trip_between_nodes() {
     let mut errors: Vec<Error> = all().into_iter().map(|(_, rejection)| rejection.into()).collect();
     errors.extend([
         Error::not_leader("shard 2", Some(NodeId(5))),
@@ -170,7 +170,7 @@ fn a_failure_travels_between_nodes_unchanged() {
 }
 
 #[test]
-fn what_is_said_names_the_thing_and_what_to_do() {
+fn messages_name_the_subject_and_the_remedy() {
     let error = Error::invalid("limit", 0, "at least 1").about("topic a");
     assert_eq!(error.to_string(), "topic a: limit is 0, expected at least 1");
     assert_eq!(

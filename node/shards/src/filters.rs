@@ -10,30 +10,30 @@ use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 /// The filter steps that a task evaluates before it yields: about 1 ms, at up to 40 ns a step.
 /// Filters are evaluated in bulk, and would otherwise starve other tasks, including Raft heartbeats
 /// and elections. A single filter may exceed this, up to [`COST_MAX`]: about 10 ms.
-pub const TURN_STEPS: u64 = COST_MAX / 10;
+pub const YIELD_STEPS: u64 = COST_MAX / 10;
 
 /// Counts the filter steps that a task has evaluated since it last yielded.
 #[derive(Debug, Default)]
-pub struct Turn {
+pub struct YieldBudget {
     steps: u64,
 }
 
-impl Turn {
+impl YieldBudget {
     /// Adds steps, and yields to the scheduler if the budget is used up. Returns whether it
     /// yielded.
-    pub async fn worked(&mut self, steps: u64) -> bool {
+    pub async fn consume(&mut self, steps: u64) -> bool {
         self.steps = self.steps.saturating_add(steps);
-        let is_over = self.steps >= TURN_STEPS;
-        if is_over {
+        let is_spent = self.steps >= YIELD_STEPS;
+        if is_spent {
             self.steps = 0;
             tokio::task::yield_now().await;
         }
-        is_over
+        is_spent
     }
 
     /// Returns the steps left before the next yield.
-    pub fn left(&self) -> u64 {
-        TURN_STEPS - self.steps
+    pub fn remaining(&self) -> u64 {
+        YIELD_STEPS - self.steps
     }
 }
 
@@ -47,28 +47,28 @@ pub fn compile(filter: &FilterText) -> Result<Filter, FilterError> {
 }
 
 /// Converts a stored pattern syntax to that of the pattern matcher.
-pub fn syntax(written: PatternSyntax) -> Syntax {
-    match written {
+pub fn syntax(stored: PatternSyntax) -> Syntax {
+    match stored {
         PatternSyntax::Amqp => Syntax::Amqp,
         PatternSyntax::Nats => Syntax::Nats,
     }
 }
 
 /// Exposes record headers by name to filters and routing. Skips names that are not valid UTF-8.
-pub struct Named<'a>(pub &'a [Header]);
+pub struct NamedHeaders<'a>(pub &'a [Header]);
 
-impl kontiki_filter::Headers for Named<'_> {
-    fn visit<'a>(&'a self, see: &mut dyn FnMut(&'a str, &'a [u8])) {
+impl kontiki_filter::Headers for NamedHeaders<'_> {
+    fn visit<'a>(&'a self, visitor: &mut dyn FnMut(&'a str, &'a [u8])) {
         for header in self.0 {
             if let Ok(name) = std::str::from_utf8(&header.name) {
-                see(name, header.value.as_deref().unwrap_or_default());
+                visitor(name, header.value.as_deref().unwrap_or_default());
             }
         }
     }
 }
 
-impl kontiki_routing::Headers for Named<'_> {
-    fn each(&self, visit: &mut dyn FnMut(&str, &[u8])) {
+impl kontiki_routing::Headers for NamedHeaders<'_> {
+    fn for_each_header(&self, visit: &mut dyn FnMut(&str, &[u8])) {
         kontiki_filter::Headers::visit(self, &mut |name, value| visit(name, value));
     }
 }
@@ -91,12 +91,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_turn_is_over_when_its_steps_are_spent() {
-        let mut turn = Turn::default();
-        assert_eq!(counting_yields(turn.worked(TURN_STEPS - 1)).await, (false, 0));
-        assert_eq!(turn.left(), 1);
-        assert_eq!(counting_yields(turn.worked(1)).await, (true, 1));
-        assert_eq!(turn.left(), TURN_STEPS);
-        assert_eq!(counting_yields(turn.worked(u64::MAX)).await, (true, 1));
+    async fn a_task_yields_when_its_budget_is_spent() {
+        let mut budget = YieldBudget::default();
+        assert_eq!(counting_yields(budget.consume(YIELD_STEPS - 1)).await, (false, 0));
+        assert_eq!(budget.remaining(), 1);
+        assert_eq!(counting_yields(budget.consume(1)).await, (true, 1));
+        assert_eq!(budget.remaining(), YIELD_STEPS);
+        assert_eq!(counting_yields(budget.consume(u64::MAX)).await, (true, 1));
     }
 }

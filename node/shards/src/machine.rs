@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kontiki_raft::{Machine, MachineFactory, Shard, Stamp};
 use kontiki_state::Effect;
 use kontiki_state::catalog::{self, FeatureLevel, Routes, RoutingChange};
-use kontiki_state::queue::{Brings, Queues};
+use kontiki_state::queue::{ConsumerWakeup, Queues};
 use kontiki_state::shard::{Effects, ShardMachine};
 use kontiki_storage::id::{PartitionId, ShardId};
 use kontiki_storage::key::Space;
@@ -16,7 +16,7 @@ use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, View, WriteBatch};
 
 use crate::catalog::CatalogCopy;
-use crate::hub::Hub;
+use crate::hub::ChangeHub;
 
 /// Observes changes of queues and exchanges as this node's replicas apply them. Implementations
 /// must not block: that would stall the shard's log.
@@ -34,13 +34,13 @@ pub trait QueueEvents: Send + Sync {
     fn queues_changed(&self, shard: ShardId, queues: Option<&Queues>, ids: BTreeSet<PartitionId>);
 
     /// A command that may make messages available to receivers was submitted to a local leader.
-    fn submitted(&self, replica: &Shard, brings: Brings);
+    fn submitted(&self, replica: &Shard, brings: ConsumerWakeup);
 }
 
 /// Creates the state machines of a node's replicas.
 pub(crate) struct Machines {
     pub(crate) catalog: Arc<CatalogCopy>,
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) hub: Arc<ChangeHub>,
     pub(crate) queues: Arc<dyn QueueEvents>,
 }
 
@@ -73,15 +73,15 @@ struct CatalogReplica {
 }
 
 impl CatalogReplica {
-    fn tell_routes(&self) {
-        self.catalog.look(|catalog| self.queues.routes_loaded(catalog.routes()));
+    fn notify_routes(&self) {
+        self.catalog.read(|catalog| self.queues.routes_loaded(catalog.routes()));
     }
 }
 
 impl Machine for CatalogReplica {
     fn reload(&mut self, view: &dyn View, space: Space) -> Result<(), Error> {
         self.catalog.load(load(view, space)?);
-        self.tell_routes();
+        self.notify_routes();
         Ok(())
     }
 
@@ -94,8 +94,8 @@ impl Machine for CatalogReplica {
         batch: &mut WriteBatch,
     ) -> Result<Bytes, Error> {
         let effects = &mut self.effects;
-        let stamp = domain(stamp);
-        let reply = self.catalog.change(|machine| {
+        let stamp = domain_stamp(stamp);
+        let reply = self.catalog.write(|machine| {
             let reply = machine.apply(view, stamp, command, payloads, batch, effects)?;
             check_level(machine).map(|()| reply)
         });
@@ -112,7 +112,7 @@ impl Machine for CatalogReplica {
 
     fn written(&mut self) {
         if self.catalog.catch_up() {
-            self.tell_routes();
+            self.notify_routes();
         }
         self.catalog.publish();
     }
@@ -122,7 +122,7 @@ impl Machine for CatalogReplica {
 struct PartitionsReplica {
     shard: ShardId,
     machine: Option<ShardMachine>,
-    hub: Arc<Hub>,
+    hub: Arc<ChangeHub>,
     queues: Arc<dyn QueueEvents>,
     effects: Effects,
     /// Whether a restore has replaced the whole state since the last write.
@@ -134,7 +134,7 @@ struct PartitionsReplica {
 
 impl PartitionsReplica {
     /// Notifies all observers that the shard's whole state was replaced.
-    fn loaded(&self) {
+    fn notify_loaded(&self) {
         if let Some(queues) = self.machine.as_ref().and_then(ShardMachine::queues) {
             self.queues.queues_loaded(self.shard, queues);
         }
@@ -145,7 +145,7 @@ impl PartitionsReplica {
 impl Machine for PartitionsReplica {
     fn reload(&mut self, view: &dyn View, space: Space) -> Result<(), Error> {
         self.machine = Some(load(view, space)?);
-        self.loaded();
+        self.notify_loaded();
         Ok(())
     }
 
@@ -159,7 +159,8 @@ impl Machine for PartitionsReplica {
     ) -> Result<Bytes, Error> {
         let machine =
             self.machine.as_mut().expect("the state is loaded before any entry is applied");
-        let reply = machine.apply(view, domain(stamp), command, payloads, batch, &mut self.effects);
+        let reply =
+            machine.apply(view, domain_stamp(stamp), command, payloads, batch, &mut self.effects);
         check_level(machine)?;
         for effect in self.effects.data.drain(..) {
             match effect {
@@ -181,7 +182,7 @@ impl Machine for PartitionsReplica {
 
     fn written(&mut self) {
         if std::mem::take(&mut self.restored) {
-            self.loaded();
+            self.notify_loaded();
         }
         if !self.changed_queues.is_empty() {
             let queues = self.machine.as_ref().and_then(ShardMachine::queues);
@@ -206,13 +207,13 @@ fn check_level(machine: &ShardMachine) -> Result<(), Error> {
     let Some(level) = machine.feature_level().filter(|level| *level > newest) else {
         return Ok(());
     };
-    let why = format!(
+    let reason = format!(
         "the cluster is at feature level {level}, and this release supports levels up to \
          {newest}: run a newer release"
     );
-    Err(Error::io("applying the log", io::Error::new(io::ErrorKind::Unsupported, why)))
+    Err(Error::io("applying the log", io::Error::new(io::ErrorKind::Unsupported, reason)))
 }
 
-fn domain(stamp: Stamp) -> kontiki_state::Stamp {
+fn domain_stamp(stamp: Stamp) -> kontiki_state::Stamp {
     kontiki_state::Stamp { index: stamp.index, term: stamp.term, time_ms: stamp.time_ms }
 }

@@ -3,7 +3,7 @@
 //! Requests, fetched records, unsent responses, streams and connections each reserve a [`Share`]
 //! before they allocate, and release it on drop. [`Purpose`] decides which are rejected first when
 //! memory is low. If a reservation fails, responses that their clients have stopped reading are
-//! aborted: see [`Unread`].
+//! aborted: see [`UnreadResponse`].
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,11 +23,11 @@ use crate::options::MemoryOptions;
 /// The budget if none is configured. The server always configures one.
 const CLIENT_BYTES_DEFAULT: usize = 1 << 30;
 /// The smallest read size that a reader is limited to.
-const PORTION_MIN: usize = 64 << 10;
+const READ_SIZE_MIN: usize = 64 << 10;
 /// A reader may read the free memory divided by this number.
-const PORTION_PART: usize = 8;
+const READ_SIZE_DIVISOR: usize = 8;
 /// The minimum interval between scans for unread responses.
-const LOOK: Duration = Duration::from_millis(100);
+const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The use of a reservation. Each purpose may fill the budget only up to its own limit, so that
 /// consumers continue while producers wait, and the process does not run out of memory.
@@ -44,7 +44,7 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    fn part(self, limit: usize) -> usize {
+    fn limit_within(self, limit: usize) -> usize {
         match self {
             Self::Write => limit / 2,
             Self::Open => limit / 4 * 3,
@@ -53,7 +53,7 @@ impl Purpose {
         }
     }
 
-    fn name(self) -> &'static str {
+    fn limit_text(self) -> &'static str {
         match self {
             Self::Write => "producers may use half",
             Self::Open => "new connections and streams may use three quarters",
@@ -63,12 +63,12 @@ impl Purpose {
 }
 
 /// A response that its client has not finished reading.
-pub trait Unread: Send + Sync {
+pub trait UnreadResponse: Send + Sync {
     /// Returns the buffered bytes and the time since which the client has read none; `None` if
     /// nothing is buffered.
-    fn waits(&self) -> Option<(usize, Instant)>;
+    fn pending(&self) -> Option<(usize, Instant)>;
     /// Aborts the call and releases its memory.
-    fn give_up(&self);
+    fn abort(&self);
 }
 
 /// The client memory budget. All sizes are in bytes.
@@ -78,16 +78,16 @@ pub struct Memory {
     /// The number of tasks that wait for memory.
     waiting: AtomicUsize,
     freed: Notify,
-    unread: Mutex<UnreadAnswers>,
-    refused: Counter,
-    given_up: Counter,
+    unread: Mutex<UnreadResponses>,
+    rejected: Counter,
+    aborted: Counter,
 }
 
-struct UnreadAnswers {
-    all: Vec<Weak<dyn Unread>>,
+struct UnreadResponses {
+    all: Vec<Weak<dyn UnreadResponse>>,
     /// The length of `all` at which finished responses are removed from it.
     sweep_at: usize,
-    looked: Option<Instant>,
+    scanned_at: Option<Instant>,
 }
 
 /// A reservation from the memory budget; released on drop.
@@ -110,7 +110,7 @@ impl fmt::Debug for Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.memory.give_back(self.bytes);
+        self.memory.release(self.bytes);
     }
 }
 
@@ -141,9 +141,9 @@ impl Memory {
             used: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
             freed: Notify::new(),
-            unread: Mutex::new(UnreadAnswers { all: Vec::new(), sweep_at: 64, looked: None }),
-            refused: Counter::default(),
-            given_up: Counter::default(),
+            unread: Mutex::new(UnreadResponses { all: Vec::new(), sweep_at: 64, scanned_at: None }),
+            rejected: Counter::default(),
+            aborted: Counter::default(),
         })
     }
 
@@ -162,14 +162,14 @@ impl Memory {
 
     fn try_add(&self, bytes: usize, purpose: Purpose) -> bool {
         let before = self.used.fetch_add(bytes, Ordering::SeqCst);
-        let fits = before.saturating_add(bytes) <= purpose.part(self.limit());
+        let fits = before.saturating_add(bytes) <= purpose.limit_within(self.limit());
         if !fits {
             self.used.fetch_sub(bytes, Ordering::SeqCst);
         }
         fits
     }
 
-    fn give_back(&self, bytes: usize) {
+    fn release(&self, bytes: usize) {
         self.used.fetch_sub(bytes, Ordering::SeqCst);
         if self.waiting.load(Ordering::SeqCst) > 0 {
             self.freed.notify_waiters();
@@ -179,7 +179,7 @@ impl Memory {
     /// Reserves `bytes` if they fit. A read of any size succeeds while half of the budget is free,
     /// because a response cannot be smaller than one batch.
     #[must_use]
-    pub fn take(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Option<Share> {
+    pub fn try_reserve(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Option<Share> {
         let bytes = match purpose {
             Purpose::Read => bytes.min(self.limit() / 2),
             Purpose::Write | Purpose::Open | Purpose::Small => bytes,
@@ -188,45 +188,45 @@ impl Memory {
         if self.try_add(bytes, purpose) {
             return Some(share());
         }
-        (self.relieve() && self.try_add(bytes, purpose)).then(share)
+        (self.abort_unread() && self.try_add(bytes, purpose)).then(share)
     }
 
     /// Reserves `bytes` regardless of the limit: for memory that is already allocated, or too small
     /// to reject.
     #[must_use]
-    pub fn hold(self: &Arc<Self>, bytes: usize) -> Share {
+    pub fn force_reserve(self: &Arc<Self>, bytes: usize) -> Share {
         self.used.fetch_add(bytes, Ordering::SeqCst);
         Share { memory: Arc::clone(self), bytes }
     }
 
-    /// Like [`take`](Self::take), but waits up to `broker.memory.wait_ms` for free memory.
+    /// Like [`try_reserve`](Self::try_reserve), but waits up to `broker.memory.wait_ms` for free memory.
     ///
     /// # Errors
     /// Throttled on timeout; invalid if the reservation can never fit.
-    pub async fn room(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Result<Share, Error> {
-        if let Some(share) = self.take(bytes, purpose) {
+    pub async fn reserve(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Result<Share, Error> {
+        if let Some(share) = self.try_reserve(bytes, purpose) {
             return Ok(share);
         }
-        if self.is_too_much(bytes, purpose) {
-            return Err(self.refusal(bytes, purpose));
+        if self.never_fits(bytes, purpose) {
+            return Err(self.limit_error(bytes, purpose));
         }
-        let _waits = Waits::new(self);
+        let _waiter = WaiterGuard::new(self);
         let until = Instant::now() + Duration::from_millis(self.options.wait_ms);
         loop {
             let freed = self.freed.notified();
             tokio::pin!(freed);
             // Registers before the attempt, so that no release is missed.
             freed.as_mut().enable();
-            if let Some(share) = self.take(bytes, purpose) {
+            if let Some(share) = self.try_reserve(bytes, purpose) {
                 return Ok(share);
             }
             // Unread responses time out without a notification, so poll as well.
-            let again = until.min(Instant::now() + LOOK * 2);
+            let again = until.min(Instant::now() + SCAN_INTERVAL * 2);
             tokio::select! {
                 () = freed => {}
                 () = tokio::time::sleep_until(again) => {
                     if again == until {
-                        return Err(self.refusal(bytes, purpose));
+                        return Err(self.limit_error(bytes, purpose));
                     }
                 }
             }
@@ -234,21 +234,21 @@ impl Memory {
     }
 
     /// Whether a reservation can never fit, given that some memory is always in use.
-    fn is_too_much(&self, bytes: usize, purpose: Purpose) -> bool {
-        bytes > purpose.part(self.limit()) / 16 * 15
+    fn never_fits(&self, bytes: usize, purpose: Purpose) -> bool {
+        bytes > purpose.limit_within(self.limit()) / 16 * 15
     }
 
     /// Returns the error for a failed reservation, and counts it in the metrics.
     #[must_use]
-    pub fn refusal(&self, bytes: usize, purpose: Purpose) -> Error {
-        self.refused.inc();
+    pub fn limit_error(&self, bytes: usize, purpose: Purpose) -> Error {
+        self.rejected.inc();
         let (used, limit) = (self.used(), self.limit());
         let option = "broker.memory.client_bytes_max";
-        if self.is_too_much(bytes, purpose) {
+        if self.never_fits(bytes, purpose) {
             let detail = format!(
                 "the request needs at least {bytes} bytes of memory, too much for {option} = \
                  {limit} ({}): send less at a time, or raise that setting",
-                purpose.name()
+                purpose.limit_text()
             );
             return Error::new(Kind::Invalid, Code::BATCH_TOO_LARGE, detail);
         }
@@ -256,63 +256,63 @@ impl Memory {
         let detail = format!(
             "this node is low on client memory: {used} bytes in use, {option} = {limit} ({}); \
              retry after {retry_after_ms} ms, and raise that setting if this happens often",
-            purpose.name()
+            purpose.limit_text()
         );
         Error { retry_after_ms, ..Error::new(Kind::Throttled, Code::THROTTLED, detail) }
     }
 
     /// Whether more than a quarter of the budget is in use. New responses should then be abortable.
     #[must_use]
-    pub fn is_in_demand(&self) -> bool {
+    pub fn is_under_pressure(&self) -> bool {
         self.used() > self.limit() / 4
     }
 
-    /// Returns the read size for a client that accepts up to `most` bytes; smaller if memory is
+    /// Returns the read size for a client that accepts up to `requested` bytes; smaller if memory is
     /// low.
     #[must_use]
-    pub fn portion(&self, most: u32) -> u32 {
+    pub fn read_size(&self, requested: u32) -> u32 {
         // Producers can reserve memory only while readers leave half of the budget free.
         let free = (self.limit() / 2).saturating_sub(self.used());
-        let portion = (free / PORTION_PART).max(PORTION_MIN);
-        most.min(u32::try_from(portion).unwrap_or(u32::MAX))
+        let read_size = (free / READ_SIZE_DIVISOR).max(READ_SIZE_MIN);
+        requested.min(u32::try_from(read_size).unwrap_or(u32::MAX))
     }
 
     /// Registers a response that may be aborted if its client stops reading it.
-    pub fn watch(&self, answer: Weak<dyn Unread>) {
+    pub fn watch(&self, response: Weak<dyn UnreadResponse>) {
         let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
         if unread.all.len() >= unread.sweep_at {
             unread.all.retain(|one| one.strong_count() > 0);
             unread.sweep_at = unread.all.len() * 2 + 64;
         }
-        unread.all.push(answer);
+        unread.all.push(response);
     }
 
     /// Aborts responses that have been unread for too long, oldest first, until an eighth of the
     /// budget has been released. Returns whether any memory was released.
-    fn relieve(&self) -> bool {
+    fn abort_unread(&self) -> bool {
         let now = Instant::now();
-        let all: Vec<Arc<dyn Unread>> = {
+        let all: Vec<Arc<dyn UnreadResponse>> = {
             let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
-            if unread.looked.is_some_and(|looked| now < looked + LOOK) {
+            if unread.scanned_at.is_some_and(|scanned_at| now < scanned_at + SCAN_INTERVAL) {
                 return false;
             }
-            unread.looked = Some(now);
+            unread.scanned_at = Some(now);
             unread.all.iter().filter_map(Weak::upgrade).collect()
         };
-        let patience = Duration::from_millis(self.options.unread_ms);
-        let waits = |one: Arc<dyn Unread>| {
-            let (bytes, since) = one.waits()?;
-            (now >= since + patience).then_some((since, bytes, one))
+        let unread_timeout = Duration::from_millis(self.options.unread_ms);
+        let pending = |one: Arc<dyn UnreadResponse>| {
+            let (bytes, since) = one.pending()?;
+            (now >= since + unread_timeout).then_some((since, bytes, one))
         };
-        let mut late: Vec<_> = all.into_iter().filter_map(waits).collect();
+        let mut late: Vec<_> = all.into_iter().filter_map(pending).collect();
         late.sort_by_key(|(since, ..)| *since);
         let mut freed = 0;
-        for (_, bytes, answer) in &late {
+        for (_, bytes, response) in &late {
             if freed >= self.limit() / 8 {
                 break;
             }
-            answer.give_up();
-            self.given_up.inc();
+            response.abort();
+            self.aborted.inc();
             freed += bytes;
         }
         if freed > 0 {
@@ -327,22 +327,22 @@ impl Memory {
 
     /// Returns the collector of the memory metrics.
     #[must_use]
-    pub fn figures(self: &Arc<Self>) -> Figures {
-        Figures(Arc::clone(self))
+    pub fn metrics(self: &Arc<Self>) -> MemoryMetrics {
+        MemoryMetrics(Arc::clone(self))
     }
 }
 
 /// Counts a task as waiting for memory until it is dropped.
-struct Waits<'a>(&'a Memory);
+struct WaiterGuard<'a>(&'a Memory);
 
-impl<'a> Waits<'a> {
+impl<'a> WaiterGuard<'a> {
     fn new(memory: &'a Memory) -> Self {
         memory.waiting.fetch_add(1, Ordering::SeqCst);
         Self(memory)
     }
 }
 
-impl Drop for Waits<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.waiting.fetch_sub(1, Ordering::SeqCst);
     }
@@ -350,33 +350,40 @@ impl Drop for Waits<'_> {
 
 /// The Prometheus collector for the client memory budget.
 #[derive(Debug)]
-pub struct Figures(Arc<Memory>);
+pub struct MemoryMetrics(Arc<Memory>);
 
-impl Collector for Figures {
+impl Collector for MemoryMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let memory = &self.0;
-        let mut figure = |name, help, metric: &dyn Figure| metric.show(&mut encoder, name, help);
+        let mut emit =
+            |name, help, metric: &dyn DescribedMetric| metric.encode_as(&mut encoder, name, help);
         let used = ConstGauge::new(memory.used() as u64);
         let help = "Estimated memory used for client requests, responses and connections";
-        figure("broker_client_memory_bytes", help, &used)?;
+        emit("broker_client_memory_bytes", help, &used)?;
         let limit = ConstGauge::new(memory.limit() as u64);
-        figure("broker_client_memory_limit_bytes", "Limit on the memory used for clients", &limit)?;
-        let refused = ConstCounter::new(memory.refused.get());
+        emit("broker_client_memory_limit_bytes", "Limit on the memory used for clients", &limit)?;
+        let rejected = ConstCounter::new(memory.rejected.get());
         let help = "Requests, streams and connections rejected because client memory was low";
-        figure("broker_client_memory_refused", help, &refused)?;
-        let given_up = ConstCounter::new(memory.given_up.get());
+        emit("broker_client_memory_refused", help, &rejected)?;
+        let aborted = ConstCounter::new(memory.aborted.get());
         let help =
             "Calls aborted because client memory was low and their responses were not being read";
-        figure("broker_client_memory_unread_ended", help, &given_up)
+        emit("broker_client_memory_unread_ended", help, &aborted)
     }
 }
 
-trait Figure {
-    fn show(&self, encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str) -> fmt::Result;
+trait DescribedMetric {
+    fn encode_as(&self, encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str)
+    -> fmt::Result;
 }
 
-impl<M: EncodeMetric> Figure for M {
-    fn show(&self, encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str) -> fmt::Result {
+impl<M: EncodeMetric> DescribedMetric for M {
+    fn encode_as(
+        &self,
+        encoder: &mut DescriptorEncoder<'_>,
+        name: &str,
+        help: &str,
+    ) -> fmt::Result {
         self.encode(encoder.encode_descriptor(name, help, None, self.metric_type())?)
     }
 }

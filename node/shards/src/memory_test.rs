@@ -11,26 +11,26 @@ fn memory() -> Arc<Memory> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn producers_are_refused_first_and_readers_last() {
+async fn producers_are_rejected_first_and_readers_last() {
     let memory = memory();
-    let write = memory.take(500, Purpose::Write).expect("writes may use half");
-    assert!(memory.take(1, Purpose::Write).is_none());
-    let open = memory.take(250, Purpose::Open).expect("connections may use three quarters");
-    assert!(memory.take(1, Purpose::Open).is_none());
-    let read = memory.take(250, Purpose::Read).expect("reads may use all");
-    assert!(memory.take(1, Purpose::Read).is_none());
+    let write = memory.try_reserve(500, Purpose::Write).expect("writes may use half");
+    assert!(memory.try_reserve(1, Purpose::Write).is_none());
+    let open = memory.try_reserve(250, Purpose::Open).expect("connections may use three quarters");
+    assert!(memory.try_reserve(1, Purpose::Open).is_none());
+    let read = memory.try_reserve(250, Purpose::Read).expect("reads may use all");
+    assert!(memory.try_reserve(1, Purpose::Read).is_none());
     assert_eq!(memory.used(), 1_000);
     // Memory that is already allocated is counted regardless of the limit.
-    let held = memory.hold(300);
+    let held = memory.force_reserve(300);
     assert_eq!(memory.used(), 1_300);
     drop((write, open, read, held));
     assert_eq!(memory.used(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_share_grows_only_where_there_is_room() {
+async fn a_share_grows_only_within_the_limit() {
     let memory = memory();
-    let mut share = memory.take(100, Purpose::Write).expect("room");
+    let mut share = memory.try_reserve(100, Purpose::Write).expect("room");
     assert!(share.grow(400, Purpose::Write));
     assert!(!share.grow(1, Purpose::Write));
     assert_eq!(memory.used(), 500);
@@ -41,20 +41,20 @@ async fn a_share_grows_only_where_there_is_room() {
 #[tokio::test(start_paused = true)]
 async fn a_batch_of_any_size_is_read_while_half_is_free() {
     let memory = memory();
-    let large = memory.take(1 << 20, Purpose::Read).expect("a batch cannot be split");
+    let large = memory.try_reserve(1 << 20, Purpose::Read).expect("a batch cannot be split");
     assert_eq!(memory.used(), 500);
-    let second = memory.take(1 << 20, Purpose::Read).expect("half is free");
-    assert!(memory.take(1 << 20, Purpose::Read).is_none());
+    let second = memory.try_reserve(1 << 20, Purpose::Read).expect("half is free");
+    assert!(memory.try_reserve(1 << 20, Purpose::Read).is_none());
     drop((large, second));
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_goes_on_when_something_is_given_back() {
+async fn a_waiter_proceeds_when_memory_is_released() {
     let memory = memory();
-    let first = memory.take(400, Purpose::Write).expect("room");
+    let first = memory.try_reserve(400, Purpose::Write).expect("room");
     let waits = tokio::spawn({
         let memory = Arc::clone(&memory);
-        async move { memory.room(200, Purpose::Write).await.map(drop) }
+        async move { memory.reserve(200, Purpose::Write).await.map(drop) }
     });
     tokio::task::yield_now().await;
     assert!(!waits.is_finished());
@@ -63,84 +63,87 @@ async fn who_waits_goes_on_when_something_is_given_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_names_the_option_the_limit_and_the_use() {
+async fn a_rejection_names_the_setting_the_limit_and_the_usage() {
     let memory = memory();
-    let _used = memory.hold(450);
+    let _used = memory.force_reserve(450);
     let error =
-        memory.room(60, Purpose::Write).await.expect_err("510 bytes exceed half of the budget");
+        memory.reserve(60, Purpose::Write).await.expect_err("510 bytes exceed half of the budget");
     assert_eq!((error.kind, error.code), (Kind::Throttled, Code::THROTTLED));
     assert_eq!(error.retry_after_ms, 100);
     let wanted = ["450 bytes in use", "broker.memory.client_bytes_max = 1000"];
     assert!(wanted.iter().all(|part| error.detail.contains(part)), "{error}");
     // A reservation that can never fit is not retryable.
-    let error = memory.room(501, Purpose::Write).await.expect_err("501 bytes can never fit");
+    let error = memory.reserve(501, Purpose::Write).await.expect_err("501 bytes can never fit");
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::BATCH_TOO_LARGE));
-    assert_eq!(memory.refused.get(), 2);
+    assert_eq!(memory.rejected.get(), 2);
 }
 
 #[test]
-fn readers_are_offered_less_where_memory_is_short() {
+fn the_read_size_shrinks_when_memory_is_low() {
     let options = MemoryOptions { client_bytes_max: 64 << 20, ..MemoryOptions::default() };
     let memory = Memory::new(options);
-    assert_eq!(memory.portion(1 << 20), 1 << 20);
-    let most = memory.hold(28 << 20);
-    assert_eq!(memory.portion(1 << 20), 512 << 10);
-    let all = memory.hold(28 << 20);
-    assert_eq!(memory.portion(1 << 20), 64 << 10);
-    assert_eq!(memory.portion(100), 100);
+    assert_eq!(memory.read_size(1 << 20), 1 << 20);
+    let most = memory.force_reserve(28 << 20);
+    assert_eq!(memory.read_size(1 << 20), 512 << 10);
+    let all = memory.force_reserve(28 << 20);
+    assert_eq!(memory.read_size(1 << 20), 64 << 10);
+    assert_eq!(memory.read_size(100), 100);
     drop((most, all));
 }
 
-struct Answer {
+struct TestResponse {
     share: Mutex<Option<Share>>,
     since: Instant,
     ended: AtomicBool,
 }
 
-impl Unread for Answer {
-    fn waits(&self) -> Option<(usize, Instant)> {
+impl UnreadResponse for TestResponse {
+    fn pending(&self) -> Option<(usize, Instant)> {
         let share = self.share.lock().expect("sound");
         share.as_ref().map(|share| (share.bytes, self.since))
     }
 
-    fn give_up(&self) {
+    fn abort(&self) {
         self.share.lock().expect("sound").take();
         self.ended.store(true, Ordering::SeqCst);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_that_nobody_reads_make_room_for_others_after_a_while() {
+async fn unread_responses_are_aborted_after_a_timeout() {
     let memory = memory();
-    let answer = |bytes| {
-        let share = Mutex::new(memory.take(bytes, Purpose::Read));
-        let answer =
-            Arc::new(Answer { share, since: Instant::now(), ended: AtomicBool::default() });
-        let weak: Weak<dyn Unread> = Arc::downgrade(&answer) as Weak<dyn Unread>;
+    let response = |bytes| {
+        let share = Mutex::new(memory.try_reserve(bytes, Purpose::Read));
+        let response =
+            Arc::new(TestResponse { share, since: Instant::now(), ended: AtomicBool::default() });
+        let weak: Weak<dyn UnreadResponse> = Arc::downgrade(&response) as Weak<dyn UnreadResponse>;
         memory.watch(weak);
-        answer
+        response
     };
-    let oldest = answer(300);
+    let oldest = response(300);
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let (older, newest) = (answer(300), answer(400));
-    assert!(memory.take(200, Purpose::Read).is_none(), "the responses have not timed out yet");
+    let (older, newest) = (response(300), response(400));
+    assert!(
+        memory.try_reserve(200, Purpose::Read).is_none(),
+        "the responses have not timed out yet"
+    );
     tokio::time::sleep(Duration::from_secs(8)).await;
-    assert!(memory.take(200, Purpose::Read).is_some());
+    assert!(memory.try_reserve(200, Purpose::Read).is_some());
     let ended = [&oldest, &older, &newest].map(|one| one.ended.load(Ordering::SeqCst));
     assert_eq!(ended, [true, false, false], "only as many as needed are aborted");
-    assert_eq!(memory.given_up.get(), 1);
+    assert_eq!(memory.aborted.get(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_that_have_ended_are_forgotten() {
+async fn finished_responses_are_swept() {
     let memory = memory();
     for _ in 0..1_000 {
-        let answer = Arc::new(Answer {
+        let response = Arc::new(TestResponse {
             share: Mutex::new(None),
             since: Instant::now(),
             ended: AtomicBool::default(),
         });
-        memory.watch(Arc::downgrade(&answer) as Weak<dyn Unread>);
+        memory.watch(Arc::downgrade(&response) as Weak<dyn UnreadResponse>);
     }
     assert!(memory.unread.lock().expect("sound").all.len() <= 65);
 }

@@ -18,16 +18,16 @@ use crate::budget::{Budget, Share};
 use crate::catalog::CatalogCopy;
 use crate::catalog_lease::LeaseTable;
 use crate::error::Error;
-use crate::hub::Hub;
+use crate::hub::ChangeHub;
 use crate::machine::{Machines, QueueEvents};
 use crate::memory::Memory;
 use crate::options::{InvalidOption, Options};
-use crate::read::Reads;
-use crate::reads::Limits;
+use crate::read::ReadHandler;
+use crate::read_limits::ReadLimits;
 use crate::route::{self, Router};
 
 /// The longest time that shutdown waits for connections and streams to clean up.
-const IN_ORDER: Duration = Duration::from_secs(2);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
 /// The parameters of [`Node::start`].
 pub struct Start {
@@ -81,7 +81,7 @@ pub struct Node {
     pub catalog: Arc<CatalogCopy>,
     pub(crate) leases: LeaseTable,
     /// Wakes tasks that wait for partition changes.
-    pub hub: Arc<Hub>,
+    pub hub: Arc<ChangeHub>,
     /// Routes requests to the leader of each shard.
     pub router: Router,
     /// The payload store.
@@ -90,24 +90,24 @@ pub struct Node {
     pub memory: Arc<Memory>,
     writes: Arc<Budget>,
     /// Limits on the bytes read for clients, and on waiting reads.
-    pub reads: Limits,
+    pub reads: ReadLimits,
     pub(crate) queues: Arc<dyn QueueEvents>,
     random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
-    rooms: OnceLock<Weak<dyn Reads>>,
+    read_handler: OnceLock<Weak<dyn ReadHandler>>,
     reads_waiting: Gauge,
     raft_metrics: kontiki_raft::Metrics,
     stopping: watch::Sender<bool>,
     /// The number of live shutdown guards.
-    open: watch::Sender<usize>,
+    guards: watch::Sender<usize>,
 }
 
 /// Delays shutdown while its holder cleans up, for example by releasing leased messages. The node
 /// accepts commands until this is dropped, for at most 2 s after [`stopped`](Node::stopped).
-pub struct Open(Arc<Node>);
+pub struct ShutdownGuard(Arc<Node>);
 
-impl Drop for Open {
+impl Drop for ShutdownGuard {
     fn drop(&mut self) {
-        self.0.open.send_modify(|open| *open -= 1);
+        self.0.guards.send_modify(|open| *open -= 1);
     }
 }
 
@@ -121,14 +121,14 @@ impl Node {
         options.validate()?;
         let accounting = Arc::new(Accounting::open(engine.as_ref())?);
         let catalog = CatalogCopy::new(engine.as_ref())?;
-        let hub = Arc::new(Hub::default());
+        let hub = Arc::new(ChangeHub::default());
         let machines = Machines {
             catalog: Arc::clone(&catalog),
             hub: Arc::clone(&hub),
             queues: Arc::clone(&start.queues),
         };
         let raft_metrics = kontiki_raft::Metrics::default();
-        let (raft, committer) = RaftNode::start(kontiki_raft::Start {
+        let (raft, committer) = RaftNode::start(kontiki_raft::RaftNodeConfig {
             node,
             options: start.raft,
             engine,
@@ -159,28 +159,31 @@ impl Node {
             router,
             payloads,
             writes: Budget::new(options.produce.in_flight_bytes_max),
-            reads: Limits::new(&options.fetch, reads_waiting.clone(), &memory),
+            reads: ReadLimits::new(&options.fetch, reads_waiting.clone(), &memory),
             memory,
             queues: start.queues,
             random: start.random,
-            rooms: OnceLock::new(),
+            read_handler: OnceLock::new(),
             reads_waiting,
             raft_metrics,
             stopping: watch::channel(false).0,
-            open: watch::channel(0).0,
+            guards: watch::channel(0).0,
             options,
         };
         Ok((Arc::new(started), committer))
     }
 
     /// Sets the read handler. Must be called once, before any read can arrive.
-    pub fn attach(&self, rooms: Weak<dyn Reads>) {
-        assert!(self.rooms.set(rooms).is_ok(), "the read handler is attached only once");
+    pub fn attach(&self, read_handler: Weak<dyn ReadHandler>) {
+        assert!(
+            self.read_handler.set(read_handler).is_ok(),
+            "the read handler is attached only once"
+        );
     }
 
     /// Returns the read handler; `None` once the services have been dropped.
-    pub(crate) fn rooms(&self) -> Option<Arc<dyn Reads>> {
-        self.rooms.get().and_then(Weak::upgrade)
+    pub(crate) fn read_handler(&self) -> Option<Arc<dyn ReadHandler>> {
+        self.read_handler.get().and_then(Weak::upgrade)
     }
 
     /// Tracks leaders and lost quorums, and renews the catalog lease. Never returns.
@@ -203,9 +206,9 @@ impl Node {
     /// Resolves when shutdown has started and all connections have cleaned up.
     pub(crate) async fn drained(&self) {
         self.stopped().await;
-        let mut open = self.open.subscribe();
+        let mut open = self.guards.subscribe();
         let ended = open.wait_for(|open| *open == 0);
-        if tokio::time::timeout(IN_ORDER, ended).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_GRACE, ended).await.is_err() {
             tracing::debug!("timed out waiting for connections to clean up");
         }
     }
@@ -218,9 +221,9 @@ impl Node {
 
     /// Returns a guard that delays shutdown until its holder has cleaned up.
     #[must_use]
-    pub fn open(self: &Arc<Self>) -> Open {
-        self.open.send_modify(|open| *open += 1);
-        Open(Arc::clone(self))
+    pub fn shutdown_guard(self: &Arc<Self>) -> ShutdownGuard {
+        self.guards.send_modify(|open| *open += 1);
+        ShutdownGuard(Arc::clone(self))
     }
 
     /// Whether shutdown has started.
@@ -239,10 +242,10 @@ impl Node {
     ///
     /// # Errors
     /// Throttled: `broker.produce.in_flight_bytes_max` is reached.
-    pub fn take_write(&self, bytes: usize) -> Result<Share, Error> {
+    pub fn reserve_write(&self, bytes: usize) -> Result<Share, Error> {
         let options = &self.options.produce;
         let (name, limit) = ("broker.produce.in_flight_bytes_max", options.in_flight_bytes_max);
-        let share = self.writes.take(bytes);
+        let share = self.writes.try_reserve(bytes);
         share.ok_or_else(|| Error::throttled(name, limit, options.retry_after_ms))
     }
 
@@ -273,9 +276,9 @@ impl Node {
 
     /// Returns the data shards that this node leads.
     #[must_use]
-    pub fn led(&self) -> Vec<Shard> {
+    pub fn led_shards(&self) -> Vec<Shard> {
         let shards = self.raft.shards().into_iter();
-        shards.filter(|shard| shard.id() != ShardId::CATALOG && leads(shard)).collect()
+        shards.filter(|shard| shard.id() != ShardId::CATALOG && is_ready_leader(shard)).collect()
     }
 
     /// Registers the fetch and routing metrics. `broker` is the registry with the broker's prefix.
@@ -288,23 +291,26 @@ impl Node {
     /// Registers the Raft and client memory metrics.
     pub fn register_shared(&self, registry: &mut Registry) {
         self.raft_metrics.register(registry);
-        registry.register_collector(Box::new(self.memory.figures()));
+        registry.register_collector(Box::new(self.memory.metrics()));
     }
 }
 
 /// Whether a replica is its shard's leader, has applied its whole log, and has not failed.
 #[must_use]
-pub fn leads(shard: &Shard) -> bool {
+pub fn is_ready_leader(shard: &Shard) -> bool {
     shard.role().ready && !shard.has_failed()
 }
 
 /// Returns the result of a row read, or `None` on error. Corruption takes the replica out of
 /// service.
-pub async fn sound<T>(shard: &Shard, found: Result<T, kontiki_storage::Error>) -> Option<T> {
+pub async fn check_corruption<T>(
+    shard: &Shard,
+    found: Result<T, kontiki_storage::Error>,
+) -> Option<T> {
     match found {
         Ok(found) => Some(found),
         Err(error) if error.is_corrupt() => {
-            shard.condemn_for(&error).await;
+            shard.quarantine_for(&error).await;
             None
         }
         Err(error) => {

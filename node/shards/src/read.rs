@@ -16,26 +16,26 @@ use crate::route::{ProposeOptions, Retries, Routing};
 use crate::wire::{Request, Response};
 
 /// Serves reads of the shards that this node leads, by dispatching them to the services.
-pub trait Reads: Send + Sync {
+pub trait ReadHandler: Send + Sync {
     /// Serves a read, provided that `replica` is the leader.
     fn serve(
         self: Arc<Self>,
         replica: Shard,
         request: Request,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<Answer, Error>>;
+    ) -> BoxFuture<'static, Result<ReadOutput, Error>>;
 }
 
 /// The response to a read, with its payloads.
 #[derive(Debug)]
-pub struct Answer {
+pub struct ReadOutput {
     /// The response message.
     pub response: Response,
     /// Record batches that the response refers to.
     pub payloads: Vec<Bytes>,
 }
 
-impl From<Response> for Answer {
+impl From<Response> for ReadOutput {
     fn from(response: Response) -> Self {
         Self { response, payloads: Vec::new() }
     }
@@ -73,43 +73,44 @@ impl Node {
         if self.is_stopping() && !matches!(request, Request::Consumer(_)) {
             return Err(Error::stopping());
         }
-        let rooms = self.rooms();
-        let serve_here = |replica: Shard, request: Request| match &rooms {
-            Some(rooms) => Arc::clone(rooms).serve(replica, request, deadline),
+        let handler = self.read_handler();
+        let serve_here = |replica: Shard, request: Request| match &handler {
+            Some(handler) => Arc::clone(handler).serve(replica, request, deadline),
             None => ready(Err(Error::stopping())).boxed(),
         };
         // A receive must not be retried: messages leased by a lost attempt are blocked for others.
-        let retries = if request.is_once() { Retries::Unsafe } else { Retries::Safe };
+        let retries = if request.is_at_most_once() { Retries::Unsafe } else { Retries::Safe };
         // A long poll also waits for a missing quorum, but no longer than its own wait time.
         let wait = Duration::from_millis(request.wait_ms().into());
-        let patience = deadline.min(Instant::now() + wait);
+        let quorum_deadline = deadline.min(Instant::now() + wait);
         let options = ProposeOptions {
             routing,
-            patience,
-            ..ProposeOptions::applied_by(deadline).of(retries)
+            quorum_deadline,
+            ..ProposeOptions::applied_by(deadline).with_retries(retries)
         };
         let read = Box::pin(self.router.read(shard, request, options, serve_here));
-        let late = |_| match retries {
+        let timed_out = |_| match retries {
             Retries::Safe => self.router.no_leader(shard),
-            Retries::Unsafe => self.router.unknown(shard),
+            Retries::Unsafe => self.router.outcome_unknown(shard),
         };
-        let (answer, here) = tokio::time::timeout_at(deadline, read).await.map_err(late)??;
-        let Answer { response, payloads } = answer;
-        Ok((response, if here { Ok(payloads) } else { self.hold(payloads) }))
+        let (output, here) = tokio::time::timeout_at(deadline, read).await.map_err(timed_out)??;
+        let ReadOutput { response, payloads } = output;
+        Ok((response, if here { Ok(payloads) } else { self.charge_payloads(payloads) }))
     }
 
     /// Charges the payloads from another node to this node's read budget.
-    fn hold(&self, payloads: Vec<Bytes>) -> Result<Vec<Bytes>, Error> {
+    fn charge_payloads(&self, payloads: Vec<Bytes>) -> Result<Vec<Bytes>, Error> {
         if payloads.is_empty() {
             return Ok(payloads);
         }
-        let share = self.reads.take(payloads.iter().map(|payload| payload.len() as u64).sum())?;
-        Ok(payloads.into_iter().map(|payload| share.hold(payload)).collect())
+        let share =
+            self.reads.reserve(payloads.iter().map(|payload| payload.len() as u64).sum())?;
+        Ok(payloads.into_iter().map(|payload| share.attach(payload)).collect())
     }
 
     /// Returns the error for a response whose type does not match the request.
     #[must_use]
-    pub fn misunderstood(shard: ShardId) -> Error {
+    pub fn unexpected_response(shard: ShardId) -> Error {
         Error::internal(format!("unexpected response type from shard {shard}"))
     }
 }

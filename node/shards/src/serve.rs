@@ -10,7 +10,7 @@ use kontiki_proto::node::{
     BarrierRequest, BarrierResponse, Failure, ProposeRequest, ProposeResponse, ReadRequest,
     ReadResponse, propose_request,
 };
-use kontiki_state::queue::{self, Brings};
+use kontiki_state::queue::{self, ConsumerWakeup};
 use kontiki_state::shard;
 use kontiki_storage::id::{NodeId, PartitionId, ShardId};
 use tokio::sync::mpsc;
@@ -19,37 +19,37 @@ use tonic::{Status, Streaming};
 
 use crate::error::{Code, Error, Kind};
 use crate::node::Node;
-use crate::read::Answer;
+use crate::read::ReadOutput;
 use crate::wire::Request;
 
 impl Node {
     /// Submits a forwarded proposal to the local replica, or rejects it. It is never forwarded
     /// again: two nodes that each name the other as leader would loop forever.
-    pub fn take_proposal(&self, request: ProposeRequest) -> BoxFuture<'static, ProposeResponse> {
+    pub fn serve_proposal(&self, request: ProposeRequest) -> BoxFuture<'static, ProposeResponse> {
         submit(self, request)
     }
 
     /// Handles a stream of forwarded proposals, submitting them in order.
-    pub async fn take_proposals(
+    pub async fn serve_proposals(
         self: Arc<Self>,
         mut requests: Streaming<ProposeRequest>,
-        answers: mpsc::Sender<Result<ProposeResponse, Status>>,
+        responses: mpsc::Sender<Result<ProposeResponse, Status>>,
     ) {
         let limit = self.options.route.forward_requests_max;
-        let mut under_way: FuturesUnordered<BoxFuture<'static, ProposeResponse>> =
+        let mut in_flight: FuturesUnordered<BoxFuture<'static, ProposeResponse>> =
             FuturesUnordered::new();
         let mut open = true;
-        while open || !under_way.is_empty() {
+        while open || !in_flight.is_empty() {
             tokio::select! {
                 biased;
-                Some(answer) = under_way.next(), if !under_way.is_empty() => {
-                    if answers.send(Ok(answer)).await.is_err() {
+                Some(response) = in_flight.next(), if !in_flight.is_empty() => {
+                    if responses.send(Ok(response)).await.is_err() {
                         return;
                     }
                 }
-                request = requests.message(), if open && under_way.len() < limit => match request {
+                request = requests.message(), if open && in_flight.len() < limit => match request {
                     // Submitting before the next read from the stream preserves the order.
-                    Ok(Some(request)) => under_way.push(submit(&self, request)),
+                    Ok(Some(request)) => in_flight.push(submit(&self, request)),
                     Ok(None) => open = false,
                     Err(_) => return,
                 },
@@ -61,8 +61,8 @@ impl Node {
     pub async fn serve_read(&self, request: ReadRequest) -> ReadResponse {
         let ReadRequest { shard, request, timeout_ms } = request;
         let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
-        match self.answer_read(ShardId(shard), &request, deadline).await {
-            Ok(Answer { response, payloads }) => {
+        match self.dispatch_read(ShardId(shard), &request, deadline).await {
+            Ok(ReadOutput { response, payloads }) => {
                 ReadResponse { failure: None, response: response.encode(), payloads }
             }
             Err(error) => {
@@ -71,16 +71,16 @@ impl Node {
         }
     }
 
-    async fn answer_read(
+    async fn dispatch_read(
         &self,
         shard: ShardId,
         request: &[u8],
         deadline: Instant,
-    ) -> Result<Answer, Error> {
+    ) -> Result<ReadOutput, Error> {
         let replica = self.raft.shard(shard);
         let replica = replica.ok_or_else(|| Error::not_leader(&format!("shard {shard}"), None))?;
-        let rooms = self.rooms().ok_or_else(Error::stopping)?;
-        rooms.serve(replica, Request::decode(request)?, deadline).await
+        let handler = self.read_handler().ok_or_else(Error::stopping)?;
+        handler.serve(replica, Request::decode(request)?, deadline).await
     }
 
     /// Confirms that the local replica leads the shard, and returns its applied index.
@@ -103,7 +103,7 @@ impl Node {
         }
         let within = Duration::from_millis(timeout_ms.into());
         let index = tokio::time::timeout(within, replica.read_barrier()).await;
-        let index = index.map_err(|_| Error::not_done_in_time(&format!("shard {shard}")))?;
+        let index = index.map_err(|_| Error::leader_timeout(&format!("shard {shard}")))?;
         let index = index.map_err(|error| Error::read(shard, &error))?.0;
         let role = replica.role();
         if shard == ShardId::CATALOG && role.ready {
@@ -113,7 +113,7 @@ impl Node {
         }
         if wait_for_leases {
             let nodes: Vec<NodeId> =
-                self.catalog.look(|catalog| catalog.nodes().map(|node| node.spec.node).collect());
+                self.catalog.read(|catalog| catalog.nodes().map(|node| node.spec.node).collect());
             self.leases.wait_for_holders(&nodes, index).await;
         }
         Ok(index)
@@ -123,29 +123,31 @@ impl Node {
 fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeResponse> {
     let shard = ShardId(request.shard);
     let correlation_id = request.correlation_id;
-    let refused = |error: &Error| ProposeResponse {
+    let rejected = |error: &Error| ProposeResponse {
         correlation_id,
         failure: Some(Failure::from(error)),
         reply: Bytes::new(),
     };
     let Some(replica) = node.raft.shard(shard) else {
-        let response = refused(&Error::not_leader(&format!("shard {shard}"), None));
+        let response = rejected(&Error::not_leader(&format!("shard {shard}"), None));
         return Box::pin(std::future::ready(response));
     };
-    if let Some(missing) = node.router.missing(shard) {
-        return Box::pin(std::future::ready(refused(&Error::no_quorum(&missing))));
+    if let Some(shortfall) = node.router.shortfall(shard) {
+        return Box::pin(std::future::ready(rejected(&Error::no_quorum(&shortfall))));
     }
     if matches!(request.brings, Some(propose_request::Brings::Messages(_))) {
-        let is_purged = |source| node.catalog.look(|catalog| catalog.is_purged(source));
+        let is_purged = |source| node.catalog.read(|catalog| catalog.is_purged(source));
         if let Err(error) = check_source(&request.command, is_purged) {
-            return Box::pin(std::future::ready(refused(&error)));
+            return Box::pin(std::future::ready(rejected(&error)));
         }
     }
     let pending = replica.submit(request.command, request.payloads);
     if let Some(brings) = request.brings {
         let brings = match brings {
-            propose_request::Brings::Messages(queue) => Brings::Messages(PartitionId(queue)),
-            propose_request::Brings::Turns(queue) => Brings::Turns(PartitionId(queue)),
+            propose_request::Brings::Messages(queue) => {
+                ConsumerWakeup::Messages(PartitionId(queue))
+            }
+            propose_request::Brings::Turns(queue) => ConsumerWakeup::Unblocked(PartitionId(queue)),
         };
         node.queues.submitted(&replica, brings);
     }
@@ -196,10 +198,10 @@ mod tests {
     use crate::batch::{self, Record};
 
     #[test]
-    fn only_a_move_from_a_purged_queue_is_refused() {
+    fn only_a_transfer_from_a_purged_queue_is_rejected() {
         let records = [Record { key: None, value: None, headers: Vec::new(), timestamp_ms: 1 }];
-        let (header, _) = batch::moved(records.iter()).unwrap();
-        let refusal = |source: Option<u64>| {
+        let (header, _) = batch::build_for_transfer(records.iter()).unwrap();
+        let rejection = |source: Option<u64>| {
             let origin = source.map(PartitionId).map(|queue| Origin {
                 queue,
                 first_sequence: 0,
@@ -211,6 +213,6 @@ mod tests {
             let command = shard::Command::from(queue::Command::Enqueue(enqueue)).encode();
             check_source(&command, |id| id == PartitionId(3)).err().map(|error| error.kind)
         };
-        assert_eq!([None, Some(2), Some(3)].map(refusal), [None, None, Some(Kind::Conflict)]);
+        assert_eq!([None, Some(2), Some(3)].map(rejection), [None, None, Some(Kind::Conflict)]);
     }
 }

@@ -20,14 +20,14 @@ impl Node {
     #[must_use]
     pub fn timestamp_ms(&self) -> i64 {
         let skew_ms = self.raft.clock_skew_ms();
-        let follows = skew_ms > 0 && self.is_at(FeatureLevel::WALL_TIME);
+        let follows = skew_ms > 0 && self.supports(FeatureLevel::WALL_TIME);
         self.time_ms().saturating_add(if follows { skew_ms } else { 0 })
     }
 
     /// The command for an append, with the wall time if the shard's own time differs from it.
     #[must_use]
     pub fn append_command(&self, append: Append) -> Command {
-        if self.raft.clock_skew_ms() != 0 && self.is_at(FeatureLevel::WALL_TIME) {
+        if self.raft.clock_skew_ms() != 0 && self.supports(FeatureLevel::WALL_TIME) {
             Command::AppendAt { append, wall_ms: self.wall_ms() }
         } else {
             Command::Append(append)

@@ -13,7 +13,8 @@ use kontiki_storage::id::NodeId;
 use minicbor::{Decode, Encode};
 
 pub use self::select::{
-    Attach, Attached, Holding, Positions, Select, SelectPart, Selected, SelectedPart,
+    Attach, AttachAction, AttachResponse, Positions, Select, SelectPart, SelectedPart,
+    SelectedRecords,
 };
 use crate::error::{Code, Error, Kind};
 
@@ -61,7 +62,7 @@ pub enum Request {
     Group {
         /// The encoded request.
         #[cbor(n(0), with = "minicbor::bytes")]
-        asked: Vec<u8>,
+        request: Vec<u8>,
         /// Whether the request is not idempotent.
         #[n(1)]
         once: bool,
@@ -107,7 +108,7 @@ impl Request {
     }
 
     /// Whether the request is not idempotent, and must be served at most once.
-    pub(crate) fn is_once(&self) -> bool {
+    pub(crate) fn is_at_most_once(&self) -> bool {
         matches!(self, Self::Receive(_) | Self::Group { once: true, .. })
     }
 }
@@ -135,10 +136,10 @@ pub struct Receive {
     pub attempt: Option<u64>,
     /// Whether to receive without registering the caller as a consumer of the queue.
     #[n(7)]
-    pub passing: Option<bool>,
+    pub anonymous: Option<bool>,
     /// Whether to take only a fair share of the messages while other consumers wait.
     #[n(8)]
-    pub evenly: Option<bool>,
+    pub fair_share: Option<bool>,
     /// Whether to fail at `in_flight_max`, instead of returning no messages.
     #[n(9)]
     pub refuse_at_limit: Option<bool>,
@@ -156,18 +157,18 @@ pub struct Consumer {
     #[n(1)]
     pub consumer: String,
     #[n(2)]
-    pub says: Says,
+    pub event: ConsumerEvent,
 }
 
 /// An event of a queue's consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub enum Says {
+pub enum ConsumerEvent {
     /// The consumer is alive, although it is not receiving.
     #[n(0)]
-    There,
+    Alive,
     /// The consumer has disconnected.
     #[n(1)]
-    Gone,
+    Disconnected,
     /// A client has declared the queue.
     #[n(2)]
     Declared,
@@ -192,7 +193,7 @@ pub struct Peek {
 
 /// One message in a response. Its record is in one of the response's payloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct Delivered {
+pub struct DeliveredMessage {
     #[n(0)]
     pub offset: u64,
     #[n(1)]
@@ -208,7 +209,7 @@ pub struct Delivered {
     pub append_time_ms: i64,
     /// The message's state as a number; 0 if it is leased to the caller.
     #[n(6)]
-    pub standing: u8,
+    pub state: u8,
     /// The index of the payload (a record batch) that holds the record.
     #[n(7)]
     pub payload: u32,
@@ -266,7 +267,7 @@ pub enum QueuePart {
     #[n(0)]
     Done(#[n(0)] QueueCounts),
     #[n(1)]
-    Failed(#[n(0)] Failed),
+    Failed(#[n(0)] PartFailure),
 }
 
 /// A request to fetch records from partitions of one shard.
@@ -302,12 +303,12 @@ pub struct OffsetQuery {
     #[n(0)]
     pub partition: u64,
     #[n(1)]
-    pub at: At,
+    pub at: OffsetSpec,
 }
 
 /// The offset to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub enum At {
+pub enum OffsetSpec {
     #[n(0)]
     Earliest,
     #[n(1)]
@@ -337,11 +338,11 @@ pub enum Response {
     #[n(2)]
     Sizes(#[n(0)] Vec<SizePart>),
     #[n(3)]
-    Received(#[n(0)] Vec<Delivered>),
+    Received(#[n(0)] Vec<DeliveredMessage>),
     #[n(4)]
     Peeked {
         #[n(0)]
-        messages: Vec<Delivered>,
+        messages: Vec<DeliveredMessage>,
         /// The offset to continue from; `None` at the end.
         #[n(1)]
         next: Option<u64>,
@@ -355,9 +356,9 @@ pub enum Response {
     #[n(9)]
     Positions(#[n(0)] Vec<Option<u64>>),
     #[n(10)]
-    Attached(#[n(0)] Attached),
+    Attached(#[n(0)] AttachResponse),
     #[n(6)]
-    Noted,
+    Recorded,
     /// The redrives with their ids, oldest first.
     #[n(11)]
     Redrives(#[n(0)] Vec<(u64, RedriveTask)>),
@@ -371,7 +372,7 @@ pub enum FetchedPart {
     #[n(0)]
     Done(#[n(0)] Fetched),
     #[n(1)]
-    Failed(#[n(0)] Failed),
+    Failed(#[n(0)] PartFailure),
 }
 
 /// The fetch result of one partition.
@@ -396,7 +397,7 @@ pub enum FoundPart {
     #[n(0)]
     Done(#[n(0)] Found),
     #[n(1)]
-    Failed(#[n(0)] Failed),
+    Failed(#[n(0)] PartFailure),
 }
 
 /// The result of an offset lookup.
@@ -416,7 +417,7 @@ pub enum SizePart {
     #[n(0)]
     Done(#[n(0)] Size),
     #[n(1)]
-    Failed(#[n(0)] Failed),
+    Failed(#[n(0)] PartFailure),
 }
 
 /// The start offset, end offset and size of a partition's log.
@@ -432,7 +433,7 @@ pub struct Size {
 
 /// An error that concerns one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Failed {
+pub struct PartFailure {
     #[n(0)]
     kind: u32,
     #[n(1)]
@@ -445,7 +446,7 @@ pub struct Failed {
     retry_after_ms: u32,
 }
 
-impl From<Error> for Failed {
+impl From<Error> for PartFailure {
     fn from(error: Error) -> Self {
         Self {
             kind: error.kind.number(),
@@ -457,8 +458,8 @@ impl From<Error> for Failed {
     }
 }
 
-impl From<Failed> for Error {
-    fn from(failed: Failed) -> Self {
+impl From<PartFailure> for Error {
+    fn from(failed: PartFailure) -> Self {
         let error = Self::new(Kind::from_number(failed.kind), Code(failed.code), failed.detail);
         Self { leader: failed.leader.map(NodeId), retry_after_ms: failed.retry_after_ms, ..error }
     }

@@ -12,7 +12,7 @@ fn requests() -> [(Request, &'static str); 3] {
         FetchPart { partition: u64::MAX, offset: 300, max_bytes: 70_000 },
     ];
     let fetch = Fetch { partitions: parts, min_bytes: 4, max_bytes: 5, wait_ms: 6 };
-    let queries = [At::Earliest, At::Latest, At::Timestamp(-1)];
+    let queries = [OffsetSpec::Earliest, OffsetSpec::Latest, OffsetSpec::Timestamp(-1)];
     let queries = queries.into_iter().map(|at| OffsetQuery { partition: 7, at }).collect();
     [
         (Request::Fetch(fetch), "01820081848283010203831bffffffffffffffff19012c1a00011170040506"),
@@ -46,7 +46,7 @@ fn responses() -> [(Response, &'static str); 3] {
 }
 
 #[test]
-fn requests_are_what_they_were_in_every_release() {
+fn request_encodings_are_frozen() {
     let encoded = requests().map(|(request, frozen)| {
         let bytes = request.encode();
         assert_eq!(Request::decode(&bytes), Ok(request));
@@ -57,7 +57,7 @@ fn requests_are_what_they_were_in_every_release() {
 }
 
 #[test]
-fn answers_are_what_they_were_in_every_release() {
+fn response_encodings_are_frozen() {
     let encoded = responses().map(|(response, frozen)| {
         let bytes = response.encode();
         assert_eq!(Response::decode(&bytes), Ok(response));
@@ -68,7 +68,7 @@ fn answers_are_what_they_were_in_every_release() {
 }
 
 #[test]
-fn redrives_are_what_they_were_in_every_release() {
+fn redrive_encodings_are_frozen() {
     let request = Request::Redrives(7);
     assert_eq!(hex(&request.encode()), "01820b8107");
     assert_eq!(Request::decode(&request.encode()), Ok(request));
@@ -89,18 +89,22 @@ fn receives_of_earlier_releases_name_no_consumer() {
     let bytes = Request::Receive(named.clone()).encode();
     assert_eq!(hex(&bytes), "018203818607 0a0005616120".replace(' ', ""));
     assert_eq!(Request::decode(&bytes), Ok(Request::Receive(named)));
-    let says = Consumer { queue: 7, consumer: "a".to_owned(), says: Says::Gone };
-    assert_eq!(hex(&Request::Consumer(says).encode()), "01820681830761618201 80".replace(' ', ""));
+    let consumer =
+        Consumer { queue: 7, consumer: "a".to_owned(), event: ConsumerEvent::Disconnected };
+    assert_eq!(
+        hex(&Request::Consumer(consumer).encode()),
+        "01820681830761618201 80".replace(' ', "")
+    );
 }
 
 #[test]
-fn a_failure_comes_through_whole() {
+fn a_partition_error_round_trips() {
     let error = Error { retry_after_ms: 5, ..Error::not_leader("it", Some(NodeId(3))) };
-    assert_eq!(Error::from(Failed::from(error.clone())), error);
+    assert_eq!(Error::from(PartFailure::from(error.clone())), error);
 }
 
 #[test]
-fn what_is_cut_off_or_too_long_is_refused() {
+fn truncated_or_overlong_requests_are_rejected() {
     let (request, _) = requests().into_iter().next().expect("three");
     let bytes = request.encode();
     for length in 0..bytes.len() {
@@ -118,13 +122,14 @@ fn selections() -> (Vec<Request>, Vec<Response>) {
     let all = Select { partitions, filter: None, max_bytes: 4, wait_ms: 5 };
     let some = Select { filter: Some(filter), ..all.clone() };
     let attach =
-        |holding| Request::Attach(Attach { subscription: 7, session: [9; 16], node: 2, holding });
+        |action| Request::Attach(Attach { subscription: 7, session: [9; 16], node: 2, action });
     let positions = Positions { subscription: 7, partitions: vec![1, 2] };
     let mut requests =
         vec![Request::Select(all), Request::Select(some), Request::Positions(positions)];
-    let wishes = [Holding::Begin, Holding::TakeOver, Holding::Renew, Holding::End];
-    requests.extend(wishes.map(attach));
-    let done = Selected {
+    let actions =
+        [AttachAction::Begin, AttachAction::TakeOver, AttachAction::Renew, AttachAction::End];
+    requests.extend(actions.map(attach));
+    let done = SelectedRecords {
         partition: 1,
         next_offset: 2,
         end_offset: 3,
@@ -139,15 +144,15 @@ fn selections() -> (Vec<Request>, Vec<Response>) {
     let responses = vec![
         Response::Selected(vec![SelectedPart::Done(done), failed]),
         Response::Positions(vec![None, Some(300)]),
-        Response::Attached(Attached { other: None, generation: None }),
-        Response::Attached(Attached { other: Some(3), generation: None }),
-        Response::Attached(Attached { other: None, generation: Some(300) }),
+        Response::Attached(AttachResponse { other: None, generation: None }),
+        Response::Attached(AttachResponse { other: Some(3), generation: None }),
+        Response::Attached(AttachResponse { other: None, generation: Some(300) }),
     ];
     (requests, responses)
 }
 
 #[test]
-fn selections_are_what_they_were_in_every_release() {
+fn subscription_encodings_are_frozen() {
     let (requests, responses) = selections();
     let mut encoded = Vec::new();
     for request in requests {

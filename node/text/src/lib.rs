@@ -13,24 +13,24 @@ use std::str::FromStr;
 use encoding_rs::{Encoding, UTF_8};
 
 pub use self::escape::{escape, escape_json, escape_multiline};
-pub use self::lines::{Line, LineReader, Problem};
+pub use self::lines::{Line, LineError, LineReader};
 
 /// The encoding of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Written {
+pub enum InputEncoding {
     /// Text in this encoding, unless a byte-order mark indicates another.
     Text(&'static Encoding),
     /// Raw bytes, neither decoded nor validated. Lines end with a line feed.
     Bytes,
 }
 
-impl Default for Written {
+impl Default for InputEncoding {
     fn default() -> Self {
         Self::Text(UTF_8)
     }
 }
 
-impl FromStr for Written {
+impl FromStr for InputEncoding {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
@@ -52,8 +52,8 @@ impl FromStr for Written {
 /// Fails if the input is in neither encoding. The message suggests a fix and, for UTF-8, names the
 /// first invalid line.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
-    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
-    let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
+    let (encoding, bom_len) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[bom_len..]);
     text.ok_or_else(|| {
         let valid = std::str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len);
         let line = bytes[..valid].iter().filter(|byte| **byte == b'\n').count() + 1;
@@ -71,7 +71,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
 
 /// Returns the name of the encoding indicated by a leading byte-order mark, if any.
 #[must_use]
-pub fn marked(bytes: &[u8]) -> Option<&'static str> {
+pub fn bom_encoding(bytes: &[u8]) -> Option<&'static str> {
     Encoding::for_bom(bytes).map(|(encoding, _)| encoding.name())
 }
 
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_document_is_the_same_however_it_was_saved() {
+    fn documents_decode_identically_in_all_supported_encodings() {
         let text = "a = \"Grüße\"\n";
         let utf16: Vec<u8> = "\u{feff}"
             .encode_utf16()
@@ -93,18 +93,22 @@ mod tests {
         let latin =
             decode(b"a = 1\nb = \"Gr\xfc\xdfe\"\n").expect_err("Latin-1 input is not valid UTF-8");
         assert_eq!(latin, "line 2 is not UTF-8: save it as UTF-8");
-        let cut = decode(&utf16[..utf16.len() - 1]).expect_err("the last character is truncated");
-        assert!(cut.starts_with("input has a UTF-16LE byte-order mark but is not valid"), "{cut}");
+        let truncated =
+            decode(&utf16[..utf16.len() - 1]).expect_err("the last character is truncated");
+        assert!(
+            truncated.starts_with("input has a UTF-16LE byte-order mark but is not valid"),
+            "{truncated}"
+        );
     }
 
     #[test]
-    fn encodings_have_the_names_that_people_use() {
+    fn common_encoding_names_are_accepted() {
         let name = |text: &str| match text.parse() {
-            Ok(Written::Text(encoding)) => encoding.name(),
-            Ok(Written::Bytes) => "bytes",
+            Ok(InputEncoding::Text(encoding)) => encoding.name(),
+            Ok(InputEncoding::Bytes) => "bytes",
             Err(_) => "unknown",
         };
-        for (given, known) in [
+        for (label, known) in [
             ("utf-8", "UTF-8"),
             ("UTF8", "UTF-8"),
             ("bytes", "bytes"),
@@ -115,7 +119,7 @@ mod tests {
             ("cp850", "unknown"),
             ("", "unknown"),
         ] {
-            assert_eq!(name(given), known, "{given}");
+            assert_eq!(name(label), known, "{label}");
         }
     }
 }

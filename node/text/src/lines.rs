@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
-use super::Written;
+use super::InputEncoding;
 
 /// Size of one read from the input, in bytes.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -13,14 +13,14 @@ const CHUNK_BYTES: usize = 64 << 10;
 const LINE_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of blank lines buffered until a non-blank line follows. Beyond this, the buffered
 /// lines are yielded.
-const BLANK_MAX: usize = 1_024;
+const BLANK_LINES_MAX: usize = 1_024;
 
 /// A line of input, without its line ending.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     /// Line number, starting at 1.
     pub number: u64,
-    /// Content of the line: UTF-8, except with [`Written::Bytes`].
+    /// Content of the line: UTF-8, except with [`InputEncoding::Bytes`].
     pub bytes: Vec<u8>,
 }
 
@@ -34,7 +34,7 @@ impl Line {
 
 /// An error from reading or decoding a line.
 #[derive(Debug, thiserror::Error)]
-pub enum Problem {
+pub enum LineError {
     /// Reading the input failed.
     #[error("failed to read standard input: {0}")]
     Io(#[from] io::Error),
@@ -65,10 +65,10 @@ pub enum Problem {
 /// contains no LF. Trailing blank lines are dropped, unless all lines are blank.
 pub struct LineReader<R> {
     source: R,
-    reading: Reading,
+    state: DecodeState,
     /// Callback for the first line that is not valid text. If set, such lines are yielded unchanged
     /// instead of failing.
-    passes: Option<fn(&Problem)>,
+    on_invalid: Option<fn(&LineError)>,
     chunk: Box<[u8]>,
     /// Buffer of decoded input.
     text: Vec<u8>,
@@ -82,7 +82,7 @@ pub struct LineReader<R> {
     number: u64,
     source_ended: bool,
     malformed: bool,
-    told: bool,
+    invalid_reported: bool,
     /// Lines ready to be yielded.
     ready: VecDeque<Line>,
     blank: Vec<Line>,
@@ -90,27 +90,27 @@ pub struct LineReader<R> {
 }
 
 /// The decoding state of the reader.
-enum Reading {
+enum DecodeState {
     /// Initial state: text in this encoding, unless the input starts with a byte-order mark.
-    Begins(&'static Encoding),
+    Detecting(&'static Encoding),
     /// UTF-8, validated line by line.
     Utf8,
     /// Another encoding, converted to UTF-8.
-    Decodes(Decoder),
+    Transcoding(Decoder),
     /// Raw bytes without decoding.
     Bytes,
 }
 
 impl<R: Read> LineReader<R> {
     /// Creates a reader. No input is read until the first line is requested.
-    pub fn new(source: R, written: Written) -> Self {
+    pub fn new(source: R, input_encoding: InputEncoding) -> Self {
         Self {
             source,
-            reading: match written {
-                Written::Text(encoding) => Reading::Begins(encoding),
-                Written::Bytes => Reading::Bytes,
+            state: match input_encoding {
+                InputEncoding::Text(encoding) => DecodeState::Detecting(encoding),
+                InputEncoding::Bytes => DecodeState::Bytes,
             },
-            passes: None,
+            on_invalid: None,
             chunk: vec![0; CHUNK_BYTES].into(),
             text: Vec::new(),
             begin: 0,
@@ -119,7 +119,7 @@ impl<R: Read> LineReader<R> {
             number: 0,
             source_ended: false,
             malformed: false,
-            told: false,
+            invalid_reported: false,
             ready: VecDeque::new(),
             blank: Vec::new(),
             any_text: false,
@@ -130,21 +130,21 @@ impl<R: Read> LineReader<R> {
     /// one bad character does not end a long-running stream. The callback is called for the first
     /// invalid line.
     #[must_use]
-    pub fn passing(self, tell: fn(&Problem)) -> Self {
-        Self { passes: Some(tell), ..self }
+    pub fn tolerate_invalid_lines(self, on_invalid: fn(&LineError)) -> Self {
+        Self { on_invalid: Some(on_invalid), ..self }
     }
 
     fn is_text(&self) -> bool {
-        !matches!(self.reading, Reading::Bytes)
+        !matches!(self.state, DecodeState::Bytes)
     }
 
     /// Returns the next line, even if it is blank.
-    fn find(&mut self) -> Result<Option<Line>, Problem> {
+    fn next_line(&mut self) -> Result<Option<Line>, LineError> {
         loop {
             let rest = &self.text[self.searched..];
             if let Some(length) = rest.iter().position(|byte| *byte == self.line_end) {
                 let end = self.searched + length;
-                return self.take(end, end + 1).map(Some);
+                return self.take_line(end, end + 1).map(Some);
             }
             self.searched = self.text.len();
             if !self.source_ended {
@@ -152,15 +152,15 @@ impl<R: Read> LineReader<R> {
                 self.searched -= self.begin;
                 self.begin = 0;
                 if self.text.len() > LINE_BYTES_MAX {
-                    return Err(Problem::TooLong(self.number + 1));
+                    return Err(LineError::TooLong(self.number + 1));
                 }
                 self.read()?;
                 continue;
             }
-            if let Reading::Decodes(decoder) = &self.reading
+            if let DecodeState::Transcoding(decoder) = &self.state
                 && self.malformed
             {
-                return Err(Problem::Malformed(self.number + 1, decoder.encoding().name()));
+                return Err(LineError::Malformed(self.number + 1, decoder.encoding().name()));
             }
             let rest = &self.text[self.begin..];
             if rest.is_empty() {
@@ -172,12 +172,12 @@ impl<R: Read> LineReader<R> {
                 continue;
             }
             let end = self.text.len();
-            return self.take(end, end).map(Some);
+            return self.take_line(end, end).map(Some);
         }
     }
 
     /// Consumes and validates the line that ends at `end`. The following line starts at `next`.
-    fn take(&mut self, mut end: usize, next: usize) -> Result<Line, Problem> {
+    fn take_line(&mut self, mut end: usize, next: usize) -> Result<Line, LineError> {
         self.number += 1;
         if self.is_text() {
             // Strips all trailing carriage returns, because some programs write two.
@@ -187,36 +187,36 @@ impl<R: Read> LineReader<R> {
         }
         let bytes = self.text[self.begin..end].to_vec();
         (self.begin, self.searched) = (next, next);
-        let problem = if self.is_text() && bytes.contains(&0) {
-            Problem::Nul(self.number)
-        } else if matches!(self.reading, Reading::Utf8) && std::str::from_utf8(&bytes).is_err() {
-            Problem::NotUtf8(self.number)
+        let error = if self.is_text() && bytes.contains(&0) {
+            LineError::Nul(self.number)
+        } else if matches!(self.state, DecodeState::Utf8) && std::str::from_utf8(&bytes).is_err() {
+            LineError::NotUtf8(self.number)
         } else {
             return Ok(Line { number: self.number, bytes });
         };
-        match self.passes {
-            Some(tell) if self.any_text => {
-                if !std::mem::replace(&mut self.told, true) {
-                    tell(&problem);
+        match self.on_invalid {
+            Some(on_invalid) if self.any_text => {
+                if !std::mem::replace(&mut self.invalid_reported, true) {
+                    on_invalid(&error);
                 }
                 Ok(Line { number: self.number, bytes })
             }
-            _ => Err(problem),
+            _ => Err(error),
         }
     }
 
     /// Reads one chunk of input, blocking only if none is available.
-    fn read(&mut self) -> Result<(), Problem> {
+    fn read(&mut self) -> Result<(), LineError> {
         let count = loop {
             match self.source.read(&mut self.chunk) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                done => break done?,
+                result => break result?,
             }
         };
         self.source_ended = count == 0;
-        if let Reading::Begins(encoding) = self.reading {
+        if let DecodeState::Detecting(encoding) = self.state {
             self.text.extend_from_slice(&self.chunk[..count]);
-            self.begin_text(encoding);
+            self.detect_encoding(encoding);
             return Ok(());
         }
         let input = std::mem::take(&mut self.chunk);
@@ -226,28 +226,28 @@ impl<R: Read> LineReader<R> {
     }
 
     /// Selects the encoding once enough bytes have arrived to detect a byte-order mark.
-    fn begin_text(&mut self, encoding: &'static Encoding) {
-        let marked = Encoding::for_bom(&self.text);
-        let marks: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
-        let may_be_marked =
-            marked.is_none() && marks.iter().any(|mark| mark.starts_with(&self.text));
-        if may_be_marked && !self.source_ended {
+    fn detect_encoding(&mut self, encoding: &'static Encoding) {
+        let bom = Encoding::for_bom(&self.text);
+        let boms: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
+        let is_bom_prefix =
+            bom.is_none() && boms.iter().any(|bom_len| bom_len.starts_with(&self.text));
+        if is_bom_prefix && !self.source_ended {
             return;
         }
-        let (encoding, mark) = marked.unwrap_or((encoding, 0));
-        let begun = self.text.split_off(mark);
+        let (encoding, bom_len) = bom.unwrap_or((encoding, 0));
+        let initial_bytes = self.text.split_off(bom_len);
         self.text.clear();
         self.searched = 0;
-        self.reading = if encoding == UTF_8 {
-            Reading::Utf8
+        self.state = if encoding == UTF_8 {
+            DecodeState::Utf8
         } else {
-            Reading::Decodes(encoding.new_decoder_without_bom_handling())
+            DecodeState::Transcoding(encoding.new_decoder_without_bom_handling())
         };
-        self.decode(&begun);
+        self.decode(&initial_bytes);
     }
 
     fn decode(&mut self, mut input: &[u8]) {
-        let Reading::Decodes(decoder) = &mut self.reading else {
+        let DecodeState::Transcoding(decoder) = &mut self.state else {
             self.text.extend_from_slice(input);
             return;
         };
@@ -255,10 +255,10 @@ impl<R: Read> LineReader<R> {
             let begin = self.text.len();
             // The extra 16 bytes cover the decoder's minimum output space for one character.
             self.text.resize(begin + 3 * input.len() + 16, 0);
-            let room = &mut self.text[begin..];
-            let (result, read, written) =
-                decoder.decode_to_utf8_without_replacement(input, room, self.source_ended);
-            self.text.truncate(begin + written);
+            let output = &mut self.text[begin..];
+            let (result, read, output_len) =
+                decoder.decode_to_utf8_without_replacement(input, output, self.source_ended);
+            self.text.truncate(begin + output_len);
             input = &input[read..];
             match result {
                 DecoderResult::InputEmpty => return,
@@ -274,15 +274,15 @@ impl<R: Read> LineReader<R> {
 }
 
 impl<R: Read> Iterator for LineReader<R> {
-    type Item = Result<Line, Problem>;
+    type Item = Result<Line, LineError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         while self.ready.is_empty() {
-            match self.find() {
-                Err(problem) => return Some(Err(problem)),
+            match self.next_line() {
+                Err(error) => return Some(Err(error)),
                 Ok(Some(line)) if self.is_text() && line.is_blank() => {
                     self.blank.push(line);
-                    if self.blank.len() > BLANK_MAX {
+                    if self.blank.len() > BLANK_LINES_MAX {
                         self.ready.extend(self.blank.drain(..));
                     }
                 }

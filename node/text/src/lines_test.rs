@@ -4,36 +4,36 @@ use super::*;
 
 /// A reader that returns one byte per call, to check that results do not depend on chunk
 /// boundaries.
-struct Dripping<'a>(&'a [u8]);
+struct OneByteReader<'a>(&'a [u8]);
 
-impl Read for Dripping<'_> {
-    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
-        let few = self.0.len().min(1);
-        room[..few].copy_from_slice(&self.0[..few]);
-        self.0 = &self.0[few..];
-        Ok(few)
+impl Read for OneByteReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.len().min(1);
+        buffer[..count].copy_from_slice(&self.0[..count]);
+        self.0 = &self.0[count..];
+        Ok(count)
     }
 }
 
 /// Returns all lines and the final error message, which is empty if reading succeeded.
 fn read(bytes: &[u8], encoding: &str) -> (Vec<String>, String) {
-    let written = encoding.parse().expect("the encoding name is valid");
-    let collect = |lines: &mut dyn Iterator<Item = Result<Line, Problem>>| {
+    let input_encoding = encoding.parse().expect("the encoding name is valid");
+    let collect = |lines: &mut dyn Iterator<Item = Result<Line, LineError>>| {
         let (mut texts, mut problem) = (Vec::new(), String::new());
         for line in lines {
             match line {
                 Ok(line) => texts.push(String::from_utf8_lossy(&line.bytes).into_owned()),
-                Err(why) => {
-                    problem = why.to_string();
+                Err(error) => {
+                    problem = error.to_string();
                     break;
                 }
             }
         }
         (texts, problem)
     };
-    let whole = collect(&mut LineReader::new(bytes, written));
-    let dripping = collect(&mut LineReader::new(Dripping(bytes), written));
-    assert_eq!(whole, dripping, "{bytes:?}");
+    let whole = collect(&mut LineReader::new(bytes, input_encoding));
+    let bytewise = collect(&mut LineReader::new(OneByteReader(bytes), input_encoding));
+    assert_eq!(whole, bytewise, "{bytes:?}");
     whole
 }
 
@@ -44,7 +44,7 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
 const CLEAN: &str = "alice:Grüße\n\nbob:5 €\n";
 
 #[test]
-fn a_file_is_the_same_however_it_was_saved() {
+fn all_encodings_and_line_endings_yield_the_same_lines() {
     let clean = ["alice:Grüße", "", "bob:5 €"];
     let crlf = CLEAN.replace('\n', "\r\n");
     let forms: [(&str, Vec<u8>, &str); 15] = [
@@ -83,9 +83,9 @@ fn a_file_is_the_same_however_it_was_saved() {
 }
 
 #[test]
-fn what_could_be_two_things_is_refused_with_its_line() {
+fn ambiguous_input_is_rejected_with_its_line_number() {
     let page = b"fine\nGr\xfc\xdfe\nfine\n";
-    for (bytes, encoding, said) in [
+    for (bytes, encoding, expected) in [
         (
             &page[..],
             "utf-8",
@@ -101,34 +101,37 @@ fn what_could_be_two_things_is_refused_with_its_line() {
         (&b"fine\n\x81\n"[..], "shift_jis", "line 2 is not Shift_JIS"),
     ] {
         let (lines, problem) = read(bytes, encoding);
-        assert!(problem.starts_with(said), "{problem}");
+        assert!(problem.starts_with(expected), "{problem}");
         assert!(lines.iter().all(|line| line == "fine" || line == "a"), "{lines:?}");
     }
 }
 
 #[test]
-fn what_goes_on_for_ever_does_not_end_for_a_wrong_letter() {
-    let passing = |bytes: &'static [u8]| {
-        let lines = LineReader::new(Dripping(bytes), Written::default()).passing(|problem| {
-            assert!(problem.to_string().starts_with("line 2 "), "{problem}");
-        });
+fn tolerant_reader_continues_after_an_invalid_line() {
+    let read_tolerantly = |bytes: &'static [u8]| {
+        let lines = LineReader::new(OneByteReader(bytes), InputEncoding::default())
+            .tolerate_invalid_lines(|problem| {
+                assert!(problem.to_string().starts_with("line 2 "), "{problem}");
+            });
         lines.map(|line| line.map(|line| line.bytes).map_err(|why| why.to_string()))
     };
-    let lines: Result<Vec<_>, _> = passing(b"fine\nGr\xfc\xdfe\r\na\0b\nfine\n").collect();
+    let lines: Result<Vec<_>, _> = read_tolerantly(b"fine\nGr\xfc\xdfe\r\na\0b\nfine\n").collect();
     assert_eq!(
         lines.expect("invalid lines are tolerated"),
         [&b"fine"[..], b"Gr\xfc\xdfe", b"a\0b", b"fine"]
     );
     // An invalid first line is still an error: no line was yielded yet, so the user can safely
     // rerun with another encoding.
-    let refused =
-        passing(b"Gr\xfc\xdfe\nfine\n").next().expect("a line").expect_err("the line is invalid");
-    assert!(refused.starts_with("line 1 is not UTF-8"), "{refused}");
+    let error = read_tolerantly(b"Gr\xfc\xdfe\nfine\n")
+        .next()
+        .expect("a line")
+        .expect_err("the line is invalid");
+    assert!(error.starts_with("line 1 is not UTF-8"), "{error}");
 }
 
 #[test]
-fn bytes_are_taken_as_they_are() {
-    let mut lines = LineReader::new(&b"\xef\xbb\xbfa\r\n\xff\0\n\n\n"[..], Written::Bytes);
+fn raw_bytes_are_not_decoded() {
+    let mut lines = LineReader::new(&b"\xef\xbb\xbfa\r\n\xff\0\n\n\n"[..], InputEncoding::Bytes);
     let mut next = || lines.next().map(|line| line.expect("raw bytes are never invalid").bytes);
     assert_eq!(next().as_deref(), Some(&b"\xef\xbb\xbfa\r"[..]));
     assert_eq!(next().as_deref(), Some(&b"\xff\0"[..]));
@@ -136,39 +139,40 @@ fn bytes_are_taken_as_they_are() {
 }
 
 #[test]
-fn an_input_of_blank_lines_only_is_what_it_is() {
+fn blank_lines_are_kept_unless_they_trail_text() {
     assert_eq!(read(b"\n", "utf-8").0, [""]);
     assert_eq!(read(b"", "utf-8").0, [""; 0]);
-    let many = "\n".repeat(3 * BLANK_MAX);
-    assert_eq!(read(format!("a{many}b").as_bytes(), "utf-8").0.len(), 3 * BLANK_MAX + 1);
+    let many = "\n".repeat(3 * BLANK_LINES_MAX);
+    assert_eq!(read(format!("a{many}b").as_bytes(), "utf-8").0.len(), 3 * BLANK_LINES_MAX + 1);
 }
 
 /// A reader that returns one line and panics if it is read again.
-struct Endless(bool);
+struct SingleLineReader(bool);
 
-impl Read for Endless {
-    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+impl Read for SingleLineReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         assert!(
             !std::mem::replace(&mut self.0, true),
             "the reader must yield a line before reading more input"
         );
-        room[..5].copy_from_slice(b"now\r\n");
+        buffer[..5].copy_from_slice(b"now\r\n");
         Ok(5)
     }
 }
 
 #[test]
-fn a_line_waits_for_nothing() {
-    let mut lines = LineReader::new(Endless(false), Written::default());
+fn line_is_yielded_without_waiting_for_more_input() {
+    let mut lines = LineReader::new(SingleLineReader(false), InputEncoding::default());
     let line = lines.next().expect("a line is available").expect("the line is valid text");
     assert_eq!(line, Line { number: 1, bytes: b"now".to_vec() });
 }
 
 #[test]
-fn a_line_that_never_ends_is_refused() {
+fn unbounded_line_is_rejected() {
     let endless = io::repeat(b'x');
-    let problem =
-        LineReader::new(endless, Written::default()).next().expect("the reader yields an error");
+    let problem = LineReader::new(endless, InputEncoding::default())
+        .next()
+        .expect("the reader yields an error");
     assert!(
         problem
             .expect_err("the line is too long")

@@ -5,7 +5,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use crate::header::{BEFORE_LENGTH, CHECKSUM_FROM};
+use crate::header::{BEFORE_LENGTH, CHECKSUM_START};
 use crate::limits::at_most;
 use crate::{
     BatchHeader, Decompressor, Error, HEADER_BYTES, Limits, PREFIX_BYTES, RecordIter, RecordRefs,
@@ -130,7 +130,7 @@ impl Batch {
     #[must_use]
     pub fn at(self, base_offset: i64, leader_epoch: i32) -> Self {
         let prefix = self.prefix_at(base_offset, leader_epoch);
-        let mut bytes = owned(self.bytes);
+        let mut bytes = into_mutable(self.bytes);
         write_front(&mut bytes, &prefix);
         let header = BatchHeader { base_offset, leader_epoch, ..self.header };
         Self { header, bytes: bytes.freeze() }
@@ -142,7 +142,7 @@ impl Batch {
     pub fn with_log_append_time(self, timestamp: i64) -> Self {
         let timestamp_type = TimestampType::LogAppend;
         let header = BatchHeader { timestamp_type, max_timestamp: timestamp, ..self.header };
-        Self::seal(header, owned(self.bytes))
+        Self::seal(header, into_mutable(self.bytes))
     }
 
     /// Sets the header's `max_timestamp`, for clients that do not compute it. Recomputes the
@@ -150,7 +150,7 @@ impl Batch {
     #[must_use]
     pub fn with_max_timestamp(self, max_timestamp: i64) -> Self {
         let header = BatchHeader { max_timestamp, ..self.header };
-        Self::seal(header, owned(self.bytes))
+        Self::seal(header, into_mutable(self.bytes))
     }
 
     /// Returns an iterator that decodes the records lazily. A compressed batch is decompressed up
@@ -203,21 +203,21 @@ impl Batch {
 pub struct Batches {
     bytes: Bytes,
     limits: Limits,
-    cut_allowed: bool,
+    allow_truncated: bool,
 }
 
 impl Batches {
     /// Iterates over all batches in `bytes`. A truncated last batch is an error.
     #[must_use]
     pub fn new(bytes: Bytes, limits: Limits) -> Self {
-        Self { bytes, limits, cut_allowed: false }
+        Self { bytes, limits, allow_truncated: false }
     }
 
     /// Iterates over the complete batches in `bytes`. A truncated last batch, which Kafka allows in
     /// fetch responses, is ignored.
     #[must_use]
     pub fn with_cut_end(bytes: Bytes, limits: Limits) -> Self {
-        Self { bytes, limits, cut_allowed: true }
+        Self { bytes, limits, allow_truncated: true }
     }
 }
 
@@ -233,7 +233,7 @@ impl Iterator for Batches {
             self.bytes.clear();
         }
         match next {
-            Err(Error::Truncated { .. }) if self.cut_allowed => None,
+            Err(Error::Truncated { .. }) if self.allow_truncated => None,
             next => Some(next),
         }
     }
@@ -247,16 +247,16 @@ fn check_limits(header: &BatchHeader, limits: &Limits) -> Result<(), Error> {
 }
 
 fn checksum(batch: &[u8]) -> u32 {
-    crc32c::crc32c(batch.get(CHECKSUM_FROM..).unwrap_or_default())
+    crc32c::crc32c(batch.get(CHECKSUM_START..).unwrap_or_default())
 }
 
-fn owned(bytes: Bytes) -> BytesMut {
+fn into_mutable(bytes: Bytes) -> BytesMut {
     bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]))
 }
 
 fn write_front(buffer: &mut [u8], front: &[u8]) {
-    let place = buffer.get_mut(..front.len()).expect("a batch starts with a header");
-    place.copy_from_slice(front);
+    let target = buffer.get_mut(..front.len()).expect("a batch starts with a header");
+    target.copy_from_slice(front);
 }
 
-const _: () = assert!(BEFORE_LENGTH < PREFIX_BYTES && PREFIX_BYTES < CHECKSUM_FROM);
+const _: () = assert!(BEFORE_LENGTH < PREFIX_BYTES && PREFIX_BYTES < CHECKSUM_START);

@@ -125,9 +125,9 @@ impl BatchBuilder {
         let (body, header_count) = body_bytes(delta, position, key, value, headers.clone());
         at_most("header count", header_count, "headers_max", self.limits.headers_max.into())?;
         let record = body.saturating_add(varint::size(body as i64));
-        self.check_room(record)?;
+        self.check_uncompressed_size(record)?;
 
-        self.make_room(record);
+        self.reserve_record(record);
         let start = self.buffer.len();
         let out = &mut self.buffer;
         varint::write(out, body as i64);
@@ -233,7 +233,7 @@ impl BatchBuilder {
             let expected = "1 or more";
             return Err(Error::Invalid { field: "record_count", value: 0, expected });
         };
-        let (compression, buffer) = self.encoded(compression)?;
+        let (compression, buffer) = self.take_buffer(compression)?;
         let header = BatchHeader {
             base_offset: 0,
             batch_bytes: 0,
@@ -255,30 +255,30 @@ impl BatchBuilder {
 
     /// Returns the codec used and the output buffer: space for the header, followed by the records
     /// in their wire form.
-    fn encoded(&mut self, compression: Compression) -> Result<(Compression, BytesMut), Error> {
+    fn take_buffer(&mut self, compression: Compression) -> Result<(Compression, BytesMut), Error> {
         self.reserve_bytes = self.buffer.len();
         if compression != Compression::None {
             let records = self.buffer.get(HEADER_BYTES..).unwrap_or_default();
             self.compressor.run(compression, records, &mut self.scratch)?;
             if self.scratch.len() < records.len() {
                 let bytes = self.scratch.len().saturating_add(HEADER_BYTES);
-                self.check_batch(bytes)?;
+                self.check_batch_size(bytes)?;
                 let mut buffer = BytesMut::with_capacity(bytes);
                 buffer.put_bytes(0, HEADER_BYTES);
                 buffer.put_slice(&self.scratch);
                 return Ok((compression, buffer));
             }
         }
-        self.check_batch(self.buffer.len())?;
+        self.check_batch_size(self.buffer.len())?;
         Ok((Compression::None, self.buffer.split()))
     }
 
-    fn check_batch(&self, bytes: usize) -> Result<(), Error> {
+    fn check_batch_size(&self, bytes: usize) -> Result<(), Error> {
         let limit = u64::from(self.limits.batch_bytes_max);
         at_most("record batch size in bytes", bytes as u64, "batch_bytes_max", limit)
     }
 
-    fn check_room(&self, record: usize) -> Result<(), Error> {
+    fn check_uncompressed_size(&self, record: usize) -> Result<(), Error> {
         let limit = u64::from(self.limits.decompressed_bytes_max);
         let records = self.bytes().saturating_sub(HEADER_BYTES).saturating_add(record);
         at_most(
@@ -289,10 +289,10 @@ impl BatchBuilder {
         )
     }
 
-    fn make_room(&mut self, record: usize) {
+    fn reserve_record(&mut self, record: usize) {
         if self.buffer.is_empty() {
-            let least = record.saturating_add(HEADER_BYTES);
-            self.buffer.reserve(self.reserve_bytes.max(least));
+            let min_bytes = record.saturating_add(HEADER_BYTES);
+            self.buffer.reserve(self.reserve_bytes.max(min_bytes));
             self.buffer.put_bytes(0, HEADER_BYTES);
         } else {
             self.buffer.reserve(record);

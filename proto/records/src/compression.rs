@@ -146,18 +146,18 @@ impl Decompressor {
         let max = limits.decompressed_bytes_max as usize;
         let out = match compression {
             Compression::None => {
-                bounded(records.len(), max)?;
+                check_decompressed_size(records.len(), max)?;
                 return Ok(records);
             }
             Compression::Gzip => {
                 let mut decoder = flate2::bufread::MultiGzDecoder::new(&records[..]);
-                stream(compression, &mut decoder, records.len(), max)?
+                read_bounded(compression, &mut decoder, records.len(), max)?
             }
             Compression::Snappy => snappy::decompress(&records, max)?,
             Compression::Lz4 => {
                 let mut decoder = lz4_flex::frame::FrameDecoder::new(&records[..]);
-                let out = stream(compression, &mut decoder, records.len(), max)?;
-                ended(decoder.get_ref())?;
+                let out = read_bounded(compression, &mut decoder, records.len(), max)?;
+                check_no_trailing_bytes(decoder.get_ref())?;
                 out
             }
             Compression::Zstd => zstandard::decompress(&mut self.zstd, &records, limits)?,
@@ -167,7 +167,7 @@ impl Decompressor {
 }
 
 /// Reads `decoder` to its end, but at most `max + 1` bytes.
-fn stream(
+fn read_bounded(
     compression: Compression,
     decoder: &mut impl Read,
     compressed: usize,
@@ -176,11 +176,11 @@ fn stream(
     let mut out = Vec::with_capacity(compressed.saturating_mul(4).min(max));
     let mut bounded_decoder = decoder.take((max as u64).saturating_add(1));
     bounded_decoder.read_to_end(&mut out).map_err(|error| compression.error(error))?;
-    bounded(out.len(), max)?;
+    check_decompressed_size(out.len(), max)?;
     Ok(out)
 }
 
-fn bounded(bytes: usize, max: usize) -> Result<(), Error> {
+fn check_decompressed_size(bytes: usize, max: usize) -> Result<(), Error> {
     let (value, limit) = (bytes as u64, max as u64);
     crate::limits::at_most(
         "decompressed size of the records in bytes",
@@ -190,7 +190,7 @@ fn bounded(bytes: usize, max: usize) -> Result<(), Error> {
     )
 }
 
-fn ended(rest: &[u8]) -> Result<(), Error> {
+fn check_no_trailing_bytes(rest: &[u8]) -> Result<(), Error> {
     if rest.is_empty() {
         return Ok(());
     }

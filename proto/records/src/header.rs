@@ -23,7 +23,7 @@ pub const PREFIX_BYTES: usize = 16;
 /// Number of leading bytes that the length field does not count.
 pub(crate) const BEFORE_LENGTH: usize = 12;
 /// Offset of the first byte that the checksum covers.
-pub(crate) const CHECKSUM_FROM: usize = 21;
+pub(crate) const CHECKSUM_START: usize = 21;
 
 const MAGIC: i8 = 2;
 const NO_PRODUCER: i64 = -1;
@@ -137,7 +137,7 @@ impl BatchHeader {
             },
             transactional,
             control,
-            last_offset_delta: dense(last_offset_delta, record_count)?,
+            last_offset_delta: checked_offset_delta(last_offset_delta, record_count)?,
             base_timestamp,
             max_timestamp,
             producer: checked_producer(producer, control, transactional)?,
@@ -212,10 +212,10 @@ impl BatchHeader {
 }
 
 fn batch_bytes(length: i32) -> Result<u32, Error> {
-    let least = HEADER_BYTES.saturating_sub(BEFORE_LENGTH);
+    let min = HEADER_BYTES.saturating_sub(BEFORE_LENGTH);
     u32::try_from(length)
         .ok()
-        .filter(|length| *length as usize >= least)
+        .filter(|length| *length as usize >= min)
         .and_then(|length| length.checked_add(BEFORE_LENGTH as u32))
         .ok_or(Error::Invalid {
             field: "batch_length",
@@ -254,7 +254,7 @@ fn record_count(count: i32) -> Result<u32, Error> {
     })
 }
 
-fn dense(last_offset_delta: i32, record_count: u32) -> Result<u32, Error> {
+fn checked_offset_delta(last_offset_delta: i32, record_count: u32) -> Result<u32, Error> {
     u32::try_from(last_offset_delta)
         .ok()
         .filter(|delta| *delta == record_count.saturating_sub(1))
@@ -290,8 +290,8 @@ fn checked_producer(
             expected: "0 or more when producer_id is set",
         });
     }
-    let least = if control { -1 } else { 0 };
-    if producer.base_sequence < least {
+    let min = if control { -1 } else { 0 };
+    if producer.base_sequence < min {
         return Err(Error::Invalid {
             field: "base_sequence",
             value: i64::from(producer.base_sequence),

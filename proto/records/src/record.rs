@@ -72,7 +72,7 @@ impl Headers {
     #[must_use]
     pub fn last(&self, name: &str) -> Option<Bytes> {
         let all = HeaderRefs { count: self.count, encoded: &self.encoded };
-        let found = all.iter().filter(|(its, _)| *its == name.as_bytes()).last()?;
+        let found = all.iter().filter(|(header_name, _)| *header_name == name.as_bytes()).last()?;
         found.1.map(|value| self.encoded.slice_ref(value))
     }
 }
@@ -229,7 +229,7 @@ impl Cursor {
         Ok(HeaderRefs { count, encoded: encoded.get(..used).unwrap_or_default() })
     }
 
-    fn left(&self) -> usize {
+    fn remaining_max(&self) -> usize {
         let left = self.header.record_count.saturating_sub(self.next) as usize;
         if self.ended { 0 } else { left.saturating_add(1) }
     }
@@ -285,7 +285,7 @@ impl Iterator for RecordIter {
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (0, Some(self.cursor.left()))
+        (0, Some(self.cursor.remaining_max()))
     }
 }
 
@@ -311,6 +311,6 @@ impl<'a> Iterator for RecordRefs<'a> {
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (0, Some(self.cursor.left()))
+        (0, Some(self.cursor.remaining_max()))
     }
 }

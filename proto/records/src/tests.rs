@@ -8,7 +8,7 @@ mod bombs;
 mod format;
 mod frozen;
 mod known;
-mod strangers;
+mod untrusted;
 
 const TIME: i64 = 1_700_000_000_000;
 
@@ -35,7 +35,7 @@ impl Random {
         (0..length).map(|_| self.next() as u8 & mask).collect()
     }
 
-    fn maybe(&mut self, length_max: u64) -> Option<Bytes> {
+    fn optional_bytes(&mut self, length_max: u64) -> Option<Bytes> {
         (self.below(5) > 0).then(|| self.bytes(length_max))
     }
 
@@ -43,25 +43,28 @@ impl Random {
         let count = if self.below(2) == 0 { 0 } else { self.below(4) };
         let name = |random: &mut Self| format!("name-{}", random.below(3));
         (0..count)
-            .map(|_| Header { name: name(self).into_bytes().into(), value: self.maybe(20) })
+            .map(|_| Header {
+                name: name(self).into_bytes().into(),
+                value: self.optional_bytes(20),
+            })
             .collect()
     }
 }
 
 #[derive(Debug, Clone, PartialEq)]
-struct Plain {
+struct TestRecord {
     timestamp: i64,
     key: Option<Bytes>,
     value: Option<Bytes>,
     headers: Vec<Header>,
 }
 
-impl Plain {
+impl TestRecord {
     fn random(random: &mut Random) -> Self {
         Self {
             timestamp: TIME + random.below(2_000) as i64 - 1_000,
-            key: random.maybe(30),
-            value: random.maybe(300),
+            key: random.optional_bytes(30),
+            value: random.optional_bytes(300),
             headers: random.headers(),
         }
     }
@@ -75,7 +78,7 @@ impl Plain {
     }
 }
 
-impl From<Record> for Plain {
+impl From<Record> for TestRecord {
     fn from(record: Record) -> Self {
         Self {
             timestamp: record.timestamp,
@@ -86,11 +89,11 @@ impl From<Record> for Plain {
     }
 }
 
-fn plain_records(batch: &Batch, limits: &Limits) -> Vec<Plain> {
+fn decode_records(batch: &Batch, limits: &Limits) -> Vec<TestRecord> {
     batch.records(limits).unwrap().map(|record| record.unwrap().into()).collect()
 }
 
-fn batch_of(records: &[Plain], compression: Compression, producer: Option<Producer>) -> Batch {
+fn batch_of(records: &[TestRecord], compression: Compression, producer: Option<Producer>) -> Batch {
     let mut builder = BatchBuilder::new(Limits::default());
     for record in records {
         record.push(&mut builder);
@@ -99,9 +102,9 @@ fn batch_of(records: &[Plain], compression: Compression, producer: Option<Produc
 }
 
 /// Returns `count` records that every codec can compress.
-fn compressible(count: usize) -> Vec<Plain> {
+fn compressible(count: usize) -> Vec<TestRecord> {
     (0..count)
-        .map(|index| Plain {
+        .map(|index| TestRecord {
             timestamp: TIME + index as i64,
             key: Some(format!("key-{index}").into_bytes().into()),
             value: Some(Bytes::from(vec![b'x'; 200])),

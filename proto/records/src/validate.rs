@@ -16,7 +16,7 @@ pub fn validate_records(batch: &Batch, limits: &Limits) -> Result<i64, Error> {
     inspect_records(batch, limits, &mut Decompressor::default(), |_| {})
 }
 
-/// Like [`validate_records`], but reuses a decompressor across batches and calls `seen` with the
+/// Like [`validate_records`], but reuses a decompressor across batches and calls `on_header` with the
 /// name of every header.
 ///
 /// # Errors
@@ -25,7 +25,7 @@ pub fn inspect_records(
     batch: &Batch,
     limits: &Limits,
     decompressor: &mut Decompressor,
-    mut seen: impl FnMut(&[u8]),
+    mut on_header: impl FnMut(&[u8]),
 ) -> Result<i64, Error> {
     let decompressed = batch.decompressed(limits, decompressor)?;
     let header = batch.header();
@@ -34,8 +34,8 @@ pub fn inspect_records(
         let record = record?;
         largest = largest.max(record.timestamp);
         for (name, _) in record.headers.iter() {
-            names_are_text(name).map_err(|error| error.in_record(index))?;
-            seen(name);
+            check_header_name(name).map_err(|error| error.in_record(index))?;
+            on_header(name);
         }
         if header.control {
             ControlMarker::decode(&record).map_err(|error| error.in_record(index))?;
@@ -51,7 +51,7 @@ pub fn inspect_records(
     Ok(largest)
 }
 
-fn names_are_text(name: &[u8]) -> Result<(), Error> {
+fn check_header_name(name: &[u8]) -> Result<(), Error> {
     std::str::from_utf8(name).map(drop).map_err(|error| Error::Invalid {
         field: "header name",
         value: name.get(error.valid_up_to()).copied().unwrap_or_default().into(),

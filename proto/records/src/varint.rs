@@ -6,8 +6,8 @@ use crate::Error;
 /// Longest encoding of a 64-bit value.
 pub(crate) const BYTES_MAX: usize = 10;
 
-const MORE: u8 = 0x80;
-const SEVEN: u8 = 0x7f;
+const CONTINUATION_BIT: u8 = 0x80;
+const VALUE_MASK: u8 = 0x7f;
 
 /// Returns the encoded size of `value` in bytes.
 pub(crate) const fn size(value: i64) -> usize {
@@ -30,8 +30,8 @@ const fn unzigzag(value: u64) -> i64 {
 #[inline]
 pub(crate) fn write(out: &mut impl bytes::BufMut, value: i64) {
     let mut rest = zigzag(value);
-    while rest > u64::from(SEVEN) {
-        out.put_u8(rest as u8 | MORE);
+    while rest > u64::from(VALUE_MASK) {
+        out.put_u8(rest as u8 | CONTINUATION_BIT);
         rest >>= 7;
     }
     out.put_u8(rest as u8);
@@ -48,13 +48,13 @@ pub(crate) fn read(field: &'static str, bytes: &[u8], bits: u32) -> Result<(i64,
         expected: if bits == 32 { "a varint of 32 bits" } else { "a varint of 64 bits" },
     };
     for (index, &byte) in bytes.iter().take(BYTES_MAX).enumerate() {
-        let part = u64::from(byte & SEVEN);
+        let part = u64::from(byte & VALUE_MASK);
         let significant = 64_u32.saturating_sub(part.leading_zeros());
         if shift >= bits || significant > bits.saturating_sub(shift) {
             return Err(too_long(value));
         }
         value |= part << shift;
-        if byte & MORE == 0 {
+        if byte & CONTINUATION_BIT == 0 {
             return Ok((unzigzag(value), index.saturating_add(1)));
         }
         shift = shift.saturating_add(7);
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_does_not_fit() {
+    fn rejects_overlong_and_truncated_input() {
         let five = [0xff, 0xff, 0xff, 0xff, 0x1f];
         assert!(matches!(read("x", &five, 32), Err(Error::Invalid { .. })));
         assert!(read("x", &five, 64).is_ok());

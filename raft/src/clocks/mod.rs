@@ -11,10 +11,10 @@
 //!
 //! `agreement` computes the time; `report` logs which clocks are wrong.
 
-mod agree;
-mod report;
+mod agreement;
 #[cfg(test)]
-pub(crate) mod scene;
+pub(crate) mod fixture;
+mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -25,21 +25,21 @@ use kontiki_proto::node::ClockReading;
 use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
-pub(crate) use self::agree::SLEW;
-use self::agree::{Heard, Reading, agreed, corrected};
-use self::report::{Line, Told};
+pub(crate) use self::agreement::SLEW;
+use self::agreement::{ClockSamples, Reading, corrected_time, quorum_reading};
+use self::report::{ClockEvent, ClockReporter};
 use crate::host::Clock;
 use crate::metrics::Metrics;
 
 /// The interval at which peer clocks are polled and the cluster time is corrected.
-pub(crate) const EVERY: Duration = Duration::from_secs(1);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Peer clock readings older than this are ignored.
-const SILENT_MS: i64 = 10_000;
+const STALE_MS: i64 = 10_000;
 /// The maximum age of readings used to detect a step. An older reading may come from a wrong clock
 /// that has since been corrected, and would form a false majority with another wrong clock.
 const FRESH_MS: i64 = 2_500;
 /// Assumed clock drift: a reading's uncertainty grows by its age divided by this value.
-const AGEING: i64 = 1_000;
+const DRIFT_DIVISOR: i64 = 1_000;
 /// Sentinel for a time offset that has no value yet.
 const UNKNOWN: i64 = i64::MIN;
 
@@ -51,7 +51,7 @@ pub struct ClockOffset {
     /// Milliseconds that the clock is ahead; negative if it is behind.
     pub offset_ms: i64,
     /// Measurement uncertainty in either direction, caused by network latency.
-    pub within_ms: i64,
+    pub uncertainty_ms: i64,
 }
 
 /// Tracks the clocks of all nodes and maintains this node's estimate of the cluster time.
@@ -61,33 +61,33 @@ pub(crate) struct Clocks {
     apart_ms_max: i64,
     metrics: Metrics,
     /// The zero point of the monotonic clock.
-    begun: Instant,
+    origin: Instant,
     /// The cluster time minus the monotonic clock, or [`UNKNOWN`].
     ahead_ms: AtomicI64,
     /// The majority's wall time minus the monotonic clock; [`UNKNOWN`] while that wall time agrees
     /// with the cluster time.
     stepped_ms: AtomicI64,
     /// Whether this node is the only member, in which case its own clock is the majority.
-    is_alone: AtomicBool,
-    known: Mutex<Known>,
+    is_single_node: AtomicBool,
+    state: Mutex<ClockState>,
 }
 
 #[derive(Default)]
-struct Known {
+struct ClockState {
     /// All known nodes of the cluster.
     members: BTreeSet<NodeId>,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: BTreeMap<NodeId, PeerClocks>,
     /// The monotonic time of the last correction.
     corrected_ms: i64,
-    told: Told,
+    reporter: ClockReporter,
 }
 
 /// A peer's clock readings, as offsets from this node's monotonic clock.
 #[derive(Clone, Copy)]
-struct Peer {
+struct PeerClocks {
     wall: Reading,
     time: Option<Reading>,
-    heard_ms: i64,
+    received_ms: i64,
 }
 
 impl Clocks {
@@ -102,21 +102,21 @@ impl Clocks {
             wall,
             apart_ms_max: i64::try_from(options.clocks_apart_ms_max).unwrap_or(i64::MAX),
             metrics,
-            begun: Instant::now(),
+            origin: Instant::now(),
             ahead_ms: AtomicI64::new(UNKNOWN),
             stepped_ms: AtomicI64::new(UNKNOWN),
-            is_alone: AtomicBool::new(false),
-            known: Mutex::default(),
+            is_single_node: AtomicBool::new(false),
+            state: Mutex::default(),
         })
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Known> {
-        self.known.lock().expect("nothing panics under this lock")
+    fn lock(&self) -> std::sync::MutexGuard<'_, ClockState> {
+        self.state.lock().expect("nothing panics under this lock")
     }
 
     /// Converts an instant to milliseconds on the monotonic clock.
     fn monotonic_ms(&self, at: Instant) -> i64 {
-        let since = at.saturating_duration_since(self.begun);
+        let since = at.saturating_duration_since(self.origin);
         i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
     }
 
@@ -135,7 +135,7 @@ impl Clocks {
     /// Returns how far the majority's wall clocks are ahead of the cluster time; negative if
     /// behind. Exactly 0 while the two agree, which hides measurement noise.
     pub(crate) fn skew_ms(&self) -> i64 {
-        if self.is_alone.load(Ordering::Acquire) {
+        if self.is_single_node.load(Ordering::Acquire) {
             let skew_ms = self.time_ms().map_or(0, |time| self.wall_ms().saturating_sub(time));
             return if skew_ms.saturating_abs() > self.apart_ms_max { skew_ms } else { 0 };
         }
@@ -156,15 +156,17 @@ impl Clocks {
 
     /// Compares the majority's wall time with the cluster time. Keeps the previous result if no
     /// majority agrees.
-    fn detect_step(&self, known: &Known) {
-        let is_alone = known.members.len() == 1 && known.members.contains(&self.own);
-        self.is_alone.store(is_alone, Ordering::Release);
+    fn detect_step(&self, state: &ClockState) {
+        let is_single_node = state.members.len() == 1 && state.members.contains(&self.own);
+        self.is_single_node.store(is_single_node, Ordering::Release);
         let Some(time_ms) = self.time_ms() else { return };
         let now = self.monotonic_ms(Instant::now());
-        let heard = self.all_heard(known, now, FRESH_MS);
-        let Some(wall) = agreed(&heard.walls, heard.quorum, self.apart_ms_max) else { return };
+        let samples = self.collect_samples(state, now, FRESH_MS);
+        let Some(wall) = quorum_reading(&samples.walls, samples.quorum, self.apart_ms_max) else {
+            return;
+        };
         let apart_ms = wall.at_ms.saturating_sub(time_ms).saturating_abs();
-        let has_stepped = apart_ms.saturating_sub(wall.within_ms) > self.apart_ms_max;
+        let has_stepped = apart_ms.saturating_sub(wall.uncertainty_ms) > self.apart_ms_max;
         let stepped_ms = if has_stepped { wall.at_ms.saturating_sub(now) } else { UNKNOWN };
         self.stepped_ms.store(stepped_ms, Ordering::Release);
     }
@@ -172,18 +174,18 @@ impl Clocks {
     /// Adds cluster members without removing any. A stale copy of the catalog may list only a
     /// subset, and a majority of a subset is not a quorum.
     pub(crate) fn add_members(&self, members: impl Iterator<Item = NodeId>) {
-        let mut known = self.lock();
-        known.members.extend(members);
-        self.begin(&mut known);
+        let mut state = self.lock();
+        state.members.extend(members);
+        self.refresh(&mut state);
     }
 
     /// Replaces the member list with the complete set of cluster nodes.
     pub(crate) fn set_members(&self, members: impl Iterator<Item = NodeId>) {
-        let mut known = self.lock();
-        known.members = members.collect();
-        let Known { members, peers, .. } = &mut *known;
+        let mut state = self.lock();
+        state.members = members.collect();
+        let ClockState { members, peers, .. } = &mut *state;
         peers.retain(|peer, _| members.contains(peer));
-        self.begin(&mut known);
+        self.refresh(&mut state);
     }
 
     /// Returns the local clock reading to send to a peer.
@@ -192,30 +194,33 @@ impl Clocks {
     }
 
     /// Records a peer's response to a clock request that was sent at `sent`.
-    pub(crate) fn heard(&self, peer: NodeId, asked: Instant, answer: ClockReading) {
-        let (asked, now) = (self.monotonic_ms(asked), self.monotonic_ms(Instant::now()));
+    pub(crate) fn record_reading(&self, peer: NodeId, sent: Instant, response: ClockReading) {
+        let (sent, now) = (self.monotonic_ms(sent), self.monotonic_ms(Instant::now()));
         // The peer read its clock at some point in the round trip; 1 ms is added for rounding.
-        let within_ms = (now - asked) / 2 + 1;
-        let read = |ms: i64| Reading { at_ms: ms, within_ms }.shifted(-(asked + now) / 2);
-        let new =
-            Peer { wall: read(answer.wall_ms), time: answer.time_ms.map(read), heard_ms: now };
-        let mut known = self.lock();
-        if !known.members.contains(&peer) {
+        let uncertainty_ms = (now - sent) / 2 + 1;
+        let read = |ms: i64| Reading { at_ms: ms, uncertainty_ms }.shifted(-(sent + now) / 2);
+        let new = PeerClocks {
+            wall: read(response.wall_ms),
+            time: response.time_ms.map(read),
+            received_ms: now,
+        };
+        let mut state = self.lock();
+        if !state.members.contains(&peer) {
             return;
         }
-        let kept = known.peers.get(&peer).and_then(|old| old.refined(new));
-        known.peers.insert(peer, kept.unwrap_or(new));
-        self.begin(&mut known);
+        let kept = state.peers.get(&peer).and_then(|old| old.aged_if_better(new));
+        state.peers.insert(peer, kept.unwrap_or(new));
+        self.refresh(&mut state);
     }
 
     /// Returns the readings younger than `age_ms_max`, projected to the monotonic time `now`.
-    fn all_heard(&self, known: &Known, now: i64, age_ms_max: i64) -> Heard {
-        let peers = known.peers.values().filter(|peer| now - peer.heard_ms < age_ms_max);
+    fn collect_samples(&self, state: &ClockState, now: i64, age_ms_max: i64) -> ClockSamples {
+        let peers = state.peers.values().filter(|peer| now - peer.received_ms < age_ms_max);
         let (walls, times): (Vec<Reading>, Vec<Option<Reading>>) =
             peers.map(|peer| (peer.wall.shifted(now), peer.time.map(|t| t.shifted(now)))).unzip();
-        let own = known.members.contains(&self.own).then(|| Reading::exact(self.wall_ms()));
-        Heard {
-            quorum: known.members.len() / 2 + 1,
+        let own = state.members.contains(&self.own).then(|| Reading::exact(self.wall_ms()));
+        ClockSamples {
+            quorum: state.members.len() / 2 + 1,
             walls: own.into_iter().chain(walls).collect(),
             times: times.into_iter().flatten().collect(),
             apart_ms_max: self.apart_ms_max,
@@ -223,21 +228,21 @@ impl Clocks {
     }
 
     /// Establishes the cluster time if it is still unknown, and checks for a clock step.
-    fn begin(&self, known: &mut Known) {
+    fn refresh(&self, state: &mut ClockState) {
         if self.ahead_ms.load(Ordering::Acquire) == UNKNOWN {
-            self.correct(known);
+            self.correct(state);
         }
-        self.detect_step(known);
+        self.detect_step(state);
     }
 
-    fn correct(&self, known: &mut Known) {
+    fn correct(&self, state: &mut ClockState) {
         let now = self.monotonic_ms(Instant::now());
-        let heard = self.all_heard(known, now, SILENT_MS);
+        let samples = self.collect_samples(state, now, STALE_MS);
         let before = self.ahead_ms.load(Ordering::Acquire);
         let time = (before != UNKNOWN).then(|| before.saturating_add(now));
-        let elapsed = now - std::mem::replace(&mut known.corrected_ms, now);
+        let elapsed = now - std::mem::replace(&mut state.corrected_ms, now);
         let wall_ms = self.wall_ms();
-        let Some(time_ms) = corrected(time, wall_ms, &heard, elapsed) else { return };
+        let Some(time_ms) = corrected_time(time, wall_ms, &samples, elapsed) else { return };
         self.ahead_ms.store(time_ms.saturating_sub(now), Ordering::Release);
         if time.is_none() {
             tracing::info!(time_ms, wall_ms, "cluster time established");
@@ -246,18 +251,18 @@ impl Clocks {
 
     /// Corrects the cluster time and logs clocks that became wrong or recovered.
     pub(crate) fn tick(&self) {
-        let mut known = self.lock();
-        self.correct(&mut known);
-        self.detect_step(&known);
+        let mut state = self.lock();
+        self.correct(&mut state);
+        self.detect_step(&state);
         let time = self.time_ms();
-        let offsets = self.offsets_from(&known, time.unwrap_or_else(|| self.wall_ms()));
+        let offsets = self.offsets_from(&state, time.unwrap_or_else(|| self.wall_ms()));
         let own = offsets.iter().find(|offset| offset.node == self.own);
         let own_ms = own.map_or(0, |offset| offset.offset_ms);
         self.metrics.clock_offset.set(own_ms as f64 / 1_000.0);
-        let quorum = known.members.len() / 2 + 1;
-        let lines = known.told.look(&offsets, time.is_some(), quorum, self.apart_ms_max);
-        drop(known);
-        lines.iter().for_each(Line::log);
+        let quorum = state.members.len() / 2 + 1;
+        let events = state.reporter.check(&offsets, time.is_some(), quorum, self.apart_ms_max);
+        drop(state);
+        events.iter().for_each(ClockEvent::log);
     }
 
     /// Returns the offset of each recently measured clock from the cluster time. Empty while the
@@ -267,15 +272,15 @@ impl Clocks {
         time.map_or_else(Vec::new, |time| self.offsets_from(&self.lock(), time))
     }
 
-    fn offsets_from(&self, known: &Known, time_ms: i64) -> Vec<ClockOffset> {
+    fn offsets_from(&self, state: &ClockState, time_ms: i64) -> Vec<ClockOffset> {
         let now = self.monotonic_ms(Instant::now());
-        let lately = known.peers.iter().filter(|(_, peer)| now - peer.heard_ms < SILENT_MS);
-        let peers = lately.map(|(node, peer)| (*node, peer.wall.shifted(now)));
+        let recent = state.peers.iter().filter(|(_, peer)| now - peer.received_ms < STALE_MS);
+        let peers = recent.map(|(node, peer)| (*node, peer.wall.shifted(now)));
         let own = (self.own, Reading::exact(self.wall_ms()));
         let offset = |(node, wall): (NodeId, Reading)| ClockOffset {
             node,
             offset_ms: wall.at_ms.saturating_sub(time_ms),
-            within_ms: wall.within_ms,
+            uncertainty_ms: wall.uncertainty_ms,
         };
         let mut offsets: Vec<ClockOffset> = peers.chain([own]).map(offset).collect();
         offsets.sort_unstable_by_key(|offset| offset.node);
@@ -283,12 +288,12 @@ impl Clocks {
     }
 }
 
-impl Peer {
+impl PeerClocks {
     /// Returns this reading with drift added, if it agrees with `new` and is still more precise.
-    fn refined(&self, new: Self) -> Option<Self> {
-        let age = new.heard_ms - self.heard_ms;
+    fn aged_if_better(&self, new: Self) -> Option<Self> {
+        let age = new.received_ms - self.received_ms;
         let aged = |reading: Reading| Reading {
-            within_ms: reading.within_ms + age / AGEING + 1,
+            uncertainty_ms: reading.uncertainty_ms + age / DRIFT_DIVISOR + 1,
             ..reading
         };
         let agrees = |old: Reading, new: Reading| {
@@ -299,15 +304,16 @@ impl Peer {
             (Some(old), Some(new)) => agrees(old, new),
             (old, new) => old == new,
         };
-        let better = wall.within_ms < new.wall.within_ms && agrees(wall, new.wall) && same_time;
-        better.then_some(Self { wall, time, heard_ms: new.heard_ms })
+        let better =
+            wall.uncertainty_ms < new.wall.uncertainty_ms && agrees(wall, new.wall) && same_time;
+        better.then_some(Self { wall, time, received_ms: new.received_ms })
     }
 }
 
 /// Corrects the cluster time every second until the node is dropped.
 pub(crate) async fn run(clocks: Weak<Clocks>) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let Some(clocks) = clocks.upgrade() else { return };
         clocks.tick();
     }

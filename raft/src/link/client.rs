@@ -26,7 +26,7 @@ const RETRY_MAX: Duration = Duration::from_millis(500);
 /// The vote promise duration assumed for a peer that sends none: the default of the releases that
 /// predate the field. Too low a value costs leaders a quorum round trip; too high allows stale
 /// reads.
-const UNSAID_PROMISE_MS: u32 = 300;
+const LEGACY_PROMISE_MS: u32 = 300;
 /// The time that a peer may take to accept a link.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The round-trip time is the minimum of this many samples, which filters out pauses and bursts.
@@ -34,10 +34,10 @@ const ROUND_TRIP_SAMPLES: usize = 4;
 
 /// A peer is currently unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("node {node} is unreachable: {why}")]
+#[error("node {node} is unreachable: {reason}")]
 pub(crate) struct Unreachable {
     pub(crate) node: NodeId,
-    pub(crate) why: String,
+    pub(crate) reason: String,
 }
 
 /// Links to all peers of a node.
@@ -50,12 +50,12 @@ pub(crate) struct Links {
     clocks: Arc<Clocks>,
     frames_max: usize,
     message_bytes_max: usize,
-    gather: Duration,
+    heartbeat_linger: Duration,
     connect_timeout: Duration,
     /// This node's vote promise duration; see [`crate::lease`].
     promise_ms: u32,
     /// The shortest vote promise duration of this node and its peers.
-    shortest_ms: AtomicU64,
+    shortest_promise_ms: AtomicU64,
     links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
     /// Publishes the peer whose link was lost most recently.
     lost: watch::Sender<Option<NodeId>>,
@@ -74,8 +74,8 @@ pub(crate) struct Link {
     frames_max: usize,
     pub(crate) message_bytes_max: usize,
     /// Buffered heartbeats of all shards, to be sent in one batch.
-    beats: Mutex<Vec<Frame>>,
-    gather: Duration,
+    heartbeats: Mutex<Vec<Frame>>,
+    heartbeat_linger: Duration,
 }
 
 struct Connection {
@@ -90,7 +90,7 @@ pub(crate) struct AppendSession {
     link: Arc<Link>,
     pub(crate) id: u64,
     frames: mpsc::Sender<Frame>,
-    pub(crate) answers: mpsc::Receiver<Frame>,
+    pub(crate) responses: mpsc::Receiver<Frame>,
     close: Frame,
 }
 
@@ -111,10 +111,10 @@ impl Links {
             clocks,
             frames_max: options.link_frames_max,
             message_bytes_max: options.link_message_bytes_max,
-            gather: Duration::from_millis(options.gather_ms()),
+            heartbeat_linger: Duration::from_millis(options.heartbeat_linger_ms()),
             connect_timeout: CONNECT_TIMEOUT.max(Duration::from_millis(options.round_trips_ms(10))),
             promise_ms: u32::try_from(options.promise_ms()).unwrap_or(u32::MAX),
-            shortest_ms: AtomicU64::new(options.promise_ms()),
+            shortest_promise_ms: AtomicU64::new(options.promise_ms()),
             links: RwLock::default(),
             lost: watch::channel(None).0,
         })
@@ -122,7 +122,7 @@ impl Links {
 
     /// Subscribes to lost links. A slow receiver may miss a peer; the shards led by that peer then
     /// fail over after the normal election timeout.
-    pub(crate) fn lost(&self) -> watch::Receiver<Option<NodeId>> {
+    pub(crate) fn watch_lost(&self) -> watch::Receiver<Option<NodeId>> {
         self.lost.subscribe()
     }
 
@@ -142,18 +142,18 @@ impl Links {
 
     /// Returns the leader lease duration that is safe with any quorum of peers.
     pub(crate) fn lease(&self) -> Duration {
-        lease::relied_on(self.shortest_ms.load(Ordering::SeqCst))
+        lease::lease_for(self.shortest_promise_ms.load(Ordering::SeqCst))
     }
 
     /// Records a peer's vote promise duration. Called before any response arrives on the link.
-    pub(crate) fn promised(&self, link: &Link, promise_ms: u32) {
-        let promise_ms = if promise_ms == 0 { UNSAID_PROMISE_MS } else { promise_ms };
+    pub(crate) fn set_peer_promise(&self, link: &Link, promise_ms: u32) {
+        let promise_ms = if promise_ms == 0 { LEGACY_PROMISE_MS } else { promise_ms };
         // The write lock keeps a concurrent update from storing a stale minimum.
         let links = self.links.write().expect("nothing panics under this lock");
         link.promise_ms.store(promise_ms, Ordering::SeqCst);
         let peers = links.values().map(|link| link.promise_ms.load(Ordering::SeqCst));
         let shortest = peers.chain([self.promise_ms]).min().unwrap_or_default();
-        self.shortest_ms.store(u64::from(shortest), Ordering::SeqCst);
+        self.shortest_promise_ms.store(u64::from(shortest), Ordering::SeqCst);
     }
 
     /// Returns the longest vote promise duration of any connected peer.
@@ -170,7 +170,7 @@ impl Links {
     /// Makes the next call to `address` use a new DNS lookup and connection.
     pub(super) fn redial(&self, address: &str) {
         if !mutant::is(Mutant::KeepWrongConnection) {
-            self.dialer.forget(address);
+            self.dialer.evict(address);
         }
     }
 
@@ -189,12 +189,12 @@ impl Links {
         }
         let mut links = self.links.write().expect("nothing panics under this lock");
         links.retain(|node, link| {
-            let wanted = peers.contains_key(node);
-            if !wanted {
+            let is_member = peers.contains_key(node);
+            if !is_member {
                 // The link's task also holds a reference; an empty address makes it exit.
                 link.address.send_replace(String::new());
             }
-            wanted
+            is_member
         });
         for (node, address) in peers.iter().filter(|(node, _)| **node != self.own) {
             match links.get(node) {
@@ -215,11 +215,11 @@ impl Links {
                         promise_ms: AtomicU32::new(u32::MAX),
                         frames_max: self.frames_max,
                         message_bytes_max: self.message_bytes_max,
-                        beats: Mutex::default(),
-                        gather: self.gather,
+                        heartbeats: Mutex::default(),
+                        heartbeat_linger: self.heartbeat_linger,
                     });
                     links.insert(*node, link.clone());
-                    self.supervisor.spawn(keep(
+                    self.supervisor.spawn(maintain_link(
                         self.clone(),
                         Arc::downgrade(&link),
                         link.address.subscribe(),
@@ -231,7 +231,7 @@ impl Links {
 }
 
 /// Keeps a link connected until its peer is removed.
-async fn keep(
+async fn maintain_link(
     links: Arc<Links>,
     link: std::sync::Weak<Link>,
     mut address: watch::Receiver<String>,
@@ -247,20 +247,20 @@ async fn keep(
             let cluster = links.cluster();
             if !cluster.is_empty() {
                 match connect(&links, &link, &target, cluster).await {
-                    Ok((answers, tells_time)) => {
+                    Ok((responses, has_clock)) => {
                         wait = RETRY_MIN;
-                        let received = receive(&link, answers, &mut address);
-                        let why = tokio::select! {
+                        let received = receive(&link, responses, &mut address);
+                        let reason = tokio::select! {
                             biased;
-                            why = received => why,
-                            () = ask_clock(&links, &link), if tells_time => String::new(),
+                            reason = received => reason,
+                            () = poll_clock(&links, &link), if has_clock => String::new(),
                         };
-                        tracing::info!(peer = %link.node, %why, "link to peer lost");
+                        tracing::info!(peer = %link.node, %reason, "link to peer lost");
                         link.disconnect();
                         links.lost.send_replace(Some(link.node));
                     }
-                    Err(why) => {
-                        tracing::debug!(peer = %link.node, %target, %why, "connect failed");
+                    Err(reason) => {
+                        tracing::debug!(peer = %link.node, %target, %reason, "connect failed");
                         // A cached channel would stay connected to the node that rejected the link.
                         links.redial(&target);
                     }
@@ -281,7 +281,7 @@ async fn connect(
     cluster_id: String,
 ) -> Result<(Streaming<Frames>, bool), String> {
     let (sender, frames) = mpsc::channel(link.frames_max);
-    let asked = Instant::now();
+    let sent_at = Instant::now();
     let hello = Hello {
         version: super::VERSION,
         cluster_id,
@@ -299,17 +299,17 @@ async fn connect(
         .await
         .map_err(|_| "connect timed out".to_owned())?
         .map_err(|status| status.message().to_owned())?;
-    let mut answers = response.into_inner();
+    let mut responses = response.into_inner();
     // Only the peer's `Hello` confirms that the address leads to the right node.
-    let greeted = tokio::time::timeout(links.connect_timeout, answers.message())
+    let handshake = tokio::time::timeout(links.connect_timeout, responses.message())
         .await
         .map_err(|_| "handshake timed out".to_owned())?
         .map_err(|status| status.message().to_owned())?;
-    let greeting = greeted.and_then(|frames| frames.hello).ok_or("peer sent no handshake")?;
-    links.promised(link, greeting.promise_ms);
+    let peer_hello = handshake.and_then(|frames| frames.hello).ok_or("peer sent no handshake")?;
+    links.set_peer_promise(link, peer_hello.promise_ms);
     // Recorded before the link carries votes, so a leader has clock readings from a quorum.
-    if let Some(clock) = greeting.clock {
-        links.clocks.heard(link.node, asked, clock);
+    if let Some(clock) = peer_hello.clock {
+        links.clocks.record_reading(link.node, sent_at, clock);
     }
     let connection = Connection {
         frames: sender,
@@ -319,43 +319,43 @@ async fn connect(
     };
     *link.lock() = Some(connection);
     tracing::info!(peer = %link.node, address, "link to peer established");
-    Ok((answers, greeting.clock.is_some()))
+    Ok((responses, peer_hello.clock.is_some()))
 }
 
 /// Polls a peer's clock forever. The caller drops the future when the link is lost.
-async fn ask_clock(links: &Links, link: &Link) {
+async fn poll_clock(links: &Links, link: &Link) {
     loop {
-        tokio::time::sleep(clocks::EVERY).await;
+        tokio::time::sleep(clocks::POLL_INTERVAL).await;
         let frame = Frame {
             kind: FrameKind::Clock as i32,
             from: ReplicaId::new(links.own, 0).0,
             ..Frame::default()
         };
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         if let Ok(Frame { clock: Some(clock), .. }) = link.call(frame).await {
-            link.record_round_trip(asked.elapsed());
-            links.clocks.heard(link.node, asked, clock);
+            link.record_round_trip(sent_at.elapsed());
+            links.clocks.record_reading(link.node, sent_at, clock);
         }
     }
 }
 
 async fn receive(
     link: &Arc<Link>,
-    mut answers: Streaming<Frames>,
+    mut responses: Streaming<Frames>,
     address: &mut watch::Receiver<String>,
 ) -> String {
     loop {
         tokio::select! {
             biased;
-            message = answers.message() => match message {
+            message = responses.message() => match message {
                 Ok(Some(frames)) => link.deliver(frames.frames),
                 Ok(None) => return "closed by the peer".to_owned(),
                 Err(status) => return status.message().to_owned(),
             },
             changed = address.changed() => {
                 let moved = changed.is_ok() && !address.borrow().is_empty();
-                let why = if moved { "peer address changed" } else { "peer removed" };
-                return why.to_owned();
+                let reason = if moved { "peer address changed" } else { "peer removed" };
+                return reason.to_owned();
             }
         }
     }
@@ -410,47 +410,50 @@ impl Link {
         }
     }
 
-    fn unreachable(&self, why: &str) -> Unreachable {
-        Unreachable { node: self.node, why: why.to_owned() }
+    fn unreachable(&self, reason: &str) -> Unreachable {
+        Unreachable { node: self.node, reason: reason.to_owned() }
     }
 
     /// Sends one request and waits for its response. Assigns the frame's session id.
     pub(crate) async fn call(&self, frame: Frame) -> Result<Frame, Unreachable> {
-        let (frame, frames, receiver) = self.expect_answer(frame)?;
-        let forget = Forget { link: self, session: frame.session };
+        let (frame, frames, receiver) = self.register_call(frame)?;
+        let call_guard = CallGuard { link: self, session: frame.session };
         frames.send(frame).await.map_err(|_| self.unreachable("connection lost"))?;
-        self.answer(receiver, forget).await
+        self.await_response(receiver, call_guard).await
     }
 
     /// Like [`call`](Self::call), but delays a heartbeat briefly to batch it with other shards'.
-    pub(crate) async fn beat(self: &Arc<Self>, frame: Frame) -> Result<Frame, Unreachable> {
-        if self.gather.is_zero() {
+    pub(crate) async fn send_heartbeat(
+        self: &Arc<Self>,
+        frame: Frame,
+    ) -> Result<Frame, Unreachable> {
+        if self.heartbeat_linger.is_zero() {
             return self.call(frame).await;
         }
-        let (frame, frames, receiver) = self.expect_answer(frame)?;
-        let forget = Forget { link: self, session: frame.session };
+        let (frame, frames, receiver) = self.register_call(frame)?;
+        let call_guard = CallGuard { link: self, session: frame.session };
         let first = {
-            let mut beats = self.beats.lock().expect("nothing panics under this lock");
-            beats.push(frame);
-            beats.len() == 1
+            let mut heartbeats = self.heartbeats.lock().expect("nothing panics under this lock");
+            heartbeats.push(frame);
+            heartbeats.len() == 1
         };
         if first {
             let link = self.clone();
             tokio::spawn(async move {
-                tokio::time::sleep(link.gather).await;
-                let beats = std::mem::take(
-                    &mut *link.beats.lock().expect("nothing panics under this lock"),
+                tokio::time::sleep(link.heartbeat_linger).await;
+                let heartbeats = std::mem::take(
+                    &mut *link.heartbeats.lock().expect("nothing panics under this lock"),
                 );
-                for frame in beats {
+                for frame in heartbeats {
                     // On failure, the closed connection fails the pending call.
                     let _ = frames.send(frame).await;
                 }
             });
         }
-        self.answer(receiver, forget).await
+        self.await_response(receiver, call_guard).await
     }
 
-    fn expect_answer(
+    fn register_call(
         &self,
         mut frame: Frame,
     ) -> Result<(Frame, mpsc::Sender<Frame>, oneshot::Receiver<Frame>), Unreachable> {
@@ -462,17 +465,17 @@ impl Link {
         Ok((frame, connection.frames.clone(), receiver))
     }
 
-    async fn answer(
+    async fn await_response(
         &self,
         receiver: oneshot::Receiver<Frame>,
-        forget: Forget<'_>,
+        call_guard: CallGuard<'_>,
     ) -> Result<Frame, Unreachable> {
-        let answer = receiver.await.map_err(|_| self.unreachable("connection lost"))?;
-        drop(forget);
-        if answer.kind == FrameKind::Error as i32 {
-            return Err(self.unreachable(&String::from_utf8_lossy(&answer.body)));
+        let response = receiver.await.map_err(|_| self.unreachable("connection lost"))?;
+        drop(call_guard);
+        if response.kind == FrameKind::Error as i32 {
+            return Err(self.unreachable(&String::from_utf8_lossy(&response.body)));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Opens an AppendEntries stream that buffers up to `window` responses.
@@ -484,7 +487,7 @@ impl Link {
         window: usize,
     ) -> Result<AppendSession, Unreachable> {
         let id = self.sessions.fetch_add(1, Ordering::Relaxed);
-        let (sender, answers) = mpsc::channel(window + 1);
+        let (sender, responses) = mpsc::channel(window + 1);
         let mut guard = self.lock();
         let connection = guard.as_mut().ok_or_else(|| self.unreachable("not connected"))?;
         connection.streams.insert(id, sender);
@@ -497,7 +500,7 @@ impl Link {
             ..Frame::default()
         };
         let frames = connection.frames.clone();
-        Ok(AppendSession { link: self.clone(), id, frames, answers, close })
+        Ok(AppendSession { link: self.clone(), id, frames, responses, close })
     }
 }
 
@@ -507,8 +510,8 @@ impl AppendSession {
         sent.map_err(|_| self.link.unreachable("connection lost"))
     }
 
-    pub(crate) fn lost(&self, why: &str) -> Unreachable {
-        self.link.unreachable(why)
+    pub(crate) fn error(&self, reason: &str) -> Unreachable {
+        self.link.unreachable(reason)
     }
 }
 
@@ -523,12 +526,12 @@ impl Drop for AppendSession {
 }
 
 /// Removes a pending call from its connection when dropped.
-struct Forget<'a> {
+struct CallGuard<'a> {
     link: &'a Link,
     session: u64,
 }
 
-impl Drop for Forget<'_> {
+impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
         if let Some(connection) = self.link.lock().as_mut() {
             connection.calls.remove(&self.session);

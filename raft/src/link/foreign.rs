@@ -21,7 +21,7 @@ pub struct ForeignCaller {
     pub peer_address: Option<String>,
 }
 
-struct Entry {
+struct CallerRecord {
     caller: ForeignCaller,
     /// Whether the node has called since the last [`ForeignCallers::take_recent`].
     recent: bool,
@@ -31,7 +31,7 @@ struct Entry {
 /// The latest connection attempt of each node of another cluster. Entries do not expire, because a
 /// cluster that stops calling may still exist.
 #[derive(Default)]
-pub struct ForeignCallers(Mutex<BTreeMap<NodeId, Entry>>);
+pub struct ForeignCallers(Mutex<BTreeMap<NodeId, CallerRecord>>);
 
 impl ForeignCallers {
     /// Records an attempt. If this node already belongs to a cluster (`is_member`), also logs each
@@ -50,7 +50,7 @@ impl ForeignCallers {
                 "a node of another cluster expects this node as a member: stop that node or, if \
                  this node belongs there, start it with an empty data directory");
         }
-        entries.insert(node, Entry { caller, recent: true, logged: logged || is_member });
+        entries.insert(node, CallerRecord { caller, recent: true, logged: logged || is_member });
     }
 
     /// Returns all callers recorded since the process started.
@@ -62,11 +62,12 @@ impl ForeignCallers {
     /// Returns the callers that have connected since the last call of this method.
     #[must_use]
     pub fn take_recent(&self) -> Vec<ForeignCaller> {
-        let take = |it: &mut Entry| std::mem::take(&mut it.recent).then(|| it.caller.clone());
+        let take =
+            |it: &mut CallerRecord| std::mem::take(&mut it.recent).then(|| it.caller.clone());
         self.lock().values_mut().filter_map(take).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Entry>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, CallerRecord>> {
         self.0.lock().expect("nothing panics under this lock")
     }
 }

@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 use tonic::transport::{Channel, Endpoint};
 
 use super::is_misdirected;
-use crate::{Dialer, RaftNode, Start, testing};
+use crate::{Dialer, RaftNode, RaftNodeConfig, testing};
 
 /// A dialer that, like the real one, resolves a name once per channel.
 #[derive(Default)]
@@ -23,7 +23,7 @@ struct Resolver {
 }
 
 impl Resolver {
-    fn point(&self, name: &str, address: &str) {
+    fn set_address(&self, name: &str, address: &str) {
         self.names.lock().unwrap().insert(name.to_owned(), format!("http://{address}"));
     }
 }
@@ -35,7 +35,7 @@ impl Dialer for Resolver {
         self.channels.lock().unwrap().entry(name.to_owned()).or_insert_with(connect).clone()
     }
 
-    fn forget(&self, name: &str) {
+    fn evict(&self, name: &str) {
         self.channels.lock().unwrap().remove(name);
     }
 }
@@ -49,40 +49,40 @@ async fn eventually(condition: impl Fn() -> bool) {
     tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
 }
 
-fn parts(node: u32) -> Start {
-    testing::parts(NodeId(node), &Disk::new())
+fn config(node: u32) -> RaftNodeConfig {
+    testing::config(NodeId(node), &Disk::new())
 }
 
 /// Starts a node without peers and returns it with its address.
-async fn start(parts: Start) -> (RaftNode, String) {
+async fn start(config: RaftNodeConfig) -> (RaftNode, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let node = testing::serve(parts, listener, &BTreeMap::new());
+    let node = testing::serve(config, listener, &BTreeMap::new());
     node.open_replicas().await.unwrap();
     (node, address)
 }
 
 #[tokio::test]
-async fn a_link_that_reached_the_wrong_node_is_dialled_again() {
+async fn link_to_the_wrong_node_is_redialed() {
     let resolver = Arc::new(Resolver::default());
-    let (one, _) = start(Start { dialer: resolver.clone(), ..parts(1) }).await;
-    let ((_two, right), (_three, wrong)) = (start(parts(2)).await, start(parts(3)).await);
-    resolver.point("two", &wrong);
+    let (one, _) = start(RaftNodeConfig { dialer: resolver.clone(), ..config(1) }).await;
+    let ((_two, right), (_three, wrong)) = (start(config(2)).await, start(config(3)).await);
+    resolver.set_address("two", &wrong);
     resolver.dial("two");
-    resolver.point("two", &right);
+    resolver.set_address("two", &right);
     one.set_peers(&BTreeMap::from([(NodeId(2), "two".to_owned())]));
     eventually(|| one.reachable(NodeId(2))).await;
 }
 
 #[tokio::test]
-async fn another_node_or_cluster_refuses_a_call_and_the_next_call_is_dialled_again() {
+async fn misdirected_call_is_rejected_and_the_next_call_redials() {
     let resolver = Arc::new(Resolver::default());
-    let (one, _) = start(Start { dialer: resolver.clone(), ..parts(1) }).await;
-    let ((_two, right), (_three, other_node)) = (start(parts(2)).await, start(parts(3)).await);
-    let (foreign, other_cluster) = start(parts(2)).await;
+    let (one, _) = start(RaftNodeConfig { dialer: resolver.clone(), ..config(1) }).await;
+    let ((_two, right), (_three, other_node)) = (start(config(2)).await, start(config(3)).await);
+    let (foreign, other_cluster) = start(config(2)).await;
     foreign.set_cluster("other");
     for (address, is_wrong) in [(other_node, true), (other_cluster, true), (right, false)] {
-        resolver.point("two", &address);
+        resolver.set_address("two", &address);
         let mut client = RaftClient::new(one.peer_channel(NodeId(2), "two", resolver.dial("two")));
         let status = client.snapshot(stream::iter([SnapshotPart::default()])).await.unwrap_err();
         assert_eq!(is_misdirected(&status), is_wrong, "{status}");
@@ -91,7 +91,7 @@ async fn another_node_or_cluster_refuses_a_call_and_the_next_call_is_dialled_aga
 
 #[tokio::test]
 async fn a_node_learns_the_address_of_a_peer_that_dials_it() {
-    let ((one, first), (two, second)) = (start(parts(1)).await, start(parts(2)).await);
+    let ((one, first), (two, second)) = (start(config(1)).await, start(config(2)).await);
     // Node 1 has taken over the old address of node 2.
     one.set_peers(&BTreeMap::from([(NodeId(2), first.clone())]));
     two.set_peers(&BTreeMap::from([(NodeId(1), first), (NodeId(2), second.clone())]));
@@ -104,7 +104,7 @@ async fn three_of_five_replace_a_leader_that_reaches_only_one_of_them() {
     let voters = [1, 2, 3, 4, 5].map(|node| ReplicaId::new(NodeId(node), 1));
     let mut nodes = Vec::new();
     for voter in voters {
-        let (node, address) = start(parts(voter.node().0)).await;
+        let (node, address) = start(config(voter.node().0)).await;
         let shard = node.create_replica(SHARD, voter).await.unwrap();
         nodes.push((node, address, shard));
     }

@@ -32,10 +32,10 @@ pub use self::server::RaftService;
 pub(crate) const VERSION: u32 = 1;
 
 /// A batch of frames is sent once it reaches this many bytes.
-const TOGETHER_BYTES: usize = 1 << 20;
+const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum number of frames in one batch.
-const TOGETHER_FRAMES: usize = 512;
+const BATCH_FRAMES_MAX: usize = 512;
 
 fn frame_bytes(frame: &Frame) -> usize {
     64 + frame.body.len() + frame.payloads.iter().map(Bytes::len).sum::<usize>()
@@ -52,25 +52,25 @@ fn outgoing(
         }
         let first = frames.recv().await?;
         let mut bytes = frame_bytes(&first);
-        let mut together = vec![first];
-        while bytes < TOGETHER_BYTES && together.len() < TOGETHER_FRAMES {
+        let mut batch = vec![first];
+        while bytes < BATCH_BYTES_MAX && batch.len() < BATCH_FRAMES_MAX {
             let Ok(frame) = frames.try_recv() else { break };
             bytes += frame_bytes(&frame);
-            together.push(frame);
+            batch.push(frame);
         }
-        Some((Frames { hello: None, frames: together }, (None, frames)))
+        Some((Frames { hello: None, frames: batch }, (None, frames)))
     })
 }
 
 /// Builds the response to a frame: same shard, session, and sequence; sender and recipient swapped.
-fn answer(to: &Frame, kind: FrameKind, body: Bytes) -> Frame {
+fn response_to(request: &Frame, kind: FrameKind, body: Bytes) -> Frame {
     Frame {
         kind: kind as i32,
-        shard: to.shard,
-        from: to.to,
-        to: to.from,
-        session: to.session,
-        sequence: to.sequence,
+        shard: request.shard,
+        from: request.to,
+        to: request.from,
+        session: request.session,
+        sequence: request.sequence,
         body,
         payloads: Vec::new(),
         clock: None,

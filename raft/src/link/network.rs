@@ -29,7 +29,7 @@ use crate::codec;
 use crate::log::ShardLog;
 use crate::mutant::{self, Mutant};
 use crate::mutant_learners;
-use crate::reversion::{Acknowledged, Followers};
+use crate::reversion::{FollowerAck, Followers};
 use crate::shard::Progress;
 use crate::snapshot::Snapshot;
 use crate::snapshot::SnapshotData;
@@ -38,7 +38,7 @@ use crate::types::{
 };
 
 type RpcError = RPCError<Types>;
-type Answers<'s> = BoxStream<'s, Result<AppendResult, RpcError>>;
+type ResponseStream<'s> = BoxStream<'s, Result<AppendResult, RpcError>>;
 
 /// Creates the network clients of one replica.
 #[derive(Clone)]
@@ -49,7 +49,7 @@ pub(crate) struct NetworkFactory {
     pub(crate) payloads: Arc<dyn Payloads>,
     pub(crate) window: usize,
     pub(crate) timeout: Duration,
-    pub(crate) commit_gather: Duration,
+    pub(crate) commit_linger: Duration,
     pub(crate) snapshot_part_bytes: usize,
     pub(crate) log: Arc<ShardLog>,
     pub(crate) progress: Arc<Progress>,
@@ -68,7 +68,7 @@ impl NetworkFactory {
 pub(crate) struct Network {
     factory: NetworkFactory,
     target: ReplicaId,
-    acknowledged: Arc<Acknowledged>,
+    acknowledged: Arc<FollowerAck>,
     /// Whether this client sends heartbeats, which are unary calls so they bypass queued entries.
     heartbeat: bool,
     /// For a heartbeat client, the time at which this replica became the target's leader.
@@ -99,8 +99,8 @@ impl Network {
     fn link(&self) -> Result<Arc<Link>, RpcError> {
         let node = self.target.node();
         self.factory.links.get(node).ok_or_else(|| {
-            let why = "address unknown".to_owned();
-            rpc_error(&super::client::Unreachable { node, why })
+            let reason = "address unknown".to_owned();
+            rpc_error(&super::client::Unreachable { node, reason })
         })
     }
 
@@ -118,16 +118,17 @@ impl Network {
         }
     }
 
-    async fn call(&self, frame: Frame, within: Duration) -> Result<Frame, RpcError> {
+    async fn call(&self, frame: Frame, timeout: Duration) -> Result<Frame, RpcError> {
         let link = self.link()?;
-        let call =
-            async { if self.heartbeat { link.beat(frame).await } else { link.call(frame).await } };
-        match tokio::time::timeout(within, call).await {
-            Ok(answer) => answer.map_err(|error| rpc_error(&error)),
+        let call = async {
+            if self.heartbeat { link.send_heartbeat(frame).await } else { link.call(frame).await }
+        };
+        match tokio::time::timeout(timeout, call).await {
+            Ok(response) => response.map_err(|error| rpc_error(&error)),
             Err(_) => {
                 let node = self.target.node();
-                let why = "request timed out".to_owned();
-                Err(rpc_error(&super::client::Unreachable { node, why }))
+                let reason = "request timed out".to_owned();
+                Err(rpc_error(&super::client::Unreachable { node, reason }))
             }
         }
     }
@@ -136,12 +137,12 @@ impl Network {
     async fn append_once(
         &self,
         request: AppendRequest,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<AppendResult, RpcError> {
         let (body, payloads) = codec::encode_append(&request);
         let frame = self.frame(FrameKind::Append, body, payloads);
-        let answer = self.call(frame, within).await?;
-        match codec::decode_append_result(answer.body).map_err(|error| decode_error(&error))? {
+        let response = self.call(frame, timeout).await?;
+        match codec::decode_append_result(response.body).map_err(|error| decode_error(&error))? {
             Err(StreamAppendError::Conflict(missing)) if !mutant::is(Mutant::TrustOlderDisk) => {
                 Err(self.reverted(missing))
             }
@@ -151,8 +152,8 @@ impl Network {
 
     fn reverted(&self, missing: LogId) -> RpcError {
         self.acknowledged.report(self.factory.shard, self.target, missing);
-        let why = format!("follower has lost acknowledged entry {}", missing.index);
-        rpc_error(&super::client::Unreachable { node: self.target.node(), why })
+        let reason = format!("follower has lost acknowledged entry {}", missing.index);
+        rpc_error(&super::client::Unreachable { node: self.target.node(), reason })
     }
 
     /// Turns a conflict at an acknowledged entry into an error; see [`crate::reversion`].
@@ -183,7 +184,7 @@ impl Network {
     }
 
     /// Pipelines requests up to the window size and yields the responses in order.
-    fn pipeline<'s, S>(&'s self, session: AppendSession, input: S) -> Answers<'s>
+    fn pipeline<'s, S>(&'s self, session: AppendSession, input: S) -> ResponseStream<'s>
     where
         S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
     {
@@ -192,11 +193,11 @@ impl Network {
             session,
             input: input.fuse(),
             appended: self.factory.log.appended(),
-            unanswered: Unanswered::default(),
+            in_flight: InFlightAppends::default(),
             timer: Box::pin(tokio::time::sleep(self.factory.timeout)),
             sequence: 0,
             sent_at: Instant::now(),
-            reached: 0,
+            sent_index: 0,
             last: None,
             vote: None,
         };
@@ -213,7 +214,7 @@ impl Network {
                     Some((Ok(result), next))
                 }
                 Err(error) => {
-                    crate::syncs::pause_after(error.to_string()).await;
+                    crate::syncs::back_off_if_stalled(error.to_string()).await;
                     Some((Err(error), None))
                 }
             }
@@ -228,27 +229,27 @@ impl Network {
 /// Those requests may have been sent much later and may never arrive, so a response is withheld
 /// until they have responses too.
 #[derive(Default)]
-struct Unanswered {
+struct InFlightAppends {
     /// For each in-flight request, whether it carries entries.
-    under_way: VecDeque<bool>,
-    answered: VecDeque<AppendResult>,
+    requests: VecDeque<bool>,
+    responses: VecDeque<AppendResult>,
 }
 
-impl Unanswered {
-    fn sent(&mut self, has_entries: bool) {
-        self.under_way.push_back(has_entries);
+impl InFlightAppends {
+    fn on_sent(&mut self, has_entries: bool) {
+        self.requests.push_back(has_entries);
     }
 
-    fn answered(&mut self, answer: AppendResult) {
-        self.under_way.pop_front();
-        self.answered.push_back(answer);
+    fn on_response(&mut self, response: AppendResult) {
+        self.requests.pop_front();
+        self.responses.push_back(response);
     }
 
     /// Returns the next response that is safe to pass to openraft.
-    fn pass_on(&mut self) -> Option<AppendResult> {
-        let covers_more = self.under_way.front() == Some(&false);
-        let refused = self.answered.back().is_some_and(Result::is_err);
-        if covers_more && !refused { None } else { self.answered.pop_front() }
+    fn pop_response(&mut self) -> Option<AppendResult> {
+        let covers_more = self.requests.front() == Some(&false);
+        let rejected = self.responses.back().is_some_and(Result::is_err);
+        if covers_more && !rejected { None } else { self.responses.pop_front() }
     }
 }
 
@@ -264,12 +265,12 @@ struct Pipeline<'s, S> {
     input: futures_util::stream::Fuse<S>,
     /// The index of the last entry in the leader's log.
     appended: watch::Receiver<u64>,
-    unanswered: Unanswered,
+    in_flight: InFlightAppends,
     timer: Pin<Box<Sleep>>,
     sequence: u64,
     sent_at: Instant,
     /// The index of the last entry that was sent or probed.
-    reached: u64,
+    sent_index: u64,
     /// The last entry that was sent.
     last: Option<LogId>,
     /// The leader's vote, once a request was sent.
@@ -282,24 +283,24 @@ where
 {
     async fn next(&mut self) -> Option<Result<AppendResult, RpcError>> {
         let factory = &self.network.factory;
-        if self.sequence > 0 && self.reached < factory.log.purge_requested() {
-            let behind = self.session.lost("follower lags behind the retained log");
+        if self.sequence > 0 && self.sent_index < factory.log.purge_requested() {
+            let behind = self.session.error("follower lags behind the retained log");
             return Some(Err(rpc_error(&behind)));
         }
-        let mut late_at = Instant::now() + factory.timeout;
+        let mut deadline = Instant::now() + factory.timeout;
         loop {
-            if let Some(answer) = self.unanswered.pass_on() {
-                return Some(Ok(answer));
+            if let Some(response) = self.in_flight.pop_response() {
+                return Some(Ok(response));
             }
-            let waits = !self.unanswered.under_way.is_empty();
-            if !waits && self.input.is_done() {
+            let has_in_flight = !self.in_flight.requests.is_empty();
+            if !has_in_flight && self.input.is_done() {
                 return None;
             }
-            let has_room = self.unanswered.under_way.len() < factory.window;
-            let open = has_room && !self.input.is_done();
-            let quiet_at = self.sent_at + factory.commit_gather;
-            let asks = open && (self.has_entries() || quiet_at <= Instant::now());
-            let wake_at = if open && !asks { quiet_at.min(late_at) } else { late_at };
+            let has_capacity = self.in_flight.requests.len() < factory.window;
+            let open = has_capacity && !self.input.is_done();
+            let linger_until = self.sent_at + factory.commit_linger;
+            let polls_input = open && (self.has_entries() || linger_until <= Instant::now());
+            let wake_at = if open && !polls_input { linger_until.min(deadline) } else { deadline };
             // Resetting a timer is costly, so one that fires too early is only rearmed when it
             // fires.
             if self.timer.is_elapsed() || wake_at < self.timer.deadline() {
@@ -307,28 +308,28 @@ where
             }
             tokio::select! {
                 biased;
-                answer = self.session.answers.recv(), if waits => match self.answer(answer) {
-                    Ok(answer) => {
-                        self.unanswered.answered(answer);
-                        late_at = Instant::now() + factory.timeout;
+                response = self.session.responses.recv(), if has_in_flight => match self.decode_response(response) {
+                    Ok(response) => {
+                        self.in_flight.on_response(response);
+                        deadline = Instant::now() + factory.timeout;
                     }
                     // Withheld responses are dropped with the session; openraft retries them.
                     Err(error) => return Some(Err(error)),
                 },
-                request = self.input.next(), if asks => {
+                request = self.input.next(), if polls_input => {
                     if let Some(request) = request
                         && let Err(error) = self.send(&request).await
                     {
                         return Some(self.failed(rpc_error(&error)));
                     }
-                    late_at = Instant::now() + factory.timeout;
+                    deadline = Instant::now() + factory.timeout;
                 }
                 // Never fails: the sender is the shard's log, which outlives replication.
-                _ = self.appended.changed(), if open && !asks => {}
-                () = self.timer.as_mut(), if waits || open && !asks => {
-                    if waits && late_at <= Instant::now() {
-                        let late = self.session.lost("AppendEntries timed out");
-                        return Some(self.failed(rpc_error(&late)));
+                _ = self.appended.changed(), if open && !polls_input => {}
+                () = self.timer.as_mut(), if has_in_flight || open && !polls_input => {
+                    if has_in_flight && deadline <= Instant::now() {
+                        let timed_out = self.session.error("AppendEntries timed out");
+                        return Some(self.failed(rpc_error(&timed_out)));
                     }
                 }
             }
@@ -338,7 +339,7 @@ where
     /// Whether there may be entries to send. Always true for the first two requests of a session,
     /// because only openraft knows whether the session has more.
     fn has_entries(&mut self) -> bool {
-        self.sequence < 2 || *self.appended.borrow_and_update() > self.reached
+        self.sequence < 2 || *self.appended.borrow_and_update() > self.sent_index
     }
 
     async fn send(&mut self, request: &AppendRequest) -> Result<(), super::client::Unreachable> {
@@ -348,10 +349,10 @@ where
         self.vote = Some(request.vote);
         frame.session = self.session.id;
         frame.sequence = self.sequence;
-        self.unanswered.sent(!request.entries.is_empty());
+        self.in_flight.on_sent(!request.entries.is_empty());
         self.last = request.entries.last().map(|entry| entry.log_id).or(self.last);
-        let reached = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.reached = reached.map_or(0, |reached| reached.index);
+        let sent_index = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        self.sent_index = sent_index.map_or(0, |sent_index| sent_index.index);
         self.sent_at = Instant::now();
         self.session.send(frame).await
     }
@@ -366,15 +367,15 @@ where
         }
     }
 
-    fn answer(&self, answer: Option<Frame>) -> Result<AppendResult, RpcError> {
-        let Some(answer) = answer else {
-            return self.failed(rpc_error(&self.session.lost("connection lost")));
+    fn decode_response(&self, response: Option<Frame>) -> Result<AppendResult, RpcError> {
+        let Some(response) = response else {
+            return self.failed(rpc_error(&self.session.error("connection lost")));
         };
-        if answer.kind == FrameKind::Error as i32 {
-            let why = String::from_utf8_lossy(&answer.body);
-            return Err(rpc_error(&self.session.lost(&why)));
+        if response.kind == FrameKind::Error as i32 {
+            let reason = String::from_utf8_lossy(&response.body);
+            return Err(rpc_error(&self.session.error(&reason)));
         }
-        codec::decode_append_result(answer.body).map_err(|error| decode_error(&error))
+        codec::decode_append_result(response.body).map_err(|error| decode_error(&error))
     }
 }
 
@@ -394,23 +395,23 @@ impl RaftNetworkV2<Types> for Network {
         &'s mut self,
         mut input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<Answers<'s>, RpcError>>
+    ) -> BoxFuture<'s, Result<ResponseStream<'s>, RpcError>>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
             if self.heartbeat {
                 let Some(request) = input.next().await else {
-                    return Ok(stream::empty().boxed() as Answers<'s>);
+                    return Ok(stream::empty().boxed() as ResponseStream<'s>);
                 };
                 let factory = &self.factory;
                 if factory.quorum_probe.is_paused(self.created.elapsed(), &factory.links) {
-                    let why = "heartbeats are paused because no quorum responds".to_owned();
+                    let reason = "heartbeats are paused because no quorum responds".to_owned();
                     let node = self.target.node();
-                    return Err(rpc_error(&super::client::Unreachable { node, why }));
+                    return Err(rpc_error(&super::client::Unreachable { node, reason }));
                 }
                 let result = self.append_once(request, option.hard_ttl()).await;
-                return Ok(stream::once(std::future::ready(result)).boxed() as Answers<'s>);
+                return Ok(stream::once(std::future::ready(result)).boxed() as ResponseStream<'s>);
             }
             let factory = &self.factory;
             let opened = self.link().and_then(|link| {
@@ -435,8 +436,8 @@ impl RaftNetworkV2<Types> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
         let frame = self.frame(FrameKind::Vote, codec::encode_vote_request(&rpc), Vec::new());
-        let answer = self.call(frame, option.hard_ttl()).await?;
-        codec::decode_vote_response(answer.body).map_err(|error| decode_error(&error))
+        let response = self.call(frame, option.hard_ttl()).await?;
+        codec::decode_vote_response(response.body).map_err(|error| decode_error(&error))
     }
 
     async fn pre_vote(
@@ -445,8 +446,8 @@ impl RaftNetworkV2<Types> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
         let frame = self.frame(FrameKind::PreVote, codec::encode_vote_request(&rpc), Vec::new());
-        let answer = self.call(frame, option.hard_ttl()).await?;
-        codec::decode_vote_response(answer.body).map_err(|error| decode_error(&error))
+        let response = self.call(frame, option.hard_ttl()).await?;
+        codec::decode_vote_response(response.body).map_err(|error| decode_error(&error))
     }
 
     async fn full_snapshot(
@@ -461,11 +462,11 @@ impl RaftNetworkV2<Types> for Network {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = snapshot::send(&self.factory, self.target, vote, snapshot) => match sent {
-                Ok(theirs) => {
-                    if theirs == vote {
+                Ok(peer_vote) => {
+                    if peer_vote == vote {
                         self.acknowledged.record(vote, last);
                     }
-                    Ok(SnapshotResponse::new(theirs))
+                    Ok(SnapshotResponse::new(peer_vote))
                 }
                 Err(error) => {
                     tracing::warn!(shard = %self.factory.shard, to = %self.target, %error,
@@ -484,7 +485,7 @@ impl RaftNetworkV2<Types> for Network {
         // A replica that receives this request votes without waiting for the lease to expire, so
         // give up the lease first. This also covers transfers that openraft starts by itself.
         if !mutant::is(Mutant::TransferWithinLease) {
-            self.factory.progress.hand_over(request.from_leader().leader_id.term);
+            self.factory.progress.revoke_lease(request.from_leader().leader_id.term);
         }
         let body = codec::encode_transfer(&request);
         let frame = self.frame(FrameKind::TransferLeader, body, Vec::new());
@@ -503,35 +504,35 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_waits_for_those_that_openraft_takes_it_for() {
-        let mut unanswered = Unanswered::default();
-        unanswered.sent(true);
-        unanswered.sent(false);
-        unanswered.sent(false);
-        unanswered.sent(true);
-        unanswered.answered(Ok(Some(id(5))));
-        assert_eq!(unanswered.pass_on(), None);
-        unanswered.answered(Ok(Some(id(5))));
-        assert_eq!(unanswered.pass_on(), None);
-        unanswered.answered(Ok(Some(id(5))));
+    fn response_is_withheld_until_following_empty_requests_have_responses() {
+        let mut in_flight = InFlightAppends::default();
+        in_flight.on_sent(true);
+        in_flight.on_sent(false);
+        in_flight.on_sent(false);
+        in_flight.on_sent(true);
+        in_flight.on_response(Ok(Some(id(5))));
+        assert_eq!(in_flight.pop_response(), None);
+        in_flight.on_response(Ok(Some(id(5))));
+        assert_eq!(in_flight.pop_response(), None);
+        in_flight.on_response(Ok(Some(id(5))));
         for _ in 0..3 {
-            assert_eq!(unanswered.pass_on(), Some(Ok(Some(id(5)))));
+            assert_eq!(in_flight.pop_response(), Some(Ok(Some(id(5)))));
         }
-        assert_eq!(unanswered.pass_on(), None);
-        unanswered.answered(Ok(Some(id(6))));
-        assert_eq!(unanswered.pass_on(), Some(Ok(Some(id(6)))));
+        assert_eq!(in_flight.pop_response(), None);
+        in_flight.on_response(Ok(Some(id(6))));
+        assert_eq!(in_flight.pop_response(), Some(Ok(Some(id(6)))));
     }
 
     #[test]
-    fn a_refusal_waits_for_nothing() {
-        let mut unanswered = Unanswered::default();
-        unanswered.sent(true);
-        unanswered.sent(false);
-        unanswered.sent(false);
-        unanswered.answered(Ok(Some(id(5))));
-        let refusal = Err(StreamAppendError::Conflict(id(5)));
-        unanswered.answered(refusal.clone());
-        assert_eq!(unanswered.pass_on(), Some(Ok(Some(id(5)))));
-        assert_eq!(unanswered.pass_on(), Some(refusal));
+    fn rejection_is_not_withheld() {
+        let mut in_flight = InFlightAppends::default();
+        in_flight.on_sent(true);
+        in_flight.on_sent(false);
+        in_flight.on_sent(false);
+        in_flight.on_response(Ok(Some(id(5))));
+        let rejection = Err(StreamAppendError::Conflict(id(5)));
+        in_flight.on_response(rejection.clone());
+        assert_eq!(in_flight.pop_response(), Some(Ok(Some(id(5)))));
+        assert_eq!(in_flight.pop_response(), Some(rejection));
     }
 }

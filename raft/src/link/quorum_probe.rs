@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_short_loss_causes_no_pause_and_every_pause_ends() {
+    fn short_quorum_loss_causes_no_pause_and_every_pause_ends() {
         let lease = Duration::from_millis(340);
         let paused: Vec<u32> = (0..14).filter(|leases| is_pause(lease * *leases, lease)).collect();
         assert_eq!(paused, [3, 4, 5, 6, 7, 8, 12, 13]);

@@ -17,7 +17,7 @@ use openraft::raft::StreamAppendError;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{VERSION, answer};
+use super::{VERSION, response_to};
 use crate::codec;
 use crate::mutant::{self, Mutant};
 use crate::node::RaftNode;
@@ -53,9 +53,9 @@ impl RaftService {
 
     fn check_hello(&self, hello: &Hello) -> Result<NodeId, Status> {
         if hello.version != VERSION {
-            let (theirs, ours) = (hello.version, VERSION);
+            let (remote, local) = (hello.version, VERSION);
             return Err(Status::failed_precondition(format!(
-                "link protocol version mismatch: the caller uses {theirs}, the receiver uses {ours}"
+                "link protocol version mismatch: the caller uses {remote}, the receiver uses {local}"
             )));
         }
         self.check_cluster(&hello.cluster_id).inspect_err(|_| {
@@ -69,23 +69,23 @@ impl RaftService {
             *link.advertised() = Some(hello.peer_address.clone()).filter(|at| !at.is_empty());
         }
         if hello.to_node != self.node.node().0 {
-            let (theirs, ours) = (hello.to_node, self.node.node());
+            let (remote, local) = (hello.to_node, self.node.node());
             return Err(Status::failed_precondition(format!(
-                "expected node {theirs} at this address, but found node {ours}; check the \
+                "expected node {remote} at this address, but found node {local}; check the \
                  advertised addresses"
             )));
         }
         Ok(NodeId(hello.from_node))
     }
 
-    fn check_cluster(&self, theirs: &str) -> Result<(), Status> {
-        let ours = self.node.0.links.cluster();
-        if ours == theirs && !ours.is_empty() {
+    fn check_cluster(&self, remote: &str) -> Result<(), Status> {
+        let local = self.node.0.links.cluster();
+        if local == remote && !local.is_empty() {
             return Ok(());
         }
-        let ours = if ours.is_empty() { "no cluster yet" } else { &ours };
+        let local = if local.is_empty() { "no cluster yet" } else { &local };
         Err(Status::failed_precondition(format!(
-            "cluster mismatch: the caller belongs to cluster {theirs}, the receiver to {ours}"
+            "cluster mismatch: the caller belongs to cluster {remote}, the receiver to {local}"
         )))
     }
 
@@ -96,9 +96,9 @@ impl RaftService {
             return Err(format!("node {} has no replica of shard {shard}", self.node.node()));
         };
         if found.replica().0 != to {
-            let ours = found.replica();
+            let local = found.replica();
             return Err(format!(
-                "replica {to} of shard {shard} does not exist; this node has {ours}"
+                "replica {to} of shard {shard} does not exist; this node has {local}"
             ));
         }
         if found.has_failed() {
@@ -124,7 +124,7 @@ impl RaftRpc for RaftService {
         let hello =
             hello.ok_or_else(|| Status::invalid_argument("first message is not a handshake"))?;
         let from = self.check_hello(&hello)?;
-        let greeting = Hello {
+        let own_hello = Hello {
             version: VERSION,
             cluster_id: hello.cluster_id,
             from_node: self.node.node().0,
@@ -133,16 +133,16 @@ impl RaftRpc for RaftService {
             clock: Some(self.node.0.clocks.reading()),
             peer_address: String::new(),
         };
-        let (answers, frames) = mpsc::channel(self.node.0.options.link_frames_max);
-        let reader = Reader {
+        let (responses, frames) = mpsc::channel(self.node.0.options.link_frames_max);
+        let reader = LinkReader {
             service: self.clone(),
             peer: from,
-            answers,
+            responses,
             sessions: BTreeMap::new(),
             calls: FuturesUnordered::new(),
         };
         tokio::spawn(reader.run(incoming));
-        let outgoing = super::outgoing(Some(greeting), frames);
+        let outgoing = super::outgoing(Some(own_hello), frames);
         Ok(Response::new(outgoing.map(Ok).boxed()))
     }
 
@@ -160,27 +160,27 @@ impl RaftRpc for RaftService {
         }
         self.check_cluster(&head.cluster_id)?;
         let shard = self.shard_of(head.shard, head.to).map_err(Status::failed_precondition)?;
-        if shard.0.progress.is_refusing() {
-            return Err(Status::unavailable(syncs::REFUSAL));
+        if shard.0.progress.is_rejecting() {
+            return Err(Status::unavailable(syncs::STALLED_ERROR));
         }
-        let damaged = |error: codec::DecodeError| Status::invalid_argument(error.to_string());
-        let vote = codec::decode_vote(head.vote).map_err(damaged)?;
-        let meta = codec::decode_meta(head.meta).map_err(damaged)?;
-        if self.node.0.intake.free_bytes() < self.node.0.options.free_bytes_append_min {
+        let invalid = |error: codec::DecodeError| Status::invalid_argument(error.to_string());
+        let vote = codec::decode_vote(head.vote).map_err(invalid)?;
+        let meta = codec::decode_meta(head.meta).map_err(invalid)?;
+        if self.node.0.admission.free_bytes() < self.node.0.options.free_bytes_append_min {
             return Err(Status::resource_exhausted("disk is nearly full"));
         }
-        let begun = self.node.0.staging.begin(shard.id());
-        let mut receiver = begun
+        let staged = self.node.0.staging.begin(shard.id());
+        let mut receiver = staged
             .map_err(|error| Status::internal(error.to_string()))?
             .ok_or_else(|| Status::aborted("another snapshot of the shard is in progress"))?;
         tracing::info!(shard = %shard.id(), from = %ReplicaId(head.from), at = ?meta.last_log_id,
             "receiving snapshot");
-        let refused = |error: ReceiveError| Status::internal(error.to_string());
+        let receive_error = |error: ReceiveError| Status::internal(error.to_string());
         let mut unsynced = 0;
         let total = loop {
             let part = parts.message().await?;
             let part = part.ok_or_else(|| Status::aborted("snapshot stream ended early"))?;
-            receiver.part(part.rows, part.crc).map_err(refused)?;
+            receiver.write_part(part.rows, part.crc).map_err(receive_error)?;
             if part.last {
                 break part.rows_total;
             }
@@ -191,7 +191,7 @@ impl RaftRpc for RaftService {
                 synced.map_err(|error| Status::internal(error.to_string()))?;
             }
         };
-        let data = receiver.finish(total).map_err(refused)?;
+        let data = receiver.finish(total).map_err(receive_error)?;
         let snapshot = Snapshot { meta, snapshot: data };
         let installed = shard.0.raft.install_full_snapshot(vote, snapshot).await;
         let response = installed.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -203,36 +203,36 @@ impl RaftRpc for RaftService {
 type Call = Pin<Box<dyn Future<Output = Frame> + Send>>;
 
 /// Reads and dispatches the frames of one incoming link.
-struct Reader {
+struct LinkReader {
     service: RaftService,
     peer: NodeId,
-    answers: mpsc::Sender<Frame>,
+    responses: mpsc::Sender<Frame>,
     sessions: BTreeMap<u64, mpsc::Sender<AppendRequest>>,
     calls: FuturesUnordered<Call>,
 }
 
-impl Reader {
+impl LinkReader {
     async fn run(mut self, mut incoming: Streaming<Frames>) {
         loop {
             tokio::select! {
                 biased;
                 Some(frame) = self.calls.next(), if !self.calls.is_empty() => {
-                    if self.answers.send(frame).await.is_err() {
+                    if self.responses.send(frame).await.is_err() {
                         return;
                     }
                 }
                 message = incoming.message(), if self.calls.len() < CALLS_MAX => {
                     let Ok(Some(frames)) = message else { return };
                     for frame in frames.frames {
-                        self.take(frame);
+                        self.dispatch(frame);
                     }
                 }
-                () = self.answers.closed() => return,
+                () = self.responses.closed() => return,
             }
         }
     }
 
-    fn take(&mut self, frame: Frame) {
+    fn dispatch(&mut self, frame: Frame) {
         if ReplicaId(frame.from).node() != self.peer {
             tracing::warn!(peer = %self.peer, "dropping frame with a mismatched sender");
             return;
@@ -244,15 +244,15 @@ impl Reader {
         }
         if kind == FrameKind::Clock {
             let clock = Some(self.service.node.0.clocks.reading());
-            let reply = answer(&frame, FrameKind::ClockReply, Bytes::new());
-            return self.call(std::future::ready(Frame { clock, ..reply }));
+            let response = response_to(&frame, FrameKind::ClockReply, Bytes::new());
+            return self.call(std::future::ready(Frame { clock, ..response }));
         }
         let shard = match self.service.shard_of(frame.shard, frame.to) {
             Ok(shard) => shard,
-            Err(why) => return self.refuse(&frame, why),
+            Err(reason) => return self.reject(&frame, reason),
         };
-        if shard.0.progress.is_refusing() {
-            return self.refuse_stalled(&shard, kind, &frame);
+        if shard.0.progress.is_rejecting() {
+            return self.reject_stalled(&shard, kind, &frame);
         }
         match kind {
             FrameKind::Append if frame.sequence > 0 => self.append(shard, frame),
@@ -271,7 +271,7 @@ impl Reader {
             | FrameKind::TransferLeaderReply
             | FrameKind::Clock
             | FrameKind::ClockReply
-            | FrameKind::Error => self.refuse(&frame, "frame is not a request".to_owned()),
+            | FrameKind::Error => self.reject(&frame, "frame is not a request".to_owned()),
         }
     }
 
@@ -286,26 +286,28 @@ impl Reader {
         F: Future<Output = Frame> + Send + 'static,
     {
         let limit = Duration::from_millis(self.service.node.0.options.append_timeout_ms);
-        let late = answer(&frame, FrameKind::Error, Bytes::from_static(b"timed out"));
-        self.call(tokio::time::timeout(limit, call(frame)).map(|reply| reply.unwrap_or(late)));
+        let timed_out = response_to(&frame, FrameKind::Error, Bytes::from_static(b"timed out"));
+        self.call(
+            tokio::time::timeout(limit, call(frame)).map(|response| response.unwrap_or(timed_out)),
+        );
     }
 
     /// Rejects a request to a stalled replica, but records a heartbeat's leader; see
     /// [`crate::stall`].
-    fn refuse_stalled(&mut self, shard: &Shard, kind: FrameKind, frame: &Frame) {
+    fn reject_stalled(&mut self, shard: &Shard, kind: FrameKind, frame: &Frame) {
         if kind == FrameKind::Append
             && frame.sequence == 0
             && let Ok(heartbeat) = codec::decode_append(frame.body.clone(), Vec::new())
         {
-            shard.0.progress.hear_leader(ReplicaId(frame.from), heartbeat.vote.leader_id.term);
+            shard.0.progress.record_heartbeat(ReplicaId(frame.from), heartbeat.vote.leader_id.term);
         }
-        self.refuse(frame, syncs::REFUSAL.to_owned());
+        self.reject(frame, syncs::STALLED_ERROR.to_owned());
     }
 
-    fn refuse(&mut self, frame: &Frame, why: String) {
+    fn reject(&mut self, frame: &Frame, reason: String) {
         self.sessions.remove(&frame.session);
-        let refusal = error(frame, &why);
-        self.call(std::future::ready(refusal));
+        let rejection = error_response(frame, &reason);
+        self.call(std::future::ready(rejection));
     }
 
     /// Rejects entries if the disk has too little free space for them.
@@ -316,7 +318,7 @@ impl Reader {
             SpaceNeed::Rows => node.options.free_bytes_rows_min(),
             SpaceNeed::Payloads => node.options.free_bytes_append_min,
         };
-        let free = node.intake.free_bytes();
+        let free = node.admission.free_bytes();
         if free >= limit {
             return Ok(());
         }
@@ -331,46 +333,46 @@ impl Reader {
         let payloads = std::mem::take(&mut frame.payloads);
         let request = match codec::decode_append(frame.body.clone(), payloads) {
             Ok(request) => request,
-            Err(why) => return self.refuse(&frame, why.to_string()),
+            Err(reason) => return self.reject(&frame, reason.to_string()),
         };
-        if let Err(why) = self.check_disk(append_need(&request)) {
-            return self.refuse(&frame, why);
+        if let Err(reason) = self.check_disk(append_need(&request)) {
+            return self.reject(&frame, reason);
         }
         frame.body = Bytes::new();
-        let answers = self.answers.clone();
+        let responses = self.responses.clone();
         let session = frame.session;
         let sender = self.sessions.entry(session).or_insert_with(|| {
             let (sender, requests) = mpsc::channel(SESSION_APPENDS);
-            tokio::spawn(serve(shard, frame.clone(), requests, answers));
+            tokio::spawn(serve_session(shard, frame.clone(), requests, responses));
             sender
         });
         if sender.try_send(request).is_err() {
-            self.refuse(&frame, "append session has ended".to_owned());
+            self.reject(&frame, "append session has ended".to_owned());
         }
     }
 }
 
 /// Serves the AppendEntries requests of one session and responds in order.
-async fn serve(
+async fn serve_session(
     shard: Shard,
     mut first: Frame,
     mut requests: mpsc::Receiver<AppendRequest>,
-    answers: mpsc::Sender<Frame>,
+    responses: mpsc::Sender<Frame>,
 ) {
-    let mut under_way: FuturesOrdered<BoxFuture<'static, Appended>> = FuturesOrdered::new();
+    let mut in_flight: FuturesOrdered<BoxFuture<'static, AppendOutcome>> = FuturesOrdered::new();
     let mut open = true;
-    while open || !under_way.is_empty() {
+    while open || !in_flight.is_empty() {
         tokio::select! {
             biased;
-            Some(result) = under_way.next() => {
-                let goes_on = matches!(result, Ok(Ok(_)));
-                let frame = append_reply(&first, &result);
+            Some(result) = in_flight.next() => {
+                let succeeded = matches!(result, Ok(Ok(_)));
+                let frame = append_response(&first, &result);
                 first.sequence += 1;
-                if answers.send(frame).await.is_err() || !goes_on {
+                if responses.send(frame).await.is_err() || !succeeded {
                     return;
                 }
             }
-            request = requests.recv(), if open && under_way.len() < SESSION_APPENDS => {
+            request = requests.recv(), if open && in_flight.len() < SESSION_APPENDS => {
                 let Some(request) = request else {
                     open = false;
                     continue;
@@ -378,7 +380,7 @@ async fn serve(
                 let mut appended = append(shard.clone(), request).boxed();
                 // Poll once to enqueue the request in openraft before the next one, preserving
                 // order.
-                under_way.push_back(match futures_util::poll!(appended.as_mut()) {
+                in_flight.push_back(match futures_util::poll!(appended.as_mut()) {
                     Poll::Ready(result) => std::future::ready(result).boxed(),
                     Poll::Pending => appended,
                 });
@@ -387,25 +389,27 @@ async fn serve(
     }
 }
 
-type Appended = Result<AppendResult, RaftError<Types>>;
+type AppendOutcome = Result<AppendResult, RaftError<Types>>;
 
 /// Calls openraft directly; its streaming API would add a task between this one and the Raft core.
-async fn append(shard: Shard, request: AppendRequest) -> Appended {
+async fn append(shard: Shard, request: AppendRequest) -> AppendOutcome {
     let prev = request.prev_log_id;
     let last = request.entries.last().map(|entry| entry.log_id).or(prev);
     let response = shard.0.raft.append_entries(request).await?;
     Ok(response.into_stream_result(prev, last))
 }
 
-fn append_reply(frame: &Frame, result: &Appended) -> Frame {
+fn append_response(frame: &Frame, result: &AppendOutcome) -> Frame {
     match result {
-        Ok(result) => answer(frame, FrameKind::AppendReply, codec::encode_append_result(result)),
-        Err(why) => error(frame, &why.to_string()),
+        Ok(result) => {
+            response_to(frame, FrameKind::AppendReply, codec::encode_append_result(result))
+        }
+        Err(reason) => error_response(frame, &reason.to_string()),
     }
 }
 
-fn error(frame: &Frame, why: &str) -> Frame {
-    answer(frame, FrameKind::Error, Bytes::copy_from_slice(why.as_bytes()))
+fn error_response(frame: &Frame, reason: &str) -> Frame {
+    response_to(frame, FrameKind::Error, Bytes::copy_from_slice(reason.as_bytes()))
 }
 
 /// Handles a heartbeat: an AppendEntries request outside of a session.
@@ -413,40 +417,40 @@ async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame) -> Frame {
     let payloads = std::mem::take(&mut frame.payloads);
     let request = match codec::decode_append(frame.body.clone(), payloads) {
         Ok(request) => request,
-        Err(why) => return error(&frame, &why.to_string()),
+        Err(reason) => return error_response(&frame, &reason.to_string()),
     };
     let result = append(shard.clone(), request).await;
     if matches!(result, Ok(Err(StreamAppendError::Conflict(_))))
         && !mutant::is(Mutant::TrustOlderDisk)
     {
-        reversion::condemn(shard, node.commits().clone());
-        return error(&frame, "replica has lost log entries that it had acknowledged");
+        reversion::quarantine(shard, node.commits().clone());
+        return error_response(&frame, "replica has lost log entries that it had acknowledged");
     }
-    append_reply(&frame, &result)
+    append_response(&frame, &result)
 }
 
 async fn vote(shard: Shard, frame: Frame, pre: bool) -> Frame {
     let request = match codec::decode_vote_request(frame.body.clone()) {
         Ok(request) => request,
-        Err(why) => return error(&frame, &why.to_string()),
+        Err(reason) => return error_response(&frame, &reason.to_string()),
     };
     match shard.vote(request, pre).await {
         Ok(response) => {
             let kind = if pre { FrameKind::PreVoteReply } else { FrameKind::VoteReply };
-            answer(&frame, kind, codec::encode_vote_response(&response))
+            response_to(&frame, kind, codec::encode_vote_response(&response))
         }
-        Err(why) => error(&frame, &why.to_string()),
+        Err(reason) => error_response(&frame, &reason.to_string()),
     }
 }
 
 async fn transfer(shard: Shard, frame: Frame) -> Frame {
     let request = match codec::decode_transfer(frame.body.clone()) {
         Ok(request) => request,
-        Err(why) => return error(&frame, &why.to_string()),
+        Err(reason) => return error_response(&frame, &reason.to_string()),
     };
     match shard.0.raft.handle_transfer_leader(request).await {
-        Ok(Ok(())) => answer(&frame, FrameKind::TransferLeaderReply, Bytes::new()),
-        Ok(Err(why)) => error(&frame, &why.to_string()),
-        Err(why) => error(&frame, &why.to_string()),
+        Ok(Ok(())) => response_to(&frame, FrameKind::TransferLeaderReply, Bytes::new()),
+        Ok(Err(reason)) => error_response(&frame, &reason.to_string()),
+        Err(reason) => error_response(&frame, &reason.to_string()),
     }
 }

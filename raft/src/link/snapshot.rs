@@ -10,7 +10,7 @@ use kontiki_storage::id::{NodeId, ReplicaId};
 
 use super::{NetworkFactory, PeerChannel};
 use crate::codec;
-use crate::snapshot::{Rows, Snapshot, SnapshotData, checksum};
+use crate::snapshot::{RowReader, Snapshot, SnapshotData, checksum};
 use crate::types::Vote;
 
 /// The timeout for one snapshot part and for the installation; the whole transfer has none. A
@@ -24,10 +24,10 @@ pub(crate) enum SendError {
     NoAddress(NodeId),
     #[error("only a snapshot of this node's own state can be sent")]
     NotLive,
-    #[error("node {node} rejected the snapshot: {why}")]
-    Refused { node: NodeId, why: String },
+    #[error("node {node} rejected the snapshot: {reason}")]
+    Rejected { node: NodeId, reason: String },
     #[error("invalid response from node {node}: {source}")]
-    Answer { node: NodeId, source: codec::DecodeError },
+    InvalidResponse { node: NodeId, source: codec::DecodeError },
     #[error("failed to read the snapshot: {0}")]
     Read(kontiki_storage::Error),
     #[error("node {0} has accepted no snapshot data for {STALL_TIMEOUT:?}")]
@@ -36,16 +36,16 @@ pub(crate) enum SendError {
 
 /// Produces snapshot parts with a running checksum. A read error ends the stream early and is
 /// stored for the sender.
-struct Parts {
-    rows: Rows,
+struct PartReader {
+    rows: RowReader,
     head: Option<Head>,
     crc: u32,
     total: u64,
     done: bool,
-    failed: std::sync::Arc<std::sync::Mutex<Option<kontiki_storage::Error>>>,
+    read_error: std::sync::Arc<std::sync::Mutex<Option<kontiki_storage::Error>>>,
 }
 
-impl Parts {
+impl PartReader {
     fn next(&mut self) -> Option<SnapshotPart> {
         if self.done {
             return None;
@@ -62,7 +62,7 @@ impl Parts {
                 Some(SnapshotPart { head: None, rows, crc, last, rows_total })
             }
             Err(error) => {
-                *self.failed.lock().expect("nothing panics under this lock") = Some(error);
+                *self.read_error.lock().expect("nothing panics under this lock") = Some(error);
                 self.done = true;
                 None
             }
@@ -89,14 +89,14 @@ pub(crate) async fn send(
         vote: codec::encode_vote(&vote),
         meta: codec::encode_meta(&snapshot.meta),
     };
-    let failed = std::sync::Arc::default();
-    let parts = Parts {
-        rows: Rows::new(live, factory.payloads.clone(), factory.snapshot_part_bytes),
+    let read_error = std::sync::Arc::default();
+    let parts = PartReader {
+        rows: RowReader::new(live, factory.payloads.clone(), factory.snapshot_part_bytes),
         head: Some(head),
         crc: 0,
         total: 0,
         done: false,
-        failed: std::sync::Arc::clone(&failed),
+        read_error: std::sync::Arc::clone(&read_error),
     };
     let index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
     let transfer = factory.log.transfers.begin(target, index);
@@ -122,14 +122,14 @@ pub(crate) async fn send(
         sent = client.snapshot(parts) => sent,
         () = transfer.stalled(STALL_TIMEOUT) => return Err(SendError::Stalled(node)),
     };
-    if let Some(error) = failed.lock().expect("nothing panics under this lock").take() {
+    if let Some(error) = read_error.lock().expect("nothing panics under this lock").take() {
         if error.is_corrupt() {
             factory.progress.unreadable.notify_one();
         }
         return Err(SendError::Read(error));
     }
     let done = sent
-        .map_err(|status| SendError::Refused { node, why: status.message().to_owned() })?
+        .map_err(|status| SendError::Rejected { node, reason: status.message().to_owned() })?
         .into_inner();
-    codec::decode_vote(done.reply).map_err(|source| SendError::Answer { node, source })
+    codec::decode_vote(done.reply).map_err(|source| SendError::InvalidResponse { node, source })
 }

@@ -189,8 +189,8 @@ impl ShardLog {
         drop(self.storing.lock().expect("no code panics while it stores payloads"));
         // Read from the engine, because a purge may still be queued in the committer.
         let purged = self.context.engine.get(Family::Log, &key::raft_purged(self.shard));
-        let purged = purged.map_err(|error| self.io(error))?.map(codec::decode_log_id);
-        let purged = purged.transpose().map_err(|error| self.damaged(&error))?;
+        let purged = purged.map_err(|error| self.storage_error(error))?.map(codec::decode_log_id);
+        let purged = purged.transpose().map_err(|error| self.decode_failed(&error))?;
         let first = purged.map_or(0, |id| id.index + 1);
         let mut unsearched = self.unsearched.lock().expect("no code panics during a search");
         unsearched.start = unsearched.start.max(first);
@@ -221,7 +221,7 @@ impl ShardLog {
         for (_, row) in self.rows(indexes.start, indexes.end).map_err(crate::error::io)? {
             let entry =
                 codec::decode_row(row).map_err(|error| crate::error::corrupt("log row", &error))?;
-            self.lock().tail.note_segments(&entry);
+            self.lock().tail.record_segments(&entry);
             next = entry.log_id.index + 1;
         }
         Ok(next)
@@ -229,7 +229,7 @@ impl ShardLog {
 
     /// For [`Mutant::ApplyTwiceAfterCrash`]: returns the log id that precedes `id`, or `id` itself
     /// if that entry is not available.
-    pub(crate) fn before(&self, id: Option<LogId>) -> Option<LogId> {
+    pub(crate) fn previous_log_id(&self, id: Option<LogId>) -> Option<LogId> {
         let id = id?;
         let (first, _) = self.bounds();
         if id.index <= first + 1 {
@@ -247,7 +247,7 @@ impl ShardLog {
     }
 
     /// Converts a storage error, and records whether it means that this log is corrupt.
-    fn io(&self, error: kontiki_storage::Error) -> std::io::Error {
+    fn storage_error(&self, error: kontiki_storage::Error) -> std::io::Error {
         self.unreadable.fetch_or(error.is_unreadable(), Ordering::AcqRel);
         if error.is_corrupt() {
             self.corrupt.store(true, Ordering::Release);
@@ -255,7 +255,7 @@ impl ShardLog {
         crate::error::io(error)
     }
 
-    fn damaged(&self, error: &codec::DecodeError) -> std::io::Error {
+    fn decode_failed(&self, error: &codec::DecodeError) -> std::io::Error {
         self.corrupt.store(true, Ordering::Release);
         crate::error::corrupt("log row", error)
     }

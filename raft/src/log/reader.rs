@@ -63,11 +63,11 @@ impl LogReader {
         let range = key::raft_entries(self.0.shard, from, to);
         let rows = view
             .scan(Family::Log, range, Order::Forward, scan)
-            .map_err(|error| self.0.io(error))?;
+            .map_err(|error| self.0.storage_error(error))?;
         let mut entries: Entries = Vec::with_capacity(rows.len());
         let mut bytes = 0;
         for (_, row) in rows {
-            let mut entry = codec::decode_row(row).map_err(|error| self.0.damaged(&error))?;
+            let mut entry = codec::decode_row(row).map_err(|error| self.0.decode_failed(&error))?;
             if let Some(before) = entries.last()
                 && before.log_id.index + 1 != entry.log_id.index
             {
@@ -95,7 +95,7 @@ impl LogReader {
         for payload in proposal.commands.iter_mut().flat_map(|command| &mut command.payloads) {
             if let (None, Some(location)) = (&payload.bytes, payload.location) {
                 let bytes = self.0.context.payloads.read(location);
-                let bytes = bytes.map_err(|error| self.0.io(error))?;
+                let bytes = bytes.map_err(|error| self.0.storage_error(error))?;
                 payload.bytes = Some(bytes);
             }
         }

@@ -44,22 +44,22 @@ pub(crate) struct LogStatus {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Decision {
+pub(crate) struct PurgeDecision {
     pub(crate) purge: u64,
     /// The number of entries retained beyond the window for lagging followers.
-    pub(crate) held: u64,
+    pub(crate) retained: u64,
     /// Followers that make progress, but lag by more than the catch-up limit.
     pub(crate) overrun: Vec<ReplicaId>,
 }
 
-struct Progress {
+struct MemberProgress {
     matched: Option<u64>,
     at: Instant,
 }
 
 #[derive(Default)]
 pub(crate) struct Retention {
-    progress: BTreeMap<ReplicaId, Progress>,
+    progress: BTreeMap<ReplicaId, MemberProgress>,
     /// Recent samples of the last index that all members had.
     checkpoints: VecDeque<(Instant, u64)>,
     /// The last index that all members had `log_keep_ms` ago.
@@ -73,7 +73,7 @@ impl Retention {
         log: &LogStatus,
         transfers: &Transfers,
         options: &Options,
-    ) -> Decision {
+    ) -> PurgeDecision {
         let member = |id: ReplicaId| log.members.iter().find(|member| member.id == id);
         self.progress.retain(|id, _| member(*id).is_some());
         transfers.retain(|id, transfer| {
@@ -85,7 +85,7 @@ impl Retention {
         let (mut window, mut shared, mut overrun) = (log.window, log.applied, Vec::new());
         for member in &log.members {
             let mut idle = self.idle(log, member);
-            let mut has = if log.leads {
+            let mut member_index = if log.leads {
                 member.matched.unwrap_or(log.purged)
             } else if member.reachable {
                 log.applied
@@ -95,33 +95,34 @@ impl Retention {
             };
             let mut is_active = member.reachable && idle <= timeout;
             if let Some(transfer) = transfers.get(member.id) {
-                has = member.matched.unwrap_or(0).max(transfer.index);
+                member_index = member.matched.unwrap_or(0).max(transfer.index);
                 idle = idle.min(transfer.progress_at().elapsed());
                 is_active = idle <= REBUILD_TIMEOUT;
             }
-            if has < log.purged {
+            if member_index < log.purged {
                 // The member needs a new snapshot regardless of what is retained.
                 continue;
             }
             if is_active || idle < Duration::from_millis(absent_keep) {
-                shared = shared.min(has);
+                shared = shared.min(member_index);
             }
             if log.leads && is_active && !mutant::is(Mutant::PurgeDuringSnapshot) {
-                if has >= log.bound {
-                    window = window.min(has);
+                if member_index >= log.bound {
+                    window = window.min(member_index);
                 } else {
                     overrun.push(member.id);
                 }
             }
         }
         let expired = self.expire(shared, Duration::from_millis(options.log_keep_ms));
-        Decision { purge: window.max(expired), held: log.window - window, overrun }
+        PurgeDecision { purge: window.max(expired), retained: log.window - window, overrun }
     }
 
     /// Returns the time since a member last made progress or was up to date.
     fn idle(&mut self, log: &LogStatus, member: &Member) -> Duration {
         let now = Instant::now();
-        let seen = self.progress.entry(member.id).or_insert(Progress { matched: None, at: now });
+        let seen =
+            self.progress.entry(member.id).or_insert(MemberProgress { matched: None, at: now });
         let has_progressed = if log.leads {
             member.matched > seen.matched || member.matched >= Some(log.applied)
         } else {

@@ -10,7 +10,7 @@ use openraft::{LogState, OptionalSend};
 
 use super::{LogReader, ShardLog};
 use crate::codec;
-use crate::committer::{Done, Op};
+use crate::committer::{CommitOp, Completion};
 use crate::mutant::{self, Mutant};
 use crate::types::{Entry, EntryPayload, LogId, Types, Vote};
 
@@ -72,8 +72,11 @@ impl LogStore {
     async fn write(&self, rows: WriteBatch, sync: bool) -> io::Result<()> {
         let context = &self.0.context;
         if !sync {
-            let done = Done::Nobody;
-            return context.queue.push(Op { rows, bytes: 0, payloads: false, sync, done }).await;
+            let done = Completion::Ignore;
+            return context
+                .queue
+                .push(CommitOp { rows, bytes: 0, payloads: false, sync, completion: done })
+                .await;
         }
         context.queue.write(rows, false).await.map_err(io::Error::other)
     }
@@ -122,8 +125,12 @@ impl RaftLogStorage<Types> for LogStore {
             return Ok(());
         };
         let (rows, bytes, payloads) = self.store(entries, last)?;
-        let done = Done::Appended { log: self.0.clone(), index: last.index, flushed };
-        self.0.context.queue.push(Op { rows, bytes, payloads, sync: true, done }).await?;
+        let done = Completion::Appended { log: self.0.clone(), index: last.index, flushed };
+        self.0
+            .context
+            .queue
+            .push(CommitOp { rows, bytes, payloads, sync: true, completion: done })
+            .await?;
         self.0.appended.send_replace(last.index);
         Ok(())
     }

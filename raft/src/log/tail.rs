@@ -26,7 +26,7 @@ impl TailBudget {
         self.used.load(Ordering::Relaxed)
     }
 
-    fn over(&self) -> bool {
+    fn is_exceeded(&self) -> bool {
         self.used() > self.max
     }
 }
@@ -76,12 +76,12 @@ impl Tail {
         if crosses || index.is_multiple_of(SAMPLE_EVERY) {
             self.samples.push_back((index, self.appended_bytes));
         }
-        self.note_segments(&entry);
+        self.record_segments(&entry);
         self.entries.push_back(entry);
     }
 
     /// Records the segments that an entry refers to.
-    pub(crate) fn note_segments(&mut self, entry: &Entry) {
+    pub(crate) fn record_segments(&mut self, entry: &Entry) {
         let crate::types::EntryPayload::Normal(proposal) = &entry.payload else { return };
         let payloads = proposal.commands.iter().flat_map(|command| &command.payloads);
         for location in payloads.filter_map(|payload| payload.location) {
@@ -106,7 +106,7 @@ impl Tail {
 
     /// Drops durable entries while the node is over its budget.
     pub(crate) fn evict(&mut self, flushed: u64) {
-        while self.budget.over() && self.first <= flushed && self.pop_front() {}
+        while self.budget.is_exceeded() && self.first <= flushed && self.pop_front() {}
     }
 
     /// Drops entries up to an index.

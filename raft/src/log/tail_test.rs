@@ -32,7 +32,7 @@ fn only_durable_entries_leave_and_only_over_budget() {
 }
 
 #[test]
-fn a_truncated_tail_goes_on_where_the_log_does() {
+fn truncated_tail_continues_at_the_truncation_index() {
     let budget = TailBudget::new(usize::MAX);
     let mut tail = Tail::new(budget.clone(), 1);
     (1..=9).for_each(|index| tail.push(entry(index, 10)));
@@ -53,7 +53,7 @@ fn a_truncated_tail_goes_on_where_the_log_does() {
 }
 
 #[test]
-fn a_purge_of_everything_lets_the_log_go_on_elsewhere() {
+fn fully_purged_tail_continues_at_a_later_index() {
     let mut tail = Tail::new(TailBudget::new(usize::MAX), 1);
     (1..=3).for_each(|index| tail.push(entry(index, 10)));
     tail.purged(100);
@@ -64,7 +64,7 @@ fn a_purge_of_everything_lets_the_log_go_on_elsewhere() {
 
 #[test]
 #[should_panic(expected = "no gaps")]
-fn a_hole_is_a_bug() {
+fn gap_in_the_log_panics() {
     let mut tail = Tail::new(TailBudget::new(usize::MAX), 1);
     tail.push(entry(1, 10));
     tail.push(entry(3, 10));

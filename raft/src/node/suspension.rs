@@ -33,7 +33,7 @@ impl RaftNode {
     pub fn suspended(&self) -> Vec<Suspension> {
         let suspension = |(shard, replica): (ShardId, ReplicaId)| {
             let since = match self.shard(shard) {
-                Some(present) => present.0.progress.suspended_since(),
+                Some(running) => running.0.progress.suspended_since(),
                 None => self.unopened().get(&shard).copied(),
             };
             Some(Suspension { shard, replica, since: since? })
@@ -42,7 +42,7 @@ impl RaftNode {
     }
 
     /// Marks a suspended replica as permanently corrupt: it stays failed until it is dropped.
-    pub fn confirm_damage(&self, shard: ShardId) {
+    pub fn confirm_corruption(&self, shard: ShardId) {
         self.set_suspended(shard, None);
     }
 
@@ -53,7 +53,7 @@ impl RaftNode {
     /// # Errors
     /// The replica failed to open. It stays suspended, unless its data turned out to be corrupt.
     pub async fn resume_replica(&self, shard: ShardId) -> Result<(), ControlError> {
-        let _turn = self.turn().await.ok_or(ControlError::Stopped)?;
+        let _turn = self.lock_lifecycle().await.ok_or(ControlError::Stopped)?;
         let found = self.suspended().into_iter().find(|it| it.shard == shard);
         let Some(Suspension { replica, .. }) = found else { return Ok(()) };
         // The old handle stays registered until it is replaced, because its log pins segments.
@@ -75,7 +75,7 @@ impl RaftNode {
                 let is_final = matches!(&error,
                     StartError::Storage(error) if error.is_corrupt() && !error.is_unreadable());
                 self.set_suspended(shard, (!is_final).then(Instant::now));
-                Err(ControlError::Refused(error.to_string()))
+                Err(ControlError::Rejected(error.to_string()))
             }
         }
     }
@@ -88,8 +88,8 @@ impl RaftNode {
     }
 
     pub(super) fn set_suspended(&self, shard: ShardId, since: Option<Instant>) {
-        if let Some(present) = self.shard(shard) {
-            present.0.progress.set_suspended(since);
+        if let Some(running) = self.shard(shard) {
+            running.0.progress.set_suspended(since);
         } else if let Some(since) = since {
             self.unopened().insert(shard, since);
         } else {
@@ -107,14 +107,14 @@ pub(super) fn start_error(
     shard: ShardId,
     log: &ShardLog,
     progress: &Progress,
-    why: String,
+    reason: String,
 ) -> StartError {
     if log.is_unreadable() || progress.suspended_since().is_some() {
-        Error::unreadable(format!("shard {shard}"), std::io::Error::other(why)).into()
+        Error::unreadable(format!("shard {shard}"), std::io::Error::other(reason)).into()
     } else if log.is_corrupt() || progress.is_corrupt() {
-        Error::corrupt(format!("shard {shard}"), why).into()
+        Error::corrupt(format!("shard {shard}"), reason).into()
     } else {
-        StartError::Raft { shard, why }
+        StartError::Raft { shard, reason }
     }
 }
 
@@ -130,7 +130,7 @@ mod tests {
     const SHARD: ShardId = ShardId(1);
 
     async fn leader() -> (RaftNode, Shard) {
-        let (node, committer) = RaftNode::start(testing::parts(NodeId(1), &Disk::new())).unwrap();
+        let (node, committer) = RaftNode::start(testing::config(NodeId(1), &Disk::new())).unwrap();
         tokio::spawn(committer.run());
         let shard = node.create_replica(SHARD, ReplicaId::new(NodeId(1), 1)).await.unwrap();
         node.initialize(SHARD, &[shard.replica()]).await.unwrap();
@@ -145,7 +145,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_replica_resumes_with_its_data_after_a_failed_read() {
         let (node, old) = leader().await;
-        old.condemn_for(&unreadable()).await;
+        old.quarantine_for(&unreadable()).await;
         assert!(!old.role().leads);
         assert_eq!((node.failed().len(), node.suspended().len()), (1, 1));
 
@@ -158,11 +158,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_replica_does_not_resume_once_its_damage_is_confirmed() {
+    async fn a_replica_does_not_resume_once_corruption_is_confirmed() {
         let (node, shard) = leader().await;
-        shard.condemn_for(&unreadable()).await;
-        node.confirm_damage(SHARD);
-        shard.condemn_for(&unreadable()).await;
+        shard.quarantine_for(&unreadable()).await;
+        node.confirm_corruption(SHARD);
+        shard.quarantine_for(&unreadable()).await;
         node.resume_replica(SHARD).await.unwrap();
         assert_eq!((node.failed().len(), node.suspended().len()), (1, 0));
     }

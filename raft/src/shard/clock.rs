@@ -16,7 +16,7 @@ use crate::mutant::{self, Mutant};
 
 /// The interval at which a shard that is ahead moves its anchor. Its rate is exact over this
 /// period.
-const COMPARED: Duration = Duration::from_secs(1);
+const ANCHOR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A monotonic clock for one shard that follows the cluster time.
 pub(crate) struct ShardClock {
@@ -56,9 +56,9 @@ impl ShardClock {
             self.clocks.time_ms()
         };
         // The lower bound, extrapolated from the anchor.
-        let least = if cluster.is_some() { steady - elapsed_ms / SLEW } else { steady };
-        let time_ms = cluster.unwrap_or(least).max(least).max(applied);
-        let follows = time_ms > least || elapsed >= COMPARED;
+        let floor = if cluster.is_some() { steady - elapsed_ms / SLEW } else { steady };
+        let time_ms = cluster.unwrap_or(floor).max(floor).max(applied);
+        let follows = time_ms > floor || elapsed >= ANCHOR_INTERVAL;
         *anchor = Some(if follows { Anchor { term, time_ms, at: now } } else { known });
         time_ms
     }
@@ -69,104 +69,108 @@ mod tests {
     use kontiki_storage::id::ShardId;
 
     use super::*;
-    use crate::clocks::scene::Nodes;
+    use crate::clocks::fixture::TestClocks;
 
     const MINUTE: i64 = 60_000;
     const DAY: i64 = 24 * 60 * MINUTE;
 
     /// The clock of a replica on the first of several nodes.
-    struct Scene {
-        nodes: Nodes,
+    struct Fixture {
+        nodes: TestClocks,
         progress: Arc<Progress>,
         clock: ShardClock,
     }
 
-    impl Scene {
-        fn of(nodes: Nodes) -> Self {
+    impl Fixture {
+        fn of(nodes: TestClocks) -> Self {
             let progress = Arc::new(Progress::new(ShardId(1)));
             let clock = ShardClock::new(nodes.clocks(0), Arc::clone(&progress));
             Self { nodes, progress, clock }
         }
 
         /// Returns the shard time minus the true time.
-        fn off(&self) -> i64 {
+        fn error_ms(&self) -> i64 {
             self.clock.now_ms() - self.nodes.now_ms()
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_is_the_time_of_the_cluster() {
-        let scene = Scene::of(Nodes::of(&[0, 0, 0]));
-        scene.nodes.meet().await;
+    async fn shard_time_equals_the_cluster_time() {
+        let fixture = Fixture::of(TestClocks::with_offsets(&[0, 0, 0]));
+        fixture.nodes.exchange_readings().await;
         for _ in 0..50 {
-            assert_eq!(scene.off(), 0);
-            scene.nodes.pass(77).await;
+            assert_eq!(fixture.error_ms(), 0);
+            fixture.nodes.advance(77).await;
         }
-        scene.nodes.pass(3_600_000).await;
-        assert_eq!(scene.off(), 0);
+        fixture.nodes.advance(3_600_000).await;
+        assert_eq!(fixture.error_ms(), 0);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_is_ahead_does_not_move_it_when_it_comes_to_lead() {
+    async fn new_leader_with_a_clock_that_is_ahead_does_not_move_the_time() {
         for ahead in [MINUTE, 60 * MINUTE, 8 * DAY] {
-            let scene = Scene::of(Nodes::of(&[ahead, 0, 0]));
-            scene.progress.set_applied_ms(scene.nodes.now_ms() - 10);
+            let fixture = Fixture::of(TestClocks::with_offsets(&[ahead, 0, 0]));
+            fixture.progress.set_applied_ms(fixture.nodes.now_ms() - 10);
             // Without peer readings, the time continues from the last command.
-            assert_eq!(scene.off(), -10);
-            scene.nodes.pass(5_000).await;
-            assert_eq!(scene.off(), -10);
-            scene.nodes.meet().await;
-            scene.progress.set_leader(None, 7, true);
+            assert_eq!(fixture.error_ms(), -10);
+            fixture.nodes.advance(5_000).await;
+            assert_eq!(fixture.error_ms(), -10);
+            fixture.nodes.exchange_readings().await;
+            fixture.progress.set_leader(None, 7, true);
             for _ in 0..10 {
-                assert!(scene.off().abs() <= 10, "{} with {ahead}", scene.off());
-                scene.nodes.pass(1_000).await;
+                assert!(fixture.error_ms().abs() <= 10, "{} with {ahead}", fixture.error_ms());
+                fixture.nodes.advance(1_000).await;
             }
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn it_jumps_over_the_time_in_which_the_cluster_was_down() {
-        let scene = Scene::of(Nodes::of(&[0, -30 * DAY, 0]));
-        scene.progress.set_applied_ms(scene.nodes.now_ms() - 3 * DAY);
-        assert_eq!(scene.off(), -3 * DAY);
-        scene.nodes.meet().await;
-        assert!(scene.off().abs() <= 2, "{}", scene.off());
+    async fn time_jumps_over_cluster_downtime() {
+        let fixture = Fixture::of(TestClocks::with_offsets(&[0, -30 * DAY, 0]));
+        fixture.progress.set_applied_ms(fixture.nodes.now_ms() - 3 * DAY);
+        assert_eq!(fixture.error_ms(), -3 * DAY);
+        fixture.nodes.exchange_readings().await;
+        assert!(fixture.error_ms().abs() <= 2, "{}", fixture.error_ms());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_time_that_is_ahead_already_slows_down() {
-        let scene = Scene::of(Nodes::of(&[0, 0, 0]));
-        scene.nodes.meet().await;
-        scene.progress.set_applied_ms(scene.nodes.now_ms() + MINUTE);
-        let mut last = scene.clock.now_ms();
-        assert_eq!(scene.off(), MINUTE);
+    async fn time_that_is_already_ahead_slows_down() {
+        let fixture = Fixture::of(TestClocks::with_offsets(&[0, 0, 0]));
+        fixture.nodes.exchange_readings().await;
+        fixture.progress.set_applied_ms(fixture.nodes.now_ms() + MINUTE);
+        let mut last = fixture.clock.now_ms();
+        assert_eq!(fixture.error_ms(), MINUTE);
         for _ in 0..600 {
-            scene.nodes.pass(1_000).await;
-            let now = scene.clock.now_ms();
+            fixture.nodes.advance(1_000).await;
+            let now = fixture.clock.now_ms();
             assert!((875..=1_000).contains(&(now - last)), "{now} after {last}");
             last = now;
         }
-        assert_eq!(scene.off(), 0);
+        assert_eq!(fixture.error_ms(), 0);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_leader_goes_on_where_the_last_one_was() {
-        let scene = Scene::of(Nodes::of(&[0, 0, 0]));
-        scene.nodes.meet().await;
-        scene.progress.set_applied_ms(scene.nodes.now_ms() + MINUTE);
+    async fn new_leader_continues_from_the_previous_leaders_time() {
+        let fixture = Fixture::of(TestClocks::with_offsets(&[0, 0, 0]));
+        fixture.nodes.exchange_readings().await;
+        fixture.progress.set_applied_ms(fixture.nodes.now_ms() + MINUTE);
         for _ in 0..240 {
-            scene.progress.set_applied_ms(scene.clock.now_ms());
-            scene.nodes.pass(1_000).await;
+            fixture.progress.set_applied_ms(fixture.clock.now_ms());
+            fixture.nodes.advance(1_000).await;
         }
-        let ahead = scene.off();
+        let ahead = fixture.error_ms();
         assert!((MINUTE / 4..MINUTE * 3 / 4).contains(&ahead), "{ahead}");
-        scene.progress.set_leader(None, 8, true);
-        assert!((ahead..=ahead + 1_000).contains(&scene.off()), "{} after {ahead}", scene.off());
+        fixture.progress.set_leader(None, 8, true);
+        assert!(
+            (ahead..=ahead + 1_000).contains(&fixture.error_ms()),
+            "{} after {ahead}",
+            fixture.error_ms()
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_shard_without_commands_begins_with_the_clock_that_there_is() {
-        let scene = Scene::of(Nodes::of(&[7, 0, 0]));
-        assert_eq!(scene.off(), 7);
+    async fn shard_without_commands_starts_from_the_local_clock() {
+        let fixture = Fixture::of(TestClocks::with_offsets(&[7, 0, 0]));
+        assert_eq!(fixture.error_ms(), 7);
     }
 }

@@ -15,8 +15,8 @@ use crate::types::{Types, VoteRequest, VoteResponse};
 impl Shard {
     /// Starts an election. The other replicas grant their votes only after the leader lease has
     /// expired, and only if this replica's log is up to date.
-    pub(crate) async fn stand(&self) {
-        if self.is_withdrawn() || self.0.promise.is_some_and(|promise| !promise.is_over()) {
+    pub(crate) async fn campaign(&self) {
+        if self.is_withdrawn() || self.0.promise.is_some_and(|promise| !promise.is_expired()) {
             return;
         }
         // The observer reports a replica that has stopped.
@@ -31,7 +31,7 @@ impl Shard {
     ) -> Result<VoteResponse, RaftError<Types>> {
         if let Some(promise) = self.0.promise.filter(|promise| promise.forbids(&request)) {
             // Delay instead of rejecting: a rejected candidate waits a full election timeout.
-            promise.over().await;
+            promise.wait_expired().await;
         }
         let raft = &self.0.raft;
         if pre { raft.pre_vote(request).await } else { raft.vote(request).await }
@@ -41,9 +41,9 @@ impl Shard {
     ///
     /// # Errors
     /// This replica is not the leader, or another membership change is in progress.
-    pub async fn admit_learner(&self, replica: ReplicaId) -> Result<(), ControlError> {
+    pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), ControlError> {
         let change = ChangeMembers::AddNodes(BTreeMap::from([(replica.0, EmptyNode::default())]));
-        let unchanged = self.still_member()?;
+        let unchanged = self.membership_precondition()?;
         let added = self.0.raft.change_membership_if(change, true, [unchanged]).await;
         added.map(|_| ()).map_err(|error| control_error(&error))
     }
@@ -61,8 +61,8 @@ impl Shard {
         retain: bool,
     ) -> Result<(), ControlError> {
         let voters: BTreeSet<u64> = voters.into_iter().map(|replica| replica.0).collect();
-        let unchanged = self.still_member()?;
-        let retain = retain || self.is_third(&voters);
+        let unchanged = self.membership_precondition()?;
+        let retain = retain || self.is_outside_joint_config(&voters);
         let change = ChangeMembers::ReplaceAllVoters(voters);
         let changed = self.0.raft.change_membership_if(change, retain, [unchanged]).await;
         changed.map(|_| ()).map_err(|error| control_error(&error))
@@ -74,7 +74,7 @@ impl Shard {
     /// This replica is not the leader, or another membership change is in progress.
     pub async fn remove_learner(&self, replica: ReplicaId) -> Result<(), ControlError> {
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([replica.0]));
-        let unchanged = self.still_member()?;
+        let unchanged = self.membership_precondition()?;
         let changed = self.0.raft.change_membership_if(change, false, [unchanged]).await;
         changed.map(|_| ()).map_err(|error| control_error(&error))
     }
@@ -82,7 +82,7 @@ impl Shard {
     /// Checks that this replica is still a member, and returns a precondition that the membership
     /// is unchanged. A removed leader stays in office until it is replaced, and openraft would
     /// accept further membership changes from it and then fail an assertion.
-    fn still_member(&self) -> Result<Precondition<Types>, ControlError> {
+    fn membership_precondition(&self) -> Result<Precondition<Types>, ControlError> {
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();
         let members = &metrics.membership_config;
@@ -95,7 +95,7 @@ impl Shard {
     /// Whether the membership is a joint configuration and `voters` is neither of its sets.
     /// openraft then moves from the second set to `voters` in two steps: a leader in neither of
     /// those would be removed by the first step and fail an assertion in the second.
-    fn is_third(&self, voters: &BTreeSet<u64>) -> bool {
+    fn is_outside_joint_config(&self, voters: &BTreeSet<u64>) -> bool {
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();
         let sets = metrics.membership_config.membership().get_joint_config();
@@ -117,10 +117,10 @@ impl Shard {
         }
         if !status.voters.contains(&to) {
             let text = format!("replica {to} is not a voter of shard {}", status.shard);
-            return Err(ControlError::Refused(text));
+            return Err(ControlError::Rejected(text));
         }
-        let asked = self.0.raft.trigger().transfer_leader(to.0).await;
-        asked.map_err(|_| ControlError::Stopped)
+        let triggered = self.0.raft.trigger().transfer_leader(to.0).await;
+        triggered.map_err(|_| ControlError::Stopped)
     }
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn control_error(error: &RaftError<Types, ClientWriteError<Types>>) -
             other @ (ClientWriteError::LogEntryDiscarded(_)
             | ClientWriteError::ChangeMembershipError(_)
             | ClientWriteError::PreconditionFailed(_)),
-        ) => ControlError::Refused(other.to_string()),
+        ) => ControlError::Rejected(other.to_string()),
     }
 }
 

@@ -1,10 +1,10 @@
 //! The handle of one shard on this node, for proposals, reads, and membership changes.
 
-pub(crate) mod answer;
 mod clock;
 mod control;
 mod progress;
 mod read;
+pub(crate) mod responder;
 mod submit;
 
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
 use kontiki_storage::key::Space;
 use tokio::sync::watch;
 
-pub(crate) use self::answer::Answer;
 pub(crate) use self::clock::ShardClock;
 pub(crate) use self::progress::Progress;
 pub use self::progress::Role;
+pub(crate) use self::responder::CallbackResponder;
+pub(crate) use self::submit::{Admission, Submitter};
 pub use self::submit::{Applied, Pending};
-pub(crate) use self::submit::{Intake, Submitter};
-use crate::lease::Promise;
+use crate::lease::VotePromise;
 use crate::link::Links;
 use crate::log::ShardLog;
 use crate::replica::ApplyLock;
@@ -43,7 +43,7 @@ pub(crate) struct ShardInner {
     pub(crate) lock: ApplyLock,
     pub(crate) links: Arc<Links>,
     /// The vote promise that this replica may have made before its process started.
-    pub(crate) promise: Option<Promise>,
+    pub(crate) promise: Option<VotePromise>,
     pub(crate) clock: Arc<ShardClock>,
 }
 
@@ -78,7 +78,7 @@ pub struct Status {
 
 /// A leader has lost its quorum after this long without responses. Much longer than the heartbeat
 /// interval, so that a busy machine is not mistaken for a failed one.
-const QUORUM_SILENT: Duration = Duration::from_secs(2);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Shard {
     /// Returns the shard time: the timestamp that a command proposed now would get, in milliseconds
@@ -152,8 +152,8 @@ impl Shard {
 
     /// Takes this replica out of service because its stored data is corrupt. It serves no further
     /// requests, and must be rebuilt under a new id.
-    pub async fn condemn(&self, why: &str) {
-        tracing::error!(shard = %self.0.id, why, "replica is corrupt and must be rebuilt");
+    pub async fn quarantine(&self, reason: &str) {
+        tracing::error!(shard = %self.0.id, reason, "replica is corrupt and must be rebuilt");
         self.0.progress.mark_corrupt();
         self.0.submitter.close();
         // The replica's tasks may have ended already.
@@ -163,17 +163,17 @@ impl Shard {
 
     /// Takes this replica out of service after a read has found corruption. If the data was only
     /// unreadable, the replica is [suspended](crate::RaftNode::suspended).
-    pub async fn condemn_for(&self, error: &kontiki_storage::Error) {
+    pub async fn quarantine_for(&self, error: &kontiki_storage::Error) {
         if error.is_unreadable() {
             self.0.progress.suspend();
         }
-        self.condemn(&error.to_string()).await;
+        self.quarantine(&error.to_string()).await;
     }
 
     /// Suspends this replica because of a read failure that may be transient.
-    pub(crate) async fn suspend(&self, why: &str) {
+    pub(crate) async fn suspend(&self, reason: &str) {
         self.0.progress.suspend();
-        self.condemn(why).await;
+        self.quarantine(reason).await;
     }
 
     /// Returns the replica's full status, for display and metrics.
@@ -189,14 +189,14 @@ impl Shard {
         let role = self.role();
         let voters = ids(membership.voter_ids().collect());
         let acked = metrics.last_quorum_acked;
-        let heard = acked.is_some_and(|acked| acked.elapsed() < QUORUM_SILENT);
+        let is_acked = acked.is_some_and(|acked| acked.elapsed() < QUORUM_TIMEOUT);
         Status {
             shard: self.0.id,
             replica: self.0.replica,
             leader: role.leader,
             term: role.term,
             ready: role.ready,
-            has_quorum: role.leads && (heard || voters == [self.0.replica]),
+            has_quorum: role.leads && (is_acked || voters == [self.0.replica]),
             last: LogIndex(metrics.last_log_index.unwrap_or(0)),
             applied: self.applied(),
             voters,

@@ -9,7 +9,7 @@ use kontiki_storage::key::Space;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::codec::Applied;
+use crate::codec::AppliedState;
 
 /// A shard's leader and this replica's role in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,14 +34,14 @@ struct Leadership {
     /// The last term in which this replica stepped down. It never leads again in that term.
     resigned: Option<u64>,
     /// The sender, term, and time of the newest heartbeat that was rejected during a stall.
-    heard: Option<(ReplicaId, u64, Instant)>,
+    last_heartbeat: Option<(ReplicaId, u64, Instant)>,
 }
 
 impl Leadership {
     fn role(&self, applied_term: u64) -> Role {
-        let Self { leader, term, leads, resigned, heard } = *self;
+        let Self { leader, term, leads, resigned, last_heartbeat } = *self;
         let following = |leader, term| Role { leader, term, leads: false, ready: false };
-        match heard {
+        match last_heartbeat {
             Some((other, newer, _)) if newer > term || (newer == term && leader.is_none()) => {
                 following(Some(other), newer)
             }
@@ -58,12 +58,12 @@ pub(crate) struct Progress {
     /// Whether this replica has withdrawn because of a disk stall; see [`crate::stall`].
     withdrawn: AtomicBool,
     /// Whether requests from other replicas are rejected because of a disk stall.
-    refusing: AtomicBool,
+    rejecting: AtomicBool,
     pub(crate) applied_index: watch::Sender<u64>,
     applied_term: AtomicU64,
     /// The timestamp of the last applied command.
     applied_ms: AtomicI64,
-    begun: Instant,
+    origin: Instant,
     /// The last applied command's timestamp minus the time from `origin` until it was applied;
     /// `i64::MIN` before the first command.
     ahead_ms: AtomicI64,
@@ -74,7 +74,7 @@ pub(crate) struct Progress {
     /// The time of the failure, while the data may still be intact.
     suspended: Mutex<Option<Instant>>,
     /// The last term in which this replica started a leadership transfer.
-    handed_over: AtomicU64,
+    lease_revoked_term: AtomicU64,
     /// Notified when corrupt or unreadable data is found while sending a snapshot.
     pub(crate) unreadable: Notify,
     /// Set once the state machine has been dropped and can write nothing more.
@@ -91,20 +91,20 @@ impl Progress {
         // Track the newest command, not the largest offset: a shard that is ahead slows down, and a
         // new leader must not restore an earlier, larger offset.
         if self.applied_ms.fetch_max(time_ms, Ordering::AcqRel) < time_ms {
-            let ahead = time_ms.saturating_sub(self.since_begun());
+            let ahead = time_ms.saturating_sub(self.elapsed_ms());
             self.ahead_ms.store(ahead, Ordering::Release);
         }
     }
 
-    fn since_begun(&self) -> i64 {
-        i64::try_from(self.begun.elapsed().as_millis()).unwrap_or(i64::MAX)
+    fn elapsed_ms(&self) -> i64 {
+        i64::try_from(self.origin.elapsed().as_millis()).unwrap_or(i64::MAX)
     }
 
     /// Returns the last command's timestamp plus the time since it was applied. `None` before the
     /// first command.
     pub(crate) fn time_ms(&self) -> Option<i64> {
         let ahead = self.ahead_ms.load(Ordering::Acquire);
-        (ahead != i64::MIN).then(|| ahead.saturating_add(self.since_begun()))
+        (ahead != i64::MIN).then(|| ahead.saturating_add(self.elapsed_ms()))
     }
 
     pub(crate) fn new(shard: ShardId) -> Self {
@@ -114,17 +114,17 @@ impl Progress {
             role: watch::channel(role).0,
             leadership: Mutex::default(),
             withdrawn: AtomicBool::new(false),
-            refusing: AtomicBool::new(false),
+            rejecting: AtomicBool::new(false),
             applied_index: watch::channel(0).0,
             applied_term: AtomicU64::new(0),
             applied_ms: AtomicI64::new(0),
-            begun: Instant::now(),
+            origin: Instant::now(),
             ahead_ms: AtomicI64::new(i64::MIN),
             generation: AtomicU32::new(kontiki_storage::key::FIRST_GENERATION),
             failed: AtomicBool::new(false),
             corrupt: AtomicBool::new(false),
             suspended: Mutex::new(None),
-            handed_over: AtomicU64::new(0),
+            lease_revoked_term: AtomicU64::new(0),
             unreadable: Notify::new(),
             machine_closed: watch::channel(false).0,
         }
@@ -134,7 +134,7 @@ impl Progress {
         Space { shard: self.shard, generation: self.generation.load(Ordering::Acquire) }
     }
 
-    pub(crate) fn applied(&self, applied: &Applied) {
+    pub(crate) fn applied(&self, applied: &AppliedState) {
         self.set_applied_ms(applied.time_ms);
         let Some(id) = applied.log_id else { return };
         if self.applied_term.swap(id.leader_id.term, Ordering::AcqRel) != id.leader_id.term {
@@ -143,7 +143,7 @@ impl Progress {
         self.applied_index.send_replace(id.index);
     }
 
-    pub(crate) fn reloaded(&self, space: Space, applied: &Applied) {
+    pub(crate) fn reloaded(&self, space: Space, applied: &AppliedState) {
         self.set_applied_ms(applied.time_ms);
         assert_eq!(space.shard, self.shard, "a state belongs to its shard");
         self.generation.store(space.generation, Ordering::Release);
@@ -185,26 +185,26 @@ impl Progress {
         self.withdrawn.load(Ordering::Acquire)
     }
 
-    pub(crate) fn set_refusing(&self, refusing: bool) {
-        self.refusing.store(refusing, Ordering::Release);
+    pub(crate) fn set_rejecting(&self, rejecting: bool) {
+        self.rejecting.store(rejecting, Ordering::Release);
     }
 
-    pub(crate) fn is_refusing(&self) -> bool {
-        self.refusing.load(Ordering::Acquire)
+    pub(crate) fn is_rejecting(&self) -> bool {
+        self.rejecting.load(Ordering::Acquire)
     }
 
     /// Records a rejected heartbeat, so that this node still forwards requests to the leader.
-    pub(crate) fn hear_leader(&self, leader: ReplicaId, term: u64) {
+    pub(crate) fn record_heartbeat(&self, leader: ReplicaId, term: u64) {
         let mut leadership = self.leadership();
-        if leadership.heard.is_none_or(|(_, known, _)| known <= term) {
-            leadership.heard = Some((leader, term, Instant::now()));
+        if leadership.last_heartbeat.is_none_or(|(_, known, _)| known <= term) {
+            leadership.last_heartbeat = Some((leader, term, Instant::now()));
             self.publish(&leadership);
         }
     }
 
     /// Returns the time of the last rejected heartbeat.
-    pub(crate) fn leader_heard_at(&self) -> Option<Instant> {
-        self.leadership().heard.map(|(_, _, at)| at)
+    pub(crate) fn last_heartbeat_at(&self) -> Option<Instant> {
+        self.leadership().last_heartbeat.map(|(_, _, at)| at)
     }
 
     fn update_ready(&self) {
@@ -217,12 +217,12 @@ impl Progress {
 
     /// Invalidates the leader lease for the rest of `term`. After a transfer request, followers
     /// elect another leader immediately, and the old leader may never learn of it.
-    pub(crate) fn hand_over(&self, term: u64) {
-        self.handed_over.fetch_max(term, Ordering::SeqCst);
+    pub(crate) fn revoke_lease(&self, term: u64) {
+        self.lease_revoked_term.fetch_max(term, Ordering::SeqCst);
     }
 
-    pub(crate) fn has_handed_over(&self, term: u64) -> bool {
-        self.handed_over.load(Ordering::SeqCst) >= term
+    pub(crate) fn is_lease_revoked(&self, term: u64) -> bool {
+        self.lease_revoked_term.load(Ordering::SeqCst) >= term
     }
 
     pub(crate) fn failed(&self, error: &kontiki_storage::Error) {
@@ -274,7 +274,7 @@ mod tests {
 
     /// Reporting a storage failure must not deadlock on the role's watch channel.
     #[test]
-    fn a_replica_whose_storage_failed_leads_nothing() {
+    fn storage_failure_ends_leadership() {
         let progress = Progress::new(ShardId(1));
         progress.set_leader(Some(ReplicaId(5)), 3, true);
         let full = kontiki_storage::Error::Full { op: "write", free: 0, limit: 1 };
@@ -285,12 +285,12 @@ mod tests {
     }
 
     #[test]
-    fn a_leadership_that_was_handed_over_has_no_lease_for_the_rest_of_its_term() {
+    fn leadership_transfer_revokes_the_lease_for_the_rest_of_the_term() {
         let progress = Progress::new(ShardId(1));
-        assert!(!progress.has_handed_over(1));
-        progress.hand_over(5);
+        assert!(!progress.is_lease_revoked(1));
+        progress.revoke_lease(5);
         // A delayed message from an earlier term.
-        progress.hand_over(3);
-        assert!(progress.has_handed_over(5) && !progress.has_handed_over(6));
+        progress.revoke_lease(3);
+        assert!(progress.is_lease_revoked(5) && !progress.is_lease_revoked(6));
     }
 }

@@ -18,7 +18,7 @@ impl Shard {
     #[must_use]
     pub fn lease_holds(&self) -> bool {
         let (role, progress) = (self.role(), &self.0.progress);
-        if !role.ready || progress.has_failed() || progress.has_handed_over(role.term) {
+        if !role.ready || progress.has_failed() || progress.is_lease_revoked(role.term) {
             return false;
         }
         if mutant::is(Mutant::ServeOnExpiredLease) {

@@ -15,7 +15,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::{Answer, Progress, ShardClock};
+use super::{CallbackResponder, Progress, ShardClock};
 use crate::error::ProposeError;
 use crate::replica::Raft;
 use crate::types::{Command, Payload, Proposal, Types};
@@ -41,7 +41,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    fn refused(error: ProposeError) -> Self {
+    fn rejected(error: ProposeError) -> Self {
         let (sender, outcome) = oneshot::channel();
         // Cannot fail: the receiver is still in scope.
         let _ = sender.send(Err(error));
@@ -75,10 +75,10 @@ impl Future for Pending {
 
 /// Admission control for commands, shared by all shards of a node.
 #[derive(Debug)]
-pub(crate) struct Intake {
+pub(crate) struct Admission {
     node: NodeId,
-    waiting: AtomicUsize,
-    waiting_max: usize,
+    pending_bytes: AtomicUsize,
+    pending_bytes_max: usize,
     command_bytes_max: usize,
     /// Free bytes on the disk at the last check.
     free_bytes: AtomicU64,
@@ -88,12 +88,12 @@ pub(crate) struct Intake {
     stopping: AtomicBool,
 }
 
-impl Intake {
+impl Admission {
     pub(crate) fn new(node: NodeId, options: &crate::Options) -> Arc<Self> {
         Arc::new(Self {
             node,
-            waiting: AtomicUsize::new(0),
-            waiting_max: options.proposals_bytes_max,
+            pending_bytes: AtomicUsize::new(0),
+            pending_bytes_max: options.proposals_bytes_max,
             command_bytes_max: options.link_message_bytes_max.saturating_sub(1 << 20),
             free_bytes: AtomicU64::new(u64::MAX),
             free_bytes_min: options.free_bytes_propose_min,
@@ -118,49 +118,49 @@ impl Intake {
         self.free_bytes.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn waiting(&self) -> usize {
-        self.waiting.load(Ordering::Relaxed)
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.pending_bytes.load(Ordering::Relaxed)
     }
 
-    fn admit(&self, size: usize, carries: bool) -> Result<(), ProposeError> {
+    fn admit(&self, size: usize, has_payloads: bool) -> Result<(), ProposeError> {
         if self.is_stopping() {
             return Err(ProposeError::Stopping);
         }
         if size > self.command_bytes_max {
             return Err(ProposeError::TooLarge { size, limit: self.command_bytes_max });
         }
-        self.check_disk(carries)?;
-        let before = self.waiting.fetch_add(size, Ordering::AcqRel);
-        if before > 0 && before + size > self.waiting_max {
-            self.waiting.fetch_sub(size, Ordering::AcqRel);
-            let limit = self.waiting_max;
-            return Err(ProposeError::Overloaded { waiting: before, limit });
+        self.check_disk(has_payloads)?;
+        let before = self.pending_bytes.fetch_add(size, Ordering::AcqRel);
+        if before > 0 && before + size > self.pending_bytes_max {
+            self.pending_bytes.fetch_sub(size, Ordering::AcqRel);
+            let limit = self.pending_bytes_max;
+            return Err(ProposeError::Overloaded { pending: before, limit });
         }
         Ok(())
     }
 
     /// Checks that the disk has enough free space for a command with or without payloads.
-    fn check_disk(&self, carries: bool) -> Result<(), ProposeError> {
-        let limit = if carries { self.free_bytes_min } else { self.free_bytes_small_min };
+    fn check_disk(&self, has_payloads: bool) -> Result<(), ProposeError> {
+        let limit = if has_payloads { self.free_bytes_min } else { self.free_bytes_small_min };
         let free = self.free_bytes();
         let node = self.node;
         if free < limit { Err(ProposeError::DiskFull { node, free, limit }) } else { Ok(()) }
     }
 
     fn release(&self, size: usize) {
-        self.waiting.fetch_sub(size, Ordering::AcqRel);
+        self.pending_bytes.fetch_sub(size, Ordering::AcqRel);
     }
 }
 
 /// The caller of a queued or in-flight command.
-struct Waiting {
+struct CommandWaiter {
     size: usize,
     outcome: Option<oneshot::Sender<Outcome>>,
     accepted: Option<oneshot::Sender<()>>,
-    intake: Arc<Intake>,
+    admission: Arc<Admission>,
 }
 
-impl Waiting {
+impl CommandWaiter {
     fn finish(mut self, outcome: Outcome) {
         if let Some(sender) = self.outcome.take() {
             // The caller may have dropped its future.
@@ -169,24 +169,24 @@ impl Waiting {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for CommandWaiter {
     fn drop(&mut self) {
-        self.intake.release(self.size);
+        self.admission.release(self.size);
     }
 }
 
 #[derive(Default)]
-struct Queue {
+struct CommandQueue {
     commands: Vec<Command>,
-    waiting: Vec<Waiting>,
+    waiters: Vec<CommandWaiter>,
     bytes: usize,
     closed: bool,
     /// The id and deadline of the current hold, during which no commands are proposed.
     held: Option<(u64, Instant)>,
     holds: u64,
-    /// The callers of the in-flight entries, by the number of their [`Flight`].
-    flights: Vec<(u64, Vec<Waiting>)>,
-    next_flight: u64,
+    /// The callers of the in-flight entries, by the number of their [`InFlightEntry`].
+    entries: Vec<(u64, Vec<CommandWaiter>)>,
+    next_entry_id: u64,
 }
 
 /// Queues a shard's commands and proposes them in batches.
@@ -195,8 +195,8 @@ pub(crate) struct Submitter(Arc<SubmitterInner>);
 
 struct SubmitterInner {
     shard: ShardId,
-    intake: Arc<Intake>,
-    queue: Mutex<Queue>,
+    admission: Arc<Admission>,
+    queue: Mutex<CommandQueue>,
     wake: Notify,
     /// Notified when the last in-flight entry completes.
     idle: Notify,
@@ -214,7 +214,7 @@ struct Limits {
 }
 
 impl Submitter {
-    pub(crate) fn new(shard: ShardId, intake: Arc<Intake>, options: &crate::Options) -> Self {
+    pub(crate) fn new(shard: ShardId, admission: Arc<Admission>, options: &crate::Options) -> Self {
         let limits = Limits {
             entry_bytes: options.entry_bytes_max,
             entry_commands: options.entry_commands_max,
@@ -225,7 +225,7 @@ impl Submitter {
         let full_followers = AtomicU32::new(0);
         Self(Arc::new(SubmitterInner {
             shard,
-            intake,
+            admission,
             queue,
             wake,
             idle,
@@ -235,7 +235,7 @@ impl Submitter {
         }))
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Queue> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, CommandQueue> {
         self.0.queue.lock().expect("no code panics while it holds the submit queue")
     }
 
@@ -247,38 +247,38 @@ impl Submitter {
         payloads: Vec<Bytes>,
     ) -> Pending {
         if progress.has_failed() {
-            return Pending::refused(ProposeError::Failed { shard: self.0.shard });
+            return Pending::rejected(ProposeError::Failed { shard: self.0.shard });
         }
         let role = *progress.role.borrow();
         if !role.leads {
-            return Pending::refused(ProposeError::NotLeader { leader: role.leader });
+            return Pending::rejected(ProposeError::NotLeader { leader: role.leader });
         }
         let payloads = payloads.into_iter().map(Payload::in_memory).collect();
         let command = Command { bytes: command, payloads };
         let size = command.size();
-        let carries = !command.payloads.is_empty();
+        let has_payloads = !command.payloads.is_empty();
         let nodes = self.0.full_followers.load(Ordering::Relaxed);
-        if carries && nodes > 0 {
-            return Pending::refused(ProposeError::FollowersFull { nodes });
+        if has_payloads && nodes > 0 {
+            return Pending::rejected(ProposeError::FollowersFull { nodes });
         }
-        if let Err(error) = self.0.intake.admit(size, carries) {
-            return Pending::refused(error);
+        if let Err(error) = self.0.admission.admit(size, has_payloads) {
+            return Pending::rejected(error);
         }
         let (outcome, receiver) = oneshot::channel();
         let (accepted, accepted_receiver) = oneshot::channel();
-        let waiting = Waiting {
+        let pending = CommandWaiter {
             size,
             outcome: Some(outcome),
             accepted: Some(accepted),
-            intake: self.0.intake.clone(),
+            admission: self.0.admission.clone(),
         };
         let mut queue = self.lock();
         if queue.closed {
             drop(queue);
-            waiting.finish(Err(ProposeError::Stopping));
+            pending.finish(Err(ProposeError::Stopping));
         } else {
             queue.commands.push(command);
-            queue.waiting.push(waiting);
+            queue.waiters.push(pending);
             queue.bytes += size;
             drop(queue);
             self.0.wake.notify_one();
@@ -288,29 +288,29 @@ impl Submitter {
 
     /// Closes the queue and rejects all queued commands.
     pub(crate) fn close(&self) {
-        let waiting = {
+        let pending = {
             let mut queue = self.lock();
             queue.closed = true;
             queue.commands.clear();
-            std::mem::take(&mut queue.waiting)
+            std::mem::take(&mut queue.waiters)
         };
-        waiting.into_iter().for_each(|waiting| waiting.finish(Err(ProposeError::Stopping)));
+        pending.into_iter().for_each(|pending| pending.finish(Err(ProposeError::Stopping)));
         self.0.wake.notify_one();
     }
 
     /// Fails all queued and in-flight commands now, because a stalled disk would block them.
     pub(crate) fn abandon(&self) {
-        let (queued, flights) = {
+        let (queued, entries) = {
             let mut queue = self.lock();
             queue.commands.clear();
             queue.bytes = 0;
-            (std::mem::take(&mut queue.waiting), std::mem::take(&mut queue.flights))
+            (std::mem::take(&mut queue.waiters), std::mem::take(&mut queue.entries))
         };
-        for waiting in flights.into_iter().flat_map(|(_, waiting)| waiting) {
-            waiting.finish(Err(ProposeError::Unknown));
+        for pending in entries.into_iter().flat_map(|(_, pending)| pending) {
+            pending.finish(Err(ProposeError::Unknown));
         }
-        for waiting in queued {
-            waiting.finish(Err(ProposeError::NotLeader { leader: None }));
+        for pending in queued {
+            pending.finish(Err(ProposeError::NotLeader { leader: None }));
         }
     }
 
@@ -353,33 +353,33 @@ impl Submitter {
     }
 
     /// Returns the deadline of the active hold, and clears an expired one.
-    fn held(&self) -> Option<Instant> {
+    fn hold_deadline(&self) -> Option<Instant> {
         let mut queue = self.lock();
         queue.held = queue.held.filter(|(_, until)| Instant::now() < *until);
         queue.held.map(|(_, until)| until)
     }
 
     /// Takes the commands for the next entry, up to the limits, and marks them as in flight.
-    fn take(&self) -> Option<(Vec<Command>, Flight)> {
+    fn take(&self) -> Option<(Vec<Command>, InFlightEntry)> {
         let mut queue = self.lock();
         if queue.commands.is_empty() || queue.held.is_some() {
             return None;
         }
-        let (commands, mut waiting) = self.next_entry(&mut queue);
-        let accepted = waiting.iter_mut().filter_map(|waiting| waiting.accepted.take()).collect();
-        let number = queue.next_flight;
-        queue.next_flight += 1;
-        queue.flights.push((number, waiting));
+        let (commands, mut pending) = self.next_entry(&mut queue);
+        let accepted = pending.iter_mut().filter_map(|pending| pending.accepted.take()).collect();
+        let number = queue.next_entry_id;
+        queue.next_entry_id += 1;
+        queue.entries.push((number, pending));
         // Incremented under the lock, so that a concurrent `hold` sees the entry.
         self.0.in_flight.fetch_add(1, Ordering::AcqRel);
-        Some((commands, Flight { submitter: self.clone(), number, accepted }))
+        Some((commands, InFlightEntry { submitter: self.clone(), number, accepted }))
     }
 
-    fn next_entry(&self, queue: &mut Queue) -> (Vec<Command>, Vec<Waiting>) {
+    fn next_entry(&self, queue: &mut CommandQueue) -> (Vec<Command>, Vec<CommandWaiter>) {
         let limits = self.0.limits;
         if queue.bytes <= limits.entry_bytes && queue.commands.len() <= limits.entry_commands {
             queue.bytes = 0;
-            return (std::mem::take(&mut queue.commands), std::mem::take(&mut queue.waiting));
+            return (std::mem::take(&mut queue.commands), std::mem::take(&mut queue.waiters));
         }
         let mut bytes = 0;
         let count = queue
@@ -393,9 +393,9 @@ impl Submitter {
             })
             .count();
         let commands: Vec<Command> = queue.commands.drain(..count).collect();
-        let waiting: Vec<Waiting> = queue.waiting.drain(..count).collect();
+        let pending: Vec<CommandWaiter> = queue.waiters.drain(..count).collect();
         queue.bytes -= commands.iter().map(Command::size).sum::<usize>();
-        (commands, waiting)
+        (commands, pending)
     }
 
     /// Proposes queued commands until the queue is closed. `free_bytes` checks the disk;
@@ -408,20 +408,20 @@ impl Submitter {
         replicated: Histogram,
     ) {
         loop {
-            let held = self.held();
+            let held = self.hold_deadline();
             if self.0.in_flight.load(Ordering::Acquire) < self.0.limits.in_flight
-                && let Some((commands, flight)) = self.take()
+                && let Some((commands, entry)) = self.take()
             {
                 // Recheck the disk: the value at admission may be a second old, and a command that
                 // followers reject for lack of space would have an unknown outcome.
-                self.0.intake.set_free_bytes(free_bytes());
-                let carries = commands.iter().any(|command| !command.payloads.is_empty());
-                if let Err(error) = self.0.intake.check_disk(carries) {
-                    flight.refuse(&error);
+                self.0.admission.set_free_bytes(free_bytes());
+                let has_payloads = commands.iter().any(|command| !command.payloads.is_empty());
+                if let Err(error) = self.0.admission.check_disk(has_payloads) {
+                    entry.reject(&error);
                     continue;
                 }
                 let time_ms = clock.now_ms();
-                propose(&raft, Proposal { time_ms, commands }, flight, &replicated).await;
+                propose(&raft, Proposal { time_ms, commands }, entry, &replicated).await;
                 continue;
             }
             if self.lock().closed {
@@ -437,16 +437,21 @@ impl Submitter {
     }
 }
 
-async fn propose(raft: &Raft, proposal: Proposal, mut flight: Flight, replicated: &Histogram) {
-    let accepted = std::mem::take(&mut flight.accepted);
-    let (begun, replicated) = (Instant::now(), replicated.clone());
-    let answer = Answer::new(move |result: ClientWriteResult<Types>| {
+async fn propose(
+    raft: &Raft,
+    proposal: Proposal,
+    mut entry: InFlightEntry,
+    replicated: &Histogram,
+) {
+    let accepted = std::mem::take(&mut entry.accepted);
+    let (started, replicated) = (Instant::now(), replicated.clone());
+    let responder = CallbackResponder::new(move |result: ClientWriteResult<Types>| {
         if result.is_ok() {
-            replicated.observe(begun.elapsed().as_secs_f64());
+            replicated.observe(started.elapsed().as_secs_f64());
         }
-        flight.land(result);
+        entry.complete(result);
     });
-    if raft.client_write_ff(proposal, Some(answer)).await.is_ok() {
+    if raft.client_write_ff(proposal, Some(responder)).await.is_ok() {
         for sender in accepted {
             // Most callers do not wait for acceptance.
             let _ = sender.send(());
@@ -455,49 +460,49 @@ async fn propose(raft: &Raft, proposal: Proposal, mut flight: Flight, replicated
 }
 
 /// An in-flight entry. If it is dropped without a result, the outcome of its commands is unknown.
-struct Flight {
+struct InFlightEntry {
     submitter: Submitter,
     number: u64,
     accepted: Vec<oneshot::Sender<()>>,
 }
 
-impl Flight {
+impl InFlightEntry {
     /// Takes the entry's callers, unless they have already been notified.
-    fn take_waiting(&self) -> Option<Vec<Waiting>> {
+    fn take_waiters(&self) -> Option<Vec<CommandWaiter>> {
         let mut queue = self.submitter.lock();
-        let at = queue.flights.iter().position(|(number, _)| *number == self.number)?;
-        Some(queue.flights.remove(at).1)
+        let at = queue.entries.iter().position(|(number, _)| *number == self.number)?;
+        Some(queue.entries.remove(at).1)
     }
 
     /// Fails the commands of an entry that was not proposed.
-    fn refuse(self, error: &ProposeError) {
-        let Some(waiting) = self.take_waiting() else { return };
-        waiting.into_iter().for_each(|waiting| waiting.finish(Err(error.clone())));
+    fn reject(self, error: &ProposeError) {
+        let Some(pending) = self.take_waiters() else { return };
+        pending.into_iter().for_each(|pending| pending.finish(Err(error.clone())));
     }
 
-    fn land(self, result: ClientWriteResult<Types>) {
-        let Some(waiting) = self.take_waiting() else { return };
+    fn complete(self, result: ClientWriteResult<Types>) {
+        let Some(pending) = self.take_waiters() else { return };
         match result {
             Ok(response) => {
                 let id = response.log_id;
                 let replies = response.data.0;
-                assert_eq!(replies.len(), waiting.len(), "every command has a reply");
-                for (waiting, reply) in waiting.into_iter().zip(replies) {
+                assert_eq!(replies.len(), pending.len(), "every command has a reply");
+                for (pending, reply) in pending.into_iter().zip(replies) {
                     let (index, term) = (LogIndex(id.index), id.leader_id.term);
-                    waiting.finish(Ok(Applied { index, term, reply }));
+                    pending.finish(Ok(Applied { index, term, reply }));
                 }
             }
             Err(error) => {
-                let error = outcome(&error);
-                waiting.into_iter().for_each(|waiting| waiting.finish(Err(error.clone())));
+                let error = propose_error(&error);
+                pending.into_iter().for_each(|pending| pending.finish(Err(error.clone())));
             }
         }
     }
 }
 
-impl Drop for Flight {
+impl Drop for InFlightEntry {
     fn drop(&mut self) {
-        drop(self.take_waiting());
+        drop(self.take_waiters());
         if self.submitter.0.in_flight.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.submitter.0.idle.notify_waiters();
         }
@@ -506,7 +511,7 @@ impl Drop for Flight {
 }
 
 /// Maps an openraft error. Only a rejection before the append guarantees that nothing is applied.
-fn outcome(error: &ClientWriteError<Types>) -> ProposeError {
+fn propose_error(error: &ClientWriteError<Types>) -> ProposeError {
     match error {
         ClientWriteError::ForwardToLeader(forward) => {
             ProposeError::NotLeader { leader: forward.leader_id.map(ReplicaId) }

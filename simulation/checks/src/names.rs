@@ -28,7 +28,7 @@ pub const FAILING: &str = "failing";
 /// The queues bound to [`FAILED_EXCHANGE`].
 pub const FAILED: [&str; 2] = ["failed-a", "failed-b"];
 /// The queue for unroutable messages, bound to the alternate exchange.
-pub const SPARED: &str = "spared";
+pub const UNROUTED: &str = "spared";
 /// The dead-letter exchange of [`FAILING`].
 pub const FAILED_EXCHANGE: &str = "failed";
 /// A queue whose dead letters are redriven.
@@ -47,13 +47,13 @@ pub const BULKY_ATTEMPTS_MAX: u32 = 4;
 pub const BULKY_DEAD: &str = "bulky-dead";
 
 /// The topic that the durable subscription reads.
-pub const FOLLOWED: &str = "log";
+pub const SUBSCRIBED_TOPIC: &str = "log";
 /// The lease duration of received messages.
 pub const LEASE_MS: u64 = 3_000;
 
 /// Whether the record at `offset` matches the subscription's filter.
 #[must_use]
-pub fn is_wanted(offset: u64) -> bool {
+pub fn matches_filter(offset: u64) -> bool {
     offset.is_multiple_of(2)
 }
 
@@ -62,4 +62,4 @@ pub const SHARED: [&str; 2] = ["shared.a", "shared.b"];
 /// The consumer groups. Each reads all [`SHARED`] topics.
 pub const GROUPS: [&str; 2] = ["readers", "others"];
 /// Time limit, after the faults end, for each partition to have an owner and be read to its end.
-pub const GATHER_MS: u64 = 30_000;
+pub const GROUP_SETTLE_MS: u64 = 30_000;

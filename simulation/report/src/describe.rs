@@ -1,20 +1,20 @@
 //! Formats trace events as text.
 
-use crate::trace::{Event, Timed};
-use kontiki_checks::check::{Deed, Probe};
+use crate::trace::{Event, TimedEvent};
+use kontiki_checks::check::{Probe, ReplicaEvent};
 use kontiki_checks::history::{
-    Answer, Assignment, Bound, Call, GroupAnswer, GroupCall, Outcome, Part,
+    Assignment, BindingSpec, Call, GroupCall, GroupResponse, OpResponse, Outcome, PartitionName,
 };
 
 /// Maximum characters shown of an error message or log line.
-const LETTERS: usize = 240;
+const TEXT_CHARS_MAX: usize = 240;
 
-/// Truncates a text to `letters` characters on one line.
+/// Truncates a text to `chars_max` characters on one line.
 #[must_use]
-pub fn short(text: &str, letters: usize) -> String {
+pub fn truncate(text: &str, chars_max: usize) -> String {
     let mut short: String =
-        text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(letters).collect();
-    if text.chars().nth(letters).is_some() {
+        text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(chars_max).collect();
+    if text.chars().nth(chars_max).is_some() {
         short.push('…');
     }
     short
@@ -28,7 +28,7 @@ pub fn time(ms: u64) -> String {
 
 /// Formats an event with its time, on one line.
 #[must_use]
-pub fn line(timed: &Timed) -> String {
+pub fn line(timed: &TimedEvent) -> String {
     format!("{:>11}  {}", time(timed.at), event(&timed.event))
 }
 
@@ -38,7 +38,7 @@ fn event(event: &Event) -> String {
         Event::Probe(probe) => self::probe(probe),
         Event::Fault { number, name, detail } => {
             let number = number.map(|number| format!("#{number} ")).unwrap_or_default();
-            format!("fault  {number}{name} {}", short(detail, LETTERS))
+            format!("fault  {number}{name} {}", truncate(detail, TEXT_CHARS_MAX))
         }
         Event::Invoke { op, client, call } => {
             format!("c{}  op {} invoked: {}", client.0, op.0, self::call(call))
@@ -46,26 +46,28 @@ fn event(event: &Event) -> String {
         Event::Return { op, outcome } => {
             format!("op {} returned: {}", op.0, self::outcome(outcome))
         }
-        Event::Log { node, text } => format!("{node}  log: {}", short(text, LETTERS)),
+        Event::Log { node, text } => format!("{node}  log: {}", truncate(text, TEXT_CHARS_MAX)),
     }
 }
 
 fn probe(probe: &Probe) -> String {
     let deed = match &probe.deed {
-        Deed::Leads { term } => format!("elected leader, term {term}"),
-        Deed::Applied { index, term, .. } => format!("applied entry {index} of term {term}"),
-        Deed::Installed { next } => format!("installed a snapshot, next entry {next}"),
-        Deed::Opened { next } => format!("loaded its state, next entry {next}"),
+        ReplicaEvent::Leads { term } => format!("elected leader, term {term}"),
+        ReplicaEvent::Applied { index, term, .. } => {
+            format!("applied entry {index} of term {term}")
+        }
+        ReplicaEvent::Installed { next } => format!("installed a snapshot, next entry {next}"),
+        ReplicaEvent::Opened { next } => format!("loaded its state, next entry {next}"),
     };
     format!("n{}  shard {} {deed}", probe.node, probe.shard)
 }
 
-fn part(part: &Part) -> String {
+fn part(part: &PartitionName) -> String {
     format!("{}/{}", part.topic, part.partition)
 }
 
-fn bound(binding: &Bound) -> String {
-    let Bound { exchange, key, queue } = binding;
+fn format_binding(binding: &BindingSpec) -> String {
+    let BindingSpec { exchange, key, queue } = binding;
     format!("{queue} to {exchange}, key {key}")
 }
 
@@ -105,37 +107,37 @@ pub fn call(call: &Call) -> String {
             let (client, number) = (message.client, message.number);
             format!("publish c{client}#{number} to {exchange}, key {key}{through}")
         }
-        Call::Bind { binding } => format!("bind {}", bound(binding)),
-        Call::Unbind { binding } => format!("unbind {}", bound(binding)),
+        Call::Bind { binding } => format!("bind {}", format_binding(binding)),
+        Call::Unbind { binding } => format!("unbind {}", format_binding(binding)),
         Call::StartRedrive { queue } => format!("redrive {queue}"),
         Call::ListRedrives { queue } => format!("list redrives of {queue}"),
         Call::Subscribe { reset: None } => "subscribe".to_owned(),
         Call::Subscribe { reset: Some(reset) } => format!("subscribe from {reset:?}"),
         Call::Follow => "follow".to_owned(),
         Call::Unsubscribe { acknowledged } => {
-            let one = |(at, offset): &(Part, u64)| format!("{} below {offset}", part(at));
+            let one = |(at, offset): &(PartitionName, u64)| format!("{} below {offset}", part(at));
             let all: Vec<String> = acknowledged.iter().map(one).collect();
             format!("unsubscribe, acknowledged: {}", all.join(", "))
         }
         Call::Amqp(call) => format!("{call:?} over AMQP"),
-        Call::Ledger(call) => short(&format!("{call:?}"), LETTERS),
+        Call::Ledger(call) => truncate(&format!("{call:?}"), TEXT_CHARS_MAX),
         Call::Count { queue } => format!("count {queue}"),
-        Call::Group { group, call } => format!("{}, {group}{}", call.name(), of_group(call)),
+        Call::Group { group, call } => format!("{}, {group}{}", call.name(), group_arguments(call)),
     }
 }
 
-fn places(partitions: &[Part]) -> String {
+fn partition_list(partitions: &[PartitionName]) -> String {
     partitions.iter().map(part).collect::<Vec<_>>().join(", ")
 }
 
-fn offsets(offsets: &[(Part, u64)]) -> String {
-    let one = |(at, offset): &(Part, u64)| format!("{} {offset}", part(at));
+fn offsets(offsets: &[(PartitionName, u64)]) -> String {
+    let one = |(at, offset): &(PartitionName, u64)| format!("{} {offset}", part(at));
     offsets.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-fn of_group(call: &GroupCall) -> String {
+fn group_arguments(call: &GroupCall) -> String {
     match call {
-        GroupCall::GiveUp(partitions) => format!(": {}", places(partitions)),
+        GroupCall::GiveUp(partitions) => format!(": {}", partition_list(partitions)),
         GroupCall::Commit(committed) => format!(": {}", offsets(committed)),
         GroupCall::Join { session_ms } => format!(", session timeout {session_ms} ms"),
         GroupCall::Resume
@@ -146,21 +148,21 @@ fn of_group(call: &GroupCall) -> String {
     }
 }
 
-fn grouped(answer: &GroupAnswer) -> String {
-    match answer {
-        GroupAnswer::Assigned(Assignment { member, epoch, partitions }) => {
-            let one = |(at, offset): &(Part, Option<u64>)| match offset {
+fn group_response(response: &GroupResponse) -> String {
+    match response {
+        GroupResponse::Assigned(Assignment { member, epoch, partitions }) => {
+            let one = |(at, offset): &(PartitionName, Option<u64>)| match offset {
                 Some(offset) => format!("{} from {offset}", part(at)),
                 None => part(at),
             };
             let all = partitions.iter().map(one).collect::<Vec<_>>().join(", ");
             format!("{member} in epoch {epoch}: {all}")
         }
-        GroupAnswer::Committed { refused } if refused.is_empty() => "committed".to_owned(),
-        GroupAnswer::Committed { refused } => format!("rejected: {}", places(refused)),
-        GroupAnswer::Offsets(committed) => offsets(committed),
-        GroupAnswer::Readers(readers) => {
-            let one = |(at, members): &(Part, Vec<String>)| {
+        GroupResponse::Committed { refused } if refused.is_empty() => "committed".to_owned(),
+        GroupResponse::Committed { refused } => format!("rejected: {}", partition_list(refused)),
+        GroupResponse::Offsets(committed) => offsets(committed),
+        GroupResponse::Readers(readers) => {
+            let one = |(at, members): &(PartitionName, Vec<String>)| {
                 format!("{} owned by {}", part(at), members.join(" and "))
             };
             readers.iter().map(one).collect::<Vec<_>>().join(", ")
@@ -172,19 +174,19 @@ fn grouped(answer: &GroupAnswer) -> String {
 #[must_use]
 pub fn outcome(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Ok(answer) => format!("ok, {}", self::answer(answer)),
-        Outcome::Refused(refusal) => {
-            format!("rejected, {}: {}", refusal.kind, short(&refusal.text, LETTERS))
+        Outcome::Ok(response) => format!("ok, {}", self::response(response)),
+        Outcome::Refused(rejection) => {
+            format!("rejected, {}: {}", rejection.kind, truncate(&rejection.text, TEXT_CHARS_MAX))
         }
-        Outcome::Unknown(why) => format!("unknown, {}", short(why, LETTERS)),
+        Outcome::Unknown(reason) => format!("unknown, {}", truncate(reason, TEXT_CHARS_MAX)),
     }
 }
 
-fn answer(answer: &Answer) -> String {
-    match answer {
-        Answer::Produced { offset: Some(offset) } => format!("offset {offset}"),
-        Answer::Produced { offset: None } => "duplicate, offset unknown".to_owned(),
-        Answer::Fetched { records, high_watermark, log_start, next } => {
+fn response(response: &OpResponse) -> String {
+    match response {
+        OpResponse::Produced { offset: Some(offset) } => format!("offset {offset}"),
+        OpResponse::Produced { offset: None } => "duplicate, offset unknown".to_owned(),
+        OpResponse::Fetched { records, high_watermark, log_start, next } => {
             let offsets = match (records.first(), records.last()) {
                 (Some(first), Some(last)) => {
                     format!("{} records {}..={}", records.len(), first.offset, last.offset)
@@ -193,38 +195,38 @@ fn answer(answer: &Answer) -> String {
             };
             format!("{offsets}, high watermark {high_watermark}, start {log_start}, next {next}")
         }
-        Answer::Offset(offset) => format!("{offset}"),
-        Answer::LogStart(start) => format!("log start {start}"),
-        Answer::Topic { id, partitions, settings } => {
+        OpResponse::Offset(offset) => format!("{offset}"),
+        OpResponse::LogStart(start) => format!("log start {start}"),
+        OpResponse::Topic { id, partitions, settings } => {
             format!("topic {id}, {partitions} partitions, {settings:?}")
         }
-        Answer::Settings(settings) => format!("{settings:?}"),
-        Answer::Partitions(partitions) => format!("{partitions} partitions"),
-        Answer::Done => "done".to_owned(),
-        Answer::Published { queues } => format!("stored in {queues} queues"),
-        Answer::Redrives { under_way, failed, stranded } => {
+        OpResponse::Settings(settings) => format!("{settings:?}"),
+        OpResponse::Partitions(partitions) => format!("{partitions} partitions"),
+        OpResponse::Done => "done".to_owned(),
+        OpResponse::Published { queues } => format!("stored in {queues} queues"),
+        OpResponse::Redrives { under_way, failed, stranded } => {
             format!("in progress: {under_way}, {failed} failed, {stranded} messages stranded")
         }
-        Answer::Followed(None) => "nothing".to_owned(),
-        Answer::Followed(Some((at, records))) => {
+        OpResponse::Followed(None) => "nothing".to_owned(),
+        OpResponse::Followed(Some((at, records))) => {
             let offsets: Vec<String> = records.iter().map(|one| one.offset.to_string()).collect();
             format!("{} {}", part(at), offsets.join(", "))
         }
-        Answer::Messages(messages) => format!("{} messages", messages.len()),
-        Answer::Counted(counts) => format!("{counts:?}"),
-        Answer::Group(answer) => grouped(answer),
-        Answer::Sent { message_id, duplicate } => {
+        OpResponse::Messages(messages) => format!("{} messages", messages.len()),
+        OpResponse::Counted(counts) => format!("{counts:?}"),
+        OpResponse::Group(response) => group_response(response),
+        OpResponse::Sent { message_id, duplicate } => {
             format!("{message_id}{}", if *duplicate { ", duplicate" } else { "" })
         }
-        Answer::Received(deliveries) => {
+        OpResponse::Received(deliveries) => {
             let one = |delivery: &kontiki_checks::history::Delivery| {
                 let kontiki_checks::history::Delivery { message_id, number, .. } = delivery;
                 format!("{message_id} ({number})")
             };
             deliveries.iter().map(one).collect::<Vec<_>>().join(", ")
         }
-        Answer::Settled { done: true, .. } => "settled".to_owned(),
-        Answer::Settled { done: false, .. } => "lease expired".to_owned(),
+        OpResponse::Settled { done: true, .. } => "settled".to_owned(),
+        OpResponse::Settled { done: false, .. } => "lease expired".to_owned(),
     }
 }
 
@@ -233,9 +235,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_stay_lines() {
+    fn an_event_is_formatted_as_one_line() {
         let event = Event::Log { node: "n1".to_owned(), text: "a\nb\u{1b}[0m".repeat(200) };
-        let line = line(&Timed { at: 61_002, event });
+        let line = line(&TimedEvent { at: 61_002, event });
         assert!(line.starts_with("   61.002 s  n1  log: a b [0ma b"), "{line}");
         assert!(!line.contains(char::is_control) && line.ends_with('…'), "{line}");
     }

@@ -2,16 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::trace::{Timed, Trace};
+use crate::trace::{TimedEvent, Trace};
 
 /// The retained events of a run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Details {
     /// The most recent events, of all kinds.
-    pub events: Vec<Timed>,
+    pub events: Vec<TimedEvent>,
     /// The timeline events of the whole run: faults, client operations, and replica events except
     /// applied entries.
-    pub shown: Vec<Timed>,
+    pub shown: Vec<TimedEvent>,
 }
 
 impl Details {
@@ -26,13 +26,13 @@ impl Details {
 mod tests {
     use super::*;
     use crate::trace::Event;
-    use kontiki_checks::check::{Deed, Probe};
-    use kontiki_checks::history::{Answer, Call, ClientId, OpId, Outcome, Part};
+    use kontiki_checks::check::{Probe, ReplicaEvent};
+    use kontiki_checks::history::{Call, ClientId, OpId, OpResponse, Outcome, PartitionName};
 
     #[test]
-    fn every_kind_of_event_is_read_as_it_was_written() {
-        let deed = Deed::Leads { term: u64::MAX };
-        let at = Part { topic: "t".to_owned(), partition: 1 };
+    fn every_kind_of_event_round_trips_through_json() {
+        let deed = ReplicaEvent::Leads { term: u64::MAX };
+        let at = PartitionName { topic: "t".to_owned(), partition: 1 };
         let text = || "n1".to_owned();
         let events = [
             Event::Message { from: text().into(), to: text().into(), bytes: 3, crc: 4 },
@@ -40,11 +40,11 @@ mod tests {
             Event::Fault { number: Some(3), name: text(), detail: text() },
             Event::Fault { number: None, name: text(), detail: text() },
             Event::Invoke { op: OpId(1), client: ClientId(2), call: Call::Fetch { at, from: 5 } },
-            Event::Return { op: OpId(1), outcome: Outcome::Ok(Answer::Done) },
-            Event::Return { op: OpId(1), outcome: Outcome::Ok(Answer::Offset(u64::MAX)) },
+            Event::Return { op: OpId(1), outcome: Outcome::Ok(OpResponse::Done) },
+            Event::Return { op: OpId(1), outcome: Outcome::Ok(OpResponse::Offset(u64::MAX)) },
             Event::Log { node: text(), text: text() },
         ];
-        let events: Vec<Timed> = events.map(|event| Timed { at: 77, event }).into();
+        let events: Vec<TimedEvent> = events.map(|event| TimedEvent { at: 77, event }).into();
         let details = Details { shown: events.clone(), events };
         let json = serde_json::to_string(&details).expect("events are serializable");
         let read: Details = serde_json::from_str(&json).expect("the JSON was just serialized");

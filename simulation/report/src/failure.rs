@@ -7,14 +7,14 @@ use serde::Serialize;
 
 use super::describe;
 use super::details::Details;
-use super::last;
-use super::outcome::Finished;
+use super::excerpt;
+use super::outcome::RunResult;
 
 /// The report of one failed run.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Failure {
     /// The run's result, with the faults that remain after shrinking.
-    pub finished: Finished,
+    pub finished: RunResult,
     /// The violated guarantee; empty if the failure is not that of a known check.
     pub promise: String,
     /// The command that reproduces the failure.
@@ -36,7 +36,7 @@ pub struct Failure {
     pub details: Option<Details>,
 }
 
-impl Finished {
+impl RunResult {
     /// Returns the failure signature, if the run failed: the name of the check or the location of
     /// the panic. Runs that hit the same bug most likely have the same signature.
     #[must_use]
@@ -47,7 +47,7 @@ impl Finished {
         let died = self.died.as_ref()?;
         let panic = died.lines().find_map(|line| line.split_once("panicked at "));
         Some(match panic {
-            Some((_, place)) => format!("panic at {}", place.trim_end_matches(':')),
+            Some((_, location)) => format!("panic at {}", location.trim_end_matches(':')),
             None => died.lines().next().unwrap_or_default().to_owned(),
         })
     }
@@ -59,12 +59,12 @@ const INDENT: &str = "           ";
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let finished = &self.finished;
-        let way = finished.failure().unwrap_or_default();
+        let signature = finished.failure().unwrap_or_default();
         write!(f, "FAILED     seed {}, profile {}", finished.seed, finished.profile)?;
         if let Some(mutant) = &finished.mutant {
             write!(f, ", with mutant {mutant}")?;
         }
-        field(f, "broken", &way)?;
+        field(f, "broken", &signature)?;
         if self.is_repetition {
             field(f, "", "same failure as an earlier seed; not analyzed")?;
             return field(f, "replay", &self.replay);
@@ -102,22 +102,22 @@ impl fmt::Display for Failure {
 impl Failure {
     fn faults(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let faults = &self.finished.plan.faults;
-        let how_many = match (faults.len(), self.found_faults) {
+        let summary = match (faults.len(), self.found_faults) {
             (0, 0) => "none".to_owned(),
             (0, all) => format!("0 of {all} needed"),
-            (left, all) if self.trials == 0 => format!("{left} of {all}"),
-            (left, all) if self.is_minimal => format!("{left} of {all} needed (minimal)"),
-            (left, all) => format!("{left} of {all} needed (possibly not minimal)"),
+            (remaining, all) if self.trials == 0 => format!("{remaining} of {all}"),
+            (remaining, all) if self.is_minimal => format!("{remaining} of {all} needed (minimal)"),
+            (remaining, all) => format!("{remaining} of {all} needed (possibly not minimal)"),
         };
         let trials = match self.trials {
             0 => String::new(),
             trials => format!(", shrunk in {trials} runs"),
         };
-        field(f, "faults", &format!("{how_many}{trials}"))?;
+        field(f, "faults", &format!("{summary}{trials}"))?;
         for fault in faults {
             let (from, until) = (describe::time(fault.at), describe::time(fault.until));
             let (number, name, detail) = (fault.number, &fault.name, &fault.detail);
-            let detail = describe::short(detail, 120);
+            let detail = describe::truncate(detail, 120);
             write!(f, "\n{INDENT}#{number:<3} {from:>10} .. {until:>10}  {name}: {detail}")?;
         }
         Ok(())
@@ -126,15 +126,15 @@ impl Failure {
     fn last_events(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(details) = &self.details else { return Ok(()) };
         let violation = self.finished.violation.as_ref();
-        let events = last::concerning(details, violation);
+        let events = excerpt::select_events(details, violation);
         if events.is_empty() {
             return Ok(());
         }
         let nodes: Vec<String> = violation
             .map(|violation| violation.nodes.iter().map(|node| format!("n{node}")).collect())
             .unwrap_or_default();
-        let whose = if nodes.is_empty() { "all nodes".to_owned() } else { nodes.join(", ") };
-        field(f, "events", &format!("most recent on {whose}"))?;
+        let scope = if nodes.is_empty() { "all nodes".to_owned() } else { nodes.join(", ") };
+        field(f, "events", &format!("most recent on {scope}"))?;
         for event in events {
             write!(f, "\n{INDENT}{}", describe::line(event))?;
         }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::trace::{Event, Timed};
+use crate::trace::{Event, TimedEvent};
 use crate::{Plan, PlannedFault};
 use kontiki_checks::check::Violation;
 use kontiki_checks::history::OpId;
@@ -19,12 +19,12 @@ fn failure() -> Failure {
         ops: vec![OpId(3)],
         nodes: vec![2],
     };
-    let finished = Finished {
+    let finished = RunResult {
         seed: 9,
         profile: "swarm".to_owned(),
         plan: Plan { faults: vec![fault], ..Plan::default() },
         violation: Some(violation),
-        ..Finished::default()
+        ..RunResult::default()
     };
     let log = Event::Log { node: "n2".to_owned(), text: "truncated".to_owned() };
     Failure {
@@ -35,13 +35,16 @@ fn failure() -> Failure {
         trials: 6,
         is_minimal: true,
         written: vec!["sim-failures/seed-9.json".into()],
-        details: Some(Details { events: vec![Timed { at: 2_999, event: log }], shown: vec![] }),
+        details: Some(Details {
+            events: vec![TimedEvent { at: 2_999, event: log }],
+            shown: vec![],
+        }),
         ..Failure::default()
     }
 }
 
 #[test]
-fn the_report_says_what_was_broken_and_how_to_see_it_again() {
+fn the_report_shows_the_violation_and_the_replay_command() {
     let expected = "\
 FAILED     seed 9, profile swarm
   broken   acked-never-lost
@@ -59,20 +62,20 @@ FAILED     seed 9, profile swarm
 }
 
 #[test]
-fn a_repetition_is_short_and_can_be_replayed() {
+fn a_repeated_failure_has_a_short_report_with_a_replay_command() {
     let text = Failure { is_repetition: true, ..failure() }.to_string();
     assert_eq!(text.lines().count(), 4, "{text}");
     assert!(text.contains("replay --seed 9"), "{text}");
 }
 
 #[test]
-fn panics_fail_in_the_same_way_where_their_place_is_the_same() {
-    let died = |text: &str| Finished { died: Some(text.to_owned()), ..Finished::default() };
+fn panics_at_the_same_location_have_the_same_signature() {
+    let died = |text: &str| RunResult { died: Some(text.to_owned()), ..RunResult::default() };
     let one = died("exit status: 101\nnoise 1\nthread 'main' panicked at raft/src/a.rs:3:4:\nx");
     let other = died("exit status: 101\nthread 'n2' panicked at raft/src/a.rs:3:4:\ny");
     assert_eq!(one.failure().as_deref(), Some("panic at raft/src/a.rs:3:4"));
     assert_eq!(one.failure(), other.failure());
     let late = died("no end within 300 s: ended\nnoise");
     assert_eq!(late.failure().as_deref(), Some("no end within 300 s: ended"));
-    assert_eq!(Finished::default().failure(), None);
+    assert_eq!(RunResult::default().failure(), None);
 }

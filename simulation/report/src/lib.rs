@@ -1,12 +1,12 @@
 //! The [`trace`] of a simulation run, and the reports built from it.
 //!
-//! The run's process emits [`Finished`] and [`Details`]. [`Failure`] reports a failed run,
+//! The run's process emits [`RunResult`] and [`Details`]. [`Failure`] reports a failed run,
 //! [`Totals`] summarizes many runs, and [`timeline`] draws one run.
 
 mod describe;
 mod details;
+mod excerpt;
 mod failure;
-mod last;
 mod outcome;
 pub mod timeline;
 mod totals;
@@ -14,5 +14,5 @@ pub mod trace;
 
 pub use self::details::Details;
 pub use self::failure::Failure;
-pub use self::outcome::{Finished, Plan, PlannedFault};
+pub use self::outcome::{Plan, PlannedFault, RunResult};
 pub use self::totals::Totals;

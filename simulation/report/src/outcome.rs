@@ -36,7 +36,7 @@ pub struct Plan {
 
 /// The result of one seed's run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Finished {
+pub struct RunResult {
     /// The seed.
     pub seed: u64,
     /// The profile's name.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::outcome::Finished;
+use super::outcome::RunResult;
 
 /// Totals over many runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -26,11 +26,11 @@ pub struct Totals {
 }
 
 /// The outcomes of an operation, in column order.
-const ENDS: [&str; 4] = ["ok", "refused", "unknown", "unfinished"];
+const OUTCOMES: [&str; 4] = ["ok", "refused", "unknown", "unfinished"];
 
 impl Totals {
     /// Adds a run to the totals.
-    pub fn add(&mut self, finished: &Finished) {
+    pub fn add(&mut self, finished: &RunResult) {
         self.seeds += 1;
         self.failed += u64::from(finished.failure().is_some());
         self.simulated_ms += finished.simulated_ms;
@@ -86,13 +86,13 @@ impl Totals {
             return;
         }
         let _ = write!(text, "{:width$}", "operations");
-        for end in ENDS {
-            let _ = write!(text, " {end:>11}");
+        for outcome in OUTCOMES {
+            let _ = write!(text, " {outcome:>11}");
         }
         for kind in kinds {
             let _ = write!(text, "\n{kind:width$}");
-            for end in ENDS {
-                let count = self.operations.get(&format!("{kind} {end}")).copied();
+            for outcome in OUTCOMES {
+                let count = self.operations.get(&format!("{kind} {outcome}")).copied();
                 let _ = write!(text, " {:>11}", count.unwrap_or_default());
             }
         }
@@ -119,13 +119,13 @@ mod tests {
     #[test]
     fn runs_add_up() {
         let count = |name: &str, count| BTreeMap::from([(name.to_owned(), count)]);
-        let one = Finished {
+        let one = RunResult {
             simulated_ms: 1_800_000,
             operations: count("create topic ok", 5),
             seen: count("crash", 2),
-            ..Finished::default()
+            ..RunResult::default()
         };
-        let other = Finished {
+        let other = RunResult {
             operations: count("create topic unknown", 1),
             seen: count("crash", 1),
             died: Some("so".to_owned()),

@@ -66,7 +66,7 @@ pub enum Event {
 
 /// An event with its time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Timed {
+pub struct TimedEvent {
     /// Time of the event. Serialized as `ms`, because a flattened probe has its own `at` field.
     #[serde(rename = "ms")]
     pub at: Ms,
@@ -76,18 +76,18 @@ pub struct Timed {
 }
 
 /// The number of recent events retained for the report.
-const LAST_MAX: usize = 4_000;
+const RECENT_MAX: usize = 4_000;
 
 #[derive(Default)]
 struct Inner {
     now: Ms,
     hash: Fnv,
     count: u64,
-    last: VecDeque<Timed>,
+    last: VecDeque<TimedEvent>,
     /// The timeline events: all except messages, applied entries and log lines.
-    shown: Vec<Timed>,
+    shown: Vec<TimedEvent>,
     file: Option<Box<dyn Write + Send>>,
-    failed: Option<std::io::Error>,
+    write_error: Option<std::io::Error>,
 }
 
 /// Records the events of a run. Clones append to the same trace.
@@ -115,20 +115,20 @@ impl Trace {
     /// Records an event at the current time.
     pub fn add(&self, event: Event) {
         let mut inner = self.lock();
-        let timed = Timed { at: inner.now, event };
+        let timed = TimedEvent { at: inner.now, event };
         let line = serde_json::to_vec(&timed).expect("events are serializable");
         inner.hash.add(&line);
         inner.count += 1;
         if let Some(file) = &mut inner.file {
             let written = file.write_all(&line).and_then(|()| file.write_all(b"\n"));
             if let Err(error) = written {
-                inner.failed.get_or_insert(error);
+                inner.write_error.get_or_insert(error);
             }
         }
-        if is_shown(&timed.event) {
+        if is_timeline_event(&timed.event) {
             inner.shown.push(timed.clone());
         }
-        if inner.last.len() == LAST_MAX {
+        if inner.last.len() == RECENT_MAX {
             inner.last.pop_front();
         }
         inner.last.push_back(timed);
@@ -143,13 +143,13 @@ impl Trace {
 
     /// Returns the most recent events.
     #[must_use]
-    pub fn last(&self) -> Vec<Timed> {
+    pub fn last(&self) -> Vec<TimedEvent> {
         self.lock().last.iter().cloned().collect()
     }
 
     /// Returns the events that a timeline shows.
     #[must_use]
-    pub fn shown(&self) -> Vec<Timed> {
+    pub fn shown(&self) -> Vec<TimedEvent> {
         self.lock().shown.clone()
     }
 
@@ -159,7 +159,7 @@ impl Trace {
     /// If the flush or any earlier write failed.
     pub fn finish(&self) -> std::io::Result<()> {
         let mut inner = self.lock();
-        if let Some(error) = inner.failed.take() {
+        if let Some(error) = inner.write_error.take() {
             return Err(error);
         }
         inner.file.as_mut().map_or(Ok(()), |file| file.flush())
@@ -170,10 +170,12 @@ impl Trace {
     }
 }
 
-fn is_shown(event: &Event) -> bool {
+fn is_timeline_event(event: &Event) -> bool {
     match event {
         Event::Fault { .. } | Event::Invoke { .. } | Event::Return { .. } => true,
-        Event::Probe(probe) => !matches!(probe.deed, kontiki_checks::check::Deed::Applied { .. }),
+        Event::Probe(probe) => {
+            !matches!(probe.deed, kontiki_checks::check::ReplicaEvent::Applied { .. })
+        }
         Event::Message { .. } | Event::Log { .. } => false,
     }
 }

@@ -7,10 +7,10 @@ use super::{PEER_PORT, host};
 
 /// The peer addresses of a cluster, shared by all clones. Changes do not affect open connections.
 #[derive(Debug, Clone, Default)]
-pub struct Addresses(Arc<Mutex<Table>>);
+pub struct Addresses(Arc<Mutex<AddressTable>>);
 
 #[derive(Debug, Default)]
-struct Table {
+struct AddressTable {
     /// Two nodes that use each other's address.
     swapped: Option<(u32, u32)>,
     /// Maps a node with a stale address to the node that the address now resolves to.
@@ -23,7 +23,7 @@ fn listener(node: u32) -> String {
     format!("{}:{PEER_PORT}", host(node))
 }
 
-impl Table {
+impl AddressTable {
     fn advertised(&self, node: u32) -> String {
         match self.swapped {
             Some((one, other)) if node == one => listener(other),
@@ -72,7 +72,7 @@ impl Addresses {
         listener(to)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Table> {
+    fn lock(&self) -> MutexGuard<'_, AddressTable> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stale_address_leads_to_another_node_until_it_is_restored() {
+    fn stale_address_resolves_to_another_node_until_restored() {
         let addresses = Addresses::default();
         addresses.redirect(1, 2);
         assert_eq!(addresses.resolve(&listener(1)), listener(2));

@@ -10,7 +10,7 @@ use crate::trace::Trace;
 #[derive(Clone)]
 pub struct NodeClock {
     trace: Trace,
-    off_ms: Arc<AtomicI64>,
+    offset_ms: Arc<AtomicI64>,
     /// Rate error in parts per million; positive if the clock runs fast.
     drift_ppm: Arc<AtomicI64>,
 }
@@ -18,12 +18,12 @@ pub struct NodeClock {
 impl NodeClock {
     /// Creates a clock without offset or drift.
     pub fn new(trace: Trace) -> Self {
-        Self { trace, off_ms: Arc::default(), drift_ppm: Arc::default() }
+        Self { trace, offset_ms: Arc::default(), drift_ppm: Arc::default() }
     }
 
     /// Steps the clock forward, or backward if `ms` is negative.
     pub fn jump(&self, ms: i64) {
-        self.off_ms.fetch_add(ms, Ordering::Relaxed);
+        self.offset_ms.fetch_add(ms, Ordering::Relaxed);
     }
 
     /// Sets the clock's rate error from now on, in parts per million.
@@ -31,18 +31,18 @@ impl NodeClock {
         let now = i64::try_from(self.trace.now()).expect("simulated time fits in i64");
         let before = self.drift_ppm.swap(ppm, Ordering::Relaxed);
         // Keep the offset that the previous drift has accumulated.
-        self.off_ms.fetch_add(now * (before - ppm) / 1_000_000, Ordering::Relaxed);
+        self.offset_ms.fetch_add(now * (before - ppm) / 1_000_000, Ordering::Relaxed);
     }
 
     /// Resets the offset and the drift to zero.
     pub fn correct(&self) {
-        self.off_ms.store(0, Ordering::Relaxed);
+        self.offset_ms.store(0, Ordering::Relaxed);
         self.drift_ppm.store(0, Ordering::Relaxed);
     }
 
     /// Whether the clock has neither offset nor drift.
-    pub fn is_right(&self) -> bool {
-        self.off_ms.load(Ordering::Relaxed) == 0 && self.drift_ppm.load(Ordering::Relaxed) == 0
+    pub fn is_accurate(&self) -> bool {
+        self.offset_ms.load(Ordering::Relaxed) == 0 && self.drift_ppm.load(Ordering::Relaxed) == 0
     }
 
     /// Returns the node's wall-clock time in milliseconds since the Unix epoch.
@@ -50,7 +50,7 @@ impl NodeClock {
         let now = i64::try_from(self.trace.now()).expect("simulated time fits in i64");
         let drift = now * self.drift_ppm.load(Ordering::Relaxed) / 1_000_000;
         let epoch = i64::try_from(EPOCH_S * 1_000).expect("the epoch fits in i64");
-        epoch + now + drift + self.off_ms.load(Ordering::Relaxed)
+        epoch + now + drift + self.offset_ms.load(Ordering::Relaxed)
     }
 }
 
@@ -71,9 +71,9 @@ mod tests {
         assert_eq!(clock.now_ms() - epoch, 18_000);
         clock.drift(0);
         assert_eq!(clock.now_ms() - epoch, 18_000);
-        assert!(!clock.is_right());
+        assert!(!clock.is_accurate());
         clock.correct();
-        assert!(clock.is_right());
+        assert!(clock.is_accurate());
         assert_eq!(clock.now_ms() - epoch, 20_000);
     }
 }

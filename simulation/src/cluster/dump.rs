@@ -12,8 +12,9 @@ impl Cluster {
     #[must_use]
     pub fn replicas(&self, with_logs: bool) -> Vec<Replica> {
         let mut all = Vec::new();
-        let sound = |node: &u32| !self.damaged.contains(node) && !self.flipped.contains(node);
-        for node in self.up().filter(sound) {
+        let is_intact =
+            |node: &u32| !self.rebuilding.contains(node) && !self.corrupted.contains(node);
+        for node in self.running_nodes().filter(is_intact) {
             // An unreadable replica is corrupt; the liveness check reports it.
             let _ = self.replicas_of(node, with_logs, &mut all);
         }
@@ -22,7 +23,7 @@ impl Cluster {
 
     fn replicas_of(&self, node: u32, with_logs: bool, all: &mut Vec<Replica>) -> Result<(), Error> {
         let disk = self.nodes[&node].disk();
-        let view = disk.look();
+        let view = disk.view();
         for (shard, replica) in inspect::replicas(&view)? {
             let state = inspect::state(&view, shard)?;
             if state.applied == 0 {

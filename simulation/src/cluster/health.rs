@@ -14,12 +14,12 @@ impl Cluster {
             let broker = self.nodes[&other].broker();
             broker.is_some_and(|broker| broker.has_left(NodeId(node)))
         };
-        self.up().any(knows)
+        self.running_nodes().any(knows)
     }
 
     /// Records the cluster ID of each running node.
     pub fn observe_members(&mut self) {
-        for node in self.up().collect::<Vec<_>>() {
+        for node in self.running_nodes().collect::<Vec<_>>() {
             let Some(broker) = self.nodes[&node].broker() else { continue };
             let cluster = broker.overview().cluster_id.clone();
             if !cluster.is_empty() {
@@ -32,13 +32,13 @@ impl Cluster {
     /// one on the node `stopped`.
     #[must_use]
     pub fn is_replicated_without(&self, stopped: u32) -> bool {
-        let brokers = self.up().filter_map(|node| self.nodes[&node].broker());
+        let brokers = self.running_nodes().filter_map(|node| self.nodes[&node].broker());
         let statuses: Vec<Status> = brokers.flat_map(|broker| broker.shard_statuses()).collect();
         let is_replicated = |status: &Status| {
             let mut others = status.matched.iter().filter(|(it, _)| it.node().0 != stopped);
             status.ready && others.all(|(_, matched)| *matched == status.last)
         };
-        (0..=self.shape.cluster.shards)
+        (0..=self.params.cluster.shards)
             .all(|shard| statuses.iter().any(|it| it.shard.0 == shard && is_replicated(it)))
     }
 
@@ -46,22 +46,23 @@ impl Cluster {
     /// a leader, or a replica that is missing, failed or more than `lag` entries behind. Empty if
     /// the cluster is healthy.
     #[must_use]
-    pub fn ailments(&self, lag: u64) -> Vec<String> {
-        let mut ailments = Vec::new();
+    pub fn health_problems(&self, lag: u64) -> Vec<String> {
+        let mut health_problems = Vec::new();
         let mut leaders: Vec<(u32, Status)> = Vec::new();
         let mut shards = std::collections::BTreeSet::new();
         for id in self.members() {
             let Some(broker) = self.nodes[&id].broker() else {
-                ailments.push(format!("n{id} is not running"));
+                health_problems.push(format!("n{id} is not running"));
                 continue;
             };
-            if let Err(why) = broker.is_ready() {
-                ailments.push(format!("n{id} is not ready: {why}"));
+            if let Err(reason) = broker.is_ready() {
+                health_problems.push(format!("n{id} is not ready: {reason}"));
             }
             for status in broker.shard_statuses() {
                 shards.insert(status.shard);
                 if status.failed {
-                    ailments.push(format!("n{id}: replica of shard {} failed", status.shard));
+                    health_problems
+                        .push(format!("n{id}: replica of shard {} failed", status.shard));
                 }
                 if status.ready {
                     leaders.push((id, status));
@@ -72,45 +73,53 @@ impl Cluster {
             let leading: Vec<_> =
                 leaders.iter().filter(|(_, status)| status.shard == shard).collect();
             match leading.as_slice() {
-                [(node, status)] => self.look_at(*node, status, lag, &mut ailments),
-                [] => ailments.push(format!("shard {shard} has no leader")),
+                [(node, status)] => self.check_replicas(*node, status, lag, &mut health_problems),
+                [] => health_problems.push(format!("shard {shard} has no leader")),
                 several => {
                     let nodes: Vec<u32> = several.iter().map(|(node, _)| *node).collect();
-                    ailments.push(format!("shard {shard} has leaders on {nodes:?}"));
+                    health_problems.push(format!("shard {shard} has leaders on {nodes:?}"));
                 }
             }
         }
-        ailments
+        health_problems
     }
 
-    fn holds(&self, node: u32, replica: ReplicaId, of: &Status) -> bool {
+    fn hosts_replica(&self, node: u32, replica: ReplicaId, of: &Status) -> bool {
         let broker = self.nodes.get(&node).and_then(|node| node.broker());
-        let is_it = |status: &Status| status.shard == of.shard && status.replica == replica;
-        broker.is_some_and(|broker| broker.shard_statuses().iter().any(is_it))
+        let is_match = |status: &Status| status.shard == of.shard && status.replica == replica;
+        broker.is_some_and(|broker| broker.shard_statuses().iter().any(is_match))
     }
 
-    fn look_at(&self, node: u32, status: &Status, lag: u64, ailments: &mut Vec<String>) {
+    fn check_replicas(
+        &self,
+        node: u32,
+        status: &Status,
+        lag: u64,
+        health_problems: &mut Vec<String>,
+    ) {
         let shard = status.shard;
-        let wanted = self.members().count().min(self.shape.cluster.replication_factor as usize);
+        let expected = self.members().count().min(self.params.cluster.replication_factor as usize);
         // The catalog may have more voters: one on each bootstrap node, up to five.
         let voters = &status.voters;
-        if voters.len() < wanted || (voters.len() > wanted && shard != ShardId::CATALOG) {
-            ailments.push(format!("shard {shard} has voters {voters:?}, expected {wanted}"));
+        if voters.len() < expected || (voters.len() > expected && shard != ShardId::CATALOG) {
+            health_problems
+                .push(format!("shard {shard} has voters {voters:?}, expected {expected}"));
         }
         for voter in &status.voters {
-            let holder = voter.node().0;
-            if self.removed.contains(&holder) {
-                ailments.push(format!("shard {shard} still has {voter} on removed node n{holder}"));
-            } else if !self.holds(holder, *voter, status) {
+            let voter_node = voter.node().0;
+            if self.removed.contains(&voter_node) {
+                health_problems
+                    .push(format!("shard {shard} still has {voter} on removed node n{voter_node}"));
+            } else if !self.hosts_replica(voter_node, *voter, status) {
                 // The leader's replication progress for this voter may predate a lost disk.
-                ailments.push(format!("shard {shard}: {voter} is not on n{holder}"));
+                health_problems.push(format!("shard {shard}: {voter} is not on n{voter_node}"));
             }
         }
         for (replica, matched) in &status.matched {
-            let holder = replica.node().0;
+            let voter_node = replica.node().0;
             if matched.0 + lag < status.last.0 && status.voters.contains(replica) {
-                ailments.push(format!(
-                    "shard {shard}, led by n{node}: {replica} on n{holder} is at index {matched} \
+                health_problems.push(format!(
+                    "shard {shard}, led by n{node}: {replica} on n{voter_node} is at index {matched} \
                      of {}",
                     status.last
                 ));

@@ -22,7 +22,7 @@ impl Cluster {
     }
 
     /// Reopens the link directions that only this fault has cut.
-    pub fn mend(&mut self, fault: usize) {
+    pub fn heal_links(&mut self, fault: usize) {
         let sim = &self.sim;
         self.links.0.retain(|(from, to), faults| {
             if faults.remove(&fault) && faults.is_empty() {
@@ -42,26 +42,26 @@ impl Cluster {
     /// Sets a fixed message latency between two nodes; `None` restores the initial range.
     pub fn set_fixed_latency(&mut self, one: u32, other: u32, latency: Option<Duration>) {
         let (one, other) = (host(one), host(other));
-        let (min, max) = (self.shape.latency_min, self.shape.latency_max);
+        let (min, max) = (self.params.latency_min, self.params.latency_max);
         self.sim.set_link_latency(one.as_str(), other.as_str(), latency.unwrap_or(min));
         self.sim.set_link_max_message_latency(one.as_str(), other.as_str(), latency.unwrap_or(max));
     }
 
     /// Sets the fraction of messages between a host and `others` that briefly break their link.
-    pub fn set_loss(&mut self, host: &str, others: &[String], share: f64) {
+    pub fn set_loss(&mut self, host: &str, others: &[String], rate: f64) {
         for other in others.iter().filter(|other| *other != host) {
-            self.sim.set_link_fail_rate(host, other.as_str(), share);
+            self.sim.set_link_fail_rate(host, other.as_str(), rate);
         }
     }
 
     /// Cuts or reopens the links between a host and `others`, except those that a fault has cut.
-    pub(super) fn silence(&mut self, host: &str, others: &[String], silent: bool) {
+    pub(super) fn set_isolated(&mut self, host: &str, others: &[String], isolated: bool) {
         for other in others {
             for (from, to) in [(host, other.as_str()), (other.as_str(), host)] {
                 if self.links.0.contains_key(&(from.to_owned(), to.to_owned())) {
                     continue;
                 }
-                if silent {
+                if isolated {
                     self.sim.partition_oneway(from, to);
                 } else {
                     self.sim.repair_oneway(from, to);
@@ -76,7 +76,8 @@ impl Cluster {
             self.sim.repair_oneway(from.as_str(), to.as_str());
         }
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {
-            let (name, others, latency) = (host(node), self.others(node), self.shape.latency_max);
+            let (name, others, latency) =
+                (host(node), self.other_hosts(node), self.params.latency_max);
             self.set_latency(&name, &others, latency);
             self.set_loss(&name, &others, 0.0);
         }

@@ -16,26 +16,26 @@ use crate::trace::{Event, Trace};
 /// # Panics
 /// Panics if the process already has a global subscriber.
 pub fn capture(trace: Trace) {
-    let subscriber = Registry::default().with(Logs { trace });
+    let subscriber = Registry::default().with(TraceLayer { trace });
     tracing::subscriber::set_global_default(subscriber)
         .expect("no other global subscriber is installed");
 }
 
-struct Logs {
+struct TraceLayer {
     trace: Trace,
 }
 
 /// A host's name, stored on the span in which turmoil runs the host.
 struct HostName(String);
 
-impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Logs {
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for TraceLayer {
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
         let ours = metadata.target().starts_with("kontiki") && *metadata.level() <= Level::INFO;
         ours || metadata.is_span() && metadata.name() == "node"
     }
 
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
-        let mut text = Text { only: Some("name"), text: String::new() };
+        let mut text = FieldFormatter { only: Some("name"), text: String::new() };
         attributes.record(&mut text);
         if let Some(span) = context.span(id) {
             span.extensions_mut().insert(HostName(text.text));
@@ -50,18 +50,18 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Logs {
                 .from_root()
                 .find_map(|span| span.extensions().get::<HostName>().map(|name| name.0.clone()))
         });
-        let mut text = Text { only: None, text: event.metadata().level().to_string() };
+        let mut text = FieldFormatter { only: None, text: event.metadata().level().to_string() };
         event.record(&mut text);
         self.trace.add(Event::Log { node: host.unwrap_or_default(), text: text.text });
     }
 }
 
-struct Text {
+struct FieldFormatter {
     only: Option<&'static str>,
     text: String,
 }
 
-impl Visit for Text {
+impl Visit for FieldFormatter {
     fn record_str(&mut self, field: &Field, value: &str) {
         match self.only {
             Some(only) if only == field.name() => value.clone_into(&mut self.text),

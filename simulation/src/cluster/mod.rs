@@ -19,18 +19,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use kontiki_storage::memory::Keep;
+use kontiki_storage::memory::CrashRetention;
 use turmoil::Sim;
 
 pub use self::addresses::Addresses;
 pub use self::logs::capture as capture_logs;
-pub use self::net::{Connector, Traced};
+pub use self::net::{Connector, TracedStream};
 pub use self::node::{AMQP_PORT, CLIENT_PORT, Node, PEER_PORT, Probes, host};
-pub use self::operator::{Operator, Order};
+pub use self::operator::{AdminCommand, Operator};
 use crate::check::{Incident, Observation, ScenarioRecord};
-use crate::entropy::{EPOCH_S, fork};
+use crate::entropy::{EPOCH_S, derive_seed};
 use crate::history::Ms;
-use crate::profile::Shape;
+use crate::profile::SeedParams;
 use crate::trace::{Event, Trace};
 
 /// One step of simulated time.
@@ -41,7 +41,7 @@ pub const LAG_MAX: u64 = 100;
 
 /// The way in which a node's process is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
+pub enum StopMode {
     /// The process is killed: all its writes survive, and its connections are closed.
     Killed,
     /// The machine loses power: unsynced writes may be lost, and peers are not notified.
@@ -58,7 +58,7 @@ pub enum Ending {
 /// The simulated cluster, with its network, clients and fault state.
 pub struct Cluster {
     /// Parameters derived from the seed.
-    pub shape: Arc<Shape>,
+    pub params: Arc<SeedParams>,
     /// The trace of all events.
     pub trace: Trace,
     /// Events reported by replicas.
@@ -66,7 +66,7 @@ pub struct Cluster {
     /// All nodes by ID, including stopped and removed ones.
     pub nodes: BTreeMap<u32, Arc<Node>>,
     /// Number of occurrences of each named event.
-    pub seen: BTreeMap<String, u64>,
+    pub event_counts: BTreeMap<String, u64>,
     /// The simulated operator, which sends admin requests.
     pub operator: Operator,
     /// Nodes that have been permanently removed.
@@ -74,9 +74,9 @@ pub struct Cluster {
     /// Impaired nodes, each with the numbers of the faults that impair it.
     impaired: BTreeMap<u32, BTreeSet<usize>>,
     /// Nodes that have lost data; cleared once the cluster is healthy again.
-    pub damaged: BTreeSet<u32>,
+    pub rebuilding: BTreeSet<u32>,
     /// Nodes with corrupted disks, which are excluded from replica comparisons.
-    pub flipped: BTreeSet<u32>,
+    pub corrupted: BTreeSet<u32>,
     /// Incorrect behavior observed on nodes with full disks.
     pub full_disk_incidents: Vec<Incident>,
     /// Observations about the cluster's identity, without duplicates.
@@ -96,51 +96,52 @@ pub struct Cluster {
 impl Cluster {
     /// Creates a cluster and starts its nodes.
     #[must_use]
-    pub fn new(shape: Shape, trace: Trace) -> Self {
-        let shape = Arc::new(shape);
+    pub fn new(params: SeedParams, trace: Trace) -> Self {
+        let params = Arc::new(params);
         let sim = turmoil::Builder::new()
-            .rng_seed(fork(shape.seed, "network"))
+            .rng_seed(derive_seed(params.seed, "network"))
             .epoch(UNIX_EPOCH + Duration::from_secs(EPOCH_S))
             .simulation_duration(Duration::from_secs(100_000))
             .tick_duration(TICK)
             .tcp_capacity(65_536)
             .enable_random_order()
-            .min_message_latency(shape.latency_min)
-            .max_message_latency(shape.latency_max)
+            .min_message_latency(params.latency_min)
+            .max_message_latency(params.latency_max)
             .build();
         let mut cluster = Self {
             operator: Operator::default(),
             probes: Probes::default(),
             nodes: BTreeMap::new(),
-            seen: BTreeMap::new(),
+            event_counts: BTreeMap::new(),
             removed: BTreeSet::new(),
             impaired: BTreeMap::new(),
-            damaged: BTreeSet::new(),
-            flipped: BTreeSet::new(),
+            rebuilding: BTreeSet::new(),
+            corrupted: BTreeSet::new(),
             full_disk_incidents: Vec::new(),
             observations: Vec::new(),
             addresses: Addresses::default(),
             scenario: None,
-            lingering: shape.keeps_removed_nodes.then(Vec::new),
+            lingering: params.keeps_removed_nodes.then(Vec::new),
             links: links::Links::default(),
             down: BTreeMap::new(),
             clients: Vec::new(),
             sim,
             trace,
-            shape,
+            params,
         };
-        for id in 1..=cluster.shape.nodes {
-            cluster.add_node(id, id <= cluster.shape.founders);
+        for id in 1..=cluster.params.nodes {
+            cluster.add_node(id, id <= cluster.params.bootstrap_nodes);
         }
         cluster
     }
 
     /// Adds a node that either bootstraps the cluster with the other initial nodes or joins it.
-    pub fn add_node(&mut self, id: u32, founds: bool) {
-        let node = Node::new(id, &self.shape, founds, &self.trace, &self.probes, &self.addresses);
+    pub fn add_node(&mut self, id: u32, bootstraps: bool) {
+        let node =
+            Node::new(id, &self.params, bootstraps, &self.trace, &self.probes, &self.addresses);
         let node = Arc::new(node);
         self.nodes.insert(id, Arc::clone(&node));
-        self.sim.host(host(id), move || Arc::clone(&node).live());
+        self.sim.host(host(id), move || Arc::clone(&node).run_process());
     }
 
     /// Adds a client on its own host.
@@ -163,18 +164,20 @@ impl Cluster {
         crate::entropy::set_now(now);
         self.trace.set_now(u64::try_from(now.as_millis()).expect("simulated time fits in u64"));
         self.sim.step().map_err(|error| error.to_string())?;
-        let doomed: Vec<(u32, String)> =
-            self.up().filter_map(|node| Some((node, self.nodes[&node].take_fate()?))).collect();
-        for (node, why) in doomed {
-            self.note(None, "node-ends", &format!("n{node}: {why}"));
-            // Part of the text of `kontiki_storage::Error::Full`.
-            if why.contains("bytes are free on the disk") {
+        let exiting: Vec<(u32, String)> = self
+            .running_nodes()
+            .filter_map(|node| Some((node, self.nodes[&node].take_exit_reason()?)))
+            .collect();
+        for (node, reason) in exiting {
+            self.record_event(None, "node-ends", &format!("n{node}: {reason}"));
+            // Part of the text of `kontiki_storage::Error::DiskFull`.
+            if reason.contains("bytes are free on the disk") {
                 self.add_full_disk_incident(
                     node,
-                    &format!("n{node} exited because its disk is full: {why}"),
+                    &format!("n{node} exited because its disk is full: {reason}"),
                 );
             }
-            self.end(node, Ending::Killed);
+            self.stop(node, StopMode::Killed);
             // Restart the node, as a process supervisor would.
             self.down.insert(node, self.now() + 300);
         }
@@ -194,15 +197,15 @@ impl Cluster {
     }
 
     /// Returns the running nodes that have not been removed.
-    pub fn up(&self) -> impl Iterator<Item = u32> + '_ {
-        let here = |node: &u32| !self.down.contains_key(node) && !self.removed.contains(node);
-        self.nodes.keys().copied().filter(here)
+    pub fn running_nodes(&self) -> impl Iterator<Item = u32> + '_ {
+        let is_running = |node: &u32| !self.down.contains_key(node) && !self.removed.contains(node);
+        self.nodes.keys().copied().filter(is_running)
     }
 
     /// Whether a node is running.
     #[must_use]
     pub fn is_up(&self, node: u32) -> bool {
-        self.up().any(|up| up == node)
+        self.running_nodes().any(|up| up == node)
     }
 
     /// Records an observation, unless it is already recorded.
@@ -213,10 +216,10 @@ impl Cluster {
     }
 
     /// Wipes all disks at once and restarts the nodes, which then bootstrap a new cluster.
-    pub fn replace(&mut self) {
-        self.note(None, "cluster replaced", "all disks are empty");
+    pub fn wipe_all_disks(&mut self) {
+        self.record_event(None, "cluster replaced", "all disks are empty");
         for node in self.members().collect::<Vec<_>>() {
-            self.end(node, Ending::DiskLost);
+            self.stop(node, StopMode::DiskLost);
             self.start_at(node, self.now() + 100);
         }
         self.observations.clear();
@@ -235,45 +238,45 @@ impl Cluster {
 
     /// Whether all members are running, none is rebuilding, and no node except `node` is impaired.
     #[must_use]
-    pub fn others_are_whole(&self, node: u32) -> bool {
-        let all = self.members().count() == self.up().count();
-        all && self.damaged.is_empty() && self.impaired.keys().all(|impaired| *impaired == node)
+    pub fn others_are_healthy(&self, node: u32) -> bool {
+        let all = self.members().count() == self.running_nodes().count();
+        all && self.rebuilding.is_empty() && self.impaired.keys().all(|impaired| *impaired == node)
     }
 
     /// Adds a fault event to the trace and increments the counter for its name.
-    pub fn note(&mut self, number: Option<usize>, name: &str, detail: &str) {
-        *self.seen.entry(name.to_owned()).or_default() += 1;
+    pub fn record_event(&mut self, number: Option<usize>, name: &str, detail: &str) {
+        *self.event_counts.entry(name.to_owned()).or_default() += 1;
         let (name, detail) = (name.to_owned(), detail.to_owned());
         self.trace.add(Event::Fault { number, name, detail });
     }
 
     /// Stops a node's process until it is [started](Self::start) again.
-    pub fn end(&mut self, id: u32, ending: Ending) {
+    pub fn stop(&mut self, id: u32, mode: StopMode) {
         let name = host(id);
-        let others: Vec<String> = self.others(id);
-        let polite = ending == Ending::Killed;
-        if !polite {
-            self.silence(&name, &others, true);
+        let others: Vec<String> = self.other_hosts(id);
+        let is_kill = mode == StopMode::Killed;
+        if !is_kill {
+            self.set_isolated(&name, &others, true);
         }
-        self.nodes[&id].forget();
+        self.nodes[&id].clear_process_state();
         self.sim.crash(name.as_str());
         let faults = self.nodes[&id].disk().faults();
         let unsynced = faults.unsynced();
-        match ending {
-            Ending::Killed => faults.crash(Keep::ALL),
-            Ending::PowerLoss { seed } => drop(faults.crash_seeded(seed)),
-            Ending::TornWrite => faults.crash(Keep {
+        match mode {
+            StopMode::Killed => faults.crash(CrashRetention::ALL),
+            StopMode::PowerLoss { seed } => drop(faults.crash_seeded(seed)),
+            StopMode::TornWrite => faults.crash(CrashRetention {
                 writes: unsynced.writes.saturating_sub(1),
                 appends: unsynced.appends.saturating_sub(1),
             }),
-            Ending::DiskLost => self.nodes[&id].replace_disk(),
+            StopMode::DiskLost => self.nodes[&id].replace_disk(),
         }
-        if !polite && unsynced.writes > 0 {
-            *self.seen.entry("unsynced writes lost".to_owned()).or_default() += 1;
+        if !is_kill && unsynced.writes > 0 {
+            *self.event_counts.entry("unsynced writes lost".to_owned()).or_default() += 1;
         }
-        if !polite {
+        if !is_kill {
             // Messages in flight to or from the node are lost, but its host is reachable again.
-            self.silence(&name, &others, false);
+            self.set_isolated(&name, &others, false);
         }
         self.down.insert(id, Ms::MAX);
     }
@@ -289,7 +292,7 @@ impl Cluster {
     pub fn start(&mut self, id: u32) {
         if self.down.remove(&id).is_some() && !self.removed.contains(&id) {
             self.sim.bounce(host(id).as_str());
-            self.note(None, "node-starts", &host(id));
+            self.record_event(None, "node-starts", &host(id));
         }
     }
 
@@ -299,25 +302,25 @@ impl Cluster {
         if !self.down.contains_key(&id) {
             match &mut self.lingering {
                 Some(lingering) => lingering.push(id),
-                None => self.end(id, Ending::Killed),
+                None => self.stop(id, StopMode::Killed),
             }
         }
         self.removed.insert(id);
-        self.damaged.remove(&id);
+        self.rebuilding.remove(&id);
     }
 
     /// Returns the names of all node and client hosts except this node's.
     #[must_use]
-    pub fn others(&self, id: u32) -> Vec<String> {
+    pub fn other_hosts(&self, id: u32) -> Vec<String> {
         let nodes = self.nodes.keys().filter(|node| **node != id).map(|node| host(*node));
         nodes.chain(self.clients.iter().cloned()).collect()
     }
 
     /// Returns the host names of the clients that modify data.
     #[must_use]
-    pub fn writers(&self) -> Vec<String> {
-        let kinds = self.shape.clients.iter().enumerate();
-        let writes = kinds.filter(|(_, kind)| !kind.only_reads());
+    pub fn writer_hosts(&self) -> Vec<String> {
+        let kinds = self.params.clients.iter().enumerate();
+        let writes = kinds.filter(|(_, kind)| !kind.is_read_only());
         writes.map(|(index, _)| format!("c{}", index + 1)).collect()
     }
 
@@ -330,8 +333,8 @@ impl Cluster {
     #[must_use]
     pub fn may_impair(&self, node: u32) -> bool {
         let impaired: BTreeSet<u32> =
-            self.impaired.keys().copied().chain(self.damaged.iter().copied()).collect();
-        impaired.contains(&node) || impaired.len() < self.shape.budget()
+            self.impaired.keys().copied().chain(self.rebuilding.iter().copied()).collect();
+        impaired.contains(&node) || impaired.len() < self.params.fault_budget()
     }
 
     /// Marks a node as impaired by a fault.
@@ -351,7 +354,7 @@ impl Cluster {
     /// not know yet that it was replaced, so the highest term wins.
     #[must_use]
     pub fn leader(&self, shard: u32) -> Option<u32> {
-        let leading = self.up().filter_map(|node| {
+        let leading = self.running_nodes().filter_map(|node| {
             let statuses = self.nodes[&node].broker()?.shard_statuses();
             let status = statuses.iter().find(|s| s.shard.0 == shard && s.ready)?;
             Some((status.term, node))
@@ -362,14 +365,14 @@ impl Cluster {
     /// Repairs all links, addresses, disks and clocks, and starts the stopped nodes.
     pub fn repair(&mut self) {
         for node in self.lingering.take().unwrap_or_default() {
-            self.end(node, Ending::Killed);
+            self.stop(node, StopMode::Killed);
         }
         self.repair_links();
         for node in self.nodes.values() {
             node.clock.correct();
             node.set_stalled(false);
             self.addresses.restore(node.id);
-            node.set_sync_ms(self.shape.sync_ms);
+            node.set_sync_ms(self.params.sync_ms);
             let faults = node.disk().faults();
             for device in
                 [kontiki_storage::memory::Device::Rows, kontiki_storage::memory::Device::Payloads]

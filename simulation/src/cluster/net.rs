@@ -17,14 +17,14 @@ use super::Addresses;
 use crate::trace::{Event, Trace};
 
 /// A connection that records the size and checksum of each read in the trace.
-pub struct Traced {
+pub struct TracedStream {
     stream: TcpStream,
     from: Arc<str>,
     to: Arc<str>,
     trace: Trace,
 }
 
-impl AsyncRead for Traced {
+impl AsyncRead for TracedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -45,7 +45,7 @@ impl AsyncRead for Traced {
     }
 }
 
-impl AsyncWrite for Traced {
+impl AsyncWrite for TracedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -63,7 +63,7 @@ impl AsyncWrite for Traced {
     }
 }
 
-impl Connected for Traced {
+impl Connected for TracedStream {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {
@@ -74,7 +74,7 @@ impl Connected for Traced {
     }
 }
 
-type Dialled = Pin<Box<dyn Future<Output = io::Result<TokioIo<Traced>>> + Send>>;
+type DialFuture = Pin<Box<dyn Future<Output = io::Result<TokioIo<TracedStream>>> + Send>>;
 
 /// Opens connections from one host.
 #[derive(Clone)]
@@ -105,11 +105,15 @@ impl Connector {
 
     fn service(
         &self,
-    ) -> impl tower::Service<Uri, Response = TokioIo<Traced>, Error = io::Error, Future = Dialled>
-    + Clone
+    ) -> impl tower::Service<
+        Uri,
+        Response = TokioIo<TracedStream>,
+        Error = io::Error,
+        Future = DialFuture,
+    > + Clone
     + use<> {
         let this = self.clone();
-        tower::service_fn(move |uri: Uri| -> Dialled {
+        tower::service_fn(move |uri: Uri| -> DialFuture {
             let this = this.clone();
             Box::pin(async move {
                 let Some(to) = uri.authority() else {
@@ -124,15 +128,15 @@ impl Connector {
     ///
     /// # Errors
     /// Fails if the host is unreachable or refuses the connection.
-    pub async fn stream(&self, address: &str) -> io::Result<Traced> {
+    pub async fn stream(&self, address: &str) -> io::Result<TracedStream> {
         let address = self.addresses.resolve(address);
         let stream = TcpStream::connect(address.as_str()).await?;
         let (from, to) = (Arc::from(address), Arc::clone(&self.own));
-        Ok(Traced { stream, from, to, trace: self.trace.clone() })
+        Ok(TracedStream { stream, from, to, trace: self.trace.clone() })
     }
 
     /// Returns a gRPC channel that connects on first use.
-    pub fn lazily(&self, endpoint: &Endpoint) -> Channel {
+    pub fn lazy_channel(&self, endpoint: &Endpoint) -> Channel {
         endpoint.connect_with_connector_lazy(self.service())
     }
 
@@ -140,7 +144,10 @@ impl Connector {
     ///
     /// # Errors
     /// Fails if the host is unreachable or refuses the connection.
-    pub async fn at_once(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
+    pub async fn connect_channel(
+        &self,
+        endpoint: &Endpoint,
+    ) -> Result<Channel, tonic::transport::Error> {
         endpoint.connect_with_connector(self.service()).await
     }
 }
@@ -153,13 +160,13 @@ pub async fn listen(
     own: &str,
     port: u16,
     trace: Trace,
-) -> io::Result<impl tokio_stream::Stream<Item = io::Result<Traced>> + Send> {
+) -> io::Result<impl tokio_stream::Stream<Item = io::Result<TracedStream>> + Send> {
     let listener = TcpListener::bind(("0.0.0.0", port)).await?;
     let own: Arc<str> = format!("{own}:{port}").into();
     Ok(futures_util::stream::unfold((listener, own, trace), |(listener, own, trace)| async move {
         let accepted = listener.accept().await.map(|(stream, peer)| {
             let from = turmoil::reverse_lookup(peer.ip()).unwrap_or_default();
-            Traced { stream, from: from.into(), to: Arc::clone(&own), trace: trace.clone() }
+            TracedStream { stream, from: from.into(), to: Arc::clone(&own), trace: trace.clone() }
         });
         Some((accepted, (listener, own, trace)))
     }))

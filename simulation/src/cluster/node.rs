@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _};
 use kontiki_amqp::{Gateway, Registry, serve_connection};
-use kontiki_broker::{Broker, Start};
-use kontiki_gateway::line::Line;
+use kontiki_broker::{Broker, BrokerConfig};
+use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_raft::Dialer;
 use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
@@ -17,10 +17,10 @@ use tonic::transport::{Channel, Endpoint, Server};
 
 use super::Addresses;
 use super::clock::NodeClock;
-use super::net::{Connector, Traced, listen};
-use crate::check::{Deed, Probe};
-use crate::entropy::fork;
-use crate::profile::Shape;
+use super::net::{Connector, TracedStream, listen};
+use crate::check::{Probe, ReplicaEvent};
+use crate::entropy::derive_seed;
+use crate::profile::SeedParams;
 use crate::trace::{Event, Trace};
 
 /// Port for gRPC clients.
@@ -45,16 +45,16 @@ pub struct Node {
     /// The node's clock.
     pub clock: NodeClock,
     /// The fatal error that the node has reported; the harness then stops the process.
-    fate: Mutex<Option<String>>,
+    exit_reason: Mutex<Option<String>>,
     /// The broker of the running process.
     broker: Mutex<Option<Broker>>,
     disk: Mutex<Disk>,
-    lives: AtomicU64,
+    starts: AtomicU64,
     /// Time for which the node serves peers at its next start before it opens its replicas.
     opening_ms: AtomicU64,
-    shape: Arc<Shape>,
+    params: Arc<SeedParams>,
     addresses: Addresses,
-    founders: Vec<u32>,
+    bootstrap_nodes: Vec<u32>,
     join: Vec<String>,
     trace: Trace,
     probes: Probes,
@@ -68,29 +68,29 @@ impl Node {
     /// Creates a node that either bootstraps a cluster with the other initial nodes or joins one.
     pub fn new(
         id: u32,
-        shape: &Arc<Shape>,
-        founds: bool,
+        params: &Arc<SeedParams>,
+        bootstraps: bool,
         trace: &Trace,
         probes: &Probes,
         addresses: &Addresses,
     ) -> Self {
-        let (founders, join) = if founds {
-            ((1..=shape.founders).collect(), Vec::new())
+        let (bootstrap_nodes, join) = if bootstraps {
+            ((1..=params.bootstrap_nodes).collect(), Vec::new())
         } else {
-            let others = (1..=shape.nodes).filter(|other| *other != id);
+            let others = (1..=params.nodes).filter(|other| *other != id);
             (Vec::new(), others.map(|other| addresses.advertised(other)).collect())
         };
         let node = Self {
             id,
             clock: NodeClock::new(trace.clone()),
-            fate: Mutex::default(),
+            exit_reason: Mutex::default(),
             broker: Mutex::default(),
             disk: Mutex::default(),
-            lives: AtomicU64::new(0),
+            starts: AtomicU64::new(0),
             opening_ms: AtomicU64::new(0),
-            shape: Arc::clone(shape),
+            params: Arc::clone(params),
             addresses: addresses.clone(),
-            founders,
+            bootstrap_nodes,
             join,
             trace: trace.clone(),
             probes: Arc::clone(probes),
@@ -112,7 +112,7 @@ impl Node {
     /// Replaces the disk. The node must be stopped.
     pub fn set_disk(&self, disk: Disk) {
         *lock(&self.disk) = disk;
-        self.set_sync_ms(self.shape.sync_ms);
+        self.set_sync_ms(self.params.sync_ms);
     }
 
     /// Sets the duration of disk syncs.
@@ -143,29 +143,29 @@ impl Node {
     }
 
     /// Takes the fatal error that the node has reported, if any.
-    pub fn take_fate(&self) -> Option<String> {
-        lock(&self.fate).take()
+    pub fn take_exit_reason(&self) -> Option<String> {
+        lock(&self.exit_reason).take()
     }
 
     /// Drops the broker and the fatal error of a stopped process.
-    pub fn forget(&self) {
+    pub fn clear_process_state(&self) {
         lock(&self.broker).take();
-        lock(&self.fate).take();
+        lock(&self.exit_reason).take();
     }
 
     /// Runs the node's process. After a fatal error, records it and waits for the harness to stop
     /// the process.
-    pub async fn live(self: Arc<Self>) -> turmoil::Result {
-        if let Err(why) = Box::pin(self.run()).await {
-            lock(&self.fate).get_or_insert(why);
+    pub async fn run_process(self: Arc<Self>) -> turmoil::Result {
+        if let Err(reason) = Box::pin(self.run()).await {
+            lock(&self.exit_reason).get_or_insert(reason);
         }
         std::future::pending().await
     }
 
     async fn run(self: &Arc<Self>) -> Result<(), String> {
-        let life = self.lives.fetch_add(1, Ordering::Relaxed);
+        let start_count = self.starts.fetch_add(1, Ordering::Relaxed);
         let (broker, committer) =
-            Broker::start(self.start(life)).await.map_err(|e| e.to_string())?;
+            Broker::start(self.start_config(start_count)).await.map_err(|e| e.to_string())?;
         tokio::spawn(committer.run());
         let peers = kontiki_grpc::peer_routes(&broker);
         let grpc = kontiki_grpc::Options {
@@ -174,12 +174,12 @@ impl Node {
             ..kontiki_grpc::Options::default()
         };
         let clients = kontiki_grpc::routes(broker.clone(), &grpc, None);
-        let mut for_peers = Server::builder()
-            .initial_stream_window_size(self.shape.peer_window_bytes)
+        let mut peer_server = Server::builder()
+            .initial_stream_window_size(self.params.peer_window_bytes)
             .initial_connection_window_size(16 << 20)
             .http2_keepalive_interval(Some(KEEPALIVE))
             .http2_keepalive_timeout(Some(KEEPALIVE));
-        let mut for_clients = kontiki_grpc::configure(Server::builder(), &grpc);
+        let mut client_server = kontiki_grpc::configure(Server::builder(), &grpc);
         let name = host(self.id);
         let incoming = |port| listen(&name, port, self.trace.clone());
         let peers_in = incoming(PEER_PORT).await.map_err(|error| error.to_string())?;
@@ -196,50 +196,51 @@ impl Node {
         };
         tokio::select! {
             biased;
-            ended = run => match ended {
+            result = run => match result {
                 Ok(()) => Err("the broker exited unexpectedly".to_owned()),
                 Err(error) => Err(error.to_string()),
             },
-            ended = for_peers.add_routes(peers).serve_with_incoming(peers_in) => {
-                ended.map_err(text)
+            result = peer_server.add_routes(peers).serve_with_incoming(peers_in) => {
+                result.map_err(text)
             }
-            ended = for_clients.add_routes(clients).serve_with_incoming(clients_in) => {
-                ended.map_err(text)
+            result = client_server.add_routes(clients).serve_with_incoming(clients_in) => {
+                result.map_err(text)
             }
             () = serve_amqp(broker.clone(), amqp_in) => Err("the AMQP listener exited \
                  unexpectedly".to_owned()),
         }
     }
 
-    fn start(self: &Arc<Self>, life: u64) -> Start {
+    fn start_config(self: &Arc<Self>, start_count: u64) -> BrokerConfig {
         let disk = self.disk();
-        let (clock, doomed) = (self.clock.clone(), Arc::clone(self));
-        let stream = fork(self.shape.seed, &format!("node {} life {life}", self.id));
+        let (clock, this_node) = (self.clock.clone(), Arc::clone(self));
+        let stream = derive_seed(self.params.seed, &format!("node {} life {start_count}", self.id));
         let drawn = AtomicU64::new(0);
         let random = move || {
             let draw = drawn.fetch_add(1, Ordering::Relaxed);
-            let half = |which: &str| fork(stream ^ draw, which);
+            let half = |which: &str| derive_seed(stream ^ draw, which);
             (u128::from(half("high")) << 64 | u128::from(half("low"))).to_be_bytes()
         };
-        let options = kontiki_storage::memory::Options { segment_bytes: self.shape.segment_bytes };
+        let options = kontiki_storage::memory::Options { segment_bytes: self.params.segment_bytes };
         let connector = Connector::new(&host(self.id), self.trace.clone());
-        let founders = self.founders.iter().map(|id| (NodeId(*id), self.addresses.advertised(*id)));
-        Start {
+        let bootstrap_nodes =
+            self.bootstrap_nodes.iter().map(|id| (NodeId(*id), self.addresses.advertised(*id)));
+        BrokerConfig {
             spec: self.spec(),
             engine: MemoryEngine::open(&disk),
             payloads: MemoryPayloads::open(&disk, options),
-            dialer: Arc::new(Peers::new(connector.with_addresses(self.addresses.clone()))),
+            dialer: Arc::new(PeerDialer::new(connector.with_addresses(self.addresses.clone()))),
             clock: Arc::new(move || clock.now_ms()),
             random: Arc::new(random),
             fatal: Arc::new(move |error| {
-                lock(&doomed.fate).get_or_insert_with(|| error.to_string());
+                lock(&this_node.exit_reason).get_or_insert_with(|| error.to_string());
             }),
             probe: Arc::new(NodeProbe(Arc::clone(self))),
-            initial_members: founders.collect(),
+            initial_members: bootstrap_nodes.collect(),
             join: self.join.clone(),
-            options: self.shape.broker.clone(),
-            cluster: self.shape.cluster.clone(),
-            raft: self.shape.raft.clone(),
+            options: self.params.broker.clone(),
+            cluster: self.params.cluster.clone(),
+            raft: self.params.raft.clone(),
             access: kontiki_broker::access::Options::default(),
         }
     }
@@ -258,14 +259,14 @@ impl Node {
     }
 }
 
-async fn serve_amqp(broker: Broker, incoming: impl Stream<Item = std::io::Result<Traced>>) {
+async fn serve_amqp(broker: Broker, incoming: impl Stream<Item = std::io::Result<TracedStream>>) {
     // Use the shortest leases, so that they are renewed and expire many times in a run.
     let options = kontiki_amqp::Options { lease_ms: 3_000, ..kontiki_amqp::Options::default() };
     let gateway = Gateway::new(broker, &options, None, Registry::default());
     let mut incoming = std::pin::pin!(incoming);
     while let Some(accepted) = incoming.next().await {
         if let Ok(stream) = accepted {
-            tokio::spawn(serve_connection(Arc::clone(&gateway), stream, Line::default()));
+            tokio::spawn(serve_connection(Arc::clone(&gateway), stream, PeerInfo::default()));
         }
     }
 }
@@ -273,12 +274,12 @@ async fn serve_amqp(broker: Broker, incoming: impl Stream<Item = std::io::Result
 const KEEPALIVE: Duration = Duration::from_millis(500);
 
 /// Dials other nodes with one channel per address, as in production.
-struct Peers {
+struct PeerDialer {
     connector: Connector,
     channels: Mutex<BTreeMap<String, Channel>>,
 }
 
-impl Peers {
+impl PeerDialer {
     fn new(connector: Connector) -> Self {
         Self { connector, channels: Mutex::default() }
     }
@@ -292,11 +293,11 @@ impl Peers {
             .keep_alive_while_idle(true)
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(16 << 20);
-        self.connector.lazily(&endpoint)
+        self.connector.lazy_channel(&endpoint)
     }
 }
 
-impl Dialer for Peers {
+impl Dialer for PeerDialer {
     fn dial_dedicated(&self, address: &str) -> Channel {
         self.channel(address)
     }
@@ -306,7 +307,7 @@ impl Dialer for Peers {
         channels.entry(address.to_owned()).or_insert_with(|| self.channel(address)).clone()
     }
 
-    fn forget(&self, address: &str) {
+    fn evict(&self, address: &str) {
         lock(&self.channels).remove(address);
     }
 }
@@ -315,33 +316,33 @@ impl Dialer for Peers {
 struct NodeProbe(Arc<Node>);
 
 impl NodeProbe {
-    fn add(&self, shard: ShardId, replica: ReplicaId, deed: Deed) {
+    fn add(&self, shard: ShardId, replica: ReplicaId, event: ReplicaEvent) {
         let at = self.0.trace.now();
-        let probe = Probe { at, node: self.0.id, shard: shard.0, replica: replica.0, deed };
+        let probe = Probe { at, node: self.0.id, shard: shard.0, replica: replica.0, deed: event };
         self.0.trace.add(Event::Probe(probe.clone()));
         lock(&self.0.probes).push(probe);
     }
 }
 
 impl kontiki_raft::Probe for NodeProbe {
-    fn wants_applied(&self) -> bool {
+    fn observes_applied(&self) -> bool {
         true
     }
 
     fn leads(&self, shard: ShardId, replica: ReplicaId, term: u64) {
-        self.add(shard, replica, Deed::Leads { term });
+        self.add(shard, replica, ReplicaEvent::Leads { term });
     }
 
     fn applied(&self, shard: ShardId, replica: ReplicaId, applied: kontiki_raft::AppliedEntry) {
         let kontiki_raft::AppliedEntry { index, term, entry, replies } = applied;
-        self.add(shard, replica, Deed::Applied { index, term, entry, replies });
+        self.add(shard, replica, ReplicaEvent::Applied { index, term, entry, replies });
     }
 
     fn installed(&self, shard: ShardId, replica: ReplicaId, next: u64) {
-        self.add(shard, replica, Deed::Installed { next });
+        self.add(shard, replica, ReplicaEvent::Installed { next });
     }
 
     fn opened(&self, shard: ShardId, replica: ReplicaId, next: u64) {
-        self.add(shard, replica, Deed::Opened { next });
+        self.add(shard, replica, ReplicaEvent::Opened { next });
     }
 }

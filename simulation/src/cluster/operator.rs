@@ -9,11 +9,11 @@ use kontiki_client::{Client, v1};
 use tonic::transport::Channel;
 use v1::cluster_client::ClusterClient;
 
-use crate::workload::Direct;
+use crate::workload::DirectClient;
 
 /// An administrative command for the operator to execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Order {
+pub enum AdminCommand {
     /// Admits a node that is waiting to join.
     AddNode {
         /// The node ID.
@@ -50,9 +50,9 @@ pub enum Order {
 
 #[derive(Debug, Default)]
 struct Inner {
-    orders: VecDeque<Order>,
+    commands: VecDeque<AdminCommand>,
     /// Results of completed commands that have not been collected yet.
-    results: Vec<(Order, Result<(), String>)>,
+    results: Vec<(AdminCommand, Result<(), String>)>,
     busy: bool,
     stopped: bool,
 }
@@ -62,19 +62,19 @@ struct Inner {
 pub struct Operator(Arc<Mutex<Inner>>);
 
 /// Interval at which an idle operator polls for new commands.
-const REACTION: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Time limit for removing a node, including retries.
-const PATIENCE: Duration = Duration::from_secs(60);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Operator {
     /// Queues a command.
-    pub fn order(&self, order: Order) {
-        self.lock().orders.push_back(order);
+    pub fn command(&self, command: AdminCommand) {
+        self.lock().commands.push_back(command);
     }
 
     /// Takes the results of the commands that have completed since the last call.
     #[must_use]
-    pub fn results(&self) -> Vec<(Order, Result<(), String>)> {
+    pub fn take_results(&self) -> Vec<(AdminCommand, Result<(), String>)> {
         std::mem::take(&mut self.lock().results)
     }
 
@@ -82,7 +82,7 @@ impl Operator {
     #[must_use]
     pub fn is_busy(&self) -> bool {
         let inner = self.lock();
-        inner.busy || !inner.orders.is_empty()
+        inner.busy || !inner.commands.is_empty()
     }
 
     /// Stops the operator once all queued commands have completed.
@@ -91,23 +91,23 @@ impl Operator {
     }
 
     /// Executes commands until the operator is stopped.
-    pub async fn run(self, client: Client, direct: Direct) {
+    pub async fn run(self, client: Client, direct: DirectClient) {
         loop {
-            let order = {
+            let command = {
                 let mut inner = self.lock();
-                let order = inner.orders.pop_front();
-                inner.busy = order.is_some();
-                order
+                let command = inner.commands.pop_front();
+                inner.busy = command.is_some();
+                command
             };
-            match order {
-                Some(order) => {
-                    let done = carry_out(&client, &direct, &order).await;
+            match command {
+                Some(command) => {
+                    let done = execute(&client, &direct, &command).await;
                     let mut inner = self.lock();
-                    inner.results.push((order, done));
+                    inner.results.push((command, done));
                     inner.busy = false;
                 }
                 None if self.lock().stopped => return,
-                None => tokio::time::sleep(REACTION).await,
+                None => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -117,20 +117,24 @@ impl Operator {
     }
 }
 
-async fn carry_out(client: &Client, direct: &Direct, order: &Order) -> Result<(), String> {
+async fn execute(
+    client: &Client,
+    direct: &DirectClient,
+    command: &AdminCommand,
+) -> Result<(), String> {
     let admin = client.admin();
     let text = |error: kontiki_client::Error| error.to_string();
-    match order.clone() {
-        Order::AddNode { node, client_address, peer_address } => {
+    match command.clone() {
+        AdminCommand::AddNode { node, client_address, peer_address } => {
             let request = v1::AddNodeRequest { node_id: node, client_address, peer_address };
             admin.add_node(request).await.map(|_| ()).map_err(text)
         }
-        Order::RemoveNode { node } => remove(client, node).await,
-        Order::MoveShard { shard, nodes } => {
+        AdminCommand::RemoveNode { node } => remove(client, node).await,
+        AdminCommand::MoveShard { shard, nodes } => {
             let request = v1::MoveShardRequest { shard, nodes };
             admin.move_shard(request).await.map(|_| ()).map_err(text)
         }
-        Order::Transfer { shard, to, through } => {
+        AdminCommand::Transfer { shard, to, through } => {
             let request = v1::TransferLeadershipRequest { shard, to_node: to };
             let Some(node) = through else {
                 return admin.transfer_leadership(request).await.map(|_| ()).map_err(text);
@@ -140,7 +144,7 @@ async fn carry_out(client: &Client, direct: &Direct, order: &Order) -> Result<()
             };
             direct.call(node, transfer).await.map(|_| ()).map_err(text)
         }
-        Order::Rebalance => {
+        AdminCommand::Rebalance => {
             let request = v1::RebalanceRequest { dry_run: false };
             admin.rebalance(request).await.map(|_| ()).map_err(text)
         }
@@ -149,27 +153,27 @@ async fn carry_out(client: &Client, direct: &Direct, order: &Order) -> Result<()
 
 /// Requests a node's removal, with retries, and waits until the node has left.
 async fn remove(client: &Client, node: u32) -> Result<(), String> {
-    let end = tokio::time::Instant::now() + PATIENCE;
-    let mut asked = false;
-    let mut last = String::new();
-    while tokio::time::Instant::now() < end {
-        if !asked {
+    let deadline = tokio::time::Instant::now() + REMOVE_TIMEOUT;
+    let mut requested = false;
+    let mut last_error = String::new();
+    while tokio::time::Instant::now() < deadline {
+        if !requested {
             match client.admin().remove_node(v1::RemoveNodeRequest { node_id: node }).await {
-                Ok(_) => asked = true,
-                Err(error) => last = error.to_string(),
+                Ok(_) => requested = true,
+                Err(error) => last_error = error.to_string(),
             }
         }
         match client.admin().describe_cluster(v1::DescribeClusterRequest {}).await {
             Ok(cluster) => {
-                let found = cluster.nodes.iter().find(|about| about.node_id == node);
-                if found.is_none_or(|about| about.state() == v1::NodeState::Removed) {
+                let found = cluster.nodes.iter().find(|info| info.node_id == node);
+                if found.is_none_or(|info| info.state() == v1::NodeState::Removed) {
                     return Ok(());
                 }
-                asked |= found.is_some_and(|about| about.state() == v1::NodeState::Draining);
+                requested |= found.is_some_and(|info| info.state() == v1::NodeState::Draining);
             }
-            Err(error) => last = error.to_string(),
+            Err(error) => last_error = error.to_string(),
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    Err(format!("node {node} was not removed within {} s: {last}", PATIENCE.as_secs()))
+    Err(format!("node {node} was not removed within {} s: {last_error}", REMOVE_TIMEOUT.as_secs()))
 }

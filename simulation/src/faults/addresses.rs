@@ -3,15 +3,15 @@
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 
-use super::{Fault, Kind, PLAIN, victim};
-use crate::cluster::{Cluster, Ending};
+use super::{DEFAULTS, Fault, FaultKind, pick_victim};
+use crate::cluster::{Cluster, StopMode};
 
 /// Peers that redial a stopped node reach another one.
-pub const STALE_ADDRESS: Kind = Kind {
+pub const STALE_ADDRESS: FaultKind = FaultKind {
     name: "stale-address",
-    about: "a node is killed, and its address resolves to another node until it restarts",
-    make: |rng| Box::new(StaleAddress { rng, node: 0 }),
-    ..PLAIN
+    description: "a node is killed, and its address resolves to another node until it restarts",
+    create: |rng| Box::new(StaleAddress { rng, node: 0 }),
+    ..DEFAULTS
 };
 
 struct StaleAddress {
@@ -21,13 +21,13 @@ struct StaleAddress {
 
 impl Fault for StaleAddress {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let node = victim(cluster, &mut self.rng)?;
-        let others: Vec<u32> = cluster.up().filter(|other| *other != node).collect();
+        let node = pick_victim(cluster, &mut self.rng)?;
+        let others: Vec<u32> = cluster.running_nodes().filter(|other| *other != node).collect();
         let to = *others.choose(&mut self.rng).ok_or("no other node is running")?;
         self.node = node;
         cluster.impair(node, number);
         cluster.addresses.redirect(node, to);
-        cluster.end(node, Ending::Killed);
+        cluster.stop(node, StopMode::Killed);
         Ok(format!("the address of n{node} resolves to n{to}"))
     }
 

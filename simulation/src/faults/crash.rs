@@ -3,54 +3,56 @@
 use rand::Rng as _;
 use rand::rngs::SmallRng;
 
-use super::{Fault, Kind, PLAIN, victim};
-use crate::check::Deed;
-use crate::cluster::{Cluster, Ending, host};
+use super::{DEFAULTS, Fault, FaultKind, pick_victim};
+use crate::check::ReplicaEvent;
+use crate::cluster::{Cluster, StopMode, host};
 
 /// A process is killed; all its writes survive.
-pub const CRASH: Kind = Kind {
+pub const CRASH: FaultKind = FaultKind {
     name: "crash",
-    about: "a node's process is killed and restarted",
-    make: |rng| Box::new(Crash { rng, how: How::Kill, node: 0, since: 0 }),
-    ..PLAIN
+    description: "a node's process is killed and restarted",
+    create: |rng| Box::new(Crash { rng, trigger: CrashTrigger::Kill, node: 0, probes_seen: 0 }),
+    ..DEFAULTS
 };
 
 /// A process is killed and restarts so quickly that its peers may not notice.
-pub const RESTART: Kind = Kind {
+pub const RESTART: FaultKind = FaultKind {
     name: "restart",
-    about: "a node's process is killed and restarts before a leader lease expires",
-    lasts: (1, 250),
-    make: |rng| Box::new(Crash { rng, how: How::Kill, node: 0, since: 0 }),
-    ..PLAIN
+    description: "a node's process is killed and restarts before a leader lease expires",
+    duration_ms: (1, 250),
+    create: |rng| Box::new(Crash { rng, trigger: CrashTrigger::Kill, node: 0, probes_seen: 0 }),
+    ..DEFAULTS
 };
 
 /// A machine loses power while it has unsynced writes.
-pub const POWER_LOSS: Kind = Kind {
+pub const POWER_LOSS: FaultKind = FaultKind {
     name: "power-loss",
-    about: "a node loses power, and some unsynced writes are lost",
-    make: |rng| Box::new(Crash { rng, how: How::Power, node: 0, since: 0 }),
-    ..PLAIN
+    description: "a node loses power, and some unsynced writes are lost",
+    create: |rng| Box::new(Crash { rng, trigger: CrashTrigger::Power, node: 0, probes_seen: 0 }),
+    ..DEFAULTS
 };
 
 /// A machine loses power in the middle of a write.
-pub const TORN_WRITE: Kind = Kind {
+pub const TORN_WRITE: FaultKind = FaultKind {
     name: "torn-write",
-    about: "a node loses power in the middle of a write",
-    make: |rng| Box::new(Crash { rng, how: How::Torn, node: 0, since: 0 }),
-    ..PLAIN
+    description: "a node loses power in the middle of a write",
+    create: |rng| Box::new(Crash { rng, trigger: CrashTrigger::Torn, node: 0, probes_seen: 0 }),
+    ..DEFAULTS
 };
 
 /// A machine loses power right after it has installed a snapshot.
-pub const CRASH_IN_SNAPSHOT: Kind = Kind {
+pub const CRASH_IN_SNAPSHOT: FaultKind = FaultKind {
     name: "crash-in-snapshot",
-    about: "a node loses power right after installing a snapshot",
-    lasts: (4_000, 10_000),
-    make: |rng| Box::new(Crash { rng, how: How::InSnapshot, node: 0, since: 0 }),
-    ..PLAIN
+    description: "a node loses power right after installing a snapshot",
+    duration_ms: (4_000, 10_000),
+    create: |rng| {
+        Box::new(Crash { rng, trigger: CrashTrigger::InSnapshot, node: 0, probes_seen: 0 })
+    },
+    ..DEFAULTS
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum How {
+enum CrashTrigger {
     Kill,
     Power,
     Torn,
@@ -59,29 +61,31 @@ enum How {
 
 struct Crash {
     rng: SmallRng,
-    how: How,
+    trigger: CrashTrigger,
     node: u32,
-    since: usize,
+    probes_seen: usize,
 }
 
 impl Crash {
     /// Whether the condition for this crash holds: unsynced writes exist, or a snapshot was just
     /// installed. A plain kill has no condition.
-    fn is_moment(&mut self, cluster: &Cluster) -> bool {
-        match self.how {
-            How::Kill => true,
-            How::Power | How::Torn => {
+    fn is_triggered(&mut self, cluster: &Cluster) -> bool {
+        match self.trigger {
+            CrashTrigger::Kill => true,
+            CrashTrigger::Power | CrashTrigger::Torn => {
                 let unsynced = cluster.nodes[&self.node].disk().faults().unsynced();
                 unsynced.writes + unsynced.appends > 0
             }
-            How::InSnapshot => {
+            CrashTrigger::InSnapshot => {
                 let probes = cluster.probes.lock().expect("no code panics while holding this lock");
-                let new = &probes[self.since.min(probes.len())..];
+                let new = &probes[self.probes_seen.min(probes.len())..];
                 let installed = new.iter().rev().find_map(|probe| match probe.deed {
-                    Deed::Installed { .. } => Some(probe.node),
-                    Deed::Leads { .. } | Deed::Applied { .. } | Deed::Opened { .. } => None,
+                    ReplicaEvent::Installed { .. } => Some(probe.node),
+                    ReplicaEvent::Leads { .. }
+                    | ReplicaEvent::Applied { .. }
+                    | ReplicaEvent::Opened { .. } => None,
                 });
-                self.since = probes.len();
+                self.probes_seen = probes.len();
                 if let Some(node) = installed {
                     self.node = node;
                 }
@@ -93,28 +97,30 @@ impl Crash {
 
 impl Fault for Crash {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        if self.node == 0 && self.how != How::InSnapshot {
-            self.node = victim(cluster, &mut self.rng)?;
+        if self.node == 0 && self.trigger != CrashTrigger::InSnapshot {
+            self.node = pick_victim(cluster, &mut self.rng)?;
         }
-        if self.how == How::InSnapshot && self.since == 0 {
-            self.since =
+        if self.trigger == CrashTrigger::InSnapshot && self.probes_seen == 0 {
+            self.probes_seen =
                 cluster.probes.lock().expect("no code panics while holding this lock").len();
         }
-        if !self.is_moment(cluster) {
+        if !self.is_triggered(cluster) {
             return Err("no unsynced write or snapshot installation to interrupt".to_owned());
         }
         let node = self.node;
-        if !cluster.up().any(|up| up == node) || !cluster.may_impair(node) {
+        if !cluster.running_nodes().any(|up| up == node) || !cluster.may_impair(node) {
             self.node = 0;
             return Err("too many nodes would be impaired".to_owned());
         }
         cluster.impair(node, number);
-        let ending = match self.how {
-            How::Kill => Ending::Killed,
-            How::Torn => Ending::TornWrite,
-            How::Power | How::InSnapshot => Ending::PowerLoss { seed: self.rng.random() },
+        let mode = match self.trigger {
+            CrashTrigger::Kill => StopMode::Killed,
+            CrashTrigger::Torn => StopMode::TornWrite,
+            CrashTrigger::Power | CrashTrigger::InSnapshot => {
+                StopMode::PowerLoss { seed: self.rng.random() }
+            }
         };
-        cluster.end(node, ending);
+        cluster.stop(node, mode);
         Ok(host(node))
     }
 
@@ -124,12 +130,12 @@ impl Fault for Crash {
 }
 
 /// All machines lose power at once.
-pub const CLUSTER_POWER_LOSS: Kind = Kind {
+pub const CLUSTER_POWER_LOSS: FaultKind = FaultKind {
     name: "cluster-power-loss",
-    about: "all nodes lose power at once and restart one by one",
-    lasts: (500, 3_000),
-    make: |rng| Box::new(Blackout { rng, nodes: Vec::new() }),
-    ..PLAIN
+    description: "all nodes lose power at once and restart one by one",
+    duration_ms: (500, 3_000),
+    create: |rng| Box::new(Blackout { rng, nodes: Vec::new() }),
+    ..DEFAULTS
 };
 
 struct Blackout {
@@ -139,9 +145,9 @@ struct Blackout {
 
 impl Fault for Blackout {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
-        self.nodes = cluster.up().collect();
+        self.nodes = cluster.running_nodes().collect();
         for node in self.nodes.clone() {
-            cluster.end(node, Ending::PowerLoss { seed: self.rng.random() });
+            cluster.stop(node, StopMode::PowerLoss { seed: self.rng.random() });
         }
         Ok(format!("{:?}", self.nodes))
     }

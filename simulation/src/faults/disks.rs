@@ -5,59 +5,59 @@ use rand::rngs::SmallRng;
 
 use kontiki_storage::memory::Device;
 
-use super::{Fault, Kind, PLAIN, victim};
+use super::{DEFAULTS, Fault, FaultKind, pick_victim};
 use crate::cluster::{Cluster, host};
 
 /// A disk runs out of space.
-pub const FULL: Kind = Kind {
+pub const FULL: FaultKind = FaultKind {
     name: "disk-full",
-    about: "a node's disk is temporarily full",
+    description: "a node's disk is temporarily full",
     disk: true,
-    lasts: (500, 15_000),
-    make: |rng| Box::new(Full { rng, node: 0, leads_ms: 0 }),
-    ..PLAIN
+    duration_ms: (500, 15_000),
+    create: |rng| Box::new(DiskFull { rng, node: 0, leader_ms: 0 }),
+    ..DEFAULTS
 };
 
 /// Interval between checks whether the node with the full disk leads a shard.
-const LOOK_MS: u64 = 100;
+const POLL_MS: u64 = 100;
 
 /// Maximum time that a node with a full disk may remain a leader while all others are healthy.
-const LEAVE_MS: u64 = 8_000;
+const LEADER_MS_MAX: u64 = 8_000;
 
-struct Full {
+struct DiskFull {
     rng: SmallRng,
     node: u32,
     /// Time for which the node has been a leader although other nodes could take over.
-    leads_ms: u64,
+    leader_ms: u64,
 }
 
-impl Fault for Full {
+impl Fault for DiskFull {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        self.node = victim(cluster, &mut self.rng)?;
+        self.node = pick_victim(cluster, &mut self.rng)?;
         cluster.impair(self.node, number);
         set_full(cluster, self.node, true);
         Ok(host(self.node))
     }
 
     fn tick(&mut self, cluster: &mut Cluster, _: usize) {
-        if !cluster.now().is_multiple_of(LOOK_MS) {
+        if !cluster.now().is_multiple_of(POLL_MS) {
             return;
         }
-        let led = (0..=cluster.shape.cluster.shards)
+        let led = (0..=cluster.params.cluster.shards)
             .find(|shard| cluster.leader(*shard) == Some(self.node));
         match led {
-            Some(shard) if cluster.others_are_whole(self.node) => {
-                self.leads_ms += LOOK_MS;
-                if self.leads_ms == LEAVE_MS {
+            Some(shard) if cluster.others_are_healthy(self.node) => {
+                self.leader_ms += POLL_MS;
+                if self.leader_ms == LEADER_MS_MAX {
                     let text = format!(
-                        "{} has led shards (currently {shard}) for {LEAVE_MS} ms with a full disk, \
+                        "{} has led shards (currently {shard}) for {LEADER_MS_MAX} ms with a full disk, \
                          although all other nodes have free space",
                         host(self.node)
                     );
                     cluster.add_full_disk_incident(self.node, &text);
                 }
             }
-            Some(_) | None => self.leads_ms = 0,
+            Some(_) | None => self.leader_ms = 0,
         }
     }
 
@@ -73,12 +73,12 @@ fn set_full(cluster: &Cluster, node: u32, full: bool) {
 }
 
 /// A disk's syncs are slow.
-pub const SLOW_DISK: Kind = Kind {
+pub const SLOW_DISK: FaultKind = FaultKind {
     name: "slow-disk",
-    about: "a node's disk syncs take up to 3 seconds",
+    description: "a node's disk syncs take up to 3 seconds",
     disk: true,
-    make: |rng| Box::new(SlowDisk { rng, node: 0 }),
-    ..PLAIN
+    create: |rng| Box::new(SlowDisk { rng, node: 0 }),
+    ..DEFAULTS
 };
 
 struct SlowDisk {
@@ -88,7 +88,7 @@ struct SlowDisk {
 
 impl Fault for SlowDisk {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        self.node = victim(cluster, &mut self.rng)?;
+        self.node = pick_victim(cluster, &mut self.rng)?;
         cluster.impair(self.node, number);
         let ms = self.rng.random_range(100..3_000);
         cluster.nodes[&self.node].set_sync_ms(ms);
@@ -96,19 +96,19 @@ impl Fault for SlowDisk {
     }
 
     fn end(&mut self, cluster: &mut Cluster, _: usize) {
-        let ms = cluster.shape.sync_ms;
+        let ms = cluster.params.sync_ms;
         cluster.nodes[&self.node].set_sync_ms(ms);
     }
 }
 
 /// A disk's syncs hang.
-pub const STALL: Kind = Kind {
+pub const STALL: FaultKind = FaultKind {
     name: "disk-stall",
-    about: "a node's disk syncs hang for up to 12 seconds",
+    description: "a node's disk syncs hang for up to 12 seconds",
     disk: true,
-    lasts: (2_000, 12_000),
-    make: |rng| Box::new(Stall { rng, node: 0 }),
-    ..PLAIN
+    duration_ms: (2_000, 12_000),
+    create: |rng| Box::new(Stall { rng, node: 0 }),
+    ..DEFAULTS
 };
 
 struct Stall {
@@ -118,7 +118,7 @@ struct Stall {
 
 impl Fault for Stall {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        self.node = victim(cluster, &mut self.rng)?;
+        self.node = pick_victim(cluster, &mut self.rng)?;
         cluster.impair(self.node, number);
         cluster.nodes[&self.node].set_stalled(true);
         Ok(host(self.node))
@@ -130,13 +130,13 @@ impl Fault for Stall {
 }
 
 /// A sync fails: the node must exit, and its unsynced writes are lost.
-pub const SYNC_ERROR: Kind = Kind {
+pub const SYNC_ERROR: FaultKind = FaultKind {
     name: "sync-error",
-    about: "a disk sync fails on a node, and the unsynced writes are lost",
+    description: "a disk sync fails on a node, and the unsynced writes are lost",
     disk: true,
-    lasts: (500, 2_000),
-    make: |rng| Box::new(SyncError { rng }),
-    ..PLAIN
+    duration_ms: (500, 2_000),
+    create: |rng| Box::new(SyncError { rng }),
+    ..DEFAULTS
 };
 
 struct SyncError {
@@ -145,7 +145,7 @@ struct SyncError {
 
 impl Fault for SyncError {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let node = victim(cluster, &mut self.rng)?;
+        let node = pick_victim(cluster, &mut self.rng)?;
         cluster.impair(node, number);
         let device = if self.rng.random_bool(0.5) { Device::Rows } else { Device::Payloads };
         cluster.nodes[&node].disk().faults().fail_next_sync(device);

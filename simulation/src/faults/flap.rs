@@ -3,17 +3,17 @@
 use rand::Rng as _;
 use rand::rngs::SmallRng;
 
-use super::{Fault, Kind, PLAIN, victim};
+use super::{DEFAULTS, Fault, FaultKind, pick_victim};
 use crate::cluster::{Cluster, host};
 use crate::history::Ms;
 
 /// A node's links are repeatedly cut and restored.
-pub const FLAP: Kind = Kind {
+pub const FLAP: FaultKind = FaultKind {
     name: "flapping-link",
-    about: "a node's links are repeatedly cut and restored",
-    lasts: (2_000, 8_000),
-    make: |rng| Box::new(Flap { rng, node: 0, cut: false, next: 0 }),
-    ..PLAIN
+    description: "a node's links are repeatedly cut and restored",
+    duration_ms: (2_000, 8_000),
+    create: |rng| Box::new(Flap { rng, node: 0, cut: false, next: 0 }),
+    ..DEFAULTS
 };
 
 struct Flap {
@@ -25,7 +25,7 @@ struct Flap {
 
 impl Fault for Flap {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        self.node = victim(cluster, &mut self.rng)?;
+        self.node = pick_victim(cluster, &mut self.rng)?;
         cluster.impair(self.node, number);
         self.tick(cluster, number);
         Ok(host(self.node))
@@ -37,10 +37,10 @@ impl Fault for Flap {
         }
         self.next = cluster.now() + self.rng.random_range(50..700);
         self.cut = !self.cut;
-        cluster.mend(number);
+        cluster.heal_links(number);
         if self.cut {
             let name = host(self.node);
-            for other in cluster.others(self.node) {
+            for other in cluster.other_hosts(self.node) {
                 if self.rng.random_bool(0.7) {
                     cluster.cut(&name, &other, number);
                     cluster.cut(&other, &name, number);
@@ -50,6 +50,6 @@ impl Fault for Flap {
     }
 
     fn end(&mut self, cluster: &mut Cluster, number: usize) {
-        cluster.mend(number);
+        cluster.heal_links(number);
     }
 }

@@ -5,20 +5,20 @@ use rand::Rng as _;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
 
-use super::damage::whole;
-use super::{Fault, Kind, PLAIN, victim};
+use super::corruption::require_healthy;
+use super::{DEFAULTS, Fault, FaultKind, pick_victim};
 use crate::check::Observation;
-use crate::cluster::{Cluster, Ending, host};
+use crate::cluster::{Cluster, StopMode, host};
 use crate::history::Ms;
 
-const IDENTITY: Kind = Kind { damages: true, dedicated: true, ..PLAIN };
+const IDENTITY: FaultKind = FaultKind { loses_data: true, dedicated: true, ..DEFAULTS };
 
 /// A replica loses the tail of its log.
-pub const OLDER_DISK: Kind = Kind {
+pub const OLDER_DISK: FaultKind = FaultKind {
     name: "older-disk",
-    about: "a node restarts with an older copy of its disk",
-    lasts: (5_000, 8_000),
-    make: |rng| Box::new(OlderDisk { rng, node: 0, copy: None, stop_at: 0 }),
+    description: "a node restarts with an older copy of its disk",
+    duration_ms: (5_000, 8_000),
+    create: |rng| Box::new(OlderDisk { rng, node: 0, copy: None, stop_at: 0 }),
     ..IDENTITY
 };
 
@@ -34,8 +34,8 @@ const SETTLE_MS: Ms = 200;
 
 impl Fault for OlderDisk {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let node = victim(cluster, &mut self.rng)?;
-        alone(cluster)?;
+        let node = pick_victim(cluster, &mut self.rng)?;
+        require_no_other_fault(cluster)?;
         cluster.impair(node, number);
         self.node = node;
         self.copy = Some(cluster.nodes[&node].disk().copy());
@@ -49,7 +49,7 @@ impl Fault for OlderDisk {
         }
         if cluster.is_up(self.node) {
             self.stop_at = cluster.now();
-            cluster.end(self.node, Ending::Killed);
+            cluster.stop(self.node, StopMode::Killed);
         }
         // Wait for full replication: the node cannot know which entries it has lost, so an election
         // could discard an entry that only one other node has. No Raft implementation prevents
@@ -58,9 +58,9 @@ impl Fault for OlderDisk {
             && cluster.is_replicated_without(self.node)
             && let Some(copy) = self.copy.take()
         {
-            cluster.note(Some(number), "log tail lost", &host(self.node));
+            cluster.record_event(Some(number), "log tail lost", &host(self.node));
             cluster.nodes[&self.node].set_disk(copy);
-            cluster.damaged.insert(self.node);
+            cluster.rebuilding.insert(self.node);
             cluster.start(self.node);
         }
     }
@@ -72,11 +72,11 @@ impl Fault for OlderDisk {
 
 /// Two of three nodes start without their volumes. The volumes are mounted again when the fault
 /// ends, because nothing else can restore the quorum.
-pub const EMPTY_DISKS: Kind = Kind {
+pub const EMPTY_DISKS: FaultKind = FaultKind {
     name: "empty-disks",
-    about: "all three nodes restart, two of them with empty disks",
-    lasts: (3_000, 6_000),
-    make: |rng| Box::new(EmptyDisks { rng, disks: Vec::new() }),
+    description: "all three nodes restart, two of them with empty disks",
+    duration_ms: (3_000, 6_000),
+    create: |rng| Box::new(EmptyDisks { rng, disks: Vec::new() }),
     ..IDENTITY
 };
 
@@ -92,12 +92,12 @@ impl Fault for EmptyDisks {
         if nodes.len() != 3 {
             return Err("the cluster does not have three nodes".to_owned());
         }
-        alone(cluster)?;
+        require_no_other_fault(cluster)?;
         nodes.shuffle(&mut self.rng);
         let now = cluster.now();
         for node in &nodes {
             cluster.impair(*node, number);
-            cluster.end(*node, Ending::Killed);
+            cluster.stop(*node, StopMode::Killed);
             cluster.start_at(*node, now + self.rng.random_range(100..400));
         }
         cluster.nodes[&nodes[2]].delay_next_opening(self.rng.random_range(0..2_000));
@@ -109,7 +109,7 @@ impl Fault for EmptyDisks {
     }
 
     fn tick(&mut self, cluster: &mut Cluster, _: usize) {
-        for shard in 0..=cluster.shape.cluster.shards {
+        for shard in 0..=cluster.params.cluster.shards {
             if let Some(node) = cluster.leader(shard) {
                 cluster.observe(Observation::LeaderWithoutQuorum { node, shard });
             }
@@ -121,7 +121,7 @@ impl Fault for EmptyDisks {
         // soon as there is a quorum, which would replace two nodes at once.
         let nodes: Vec<u32> = cluster.members().collect();
         for node in &nodes {
-            cluster.end(*node, Ending::Killed);
+            cluster.stop(*node, StopMode::Killed);
         }
         for (node, disk) in self.disks.drain(..) {
             cluster.nodes[&node].set_disk(disk);
@@ -134,10 +134,10 @@ impl Fault for EmptyDisks {
 }
 
 /// Succeeds if no other fault is active and every replica has caught up.
-fn alone(cluster: &Cluster) -> Result<(), String> {
+fn require_no_other_fault(cluster: &Cluster) -> Result<(), String> {
     // No node has ID 0, so this checks all nodes.
-    if !cluster.others_are_whole(0) {
+    if !cluster.others_are_healthy(0) {
         return Err("another fault is active".to_owned());
     }
-    whole(cluster)
+    require_healthy(cluster)
 }

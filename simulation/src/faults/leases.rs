@@ -7,30 +7,30 @@ use rand::Rng as _;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
 
-use super::members::free;
-use super::{Fault, Kind, PLAIN};
-use crate::cluster::{Cluster, Ending, Order, host};
+use super::members::require_idle_operator;
+use super::{DEFAULTS, Fault, FaultKind};
+use crate::cluster::{AdminCommand, Cluster, StopMode, host};
 use crate::history::Ms;
 
-const LEASES: Kind = Kind { leases: true, ..PLAIN };
+const LEASES: FaultKind = FaultKind { leases: true, ..DEFAULTS };
 
 /// A follower restarts and loses its in-memory record of the leader's lease.
-pub const RESTART_IN_LEASE: Kind = Kind {
+pub const RESTART_IN_LEASE: FaultKind = FaultKind {
     name: "restart-in-lease",
-    about: "some nodes lose contact with the leader and start an election; a follower that \
+    description: "some nodes lose contact with the leader and start an election; a follower that \
             rejected their vote requests restarts within the leader's lease and is cut off from \
             the leader too",
-    lasts: (5_000, 8_000),
-    make: |rng| Box::new(RestartInLease { rng, scene: None }),
+    duration_ms: (5_000, 8_000),
+    create: |rng| Box::new(RestartInLease { rng, pending: None }),
     ..LEASES
 };
 
 struct RestartInLease {
     rng: SmallRng,
-    scene: Option<Scene>,
+    pending: Option<PendingRestart>,
 }
 
-struct Scene {
+struct PendingRestart {
     shard: u32,
     leader: u32,
     /// The followers that the leader needs for a quorum.
@@ -41,43 +41,49 @@ struct Scene {
 
 impl Fault for RestartInLease {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let Group { shard, leader, mut others } = group(cluster, &mut self.rng)?;
+        let ShardVoters { shard, leader, mut others } = pick_shard(cluster, &mut self.rng)?;
         if !cluster.may_impair(leader) {
             return Err("too many nodes would be impaired".to_owned());
         }
         others.shuffle(&mut self.rng);
         others.truncate(others.len().div_ceil(2));
         cluster.impair(leader, number);
-        let heard = self.rng.random_bool(0.3);
+        let is_one_way = self.rng.random_bool(0.3);
         let rivals: Vec<u32> =
             cluster.members().filter(|node| *node != leader && !others.contains(node)).collect();
         for rival in &rivals {
             cluster.cut(&host(leader), &host(*rival), number);
-            if !heard {
+            if !is_one_way {
                 cluster.cut(&host(*rival), &host(leader), number);
             }
         }
         // A rival can only win if its log is up to date, so cut the writers off from the majority.
-        for writer in cluster.writers() {
+        for writer in cluster.writer_hosts() {
             for node in others.iter().chain([&leader]) {
                 cluster.cut(&writer, &host(*node), number);
             }
         }
         // Wait until the lease has expired on the rivals, and then for their election timeout.
-        let raft = &cluster.shape.raft;
+        let raft = &cluster.params.raft;
         let at = cluster.now() + 2 * raft.election_timeout_ms_max + raft.heartbeat_ms + 200;
         let detail =
             format!("shard {shard}: leader n{leader} reaches {others:?} but not {rivals:?}");
-        self.scene = Some(Scene { shard, leader, followers: others, at });
+        self.pending = Some(PendingRestart { shard, leader, followers: others, at });
         Ok(detail)
     }
 
     fn tick(&mut self, cluster: &mut Cluster, number: usize) {
-        let Some(scene) = self.scene.take_if(|scene| cluster.now() >= scene.at) else { return };
-        let Scene { shard, leader, followers, .. } = scene;
+        let Some(pending) = self.pending.take_if(|pending| cluster.now() >= pending.at) else {
+            return;
+        };
+        let PendingRestart { shard, leader, followers, .. } = pending;
         let node = followers[0];
-        if cluster.leader(shard) != Some(leader) || !cluster.up().any(|up| up == node) {
-            cluster.note(Some(number), "restart-in-lease", "leader changed or follower is down");
+        if cluster.leader(shard) != Some(leader) || !cluster.running_nodes().any(|up| up == node) {
+            cluster.record_event(
+                Some(number),
+                "restart-in-lease",
+                "leader changed or follower is down",
+            );
             return;
         }
         for follower in followers {
@@ -85,33 +91,33 @@ impl Fault for RestartInLease {
             cluster.cut(&host(follower), &host(leader), number);
         }
         cluster.impair(node, number);
-        cluster.end(node, Ending::Killed);
-        let soon = cluster.shape.raft.election_timeout_ms_min / 5;
-        cluster.start_at(node, cluster.now() + self.rng.random_range(1..=soon));
+        cluster.stop(node, StopMode::Killed);
+        let delay_ms_max = cluster.params.raft.election_timeout_ms_min / 5;
+        cluster.start_at(node, cluster.now() + self.rng.random_range(1..=delay_ms_max));
     }
 
     fn end(&mut self, cluster: &mut Cluster, number: usize) {
-        cluster.mend(number);
+        cluster.heal_links(number);
     }
 }
 
 /// A leader transfers its leadership and never learns the outcome.
-pub const UNHEARD_TRANSFER: Kind = Kind {
+pub const UNHEARD_TRANSFER: FaultKind = FaultKind {
     name: "unheard-transfer",
-    about: "a leader transfers its leadership and receives no more messages from peers",
-    lasts: (1_500, 3_000),
-    make: |rng| Box::new(UnheardTransfer { rng }),
+    description: "a leader transfers its leadership and receives no more messages from peers",
+    duration_ms: (1_500, 3_000),
+    create: |rng| Box::new(UnconfirmedTransfer { rng }),
     ..LEASES
 };
 
-struct UnheardTransfer {
+struct UnconfirmedTransfer {
     rng: SmallRng,
 }
 
-impl Fault for UnheardTransfer {
+impl Fault for UnconfirmedTransfer {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        free(cluster)?;
-        let Group { shard, leader, others } = group(cluster, &mut self.rng)?;
+        require_idle_operator(cluster)?;
+        let ShardVoters { shard, leader, others } = pick_shard(cluster, &mut self.rng)?;
         if !cluster.may_impair(leader) {
             return Err("too many nodes would be impaired".to_owned());
         }
@@ -121,78 +127,83 @@ impl Fault for UnheardTransfer {
             cluster.cut(&host(node), &host(leader), number);
         }
         let to = others[self.rng.random_range(0..others.len())];
-        cluster.operator.order(Order::Transfer { shard, to, through: Some(leader) });
+        cluster.operator.command(AdminCommand::Transfer { shard, to, through: Some(leader) });
         Ok(format!("shard {shard}: n{leader} to n{to}"))
     }
 
     fn end(&mut self, cluster: &mut Cluster, number: usize) {
-        cluster.mend(number);
+        cluster.heal_links(number);
     }
 }
 
 /// A shard is moved away from its leader, and a second move is requested before the first one
 /// completes.
-pub const LEADER_REMOVED: Kind = Kind {
+pub const LEADER_REMOVED: FaultKind = FaultKind {
     name: "leader-removed",
-    about: "a shard is moved off its leader's node, and moved again before that completes",
-    lasts: (1_500, 4_000),
-    make: |rng| Box::new(LeaderRemoved { rng, under_way: None }),
+    description: "a shard is moved off its leader's node, and moved again before that completes",
+    duration_ms: (1_500, 4_000),
+    create: |rng| Box::new(LeaderRemoved { rng, in_progress: None }),
     ..LEASES
 };
 
 struct LeaderRemoved {
     rng: SmallRng,
-    under_way: Option<Group>,
+    in_progress: Option<ShardVoters>,
 }
 
 impl LeaderRemoved {
-    fn order(&mut self, cluster: &Cluster, shard: u32, leader: u32) -> Result<Vec<u32>, String> {
+    fn request_move(
+        &mut self,
+        cluster: &Cluster,
+        shard: u32,
+        leader: u32,
+    ) -> Result<Vec<u32>, String> {
         let mut nodes: Vec<u32> = cluster.members().filter(|node| *node != leader).collect();
-        let wanted = cluster.shape.cluster.replication_factor as usize;
-        if nodes.len() < wanted {
+        let replica_count = cluster.params.cluster.replication_factor as usize;
+        if nodes.len() < replica_count {
             return Err("too few nodes to move the shard off its leader's node".to_owned());
         }
         nodes.shuffle(&mut self.rng);
-        nodes.truncate(wanted);
-        cluster.operator.order(Order::MoveShard { shard, nodes: nodes.clone() });
+        nodes.truncate(replica_count);
+        cluster.operator.command(AdminCommand::MoveShard { shard, nodes: nodes.clone() });
         Ok(nodes)
     }
 }
 
 impl Fault for LeaderRemoved {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
-        free(cluster)?;
-        let group = group(cluster, &mut self.rng)?;
-        let nodes = self.order(cluster, group.shard, group.leader)?;
+        require_idle_operator(cluster)?;
+        let group = pick_shard(cluster, &mut self.rng)?;
+        let nodes = self.request_move(cluster, group.shard, group.leader)?;
         let detail = format!("shard {} from n{} to {nodes:?}", group.shard, group.leader);
-        self.under_way = Some(group);
+        self.in_progress = Some(group);
         Ok(detail)
     }
 
     fn tick(&mut self, cluster: &mut Cluster, number: usize) {
-        let changes = |group: &mut Group| {
+        let changes = |group: &mut ShardVoters| {
             let voters = voters(cluster, group.leader, group.shard);
             let known = group.others.iter().chain([&group.leader]).copied().collect();
             !voters.is_empty() && voters != known
         };
-        let Some(group) = self.under_way.take_if(changes) else { return };
-        if let Ok(nodes) = self.order(cluster, group.shard, group.leader) {
+        let Some(group) = self.in_progress.take_if(changes) else { return };
+        if let Ok(nodes) = self.request_move(cluster, group.shard, group.leader) {
             let detail = format!("shard {} moved to {nodes:?} instead", group.shard);
-            cluster.note(Some(number), "leader-removed", &detail);
+            cluster.record_event(Some(number), "leader-removed", &detail);
         }
     }
 }
 
 /// A shard, its leader's node, and the nodes of its other voters.
-struct Group {
+struct ShardVoters {
     shard: u32,
     leader: u32,
     others: Vec<u32>,
 }
 
 /// Picks a random shard (the catalog 10% of the time). Fails if it has no leader or no other voter.
-fn group(cluster: &Cluster, rng: &mut SmallRng) -> Result<Group, String> {
-    let shards = cluster.shape.cluster.shards;
+fn pick_shard(cluster: &Cluster, rng: &mut SmallRng) -> Result<ShardVoters, String> {
+    let shards = cluster.params.cluster.shards;
     let shard = if rng.random_bool(0.1) { 0 } else { rng.random_range(1..=shards) };
     let leader = cluster.leader(shard).ok_or("the shard has no leader")?;
     let mut others = voters(cluster, leader, shard);
@@ -200,7 +211,7 @@ fn group(cluster: &Cluster, rng: &mut SmallRng) -> Result<Group, String> {
     if others.is_empty() {
         return Err("the shard has only one replica".to_owned());
     }
-    Ok(Group { shard, leader, others: others.into_iter().collect() })
+    Ok(ShardVoters { shard, leader, others: others.into_iter().collect() })
 }
 
 /// Returns the nodes of a shard's voters, as known to `node`.

@@ -7,8 +7,8 @@
 
 mod addresses;
 mod clocks;
+mod corruption;
 mod crash;
-mod damage;
 mod delay;
 mod disks;
 mod flap;
@@ -24,9 +24,9 @@ use rand::{Rng as _, SeedableRng as _};
 
 pub use self::scenario::{SCENARIO, Scenario};
 use crate::cluster::Cluster;
-use crate::entropy::fork;
+use crate::entropy::derive_seed;
 use crate::history::Ms;
-use crate::profile::Shape;
+use crate::profile::SeedParams;
 use crate::report::PlannedFault;
 
 /// The lifecycle of one injected fault.
@@ -51,13 +51,13 @@ pub trait Fault {
 }
 
 /// A kind of fault.
-pub struct Kind {
+pub struct FaultKind {
     /// The name in `kontiki sim list`, traces and reports.
     pub name: &'static str,
     /// A one-line description.
-    pub about: &'static str,
+    pub description: &'static str,
     /// Whether a replica loses data that it has synced.
-    pub damages: bool,
+    pub loses_data: bool,
     /// Whether this is a disk fault.
     pub disk: bool,
     /// Whether the fault changes membership, replica placement or leadership.
@@ -68,13 +68,13 @@ pub struct Kind {
     /// others.
     pub dedicated: bool,
     /// Minimum and maximum duration in milliseconds.
-    pub lasts: (u64, u64),
+    pub duration_ms: (u64, u64),
     /// Creates a fault of this kind with its own random number generator.
-    pub make: fn(SmallRng) -> Box<dyn Fault>,
+    pub create: fn(SmallRng) -> Box<dyn Fault>,
 }
 
 /// All fault kinds.
-pub const KINDS: &[Kind] = &[
+pub const KINDS: &[FaultKind] = &[
     partition::ISOLATE,
     partition::SPLIT,
     partition::ONE_WAY,
@@ -91,8 +91,8 @@ pub const KINDS: &[Kind] = &[
     disks::FULL,
     disks::SLOW_DISK,
     disks::SYNC_ERROR,
-    damage::BIT_FLIP,
-    damage::LOST_DISK,
+    corruption::BIT_FLIP,
+    corruption::LOST_DISK,
     clocks::JUMP,
     clocks::AHEAD,
     clocks::DRIFT,
@@ -106,73 +106,73 @@ pub const KINDS: &[Kind] = &[
     leases::LEADER_REMOVED,
     identity::OLDER_DISK,
     identity::EMPTY_DISKS,
-    damage::FOUNDER_DISK_LOST,
+    corruption::BOOTSTRAP_DISK_LOST,
     disks::STALL,
-    damage::READ_ERROR,
+    corruption::READ_ERROR,
     addresses::STALE_ADDRESS,
     partition::PARTIAL,
     SCENARIO,
 ];
 
 /// Default field values for the definitions of fault kinds.
-const PLAIN: Kind = Kind {
+const DEFAULTS: FaultKind = FaultKind {
     name: "",
-    about: "",
-    damages: false,
+    description: "",
+    loses_data: false,
     disk: false,
     membership: false,
     leases: false,
     dedicated: false,
-    lasts: (500, 6_000),
-    make: |_| unreachable!("every fault kind overrides the constructor"),
+    duration_ms: (500, 6_000),
+    create: |_| unreachable!("every fault kind overrides the constructor"),
 };
 
-struct Scheduled {
+struct ScheduledFault {
     planned: PlannedFault,
     fault: Box<dyn Fault>,
-    state: State,
+    state: FaultState,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    Waits,
-    Lasts,
-    Over,
+enum FaultState {
+    Pending,
+    Active,
+    Finished,
 }
 
 /// The fault scheduler: begins and ends each fault at its planned time.
 pub struct Nemesis {
-    scheduled: Vec<Scheduled>,
+    scheduled: Vec<ScheduledFault>,
 }
 
 impl Nemesis {
     /// Plans the seed's faults for the work phase that starts at `from`, except those whose numbers
     /// are in `dropped`.
     #[must_use]
-    pub fn new(shape: &Shape, from: Ms, dropped: &[usize]) -> Self {
-        let mut rng = SmallRng::seed_from_u64(fork(shape.seed, "nemesis"));
+    pub fn new(params: &SeedParams, from: Ms, dropped: &[usize]) -> Self {
+        let mut rng = SmallRng::seed_from_u64(derive_seed(params.seed, "nemesis"));
         let mut scheduled = Vec::new();
-        let kinds: Vec<&Kind> =
-            KINDS.iter().filter(|kind| shape.kinds.contains(&kind.name)).collect();
+        let kinds: Vec<&FaultKind> =
+            KINDS.iter().filter(|kind| params.kinds.contains(&kind.name)).collect();
         let mut at = from;
-        let end = from + shape.work_ms;
+        let end = from + params.work_ms;
         let mut number = 0;
         while let Some(kind) = kinds.choose(&mut rng) {
-            at += rng.random_range(shape.fault_every_ms / 4..shape.fault_every_ms * 7 / 4);
+            at += rng.random_range(params.fault_interval_ms / 4..params.fault_interval_ms * 7 / 4);
             if at >= end {
                 break;
             }
-            let until = (at + rng.random_range(kind.lasts.0..=kind.lasts.1)).min(end);
+            let until = (at + rng.random_range(kind.duration_ms.0..=kind.duration_ms.1)).min(end);
             if !dropped.contains(&number) {
-                let own = fork(shape.seed, &format!("fault {number}"));
-                let (name, detail) = (kind.name.to_owned(), kind.about.to_owned());
-                scheduled.push(Scheduled {
+                let fault_seed = derive_seed(params.seed, &format!("fault {number}"));
+                let (name, detail) = (kind.name.to_owned(), kind.description.to_owned());
+                scheduled.push(ScheduledFault {
                     planned: PlannedFault { number, at, until, name, detail },
-                    fault: (kind.make)(SmallRng::seed_from_u64(own)),
-                    state: State::Waits,
+                    fault: (kind.create)(SmallRng::seed_from_u64(fault_seed)),
+                    state: FaultState::Pending,
                 });
             }
-            if shape.scenario.is_some() {
+            if params.scenario.is_some() {
                 break;
             }
             number += 1;
@@ -192,28 +192,28 @@ impl Nemesis {
         for scheduled in &mut self.scheduled {
             let planned = &mut scheduled.planned;
             let number = planned.number;
-            if scheduled.state == State::Waits && now >= planned.at {
+            if scheduled.state == FaultState::Pending && now >= planned.at {
                 match scheduled.fault.begin(cluster, number) {
                     Ok(detail) => {
-                        cluster.note(Some(number), &planned.name, &detail);
+                        cluster.record_event(Some(number), &planned.name, &detail);
                         planned.detail = detail;
-                        scheduled.state = State::Lasts;
+                        scheduled.state = FaultState::Active;
                     }
-                    Err(why) if now >= planned.until => {
+                    Err(reason) if now >= planned.until => {
                         let name = format!("{} left out", planned.name);
-                        cluster.note(Some(number), &name, &why);
-                        planned.detail = format!("left out: {why}");
-                        scheduled.state = State::Over;
+                        cluster.record_event(Some(number), &name, &reason);
+                        planned.detail = format!("left out: {reason}");
+                        scheduled.state = FaultState::Finished;
                     }
                     Err(_) => {}
                 }
             }
-            if scheduled.state == State::Lasts {
+            if scheduled.state == FaultState::Active {
                 if now >= planned.until || scheduled.fault.is_done() {
                     scheduled.fault.end(cluster, number);
                     cluster.recover(number);
-                    cluster.note(Some(number), &format!("{} over", planned.name), "");
-                    scheduled.state = State::Over;
+                    cluster.record_event(Some(number), &format!("{} over", planned.name), "");
+                    scheduled.state = FaultState::Finished;
                 } else {
                     scheduled.fault.tick(cluster, number);
                 }
@@ -223,17 +223,17 @@ impl Nemesis {
 
     /// Whether all faults have ended or were skipped.
     #[must_use]
-    pub fn is_over(&self) -> bool {
-        self.scheduled.iter().all(|scheduled| scheduled.state == State::Over)
+    pub fn is_finished(&self) -> bool {
+        self.scheduled.iter().all(|scheduled| scheduled.state == FaultState::Finished)
     }
 }
 
 /// Picks a running node that the fault budget allows impairing.
-fn victim(cluster: &Cluster, rng: &mut SmallRng) -> Result<u32, String> {
-    let up: Vec<u32> = cluster.up().collect();
+fn pick_victim(cluster: &Cluster, rng: &mut SmallRng) -> Result<u32, String> {
+    let up: Vec<u32> = cluster.running_nodes().collect();
     let node = *up.choose(rng).ok_or("no node is running")?;
     // Pick a shard leader half of the time, because its failure exposes more bugs.
-    let shard = rng.random_range(0..=cluster.shape.cluster.shards);
+    let shard = rng.random_range(0..=cluster.params.cluster.shards);
     let node = if rng.random_bool(0.5) { cluster.leader(shard).unwrap_or(node) } else { node };
     if cluster.may_impair(node) {
         Ok(node)

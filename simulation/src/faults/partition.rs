@@ -4,15 +4,15 @@ use rand::Rng as _;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
-use super::{Fault, Kind, PLAIN, victim};
+use super::{DEFAULTS, Fault, FaultKind, pick_victim};
 use crate::cluster::{Cluster, host};
 
 /// One node is isolated from all other nodes.
-pub const ISOLATE: Kind = Kind {
+pub const ISOLATE: FaultKind = FaultKind {
     name: "partition",
-    about: "one node is isolated from the other nodes, and sometimes from clients",
-    make: |rng| Box::new(Isolate { rng }),
-    ..PLAIN
+    description: "one node is isolated from the other nodes, and sometimes from clients",
+    create: |rng| Box::new(Isolate { rng }),
+    ..DEFAULTS
 };
 
 struct Isolate {
@@ -21,7 +21,7 @@ struct Isolate {
 
 impl Fault for Isolate {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let node = victim(cluster, &mut self.rng)?;
+        let node = pick_victim(cluster, &mut self.rng)?;
         let from_clients = self.rng.random_bool(0.5);
         let name = host(node);
         cluster.impair(node, number);
@@ -33,16 +33,16 @@ impl Fault for Isolate {
     }
 
     fn end(&mut self, cluster: &mut Cluster, number: usize) {
-        cluster.mend(number);
+        cluster.heal_links(number);
     }
 }
 
 /// The nodes are split into two groups that cannot reach each other.
-pub const SPLIT: Kind = Kind {
+pub const SPLIT: FaultKind = FaultKind {
     name: "split",
-    about: "the nodes are split into two groups that cannot reach each other",
-    make: |rng| Box::new(Split { rng }),
-    ..PLAIN
+    description: "the nodes are split into two groups that cannot reach each other",
+    create: |rng| Box::new(Split { rng }),
+    ..DEFAULTS
 };
 
 struct Split {
@@ -53,32 +53,32 @@ impl Fault for Split {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
         let mut nodes: Vec<u32> = cluster.members().collect();
         nodes.shuffle(&mut self.rng);
-        let most = cluster.shape.budget().min(nodes.len() / 2).max(1);
-        let (few, many) = nodes.split_at(self.rng.random_range(1..=most));
-        if !few.iter().all(|node| cluster.may_impair(*node)) {
+        let minority_max = cluster.params.fault_budget().min(nodes.len() / 2).max(1);
+        let (minority, majority) = nodes.split_at(self.rng.random_range(1..=minority_max));
+        if !minority.iter().all(|node| cluster.may_impair(*node)) {
             return Err("too many nodes would be impaired".to_owned());
         }
-        for one in few {
+        for one in minority {
             cluster.impair(*one, number);
-            for other in many {
+            for other in majority {
                 cluster.cut(&host(*one), &host(*other), number);
                 cluster.cut(&host(*other), &host(*one), number);
             }
         }
-        Ok(format!("{few:?} | {many:?}"))
+        Ok(format!("{minority:?} | {majority:?}"))
     }
 
     fn end(&mut self, cluster: &mut Cluster, number: usize) {
-        cluster.mend(number);
+        cluster.heal_links(number);
     }
 }
 
 /// Messages to or from one node are dropped in one direction only.
-pub const ONE_WAY: Kind = Kind {
+pub const ONE_WAY: FaultKind = FaultKind {
     name: "one-way-partition",
-    about: "one node can receive but not send, or send but not receive",
-    make: |rng| Box::new(OneWay { rng }),
-    ..PLAIN
+    description: "one node can receive but not send, or send but not receive",
+    create: |rng| Box::new(OneWay { rng }),
+    ..DEFAULTS
 };
 
 struct OneWay {
@@ -87,8 +87,8 @@ struct OneWay {
 
 impl Fault for OneWay {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let node = victim(cluster, &mut self.rng)?;
-        let (deaf, clients) = (self.rng.random_bool(0.5), self.rng.random_bool(0.5));
+        let node = pick_victim(cluster, &mut self.rng)?;
+        let (drops_inbound, clients) = (self.rng.random_bool(0.5), self.rng.random_bool(0.5));
         let all = self.rng.random_bool(0.7);
         let name = host(node);
         cluster.impair(node, number);
@@ -96,26 +96,26 @@ impl Fault for OneWay {
             if !all && self.rng.random_bool(0.5) {
                 continue;
             }
-            if deaf {
+            if drops_inbound {
                 cluster.cut(&other, &name, number);
             } else {
                 cluster.cut(&name, &other, number);
             }
         }
-        Ok(format!("{name} {}", if deaf { "cannot receive" } else { "cannot send" }))
+        Ok(format!("{name} {}", if drops_inbound { "cannot receive" } else { "cannot send" }))
     }
 
     fn end(&mut self, cluster: &mut Cluster, number: usize) {
-        cluster.mend(number);
+        cluster.heal_links(number);
     }
 }
 
 /// One node can reach only a single other node, which can reach all nodes.
-pub const PARTIAL: Kind = Kind {
+pub const PARTIAL: FaultKind = FaultKind {
     name: "partial-partition",
-    about: "one node is cut off from all other nodes except one",
-    make: |rng| Box::new(Partial { rng }),
-    ..PLAIN
+    description: "one node is cut off from all other nodes except one",
+    create: |rng| Box::new(Partial { rng }),
+    ..DEFAULTS
 };
 
 struct Partial {
@@ -124,7 +124,7 @@ struct Partial {
 
 impl Fault for Partial {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let node = victim(cluster, &mut self.rng)?;
+        let node = pick_victim(cluster, &mut self.rng)?;
         let peers: Vec<u32> = cluster.members().filter(|peer| *peer != node).collect();
         let bridge = *peers.choose(&mut self.rng).ok_or("the cluster has no other node")?;
         cluster.impair(node, number);
@@ -133,7 +133,7 @@ impl Fault for Partial {
     }
 
     fn end(&mut self, cluster: &mut Cluster, number: usize) {
-        cluster.mend(number);
+        cluster.heal_links(number);
     }
 }
 
@@ -147,7 +147,7 @@ pub(super) fn cut_all_but(cluster: &mut Cluster, node: u32, bridge: u32, number:
 }
 
 fn others(cluster: &Cluster, node: u32, clients: bool) -> Vec<String> {
-    let mut others = cluster.others(node);
+    let mut others = cluster.other_hosts(node);
     others.retain(|name| clients || name.starts_with('n'));
     others
 }

@@ -11,13 +11,13 @@ use kontiki_storage::id::{ReplicaId, ShardId};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
 
-use super::damage::read_error;
+use super::corruption::read_error;
 use super::partition::cut_all_but;
-use super::{Fault, Kind, PLAIN};
-use crate::check::{Deed, ScenarioRecord};
-use crate::cluster::{Cluster, Ending, LAG_MAX, Order};
+use super::{DEFAULTS, Fault, FaultKind};
+use crate::check::{ReplicaEvent, ScenarioRecord};
+use crate::cluster::{AdminCommand, Cluster, LAG_MAX, StopMode};
 use crate::history::Ms;
-use crate::workload::{BALLAST_RECORDS, Kind as Work};
+use crate::workload::{BALLAST_RECORDS, Workload as Work};
 
 /// The only data shard of these runs.
 const SHARD: u32 = 1;
@@ -32,14 +32,14 @@ const RECOVERY_BOUND_MS: Ms = 40_000;
 const POLL_MS: Ms = 100;
 
 /// Runs the scenario that the seed selects.
-pub const SCENARIO: Kind = Kind {
+pub const SCENARIO: FaultKind = FaultKind {
     name: "scenario",
-    about: "one scripted fault under load, while a healthy majority stays connected",
+    description: "one scripted fault under load, while a healthy majority stays connected",
     dedicated: true,
     // An upper limit: a scenario ends as soon as the cluster has recovered.
-    lasts: (90_000, 90_000),
-    make: |rng| Box::new(Script { rng, obstacle: String::new(), running: None }),
-    ..PLAIN
+    duration_ms: (90_000, 90_000),
+    create: |rng| Box::new(ScenarioFault { rng, blocked_reason: String::new(), running: None }),
+    ..DEFAULTS
 };
 
 /// A scripted fault.
@@ -81,7 +81,7 @@ impl Scenario {
 
     /// Returns the scenario for a seed. Consecutive seeds cycle through all scenarios.
     #[must_use]
-    pub fn of(seed: u64) -> Self {
+    pub fn for_seed(seed: u64) -> Self {
         Self::ALL[usize::try_from(seed % Self::ALL.len() as u64)
             .expect("the remainder is a valid index")]
     }
@@ -114,42 +114,42 @@ impl Scenario {
     }
 }
 
-struct Script {
+struct ScenarioFault {
     rng: SmallRng,
     /// The reason why the scenario could not begin at the last inspection.
-    obstacle: String,
-    running: Option<Running>,
+    blocked_reason: String,
+    running: Option<ActiveScenario>,
 }
 
-struct Running {
+struct ActiveScenario {
     scenario: Scenario,
     /// The nodes that the fault hits; the first is the main victim.
     victims: Vec<u32>,
     /// The replica that must be replaced before the cluster counts as healthy.
-    damaged: Option<ReplicaId>,
+    unreadable: Option<ReplicaId>,
     record: ScenarioRecord,
     is_held: bool,
     is_done: bool,
 }
 
-impl Fault for Script {
+impl Fault for ScenarioFault {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
-        let scenario = cluster.shape.scenario.ok_or("the profile has no scenario")?;
-        let mut clients = cluster.shape.clients.iter();
+        let scenario = cluster.params.scenario.ok_or("the profile has no scenario")?;
+        let mut clients = cluster.params.clients.iter();
         let writer = clients.position(|it| matches!(it, Work::SteadyWriter | Work::BusyWriter));
         let writer = writer.ok_or("no client writes continuously")?;
         let now = cluster.now();
         // Reading the leader's log every millisecond would cost more than the rest of the run.
         if !now.is_multiple_of(POLL_MS) {
-            return Err(self.obstacle.clone());
+            return Err(self.blocked_reason.clone());
         }
-        let leader =
-            ready_leader(cluster, scenario).inspect_err(|why| self.obstacle.clone_from(why))?;
+        let leader = ready_leader(cluster, scenario)
+            .inspect_err(|reason| self.blocked_reason.clone_from(reason))?;
         let mut followers: Vec<u32> = cluster.members().filter(|node| *node != leader).collect();
         followers.shuffle(&mut self.rng);
         let victims = inject(cluster, scenario, leader, &followers, number);
         let needs_rebuild = matches!(scenario, Scenario::UnreadableLeader);
-        let damaged = status(cluster, leader).filter(|_| needs_rebuild).map(|it| it.replica);
+        let unreadable = status(cluster, leader).filter(|_| needs_rebuild).map(|it| it.replica);
         let record = ScenarioRecord {
             name: scenario.name().to_owned(),
             writer: u32::try_from(writer).expect("the client count fits in u32") + 1,
@@ -161,9 +161,15 @@ impl Fault for Script {
             ..ScenarioRecord::default()
         };
         let detail = format!("{}: leader n{leader}, victims {victims:?}", scenario.name());
-        cluster.note(None, scenario.name(), "");
-        self.running =
-            Some(Running { scenario, victims, damaged, record, is_held: true, is_done: false });
+        cluster.record_event(None, scenario.name(), "");
+        self.running = Some(ActiveScenario {
+            scenario,
+            victims,
+            unreadable,
+            record,
+            is_held: true,
+            is_done: false,
+        });
         Ok(detail)
     }
 
@@ -177,10 +183,10 @@ impl Fault for Script {
         if running.is_held || elapsed < INTERVAL_MS_MIN || !elapsed.is_multiple_of(POLL_MS) {
             return;
         }
-        let not_whole = running.ailments(cluster);
+        let problems = running.health_problems(cluster);
         running.is_done =
-            not_whole.is_empty() || now >= running.record.recovery_from + RECOVERY_BOUND_MS;
-        (running.record.until, running.record.not_whole) = (now, not_whole);
+            problems.is_empty() || now >= running.record.recovery_from + RECOVERY_BOUND_MS;
+        (running.record.until, running.record.not_whole) = (now, problems);
     }
 
     fn is_done(&self) -> bool {
@@ -198,12 +204,12 @@ impl Fault for Script {
     }
 }
 
-impl Running {
+impl ActiveScenario {
     /// Removes everything that prevents recovery.
     fn release(&mut self, cluster: &mut Cluster, number: usize) {
         self.is_held = false;
-        cluster.note(Some(number), "recovery begins", self.scenario.name());
-        cluster.mend(number);
+        cluster.record_event(Some(number), "recovery begins", self.scenario.name());
+        cluster.heal_links(number);
         let is_stall = matches!(
             self.scenario,
             Scenario::LeaderStall | Scenario::FollowerStall | Scenario::LongStall
@@ -218,14 +224,14 @@ impl Running {
         }
     }
 
-    fn ailments(&self, cluster: &Cluster) -> Vec<String> {
-        let mut ailments = cluster.ailments(LAG_MAX);
-        if let Some(replica) = self.damaged
+    fn health_problems(&self, cluster: &Cluster) -> Vec<String> {
+        let mut health_problems = cluster.health_problems(LAG_MAX);
+        if let Some(replica) = self.unreadable
             && status(cluster, replica.node().0).is_none_or(|it| it.replica == replica)
         {
-            ailments.push(format!("the unreadable replica {replica} was not replaced"));
+            health_problems.push(format!("the unreadable replica {replica} was not replaced"));
         }
-        ailments
+        health_problems
     }
 
     /// Returns the reason why the scenario did not exercise its intended behavior, if it did not.
@@ -243,7 +249,7 @@ impl Running {
                 let has_installed = probes.iter().any(|probe| {
                     (probe.node, probe.shard) == (self.victims[0], SHARD)
                         && probe.at > self.record.from
-                        && matches!(probe.deed, Deed::Installed { .. })
+                        && matches!(probe.deed, ReplicaEvent::Installed { .. })
                 });
                 (!has_installed).then_some("the replica was rebuilt without a snapshot")
             }
@@ -262,13 +268,13 @@ impl Running {
 fn ready_leader(cluster: &Cluster, scenario: Scenario) -> Result<u32, String> {
     let leader = cluster.leader(SHARD).ok_or("the shard has no leader")?;
     let disk = cluster.nodes[&leader].disk();
-    if cluster.shape.clients.contains(&Work::BallastWriter)
+    if cluster.params.clients.contains(&Work::BallastWriter)
         && disk.faults().payload_locations().len() < BALLAST_RECORDS
     {
         return Err("the large records are not stored yet".to_owned());
     }
     if scenario == Scenario::SlowRebuild {
-        let log = inspect::log(&disk.look(), ShardId(SHARD)).map_err(|error| error.to_string())?;
+        let log = inspect::log(&disk.view(), ShardId(SHARD)).map_err(|error| error.to_string())?;
         if log.first().is_none_or(|entry| entry.index <= 1) {
             return Err("the log is not purged yet, so a rebuild needs no snapshot".to_owned());
         }
@@ -276,7 +282,7 @@ fn ready_leader(cluster: &Cluster, scenario: Scenario) -> Result<u32, String> {
     if status(cluster, leader).is_none_or(|it| it.voters.len() != cluster.members().count()) {
         return Err("not every node is a voter of the shard".to_owned());
     }
-    cluster.ailments(LAG_MAX).into_iter().next().map_or(Ok(leader), Err)
+    cluster.health_problems(LAG_MAX).into_iter().next().map_or(Ok(leader), Err)
 }
 
 /// Injects the fault and returns the impaired nodes.
@@ -306,8 +312,9 @@ fn inject(
         Scenario::LongStall => {
             cluster.nodes[&follower].set_stalled(true);
             // openraft's core waits for the sync of a vote and processes no ticks meanwhile.
-            let transfer = Order::Transfer { shard: SHARD, to: other, through: Some(leader) };
-            cluster.operator.order(transfer);
+            let transfer =
+                AdminCommand::Transfer { shard: SHARD, to: other, through: Some(leader) };
+            cluster.operator.command(transfer);
             vec![follower]
         }
         Scenario::UnreadableLeader => {
@@ -319,27 +326,27 @@ fn inject(
         }
         Scenario::WrongPeer => {
             cluster.addresses.redirect(follower, other);
-            cluster.end(follower, Ending::Killed);
+            cluster.stop(follower, StopMode::Killed);
             vec![follower]
         }
         Scenario::SwappedAddresses => {
             // `followers` is shuffled, so its order decides whether the leader takes part.
             let partner = if follower < other { leader } else { other };
-            cluster.end(follower, Ending::Killed);
-            cluster.end(partner, Ending::Killed);
+            cluster.stop(follower, StopMode::Killed);
+            cluster.stop(partner, StopMode::Killed);
             cluster.addresses.swap(follower, partner);
             vec![follower, partner]
         }
         Scenario::MinorityLeader => {
             // With one node down, no election succeeds without the follower that still follows the
             // leader.
-            cluster.end(other, Ending::Killed);
+            cluster.stop(other, StopMode::Killed);
             cut_all_but(cluster, leader, follower, number);
             vec![leader, other]
         }
         Scenario::SlowRebuild => {
-            cluster.damaged.insert(follower);
-            cluster.end(follower, Ending::DiskLost);
+            cluster.rebuilding.insert(follower);
+            cluster.stop(follower, StopMode::DiskLost);
             set_latency(cluster, follower, Some(Duration::from_millis(50)));
             vec![follower]
         }

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::child::{ChildArgs, Children, Ended};
-use super::failed::{Aftermath, ShrinkArgs};
+use super::analysis::{FailureAnalyzer, ShrinkArgs};
+use super::child::{ChildArgs, ChildOutcome, Spawner};
 use super::one::OneArgs;
-use super::parallel::{Heard, in_parallel};
-use super::progress::{Amount, Progress};
-use super::scene::Variant;
+use super::parallel::{JobEvent, in_parallel};
+use super::progress::{BatchLimit, Progress};
+use super::run_config::RunTemplate;
 use super::{Verdict, clock, names, terminal};
-use crate::report::{Failure, Finished, Totals};
+use crate::report::{Failure, RunResult, Totals};
 
 /// Output format of the results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -25,9 +25,9 @@ pub enum Output {
 }
 
 /// Number of seeds if neither `--seeds` nor `--minutes` is given.
-const SEEDS: u64 = 100;
+const DEFAULT_SEEDS: u64 = 100;
 /// Minimum batch size for warning about required states that no run reached.
-const SEEDS_TO_SEE_ALL: u64 = 50;
+const COVERAGE_SEEDS_MIN: u64 = 50;
 
 /// Arguments of the `run` command.
 #[derive(Debug, Clone, Args)]
@@ -44,7 +44,7 @@ pub struct BatchArgs {
     pub first_seed: Option<u64>,
     /// Settings shared by all runs.
     #[command(flatten)]
-    pub variant: Variant,
+    pub variant: RunTemplate,
     /// Limits for the child processes.
     #[command(flatten)]
     pub children: ChildArgs,
@@ -70,9 +70,9 @@ pub struct BatchArgs {
 /// # Errors
 /// Fails if the simulation cannot be run or a failure report cannot be written.
 pub fn run(args: &BatchArgs) -> anyhow::Result<Verdict> {
-    let children = Children::new(&args.children)?;
+    let children = Spawner::new(&args.children)?;
     let first_seed = args.first_seed.unwrap_or_else(clock::fresh_seed);
-    terminal::aside(&format!(
+    terminal::print_status(&format!(
         "profile {}, first seed {first_seed}, {} parallel runs",
         args.variant.profile,
         args.children.jobs()
@@ -80,78 +80,78 @@ pub fn run(args: &BatchArgs) -> anyhow::Result<Verdict> {
     let (totals, failed, wall) = run_all(args, &children, first_seed)?;
     let shrink = ShrinkArgs {
         runs: if args.no_shrink { 0 } else { args.shrink_runs },
-        at_a_time: args.children.jobs(),
-        folder: args.failures.clone(),
+        jobs: args.children.jobs(),
+        dir: args.failures.clone(),
     };
-    let mut aftermath = Aftermath::new(&children, shrink);
+    let mut analyzer = FailureAnalyzer::new(&children, shrink);
     for finished in failed {
-        let failure = aftermath.examine(args.variant.scene(finished.seed), finished)?;
+        let failure = analyzer.analyze(args.variant.with_seed(finished.seed), finished)?;
         if args.output == Output::Human {
-            terminal::say(&format!("{failure}\n"));
+            terminal::print(&format!("{failure}\n"));
         }
     }
-    let unseen = unseen(args, &totals);
-    tell(args.output, first_seed, &totals, wall, &aftermath.failures, &unseen);
+    let unseen = unreached_states(args, &totals);
+    print_results(args.output, first_seed, &totals, wall, &analyzer.failures, &unseen);
     Ok(if totals.failed == 0 { Verdict::Passed } else { Verdict::Failed })
 }
 
 fn run_all(
     args: &BatchArgs,
-    children: &Children,
+    children: &Spawner,
     first_seed: u64,
-) -> anyhow::Result<(Totals, Vec<Finished>, Duration)> {
-    let amount = match args.minutes {
-        Some(minutes) => Amount::Time(Duration::from_secs_f64(minutes * 60.0)),
-        None => Amount::Seeds(args.seeds.unwrap_or(SEEDS)),
+) -> anyhow::Result<(Totals, Vec<RunResult>, Duration)> {
+    let batch_limit = match args.minutes {
+        Some(minutes) => BatchLimit::Time(Duration::from_secs_f64(minutes * 60.0)),
+        None => BatchLimit::Seeds(args.seeds.unwrap_or(DEFAULT_SEEDS)),
     };
-    let watch = clock::Stopwatch::start();
+    let stopwatch = clock::Stopwatch::start();
     let seeds = (0_u64..).map_while(|count| {
-        let more = match amount {
-            Amount::Seeds(all) => count < all,
-            Amount::Time(limit) => watch.elapsed() < limit,
+        let more = match batch_limit {
+            BatchLimit::Seeds(all) => count < all,
+            BatchLimit::Time(limit) => stopwatch.elapsed() < limit,
         };
         more.then(|| first_seed.wrapping_add(count))
     });
-    let mut progress = Progress::new(amount);
-    let (mut totals, mut failed, mut unable) = (Totals::default(), Vec::new(), None);
+    let mut progress = Progress::new(batch_limit);
+    let (mut totals, mut failed, mut fatal) = (Totals::default(), Vec::new(), None);
     let work = |seed, stop: &_| {
-        let scene = args.variant.scene(seed);
-        children.run(&OneArgs { scene, ..OneArgs::default() }, stop)
+        let config = args.variant.with_seed(seed);
+        children.run(&OneArgs { scene: config, ..OneArgs::default() }, stop)
     };
-    in_parallel(args.children.jobs(), seeds, work, |heard| {
-        if let Heard::Done(ended) = heard {
-            match ended {
-                Ended::Finished(finished) => {
+    in_parallel(args.children.jobs(), seeds, work, |event| {
+        if let JobEvent::Done(outcome) = event {
+            match outcome {
+                ChildOutcome::Finished(finished) => {
                     totals.add(&finished);
                     if finished.failure().is_some() {
                         failed.push(*finished);
                     }
                 }
-                Ended::Unable(why) => unable = Some(why),
-                Ended::Stopped => {}
+                ChildOutcome::Fatal(error) => fatal = Some(error),
+                ChildOutcome::Canceled => {}
             }
         }
         progress.show(&totals);
-        let is_enough = unable.is_some() || !failed.is_empty() && !args.keep_going;
-        if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        let should_stop = fatal.is_some() || !failed.is_empty() && !args.keep_going;
+        if should_stop { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
     progress.end();
-    match unable {
-        Some(why) => Err(anyhow::anyhow!("failed to run the simulation: {why}")),
+    match fatal {
+        Some(error) => Err(anyhow::anyhow!("failed to run the simulation: {error}")),
         None => Ok((totals, failed, progress.elapsed())),
     }
 }
 
 /// Returns the required states that no run of the batch reached.
-fn unseen(args: &BatchArgs, totals: &Totals) -> Vec<&'static str> {
-    if totals.seeds < SEEDS_TO_SEE_ALL || args.variant.profile == "calm" {
+fn unreached_states(args: &BatchArgs, totals: &Totals) -> Vec<&'static str> {
+    if totals.seeds < COVERAGE_SEEDS_MIN || args.variant.profile == "calm" {
         return Vec::new();
     }
     let states = names::required_states().iter().copied();
     states.filter(|state| !totals.seen.contains_key(*state)).collect()
 }
 
-fn tell(
+fn print_results(
     output: Output,
     first_seed: u64,
     totals: &Totals,
@@ -161,9 +161,9 @@ fn tell(
 ) {
     match output {
         Output::Human => {
-            terminal::say(&totals.summary(wall));
+            terminal::print(&totals.summary(wall));
             for state in unseen {
-                terminal::say(&format!("warning: no run reached this state: {state}"));
+                terminal::print(&format!("warning: no run reached this state: {state}"));
             }
         }
         Output::Json => {
@@ -174,7 +174,7 @@ fn tell(
                 "never_seen": unseen,
                 "failures": failures,
             });
-            terminal::say(&json.to_string());
+            terminal::print(&json.to_string());
         }
     }
 }

@@ -12,9 +12,9 @@ use anyhow::Context as _;
 use clap::Args;
 
 use super::clock::Stopwatch;
-use super::one::{Announced, OneArgs};
-use super::parallel::Stop;
-use crate::report::{Finished, Plan};
+use super::one::{OneArgs, PlanAnnouncement};
+use super::parallel::CancelFlag;
+use crate::report::{Plan, RunResult};
 
 /// Concurrency and time limits for the child processes.
 #[derive(Debug, Clone, Args)]
@@ -39,32 +39,32 @@ impl ChildArgs {
 
 /// The outcome of a child process.
 #[derive(Debug, Clone)]
-pub enum Ended {
+pub enum ChildOutcome {
     /// The run completed, crashed or timed out.
-    Finished(Box<Finished>),
+    Finished(Box<RunResult>),
     /// The process was killed because its result is no longer needed.
-    Stopped,
+    Canceled,
     /// The process cannot run the simulation at all, so no other one can either.
-    Unable(String),
+    Fatal(String),
 }
 
 /// Number of trailing stderr lines kept from a child process.
 const STDERR_LINES: usize = 100;
 /// Number of characters kept from each stderr line.
-const STDERR_LETTERS: usize = 1_000;
+const STDERR_LINE_CHARS: usize = 1_000;
 /// Interval between checks for cancellation and timeout.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Spawns the child processes that run seeds.
 #[derive(Debug, Clone)]
-pub struct Children {
+pub struct Spawner {
     program: PathBuf,
     /// Arguments that precede those of the run.
-    first: Vec<String>,
-    limit: Duration,
+    base_args: Vec<String>,
+    timeout: Duration,
 }
 
-impl Children {
+impl Spawner {
     /// Creates a spawner for the current executable.
     ///
     /// # Errors
@@ -73,123 +73,130 @@ impl Children {
         let program = std::env::current_exe().context("failed to locate the current executable")?;
         Ok(Self {
             program,
-            first: vec!["one".to_owned()],
-            limit: Duration::from_secs(args.seed_timeout),
+            base_args: vec!["one".to_owned()],
+            timeout: Duration::from_secs(args.seed_timeout),
         })
     }
 
     /// Creates a spawner that passes the run's arguments to a shell script instead of this program.
     #[cfg(test)]
-    pub(super) fn of_script(script: &str, limit: Duration) -> Self {
-        let first = ["-c", script, "one"].map(str::to_owned).to_vec();
-        Self { program: PathBuf::from("/bin/sh"), first, limit }
+    pub(super) fn for_script(script: &str, timeout: Duration) -> Self {
+        let base_args = ["-c", script, "one"].map(str::to_owned).to_vec();
+        Self { program: PathBuf::from("/bin/sh"), base_args, timeout }
     }
 
     /// Runs one seed in a child process and waits for it to exit.
     #[must_use]
-    pub fn run(&self, args: &OneArgs, stop: &Stop) -> Ended {
-        let watch = Stopwatch::start();
+    pub fn run(&self, args: &OneArgs, stop: &CancelFlag) -> ChildOutcome {
+        let stopwatch = Stopwatch::start();
         let mut command = Command::new(&self.program);
-        command.args(&self.first).args(args.arguments());
+        command.args(&self.base_args).args(args.arguments());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = match command.spawn() {
             Ok(child) => child,
             Err(error) => {
-                return Ended::Unable(format!(
+                return ChildOutcome::Fatal(format!(
                     "failed to start {}: {error}",
                     self.program.display()
                 ));
             }
         };
-        let heard = self.listen(&mut child, watch, stop);
+        let output = self.collect_output(&mut child, stopwatch, stop);
         let status = child.wait();
-        let end = match (heard.end, status) {
-            (End::Stopped, _) => return Ended::Stopped,
-            (End::Late, _) => format!("killed after the timeout of {} s", self.limit.as_secs()),
-            (End::Closed, Ok(status)) if status.success() => match heard.finished {
-                Some(finished) => return Ended::Finished(Box::new(finished)),
+        let end = match (output.end, status) {
+            (WaitResult::Canceled, _) => return ChildOutcome::Canceled,
+            (WaitResult::TimedOut, _) => {
+                format!("killed after the timeout of {} s", self.timeout.as_secs())
+            }
+            (WaitResult::Closed, Ok(status)) if status.success() => match output.finished {
+                Some(finished) => return ChildOutcome::Finished(Box::new(finished)),
                 None => "the process exited without printing a result".to_owned(),
             },
-            (End::Closed, Ok(status)) if is_unable(status) => {
-                return Ended::Unable(heard.stderr);
+            (WaitResult::Closed, Ok(status)) if is_fatal(status) => {
+                return ChildOutcome::Fatal(output.stderr);
             }
-            (End::Closed, Ok(status)) => status.to_string(),
-            (End::Closed, Err(error)) => format!("failed to wait for the process: {error}"),
+            (WaitResult::Closed, Ok(status)) => status.to_string(),
+            (WaitResult::Closed, Err(error)) => format!("failed to wait for the process: {error}"),
         };
-        Ended::Finished(Box::new(dead(
+        ChildOutcome::Finished(Box::new(crash_result(
             args,
-            heard.finished,
-            heard.plan,
+            output.finished,
+            output.plan,
             &end,
-            &heard.stderr,
-            watch,
+            &output.stderr,
+            stopwatch,
         )))
     }
 
-    fn listen(&self, child: &mut Child, watch: Stopwatch, stop: &Stop) -> Heard {
+    fn collect_output(
+        &self,
+        child: &mut Child,
+        stopwatch: Stopwatch,
+        stop: &CancelFlag,
+    ) -> ChildOutput {
         let stdout = child.stdout.take().expect("stdout is piped");
         let stderr = child.stderr.take().expect("stderr is piped");
         thread::scope(|scope| {
             let (closed, closings) = sync_channel(2);
             let also_closed = closed.clone();
-            let said = scope.spawn(move || {
-                let said = said(stdout);
+            let parsed = scope.spawn(move || {
+                let parsed = parse_stdout(stdout);
                 let _nobody = closed.send(());
-                said
+                parsed
             });
-            let complained = scope.spawn(move || {
-                let complained = last_lines(stderr);
+            let stderr_tail = scope.spawn(move || {
+                let stderr_tail = last_lines(stderr);
                 let _nobody = also_closed.send(());
-                complained
+                stderr_tail
             });
             let end = loop {
-                match closings.recv_timeout(LOOK_EVERY) {
+                match closings.recv_timeout(POLL_INTERVAL) {
                     // One pipe has closed; wait for the other one.
                     Ok(()) => {}
-                    Err(RecvTimeoutError::Disconnected) => break End::Closed,
-                    Err(RecvTimeoutError::Timeout) if stop.is_set() => break End::Stopped,
-                    Err(RecvTimeoutError::Timeout) if watch.elapsed() > self.limit => {
-                        break End::Late;
+                    Err(RecvTimeoutError::Disconnected) => break WaitResult::Closed,
+                    Err(RecvTimeoutError::Timeout) if stop.is_set() => break WaitResult::Canceled,
+                    Err(RecvTimeoutError::Timeout) if stopwatch.elapsed() > self.timeout => {
+                        break WaitResult::TimedOut;
                     }
                     Err(RecvTimeoutError::Timeout) => {}
                 }
             };
-            if end != End::Closed {
+            if end != WaitResult::Closed {
                 // This fails only if the process has already exited.
-                let _ended = child.kill();
+                let _ignored = child.kill();
             }
-            let (finished, plan) = said.join().unwrap_or_default();
-            let stderr = complained.join().unwrap_or_default();
-            Heard { end, finished, plan, stderr }
+            let (finished, plan) = parsed.join().unwrap_or_default();
+            let stderr = stderr_tail.join().unwrap_or_default();
+            ChildOutput { end, finished, plan, stderr }
         })
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum WaitResult {
     Closed,
-    Stopped,
-    Late,
+    Canceled,
+    TimedOut,
 }
 
-struct Heard {
-    end: End,
-    finished: Option<Finished>,
+struct ChildOutput {
+    end: WaitResult,
+    finished: Option<RunResult>,
     plan: Option<Plan>,
     stderr: String,
 }
 
-fn is_unable(status: ExitStatus) -> bool {
-    status.code() == Some(i32::from(super::UNABLE))
+fn is_fatal(status: ExitStatus) -> bool {
+    status.code() == Some(i32::from(super::EXIT_FATAL))
 }
 
 /// Parses the run's result and its announced plan from the child's stdout; either may be missing.
-fn said(stdout: impl Read) -> (Option<Finished>, Option<Plan>) {
+fn parse_stdout(stdout: impl Read) -> (Option<RunResult>, Option<Plan>) {
     let (mut finished, mut plan) = (None, None);
     for line in BufReader::new(stdout).lines().map_while(Result::ok) {
         if let Ok(outcome) = serde_json::from_str(&line) {
             finished = Some(outcome);
-        } else if let Ok(Announced { plan: announced }) = serde_json::from_str(&line) {
+        } else if let Ok(PlanAnnouncement { plan: announced }) = serde_json::from_str(&line) {
             plan = Some(announced);
         }
     }
@@ -202,28 +209,28 @@ fn last_lines(stderr: impl Read) -> String {
         if lines.len() == STDERR_LINES {
             lines.pop_front();
         }
-        lines.push_back(String::from_utf8_lossy(&line).chars().take(STDERR_LETTERS).collect());
+        lines.push_back(String::from_utf8_lossy(&line).chars().take(STDERR_LINE_CHARS).collect());
     }
     Vec::from(lines).join("\n")
 }
 
 /// Builds the result of a run whose process crashed or timed out before or while printing it.
-fn dead(
+fn crash_result(
     args: &OneArgs,
-    said: Option<Finished>,
+    printed: Option<RunResult>,
     plan: Option<Plan>,
     end: &str,
     stderr: &str,
-    watch: Stopwatch,
-) -> Finished {
-    let scene = &args.scene;
-    let mut finished = said.unwrap_or_else(|| Finished {
-        seed: scene.seed,
-        profile: scene.profile.clone(),
-        mutant: scene.mutant.clone(),
+    stopwatch: Stopwatch,
+) -> RunResult {
+    let config = &args.scene;
+    let mut finished = printed.unwrap_or_else(|| RunResult {
+        seed: config.seed,
+        profile: config.profile.clone(),
+        mutant: config.mutant.clone(),
         plan: plan.unwrap_or_default(),
-        real_ms: u64::try_from(watch.elapsed().as_millis()).unwrap_or(u64::MAX),
-        ..Finished::default()
+        real_ms: u64::try_from(stopwatch.elapsed().as_millis()).unwrap_or(u64::MAX),
+        ..RunResult::default()
     });
     let mut text = finished.died.take().unwrap_or_else(|| end.to_owned());
     if !stderr.is_empty() {

@@ -1,7 +1,7 @@
 //! Runs many seeds, each in its own process. Process-wide state (task IDs, hash table seeds)
 //! affects a run, so a second run in the same process would differ from one in a fresh process.
 //!
-//! * [`Scene`]: the inputs of a run; `one` runs in the child process, `child` in the parent
+//! * [`RunConfig`]: the inputs of a run; `one` runs in the child process, `child` in the parent
 //! * `parallel`: runs several child processes concurrently
 //! * `batch`, `replay`, `determinism`, `mutants`, `list`: the commands
 //! * `analysis`: failure analysis, which uses `shrink`
@@ -9,10 +9,11 @@
 //!
 //! Nothing in this module is simulated: it uses real time, threads and files.
 
+mod analysis;
 mod batch;
 mod child;
 mod clock;
-mod failed;
+mod determinism;
 mod list;
 mod mutants;
 mod names;
@@ -22,23 +23,22 @@ mod orphan;
 mod parallel;
 mod progress;
 mod replay;
-mod scene;
+mod run_config;
 mod scratch;
 mod shrink;
 pub mod terminal;
-mod twice;
 
 pub use self::batch::{BatchArgs, Output, run as batch};
-pub use self::child::{ChildArgs, Children, Ended};
+pub use self::child::{ChildArgs, ChildOutcome, Spawner};
+pub use self::determinism::{DeterminismArgs, run as check_determinism};
 pub use self::list::list;
 pub use self::mutants::{MutantsArgs, run as mutants};
-pub use self::numbers::Numbers;
+pub use self::numbers::FaultNumbers;
 pub use self::one::{OneArgs, announce, run as one};
-pub use self::parallel::Stop;
+pub use self::parallel::CancelFlag;
 pub use self::replay::{ReplayArgs, run as replay};
-pub use self::scene::{Scene, Variant};
-pub use self::shrink::{Shrunk, shrink};
-pub use self::twice::{DeterminismArgs, run as check_determinism};
+pub use self::run_config::{RunConfig, RunTemplate};
+pub use self::shrink::{ShrinkResult, shrink};
 
 /// The result of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,4 +51,4 @@ pub enum Verdict {
 
 /// Exit status of a process that cannot run the simulation at all; also used for an invalid command
 /// line.
-pub const UNABLE: u8 = 2;
+pub const EXIT_FATAL: u8 = 2;

@@ -13,13 +13,13 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, bail};
 use clap::Args;
 
-use super::child::{ChildArgs, Children, Ended};
+use super::child::{ChildArgs, ChildOutcome, Spawner};
 use super::names::{self, mutant_parser, profile_parser};
 use super::one::OneArgs;
-use super::parallel::{Heard, Stop, in_parallel};
-use super::scene::Variant;
+use super::parallel::{CancelFlag, JobEvent, in_parallel};
+use super::run_config::RunTemplate;
 use super::{Verdict, terminal};
-use crate::report::Finished;
+use crate::report::RunResult;
 
 /// One line per mutant: its name, and a seed that detects it with the mutant's default profile.
 const KNOWN_SEEDS: &str = include_str!("../../mutant-seeds.txt");
@@ -57,7 +57,7 @@ pub struct MutantsArgs {
 /// # Errors
 /// Fails if the simulation cannot be run.
 pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
-    let children = Children::new(&args.children)?;
+    let children = Spawner::new(&args.children)?;
     let mut mutants = args.mutant.clone();
     if mutants.is_empty() {
         mutants = names::mutants().into_iter().map(str::to_owned).collect();
@@ -69,30 +69,32 @@ pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
     let mut replayed =
         if use_known { replay(args, &children, &mutants, &known) } else { BTreeMap::new() };
     for mutant in &mutants {
-        let (seeds, noticed) = match replayed.remove(mutant.as_str()) {
+        let (seeds, detected) = match replayed.remove(mutant.as_str()) {
             Some(finished) => (1, Some(finished)),
             None => search(args, &children, mutant)?,
         };
-        let Some(finished) = noticed else {
-            terminal::say(&format!("{mutant:width$}  NOT DETECTED in {seeds} seeds"));
+        let Some(finished) = detected else {
+            terminal::print(&format!("{mutant:width$}  NOT DETECTED in {seeds} seeds"));
             verdict = Verdict::Failed;
             continue;
         };
-        terminal::say(&format!("{mutant:width$}  {}", noticed_by(&finished, seeds)));
+        terminal::print(&format!("{mutant:width$}  {}", detection_summary(&finished, seeds)));
         known.insert(mutant, finished.seed);
     }
     if let Some(path) = &args.save {
         std::fs::write(path, format_seeds(&known))
             .with_context(|| format!("failed to write {}", path.display()))?;
     } else if use_known && known != known_seeds() {
-        terminal::say("note: some known seeds are outdated; update them with `make mutant-seeds`");
+        terminal::print(
+            "note: some known seeds are outdated; update them with `make mutant-seeds`",
+        );
     }
     Ok(verdict)
 }
 
-fn noticed_by(finished: &Finished, seeds: u64) -> String {
-    let way = finished.failure().unwrap_or_default();
-    format!("detected after {seeds} seeds by {way} (seed {})", finished.seed)
+fn detection_summary(finished: &RunResult, seeds: u64) -> String {
+    let signature = finished.failure().unwrap_or_default();
+    format!("detected after {seeds} seeds by {signature} (seed {})", finished.seed)
 }
 
 fn known_seeds() -> BTreeMap<&'static str, u64> {
@@ -116,10 +118,10 @@ fn format_seeds(seeds: &BTreeMap<&str, u64>) -> String {
 /// Runs each mutant with its known seed, and returns the runs that detected their mutant.
 fn replay<'a>(
     args: &MutantsArgs,
-    children: &Children,
+    children: &Spawner,
     mutants: &'a [String],
     known: &BTreeMap<&str, u64>,
-) -> BTreeMap<&'a str, Finished> {
+) -> BTreeMap<&'a str, RunResult> {
     let jobs: Vec<(&str, u64)> = mutants
         .iter()
         .filter_map(|name| Some((name.as_str(), *known.get(name.as_str())?)))
@@ -127,56 +129,60 @@ fn replay<'a>(
     // Mutants with the same profile and seed share one control run without a mutant.
     let key = |(name, seed): (&str, u64)| (names::profile_of(name), seed);
     let controls: BTreeMap<_, _> = jobs.iter().map(|job| (key(*job), OnceLock::new())).collect();
-    let work = |(name, seed): (&'a str, u64), stop: &Stop| {
+    let work = |(name, seed): (&'a str, u64), stop: &CancelFlag| {
         let run = |mutant: Option<&str>| {
             let (profile, mutant) = (names::profile_of(name).to_owned(), mutant.map(str::to_owned));
-            let scene = Variant { profile, mutant, ..Variant::default() }.scene(seed);
-            children.run(&OneArgs { scene, ..OneArgs::default() }, stop)
+            let config = RunTemplate { profile, mutant, ..RunTemplate::default() }.with_seed(seed);
+            children.run(&OneArgs { scene: config, ..OneArgs::default() }, stop)
         };
         let control = || controls[&key((name, seed))].get_or_init(|| run(None)).clone();
-        (name, Trial::judge(run(Some(name)), control))
+        (name, Trial::classify(run(Some(name)), control))
     };
-    let mut noticed = BTreeMap::new();
-    in_parallel(args.children.jobs(), jobs.iter().copied(), work, |heard| {
-        if let Heard::Done((name, Trial::Noticed(finished))) = heard {
-            noticed.insert(name, *finished);
+    let mut detected = BTreeMap::new();
+    in_parallel(args.children.jobs(), jobs.iter().copied(), work, |event| {
+        if let JobEvent::Done((name, Trial::Detected(finished))) = event {
+            detected.insert(name, *finished);
         }
         ControlFlow::Continue(())
     });
-    noticed
+    detected
 }
 
 /// The result of running one seed with a mutant.
 enum Trial {
     /// The run fails because of the mutant.
-    Noticed(Box<Finished>),
+    Detected(Box<RunResult>),
     /// The run passes, or fails in the same way without the mutant.
-    Silent,
+    Undetected,
     /// The run was canceled because its result is no longer needed.
-    Stopped,
+    Canceled,
     /// The simulation cannot be run.
-    Unable(String),
+    Fatal(String),
 }
 
 impl Trial {
     /// Classifies a run with the mutant. If it failed, `control` runs the same seed without the
     /// mutant.
-    fn judge(with: Ended, control: impl FnOnce() -> Ended) -> Self {
+    fn classify(with: ChildOutcome, control: impl FnOnce() -> ChildOutcome) -> Self {
         match with {
-            Ended::Finished(with) if with.failure().is_some() => Self::of(with, control()),
-            Ended::Finished(_) => Self::Silent,
-            Ended::Stopped => Self::Stopped,
-            Ended::Unable(why) => Self::Unable(why),
+            ChildOutcome::Finished(with) if with.failure().is_some() => {
+                Self::compare(with, control())
+            }
+            ChildOutcome::Finished(_) => Self::Undetected,
+            ChildOutcome::Canceled => Self::Canceled,
+            ChildOutcome::Fatal(error) => Self::Fatal(error),
         }
     }
 
     /// Compares a run that failed with the mutant to the same run without it.
-    fn of(with: Box<Finished>, without: Ended) -> Self {
+    fn compare(with: Box<RunResult>, without: ChildOutcome) -> Self {
         match without {
-            Ended::Finished(without) if without.failure() == with.failure() => Self::Silent,
-            Ended::Finished(_) => Self::Noticed(with),
-            Ended::Stopped => Self::Stopped,
-            Ended::Unable(why) => Self::Unable(why),
+            ChildOutcome::Finished(without) if without.failure() == with.failure() => {
+                Self::Undetected
+            }
+            ChildOutcome::Finished(_) => Self::Detected(with),
+            ChildOutcome::Canceled => Self::Canceled,
+            ChildOutcome::Fatal(error) => Self::Fatal(error),
         }
     }
 }
@@ -184,40 +190,40 @@ impl Trial {
 /// Returns the number of seeds tried and the run that detected the mutant, if any.
 fn search(
     args: &MutantsArgs,
-    children: &Children,
+    children: &Spawner,
     mutant: &str,
-) -> anyhow::Result<(u64, Option<Finished>)> {
-    let variant = Variant {
+) -> anyhow::Result<(u64, Option<RunResult>)> {
+    let template = RunTemplate {
         profile: args.profile.clone().unwrap_or_else(|| names::profile_of(mutant).to_owned()),
         mutant: Some(mutant.to_owned()),
-        ..Variant::default()
+        ..RunTemplate::default()
     };
-    let (mut seeds, mut noticed, mut unable) = (0, None, None);
-    let without = Variant { mutant: None, ..variant.clone() };
-    let work = |count, stop: &Stop| {
+    let (mut seeds, mut detected, mut fatal) = (0, None, None);
+    let without = RunTemplate { mutant: None, ..template.clone() };
+    let work = |count, stop: &CancelFlag| {
         let seed = args.first_seed.wrapping_add(count);
-        let run = |variant: &Variant| {
-            let scene = variant.scene(seed);
-            children.run(&OneArgs { scene, ..OneArgs::default() }, stop)
+        let run = |template: &RunTemplate| {
+            let config = template.with_seed(seed);
+            children.run(&OneArgs { scene: config, ..OneArgs::default() }, stop)
         };
-        Trial::judge(run(&variant), || run(&without))
+        Trial::classify(run(&template), || run(&without))
     };
-    in_parallel(args.children.jobs(), 0..args.seeds, work, |heard| {
-        match heard {
-            Heard::Done(Trial::Noticed(finished)) => {
+    in_parallel(args.children.jobs(), 0..args.seeds, work, |event| {
+        match event {
+            JobEvent::Done(Trial::Detected(finished)) => {
                 seeds += 1;
-                noticed = Some(*finished);
+                detected = Some(*finished);
             }
-            Heard::Done(Trial::Silent) => seeds += 1,
-            Heard::Done(Trial::Unable(why)) => unable = Some(why),
-            Heard::Done(Trial::Stopped) | Heard::Tick => {}
+            JobEvent::Done(Trial::Undetected) => seeds += 1,
+            JobEvent::Done(Trial::Fatal(error)) => fatal = Some(error),
+            JobEvent::Done(Trial::Canceled) | JobEvent::Tick => {}
         }
-        let is_enough = noticed.is_some() || unable.is_some();
-        if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        let should_stop = detected.is_some() || fatal.is_some();
+        if should_stop { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     });
-    match unable {
-        Some(why) => bail!("failed to run the simulation: {why}"),
-        None => Ok((seeds, noticed)),
+    match fatal {
+        Some(error) => bail!("failed to run the simulation: {error}"),
+        None => Ok((seeds, detected)),
     }
 }
 
@@ -225,9 +231,9 @@ fn search(
 mod tests {
     use super::*;
 
-    fn ended(died: Option<&str>) -> Box<Finished> {
+    fn finished_run(died: Option<&str>) -> Box<RunResult> {
         let died = died.map(str::to_owned);
-        Box::new(Finished { died, ..Finished::default() })
+        Box::new(RunResult { died, ..RunResult::default() })
     }
 
     #[test]
@@ -240,12 +246,12 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_anyway_has_not_noticed_the_bug() {
-        let with = || ended(Some("exit status: 101"));
-        let same = Trial::of(with(), Ended::Finished(with()));
-        assert!(matches!(same, Trial::Silent));
-        let sound = Trial::of(with(), Ended::Finished(ended(None)));
-        assert!(matches!(sound, Trial::Noticed(_)));
-        assert!(matches!(Trial::of(with(), Ended::Stopped), Trial::Stopped));
+    fn failure_without_the_mutant_is_not_a_detection() {
+        let with = || finished_run(Some("exit status: 101"));
+        let same = Trial::compare(with(), ChildOutcome::Finished(with()));
+        assert!(matches!(same, Trial::Undetected));
+        let control_passes = Trial::compare(with(), ChildOutcome::Finished(finished_run(None)));
+        assert!(matches!(control_passes, Trial::Detected(_)));
+        assert!(matches!(Trial::compare(with(), ChildOutcome::Canceled), Trial::Canceled));
     }
 }

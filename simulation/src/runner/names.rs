@@ -10,33 +10,33 @@ use crate::profile::Profile;
 
 /// A name and its description.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Named {
+pub struct NamedItem {
     /// The name on the command line and in reports.
     pub name: &'static str,
     /// A one-sentence description.
-    pub about: &'static str,
+    pub description: &'static str,
 }
 
-const fn named(name: &'static str, about: &'static str) -> Named {
-    Named { name, about }
+const fn named(name: &'static str, description: &'static str) -> NamedItem {
+    NamedItem { name, description }
 }
 
 /// Returns all profiles.
 #[must_use]
-pub fn profiles() -> Vec<Named> {
-    Profile::ALL.into_iter().map(|profile| named(profile.name(), profile.about())).collect()
+pub fn profiles() -> Vec<NamedItem> {
+    Profile::ALL.into_iter().map(|profile| named(profile.name(), profile.description())).collect()
 }
 
 /// Returns all fault kinds.
 #[must_use]
-pub fn fault_kinds() -> Vec<Named> {
-    KINDS.iter().map(|kind| named(kind.name, kind.about)).collect()
+pub fn fault_kinds() -> Vec<NamedItem> {
+    KINDS.iter().map(|kind| named(kind.name, kind.description)).collect()
 }
 
 /// Returns all checks, each with the invariant that it verifies.
 #[must_use]
-pub fn checks() -> Vec<Named> {
-    ALL.iter().map(|check| named(check.name, check.promise)).collect()
+pub fn checks() -> Vec<NamedItem> {
+    ALL.iter().map(|check| named(check.name, check.guarantee)).collect()
 }
 
 /// Returns the names of all mutants.
@@ -60,15 +60,15 @@ pub fn required_states() -> &'static [&'static str] {
 
 /// Returns the invariant that a check verifies.
 #[must_use]
-pub fn promise(check: &str) -> Option<&'static str> {
-    checks().into_iter().find(|named| named.name == check).map(|named| named.about)
+pub fn invariant(check: &str) -> Option<&'static str> {
+    checks().into_iter().find(|named| named.name == check).map(|named| named.description)
 }
 
 /// Returns the value parser for `--profile`.
 #[must_use]
 pub fn profile_parser() -> PossibleValuesParser {
     let values = profiles().into_iter();
-    PossibleValuesParser::new(values.map(|p| PossibleValue::new(p.name).help(p.about)))
+    PossibleValuesParser::new(values.map(|p| PossibleValue::new(p.name).help(p.description)))
 }
 
 /// Returns the value parser for `--mutant`.

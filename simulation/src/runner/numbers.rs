@@ -11,9 +11,9 @@ const NUMBER_MAX: usize = 1_000_000;
 
 /// A sorted set of fault numbers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Numbers(BTreeSet<usize>);
+pub struct FaultNumbers(BTreeSet<usize>);
 
-impl Numbers {
+impl FaultNumbers {
     /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -44,13 +44,13 @@ impl Numbers {
     }
 }
 
-impl FromIterator<usize> for Numbers {
+impl FromIterator<usize> for FaultNumbers {
     fn from_iter<I: IntoIterator<Item = usize>>(numbers: I) -> Self {
         Self(numbers.into_iter().collect())
     }
 }
 
-impl fmt::Display for Numbers {
+impl fmt::Display for FaultNumbers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut ranges: Vec<(usize, usize)> = Vec::new();
         for number in self.iter() {
@@ -59,8 +59,8 @@ impl fmt::Display for Numbers {
                 Some(_) | None => ranges.push((number, number)),
             }
         }
-        for (place, (first, last)) in ranges.into_iter().enumerate() {
-            let comma = if place == 0 { "" } else { "," };
+        for (index, (first, last)) in ranges.into_iter().enumerate() {
+            let comma = if index == 0 { "" } else { "," };
             match last - first {
                 0 => write!(f, "{comma}{first}")?,
                 1 => write!(f, "{comma}{first},{last}")?,
@@ -71,7 +71,7 @@ impl fmt::Display for Numbers {
     }
 }
 
-impl FromStr for Numbers {
+impl FromStr for FaultNumbers {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -99,15 +99,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_are_written_as_they_are_read() {
+    fn parse_and_display_round_trip() {
         for text in ["", "3", "3,4", "0-3,7", "1,3,5-9,11,12"] {
-            let numbers: Numbers = text.parse().expect("the list is valid");
+            let numbers: FaultNumbers = text.parse().expect("the list is valid");
             assert_eq!(numbers.to_string(), text);
         }
-        let numbers: Numbers = "7, 1-3,2".parse().expect("the list is valid");
+        let numbers: FaultNumbers = "7, 1-3,2".parse().expect("the list is valid");
         assert_eq!(numbers.to_vec(), [1, 2, 3, 7]);
         for text in ["a", "1-", "-1", "4-2", "1-999999999999"] {
-            assert!(text.parse::<Numbers>().is_err(), "{text}");
+            assert!(text.parse::<FaultNumbers>().is_err(), "{text}");
         }
     }
 }

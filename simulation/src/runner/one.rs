@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-use super::scene::Scene;
+use super::run_config::RunConfig;
 use super::{Verdict, orphan, terminal};
 use crate::report::Plan;
 
@@ -17,7 +17,7 @@ use crate::report::Plan;
 pub struct OneArgs {
     /// The inputs of the run.
     #[command(flatten)]
-    pub scene: Scene,
+    pub scene: RunConfig,
     /// Write all events to this file, one JSON object per line.
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
@@ -33,21 +33,21 @@ impl OneArgs {
     /// Returns the equivalent command-line arguments.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
-        let mut words = self.scene.arguments();
+        let mut argv = self.scene.arguments();
         for (flag, file) in
             [("--trace", &self.trace), ("--evidence", &self.evidence), ("--details", &self.details)]
         {
             if let Some(file) = file {
-                words.extend([flag.to_owned(), file.display().to_string()]);
+                argv.extend([flag.to_owned(), file.display().to_string()]);
             }
         }
-        words
+        argv
     }
 }
 
 /// The line that a child process prints before its faults begin.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Announced {
+pub(super) struct PlanAnnouncement {
     /// The fault plan derived from the seed.
     pub plan: Plan,
 }
@@ -55,8 +55,8 @@ pub(super) struct Announced {
 /// Prints the plan before the faults begin, so that the parent knows them even if this process
 /// crashes.
 pub fn announce(plan: &Plan) {
-    let line = serde_json::to_string(&Announced { plan: plan.clone() });
-    terminal::say(&line.expect("a plan always serializes"));
+    let line = serde_json::to_string(&PlanAnnouncement { plan: plan.clone() });
+    terminal::print(&line.expect("a plan always serializes"));
 }
 
 /// Runs the seed in this process and prints its result. An invariant violation is part of that
@@ -65,8 +65,8 @@ pub fn announce(plan: &Plan) {
 /// # Errors
 /// Fails if the run cannot be started or a file cannot be written.
 pub fn run(args: &OneArgs) -> anyhow::Result<Verdict> {
-    orphan::end_with_parent();
-    let (finished, details) = crate::run::one(args)?;
+    orphan::exit_with_parent();
+    let (finished, details) = crate::run::run_from_args(args)?;
     if let Some(path) = &args.details {
         let write = || -> anyhow::Result<()> {
             let mut file = BufWriter::new(File::create(path)?);
@@ -75,6 +75,6 @@ pub fn run(args: &OneArgs) -> anyhow::Result<Verdict> {
         };
         write().with_context(|| format!("failed to write {}", path.display()))?;
     }
-    terminal::say(&serde_json::to_string(&finished).context("failed to serialize the result")?);
+    terminal::print(&serde_json::to_string(&finished).context("failed to serialize the result")?);
     Ok(Verdict::Passed)
 }

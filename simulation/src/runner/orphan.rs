@@ -2,7 +2,7 @@
 
 /// Makes the kernel kill this process when the thread that spawned it exits.
 #[cfg(target_os = "linux")]
-pub fn end_with_parent() {
+pub fn exit_with_parent() {
     // SAFETY: this call only sets a kernel attribute of the process and accesses no memory.
     #[expect(unsafe_code, reason = "libc has no safe wrapper for prctl")]
     let done = unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
@@ -11,4 +11,4 @@ pub fn end_with_parent() {
 
 /// Does nothing: on other systems, an orphaned run continues to its end.
 #[cfg(not(target_os = "linux"))]
-pub fn end_with_parent() {}
+pub fn exit_with_parent() {}

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 /// A cancellation flag for running jobs.
 #[derive(Debug, Default)]
-pub struct Stop(AtomicBool);
+pub struct CancelFlag(AtomicBool);
 
-impl Stop {
+impl CancelFlag {
     /// Requests cancellation.
     pub fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
@@ -26,7 +26,7 @@ impl Stop {
 
 /// An event passed to the callback of [`in_parallel`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Heard<T> {
+pub enum JobEvent<T> {
     /// A job has completed.
     Done(T),
     /// No job has completed within the tick interval.
@@ -39,16 +39,16 @@ const TICK: Duration = Duration::from_millis(200);
 /// Runs all jobs with limited concurrency. The callback receives their results on this thread, in
 /// order of completion; returning `Break` cancels the running jobs.
 pub fn in_parallel<J: Send, T: Send>(
-    at_a_time: usize,
+    concurrency: usize,
     jobs: impl Iterator<Item = J> + Send,
-    work: impl Fn(J, &Stop) -> T + Sync,
-    mut hear: impl FnMut(Heard<T>) -> ControlFlow<()>,
+    work: impl Fn(J, &CancelFlag) -> T + Sync,
+    mut on_event: impl FnMut(JobEvent<T>) -> ControlFlow<()>,
 ) {
-    let stop = Stop::default();
+    let stop = CancelFlag::default();
     let jobs = Mutex::new(jobs);
-    let (done, results) = sync_channel(at_a_time);
+    let (done, results) = sync_channel(concurrency);
     thread::scope(|scope| {
-        for _ in 0..at_a_time {
+        for _ in 0..concurrency {
             let (done, stop, jobs, work) = (done.clone(), &stop, &jobs, &work);
             scope.spawn(move || {
                 while !stop.is_set() {
@@ -62,12 +62,12 @@ pub fn in_parallel<J: Send, T: Send>(
         }
         drop(done);
         loop {
-            let heard = match results.recv_timeout(TICK) {
-                Ok(result) => Heard::Done(result),
-                Err(RecvTimeoutError::Timeout) => Heard::Tick,
+            let event = match results.recv_timeout(TICK) {
+                Ok(result) => JobEvent::Done(result),
+                Err(RecvTimeoutError::Timeout) => JobEvent::Tick,
                 Err(RecvTimeoutError::Disconnected) => break,
             };
-            if hear(heard).is_break() {
+            if on_event(event).is_break() {
                 stop.set();
                 // Dropping the receiver unblocks workers that are sending a result.
                 drop(results);
@@ -85,42 +85,42 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_are_done_and_never_too_many_at_a_time() {
-        let (now, most) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    fn all_jobs_complete_within_the_concurrency_limit() {
+        let (now, peak) = (AtomicUsize::new(0), AtomicUsize::new(0));
         let mut sum = BTreeSet::new();
-        let work = |job: u32, _: &Stop| {
-            let with_me = now.fetch_add(1, Ordering::SeqCst) + 1;
-            most.fetch_max(with_me, Ordering::SeqCst);
+        let work = |job: u32, _: &CancelFlag| {
+            let running_now = now.fetch_add(1, Ordering::SeqCst) + 1;
+            peak.fetch_max(running_now, Ordering::SeqCst);
             thread::yield_now();
             now.fetch_sub(1, Ordering::SeqCst);
             job
         };
-        in_parallel(3, 0..200, work, |heard| {
-            if let Heard::Done(job) = heard {
+        in_parallel(3, 0..200, work, |event| {
+            if let JobEvent::Done(job) = event {
                 sum.insert(job);
             }
             ControlFlow::Continue(())
         });
         assert_eq!(sum, (0..200).collect());
-        assert!(most.load(Ordering::SeqCst) <= 3);
+        assert!(peak.load(Ordering::SeqCst) <= 3);
     }
 
     #[test]
-    fn a_break_ends_what_is_under_way() {
-        let work = |job: u32, stop: &Stop| {
+    fn break_cancels_running_jobs() {
+        let work = |job: u32, stop: &CancelFlag| {
             while job > 0 && !stop.is_set() {
                 thread::yield_now();
             }
             job
         };
-        let mut heard_of = Vec::new();
-        in_parallel(4, 0.., work, |heard| match heard {
-            Heard::Done(job) => {
-                heard_of.push(job);
+        let mut completed = Vec::new();
+        in_parallel(4, 0.., work, |event| match event {
+            JobEvent::Done(job) => {
+                completed.push(job);
                 ControlFlow::Break(())
             }
-            Heard::Tick => ControlFlow::Continue(()),
+            JobEvent::Tick => ControlFlow::Continue(()),
         });
-        assert_eq!(heard_of, [0]);
+        assert_eq!(completed, [0]);
     }
 }

@@ -7,13 +7,13 @@ use super::terminal;
 use crate::report::Totals;
 
 /// Interval between updates of the progress line on a terminal.
-const REPLACE_EVERY: Duration = Duration::from_millis(250);
+const TERMINAL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between progress lines when stderr is not a terminal.
-const LINE_EVERY: Duration = Duration::from_secs(10);
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The limit on the size of a batch.
 #[derive(Debug, Clone, Copy)]
-pub enum Amount {
+pub enum BatchLimit {
     /// A fixed number of seeds.
     Seeds(u64),
     /// As many seeds as start within this time.
@@ -23,59 +23,59 @@ pub enum Amount {
 /// Prints the progress of a batch.
 #[derive(Debug)]
 pub struct Progress {
-    amount: Amount,
-    watch: Stopwatch,
-    shown: Duration,
-    replaces: bool,
+    batch_limit: BatchLimit,
+    stopwatch: Stopwatch,
+    last_shown: Duration,
+    in_place: bool,
 }
 
 impl Progress {
     /// Starts tracking a batch.
     #[must_use]
-    pub fn new(amount: Amount) -> Self {
-        let replaces = terminal::is_terminal();
-        Self { amount, watch: Stopwatch::start(), shown: Duration::ZERO, replaces }
+    pub fn new(batch_limit: BatchLimit) -> Self {
+        let in_place = terminal::is_terminal();
+        Self { batch_limit, stopwatch: Stopwatch::start(), last_shown: Duration::ZERO, in_place }
     }
 
     /// Returns the time since the batch started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
-        self.watch.elapsed()
+        self.stopwatch.elapsed()
     }
 
     /// Prints the progress if the update interval has elapsed.
     pub fn show(&mut self, totals: &Totals) {
         let now = self.elapsed();
-        let every = if self.replaces { REPLACE_EVERY } else { LINE_EVERY };
-        if now < self.shown + every {
+        let interval = if self.in_place { TERMINAL_INTERVAL } else { LINE_INTERVAL };
+        if now < self.last_shown + interval {
             return;
         }
-        self.shown = now;
-        let line = line(self.amount, totals, now);
-        if self.replaces {
-            terminal::in_place(&line);
+        self.last_shown = now;
+        let line = line(self.batch_limit, totals, now);
+        if self.in_place {
+            terminal::overwrite_status(&line);
         } else {
-            terminal::aside(&line);
+            terminal::print_status(&line);
         }
     }
 
     /// Clears the progress line.
     pub fn end(&self) {
-        if self.replaces {
-            terminal::in_place("");
+        if self.in_place {
+            terminal::overwrite_status("");
         }
     }
 }
 
-fn line(amount: Amount, totals: &Totals, elapsed: Duration) -> String {
+fn line(batch_limit: BatchLimit, totals: &Totals, elapsed: Duration) -> String {
     let done = totals.seeds;
     let seconds = elapsed.as_secs();
-    let far = match amount {
-        Amount::Seeds(all) => format!("{done}/{all} seeds in {seconds} s"),
-        Amount::Time(limit) => format!("{done} seeds in {seconds} of {} s", limit.as_secs()),
+    let progress = match batch_limit {
+        BatchLimit::Seeds(all) => format!("{done}/{all} seeds in {seconds} s"),
+        BatchLimit::Time(limit) => format!("{done} seeds in {seconds} of {} s", limit.as_secs()),
     };
     let failed = totals.failed;
-    format!("{far}, {failed} failed, {}", totals.speed(elapsed))
+    format!("{progress}, {failed} failed, {}", totals.speed(elapsed))
 }
 
 #[cfg(test)]
@@ -83,13 +83,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_says_how_far_and_how_fast() {
+    fn line_shows_progress_and_speed() {
         let totals = Totals { seeds: 30, failed: 1, simulated_ms: 1_200_000, ..Totals::default() };
         assert_eq!(
-            line(Amount::Seeds(100), &totals, Duration::from_secs(60)),
+            line(BatchLimit::Seeds(100), &totals, Duration::from_secs(60)),
             "30/100 seeds in 60 s, 1 failed, 30.0 seeds per minute, 20.0 simulated s per s"
         );
-        let of_time = line(Amount::Time(Duration::from_secs(600)), &totals, Duration::ZERO);
-        assert!(of_time.starts_with("30 seeds in 0 of 600 s, 1 failed, "), "{of_time}");
+        let timed = line(BatchLimit::Time(Duration::from_secs(600)), &totals, Duration::ZERO);
+        assert!(timed.starts_with("30 seeds in 0 of 600 s, 1 failed, "), "{timed}");
     }
 }

@@ -6,18 +6,18 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use clap::Args;
 
-use super::child::{ChildArgs, Children, Ended};
-use super::failed::{promise, watched};
-use super::scene::Scene;
+use super::analysis::{run_with_details, violated_invariant};
+use super::child::{ChildArgs, ChildOutcome, Spawner};
+use super::run_config::RunConfig;
 use super::{Verdict, terminal};
-use crate::report::{Details, Failure, Finished, timeline};
+use crate::report::{Details, Failure, RunResult, timeline};
 
 /// Arguments of the `replay` command.
 #[derive(Debug, Clone, Args)]
 pub struct ReplayArgs {
     /// The inputs of the run.
     #[command(flatten)]
-    pub scene: Scene,
+    pub scene: RunConfig,
     /// Write all events to this file, one JSON object per line.
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
@@ -36,28 +36,29 @@ pub struct ReplayArgs {
 /// Fails if the simulation cannot be run or a file cannot be written.
 pub fn run(args: &ReplayArgs) -> anyhow::Result<Verdict> {
     let seed_timeout = args.seed_timeout;
-    let children = Children::new(&ChildArgs { jobs: None, seed_timeout })?;
-    let (finished, details) = match watched(&children, args.scene.clone(), args.trace.clone())? {
-        (Ended::Finished(finished), details) => (*finished, details),
-        (Ended::Unable(why), _) => bail!("failed to run the simulation: {why}"),
-        (Ended::Stopped, _) => bail!("the run was canceled"),
-    };
+    let spawner = Spawner::new(&ChildArgs { jobs: None, seed_timeout })?;
+    let (finished, details) =
+        match run_with_details(&spawner, args.scene.clone(), args.trace.clone())? {
+            (ChildOutcome::Finished(finished), details) => (*finished, details),
+            (ChildOutcome::Fatal(error), _) => bail!("failed to run the simulation: {error}"),
+            (ChildOutcome::Canceled, _) => bail!("the run was canceled"),
+        };
     let replay = args.scene.replay_command();
     if let Some(path) = &args.timeline {
         let shown = details.as_ref().map_or(&[][..], |details| &details.shown);
         fs::write(path, timeline::page(&finished, shown, &replay))
             .with_context(|| format!("failed to write {}", path.display()))?;
     }
-    tell(args, finished, details, replay)
+    print_result(args, finished, details, replay)
 }
 
-fn tell(
+fn print_result(
     args: &ReplayArgs,
-    finished: Finished,
+    finished: RunResult,
     details: Option<Details>,
     replay: String,
 ) -> anyhow::Result<Verdict> {
-    let how = format!(
+    let summary = format!(
         "{} events, hash {:016x}, {:.1} simulated s in {:.1} s",
         finished.events,
         finished.hash,
@@ -66,14 +67,14 @@ fn tell(
     );
     let written: Vec<PathBuf> = args.trace.iter().chain(&args.timeline).cloned().collect();
     if finished.failure().is_none() {
-        terminal::say(&format!("passed: seed {}, {how}", finished.seed));
+        terminal::print(&format!("passed: seed {}, {summary}", finished.seed));
         for path in written {
-            terminal::say(&format!("written: {}", path.display()));
+            terminal::print(&format!("written: {}", path.display()));
         }
         return Ok(Verdict::Passed);
     }
     let failure = Failure {
-        promise: promise(&finished),
+        promise: violated_invariant(&finished),
         found_faults: finished.plan.faults.len(),
         finished,
         details,
@@ -81,7 +82,7 @@ fn tell(
         written,
         ..Failure::default()
     };
-    terminal::say(&format!("{failure}\n{how}"));
+    terminal::print(&format!("{failure}\n{summary}"));
     Ok(Verdict::Failed)
 }
 

@@ -7,9 +7,9 @@ use anyhow::Context as _;
 
 /// A temporary directory that is removed on drop.
 #[derive(Debug)]
-pub struct Scratch(PathBuf);
+pub struct ScratchDir(PathBuf);
 
-impl Scratch {
+impl ScratchDir {
     /// Creates an empty directory.
     ///
     /// # Errors
@@ -18,10 +18,10 @@ impl Scratch {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let name = format!("kontiki-sim-{}-{count}", std::process::id());
-        let folder = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&folder)
-            .with_context(|| format!("failed to create {}", folder.display()))?;
-        Ok(Self(folder))
+        let dir = std::env::temp_dir().join(name);
+        std::fs::create_dir_all(&dir)
+            .with_context(|| format!("failed to create {}", dir.display()))?;
+        Ok(Self(dir))
     }
 
     /// Returns the path of a file in the directory.
@@ -31,9 +31,9 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         // Errors are ignored: leftovers are in the system's temporary directory.
-        let _stays = std::fs::remove_dir_all(&self.0);
+        let _ignored = std::fs::remove_dir_all(&self.0);
     }
 }

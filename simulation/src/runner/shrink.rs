@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 /// The result of shrinking.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Shrunk {
+pub struct ShrinkResult {
     /// Numbers of the faults that the failure needs.
     pub kept: Vec<usize>,
     /// Number of trials that were run.
@@ -19,19 +19,19 @@ pub struct Shrunk {
 
 /// Finds a short list of faults that still fails.
 ///
-/// `guesses` are tried first. `fails` receives at most `at_a_time` lists per call, and returns for
+/// `guesses` are tried first. `fails` receives at most `concurrency` lists per call, and returns for
 /// each whether it reproduces the original failure. It receives at most `budget` lists in total.
 pub fn shrink(
     all: &[usize],
     guesses: Vec<Vec<usize>>,
-    at_a_time: usize,
+    concurrency: usize,
     budget: usize,
     fails: impl FnMut(&[Vec<usize>]) -> Vec<bool>,
-) -> Shrunk {
-    let mut trials = Trials { known: BTreeSet::new(), made: 0, at_a_time, budget, fails };
+) -> ShrinkResult {
+    let mut trials = Trials { passing: BTreeSet::new(), count: 0, concurrency, budget, fails };
     let mut kept = all.to_vec();
     let guesses = guesses.into_iter().filter(|guess| guess.len() < all.len()).collect();
-    if let Found::Fails(shorter) = trials.first_failing(guesses) {
+    if let TrialResult::Fails(shorter) = trials.first_failing(guesses) {
         kept = shorter;
     }
     let mut parts = 2;
@@ -41,16 +41,16 @@ pub fn shrink(
         }
         parts = parts.min(kept.len());
         match trials.first_failing(without_each_part(&kept, parts)) {
-            Found::Fails(shorter) => {
+            TrialResult::Fails(shorter) => {
                 kept = shorter;
                 parts = (parts - 1).max(2);
             }
-            Found::NoneFails if parts == kept.len() => break true,
-            Found::NoneFails => parts *= 2,
-            Found::NoMoreTrials => break false,
+            TrialResult::NoneFails if parts == kept.len() => break true,
+            TrialResult::NoneFails => parts *= 2,
+            TrialResult::NoMoreTrials => break false,
         }
     };
-    Shrunk { kept, trials: trials.made, is_minimal }
+    ShrinkResult { kept, trials: trials.count, is_minimal }
 }
 
 /// Splits the list into `parts` chunks and returns, for each chunk, the list without it.
@@ -61,7 +61,7 @@ fn without_each_part(list: &[usize], parts: usize) -> Vec<Vec<usize>> {
     (0..parts).rev().map(rest).collect()
 }
 
-enum Found {
+enum TrialResult {
     Fails(Vec<usize>),
     NoneFails,
     NoMoreTrials,
@@ -69,30 +69,30 @@ enum Found {
 
 struct Trials<F> {
     /// Fault lists that are known not to fail.
-    known: BTreeSet<Vec<usize>>,
-    made: usize,
-    at_a_time: usize,
+    passing: BTreeSet<Vec<usize>>,
+    count: usize,
+    concurrency: usize,
     budget: usize,
     fails: F,
 }
 
 impl<F: FnMut(&[Vec<usize>]) -> Vec<bool>> Trials<F> {
-    fn first_failing(&mut self, mut lists: Vec<Vec<usize>>) -> Found {
-        lists.retain(|list| !self.known.contains(list));
-        for group in lists.chunks(self.at_a_time.max(1)) {
-            let group = &group[..group.len().min(self.budget - self.made)];
+    fn first_failing(&mut self, mut lists: Vec<Vec<usize>>) -> TrialResult {
+        lists.retain(|list| !self.passing.contains(list));
+        for group in lists.chunks(self.concurrency.max(1)) {
+            let group = &group[..group.len().min(self.budget - self.count)];
             if group.is_empty() {
-                return Found::NoMoreTrials;
+                return TrialResult::NoMoreTrials;
             }
-            self.made += group.len();
-            let answers = (self.fails)(group);
-            assert_eq!(answers.len(), group.len(), "there is one result per list");
-            if let Some(place) = answers.iter().position(|fails| *fails) {
-                return Found::Fails(group[place].clone());
+            self.count += group.len();
+            let results = (self.fails)(group);
+            assert_eq!(results.len(), group.len(), "there is one result per list");
+            if let Some(index) = results.iter().position(|fails| *fails) {
+                return TrialResult::Fails(group[index].clone());
             }
-            self.known.extend(group.iter().cloned());
+            self.passing.extend(group.iter().cloned());
         }
-        Found::NoneFails
+        TrialResult::NoneFails
     }
 }
 

@@ -10,10 +10,10 @@ fn all() -> Vec<usize> {
 }
 
 #[test]
-fn what_is_needed_is_left_whatever_it_is() {
+fn exactly_the_needed_faults_remain() {
     for needed in [vec![], vec![0], vec![39], vec![3, 17], vec![5, 6, 7, 30, 39], all()] {
-        for at_a_time in [1, 2, 16] {
-            let shrunk = shrink(&all(), Vec::new(), at_a_time, 10_000, needs(&needed));
+        for concurrency in [1, 2, 16] {
+            let shrunk = shrink(&all(), Vec::new(), concurrency, 10_000, needs(&needed));
             assert_eq!(shrunk.kept, needed);
             assert!(shrunk.is_minimal);
         }
@@ -33,30 +33,30 @@ fn a_good_guess_saves_trials() {
     let guesses = vec![Vec::new(), vec![3]];
     let shrunk = shrink(&all(), guesses, 1, 60, needs(&[3]));
     // Only the two guesses are run: the empty list is then known not to fail.
-    assert_eq!(shrunk, Shrunk { kept: vec![3], trials: 2, is_minimal: true });
+    assert_eq!(shrunk, ShrinkResult { kept: vec![3], trials: 2, is_minimal: true });
     let shrunk = shrink(&all(), vec![Vec::new()], 4, 60, needs(&[]));
-    assert_eq!(shrunk, Shrunk { kept: Vec::new(), trials: 1, is_minimal: true });
+    assert_eq!(shrunk, ShrinkResult { kept: Vec::new(), trials: 1, is_minimal: true });
 }
 
 #[test]
-fn there_are_no_more_trials_than_allowed_and_what_is_left_still_fails() {
+fn trial_budget_is_respected_and_the_result_still_fails() {
     for budget in 0..30 {
-        let mut asked = 0;
+        let mut tried = 0;
         let fails = |lists: &[Vec<usize>]| {
             assert!(lists.len() <= 4, "{} lists in one call", lists.len());
-            asked += lists.len();
+            tried += lists.len();
             needs(&[2, 21, 38])(lists)
         };
         let shrunk = shrink(&all(), vec![Vec::new()], 4, budget, fails);
-        assert!(asked <= budget, "{asked} trials with a budget of {budget}");
-        assert_eq!(asked, shrunk.trials);
+        assert!(tried <= budget, "{tried} trials with a budget of {budget}");
+        assert_eq!(tried, shrunk.trials);
         assert!(!shrunk.is_minimal);
         assert!([2, 21, 38].iter().all(|needed| shrunk.kept.contains(needed)));
     }
 }
 
 #[test]
-fn no_single_one_that_is_left_can_be_left_out() {
+fn no_remaining_fault_can_be_dropped() {
     // Any two adjacent faults cause the failure.
     let fails = |lists: &[Vec<usize>]| -> Vec<bool> {
         let pair = |list: &Vec<usize>| list.windows(2).any(|two| two[0] + 1 == two[1]);

@@ -3,17 +3,17 @@
 use std::io::{IsTerminal as _, Write as _};
 
 /// Prints a line of results to stdout.
-pub fn say(text: &str) {
+pub fn print(text: &str) {
     let _closed = writeln!(std::io::stdout().lock(), "{text}");
 }
 
 /// Prints a status line to stderr.
-pub fn aside(text: &str) {
+pub fn print_status(text: &str) {
     let _closed = writeln!(std::io::stderr().lock(), "{text}");
 }
 
 /// Overwrites the current line of stderr, which must be a terminal.
-pub fn in_place(text: &str) {
+pub fn overwrite_status(text: &str) {
     let mut stderr = std::io::stderr().lock();
     let _closed = write!(stderr, "\r\x1b[K{text}").and_then(|()| stderr.flush());
 }

@@ -9,22 +9,22 @@ use tonic::transport::Channel;
 use v1::binding::Destination;
 use v1::exchanges_client::ExchangesClient;
 
-use super::exchanges::{TIMES_MAX, published, request};
+use super::exchanges::{PUBLISH_ATTEMPTS_MAX, publish_result, request};
 use kontiki_checks::routes;
 
 use super::{Context, record};
-use crate::history::{Answer, Bound, Call, RecordName};
+use crate::history::{BindingSpec, Call, OpResponse, RecordName};
 
 /// Duration of a round. The binder and the publisher both derive the round from the clock, so they
 /// agree on the current bindings without communicating.
-const TURN_MS: u64 = 2_000;
+const ROUND_MS: u64 = 2_000;
 
 /// Returns the number of the current round.
-fn number(context: &Context) -> u64 {
-    context.trace.now() / TURN_MS
+fn current_round(context: &Context) -> u64 {
+    context.trace.now() / ROUND_MS
 }
 
-fn binding(bound: &Bound) -> v1::Binding {
+fn binding(bound: &BindingSpec) -> v1::Binding {
     v1::Binding {
         exchange: bound.exchange.clone(),
         destination: Some(Destination::Queue(bound.queue.clone())),
@@ -35,22 +35,22 @@ fn binding(bound: &Bound) -> v1::Binding {
 
 /// Creates each round's bindings when the round begins, and deletes most of them after it ends.
 pub(super) async fn bind(mut context: Context) {
-    let mut bound: Vec<(u64, Bound)> = Vec::new();
+    let mut bound: Vec<(u64, BindingSpec)> = Vec::new();
     let mut last = 0;
     while !context.stopped() {
-        let now = number(&context);
-        let over = |one: &(u64, Bound)| one.0 < now;
-        while let Some(at) = bound.iter().position(over) {
+        let now = current_round(&context);
+        let is_past = |one: &(u64, BindingSpec)| one.0 < now;
+        while let Some(at) = bound.iter().position(is_past) {
             let (_, binding) = bound.swap_remove(at);
             if context.rng.random_bool(0.9) {
-                change(&mut context, binding, false).await;
+                set_binding(&mut context, binding, false).await;
             }
         }
         if now != last {
             last = now;
-            for (binding, _) in routes::moving(now) {
+            for (binding, _) in routes::temporary_bindings(now) {
                 if context.rng.random_bool(0.8) {
-                    change(&mut context, binding.clone(), true).await;
+                    set_binding(&mut context, binding.clone(), true).await;
                     bound.push((now, binding));
                 }
             }
@@ -59,23 +59,23 @@ pub(super) async fn bind(mut context: Context) {
     }
 }
 
-async fn change(context: &mut Context, bound: Bound, binds: bool) {
-    let node = context.direct.any(&mut context.rng);
-    let asked = Some(binding(&bound));
+async fn set_binding(context: &mut Context, bound: BindingSpec, binds: bool) {
+    let node = context.direct.random_node(&mut context.rng);
+    let proto = Some(binding(&bound));
     let call = if binds { Call::Bind { binding: bound } } else { Call::Unbind { binding: bound } };
     let direct = &context.direct;
     let work = async {
         if binds {
-            let request = v1::BindRequest { binding: asked };
+            let request = v1::BindRequest { binding: proto };
             let bind = async |channel: Channel| ExchangesClient::new(channel).bind(request).await;
             direct.call(node, bind).await?;
         } else {
-            let request = v1::UnbindRequest { binding: asked };
+            let request = v1::UnbindRequest { binding: proto };
             let unbind =
                 async |channel: Channel| ExchangesClient::new(channel).unbind(request).await;
             direct.call(node, unbind).await?;
         }
-        Ok(Answer::Done)
+        Ok(OpResponse::Done)
     };
     context.op(call, work).await;
 }
@@ -87,20 +87,20 @@ pub(super) async fn publish(mut context: Context) {
         let message = RecordName { client: context.id.0, number: count };
         count += 1;
         let body = record::value(message, &mut context.rng);
-        let back = context.rng.random_range(0..4);
-        let which = (number(&context) + 1).saturating_sub(back);
-        let [by_topic, by_key] = routes::moving(which);
+        let rounds_back = context.rng.random_range(0..4);
+        let round = (current_round(&context) + 1).saturating_sub(rounds_back);
+        let [by_topic, by_key] = routes::temporary_bindings(round);
         let (bound, key) = if context.rng.random_bool(0.5) { by_topic } else { by_key };
-        for _ in 0..TIMES_MAX {
+        for _ in 0..PUBLISH_ATTEMPTS_MAX {
             let request = request(&bound.exchange, &key, message, body.clone());
-            let node = context.direct.any(&mut context.rng);
+            let node = context.direct.random_node(&mut context.rng);
             let (exchange, key) = (bound.exchange.clone(), key.clone());
             let call = Call::Publish { exchange, key, message, through: Some(node) };
             let direct = &context.direct;
             let work = async {
                 let publish =
                     async |channel: Channel| ExchangesClient::new(channel).publish(request).await;
-                published(direct.call(node, publish).await?)
+                publish_result(direct.call(node, publish).await?)
             };
             let done = context.op(call, work).await;
             if done.is_some() && context.rng.random_bool(0.9) || context.stopped() {

@@ -7,14 +7,14 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 
 use super::Context;
-use crate::history::{Answer, Call};
+use crate::history::{Call, OpResponse};
 
 pub(super) async fn run(mut context: Context) {
     while !context.stopped() {
         let names = &context.topics.churned;
         let topic = names.choose(&mut context.rng).expect("the list is not empty").clone();
-        let kept = context.rng.random_range(60_000..10_000_000_u64);
-        let settings = BTreeMap::from([("retention_ms".to_owned(), kept.to_string())]);
+        let retention_ms = context.rng.random_range(60_000..10_000_000_u64);
+        let settings = BTreeMap::from([("retention_ms".to_owned(), retention_ms.to_string())]);
         let partitions = context.rng.random_range(1..4);
         let call = match context.rng.random_range(0..10) {
             0..=2 => Call::CreateTopic { topic, partitions, settings },
@@ -24,35 +24,35 @@ pub(super) async fn run(mut context: Context) {
             _ => Call::DeleteTopic { topic },
         };
         let client = context.client.clone();
-        context.op(call.clone(), ask(&client, call)).await;
+        context.op(call.clone(), execute(&client, call)).await;
         context.pause().await;
     }
 }
 
-pub(super) async fn ask(client: &Client, call: Call) -> Result<Answer, Error> {
+pub(super) async fn execute(client: &Client, call: Call) -> Result<OpResponse, Error> {
     let admin = client.admin();
     match call {
         Call::CreateTopic { topic, partitions, settings } => {
             let settings = settings.into_iter().collect();
             let request =
                 v1::CreateTopicRequest { topic, partitions, settings, ..Default::default() };
-            let made = admin.create_topic(request).await?;
+            let created = admin.create_topic(request).await?;
             let settings = BTreeMap::new();
-            Ok(Answer::Topic { id: made.topic_id, partitions: made.partitions, settings })
+            Ok(OpResponse::Topic { id: created.topic_id, partitions: created.partitions, settings })
         }
         Call::AlterTopic { topic, settings } => {
             let set = settings.into_iter().collect();
             let request = v1::AlterTopicRequest { topic, set, ..Default::default() };
             let altered = admin.alter_topic(request).await?;
-            Ok(Answer::Settings(altered.settings.into_iter().collect()))
+            Ok(OpResponse::Settings(altered.settings.into_iter().collect()))
         }
         Call::AddPartitions { topic, partitions } => {
             let request = v1::AddPartitionsRequest { topic, partitions };
-            Ok(Answer::Partitions(admin.add_partitions(request).await?.partitions))
+            Ok(OpResponse::Partitions(admin.add_partitions(request).await?.partitions))
         }
         Call::DescribeTopic { topic } => {
             let found = admin.describe_topic(v1::DescribeTopicRequest { topic }).await?;
-            Ok(Answer::Topic {
+            Ok(OpResponse::Topic {
                 id: found.topic_id,
                 partitions: u32::try_from(found.partitions.len())
                     .expect("the partition count fits in u32"),
@@ -61,7 +61,7 @@ pub(super) async fn ask(client: &Client, call: Call) -> Result<Answer, Error> {
         }
         Call::DeleteTopic { topic } => {
             admin.delete_topic(v1::DeleteTopicRequest { topic }).await?;
-            Ok(Answer::Done)
+            Ok(OpResponse::Done)
         }
         Call::Produce { .. }
         | Call::Fetch { .. }

@@ -4,15 +4,15 @@ use kontiki_client::{Client, Error, v1};
 use rand::Rng as _;
 
 use super::{Context, probe};
-use crate::history::{Answer, Call, Part};
+use crate::history::{Call, OpResponse, PartitionName};
 
 pub(super) async fn run(mut context: Context) {
-    let at = Part { topic: context.topics.trimmed.clone(), partition: 0 };
+    let at = PartitionName { topic: context.topics.trimmed.clone(), partition: 0 };
     while !context.stopped() {
         let client = context.client.clone();
         let call = Call::Latest { at: at.clone() };
         let latest = context.op(call, probe::list(&client, &at, true)).await;
-        if let Some(Answer::Offset(latest)) = latest {
+        if let Some(OpResponse::Offset(latest)) = latest {
             let before = latest.saturating_sub(context.rng.random_range(0..50));
             let call = Call::DeleteRecords { at: at.clone(), before };
             context.op(call, delete(&client, &at, before)).await;
@@ -23,7 +23,7 @@ pub(super) async fn run(mut context: Context) {
     }
 }
 
-async fn delete(client: &Client, at: &Part, before: u64) -> Result<Answer, Error> {
+async fn delete(client: &Client, at: &PartitionName, before: u64) -> Result<OpResponse, Error> {
     let target = v1::delete_records_request::Target {
         topic: at.topic.clone(),
         partition: at.partition,
@@ -40,6 +40,6 @@ async fn delete(client: &Client, at: &Part, before: u64) -> Result<Answer, Error
             error.kind = v1::ErrorKind::Unknown;
             Err(error)
         }
-        None => Ok(Answer::LogStart(result.log_start_offset)),
+        None => Ok(OpResponse::LogStart(result.log_start_offset)),
     }
 }

@@ -13,21 +13,21 @@ use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status};
 
-use crate::cluster::{CLIENT_PORT, Connector, Traced, host};
+use crate::cluster::{CLIENT_PORT, Connector, TracedStream, host};
 
 /// Timeout for a request to a node.
-pub(super) const PATIENCE: Duration = Duration::from_secs(4);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout for connecting; also the keepalive interval and timeout.
-const CONNECT: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A client for sending requests to individual initial nodes of the cluster.
-pub struct Direct {
+pub struct DirectClient {
     connector: Connector,
     nodes: u32,
     channels: Mutex<BTreeMap<u32, Channel>>,
 }
 
-impl Direct {
+impl DirectClient {
     /// Creates a client for the nodes with IDs 1 to `nodes`.
     #[must_use]
     pub fn new(connector: Connector, nodes: u32) -> Self {
@@ -35,12 +35,12 @@ impl Direct {
     }
 
     /// Returns a random node, which may be down.
-    pub(super) fn any(&self, rng: &mut SmallRng) -> u32 {
+    pub(super) fn random_node(&self, rng: &mut SmallRng) -> u32 {
         rng.random_range(1..=self.nodes)
     }
 
     /// Returns the IDs of all initial nodes.
-    pub(super) fn all(&self) -> impl Iterator<Item = u32> + use<> {
+    pub(super) fn node_ids(&self) -> impl Iterator<Item = u32> + use<> {
         1..=self.nodes
     }
 
@@ -56,11 +56,11 @@ impl Direct {
         let address = format!("http://{}:{CLIENT_PORT}", host(node));
         let endpoint = Endpoint::from_shared(address)
             .expect("node addresses are valid host:port pairs")
-            .connect_timeout(CONNECT)
-            .http2_keep_alive_interval(CONNECT)
-            .keep_alive_timeout(CONNECT)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(CONNECT_TIMEOUT)
+            .keep_alive_timeout(CONNECT_TIMEOUT)
             .keep_alive_while_idle(true);
-        let connected = timeout(CONNECT, self.connector.at_once(&endpoint)).await;
+        let connected = timeout(CONNECT_TIMEOUT, self.connector.connect_channel(&endpoint)).await;
         let Ok(Ok(channel)) = connected else {
             return Err(failure(v1::ErrorKind::Unavailable, "node is unreachable"));
         };
@@ -69,8 +69,8 @@ impl Direct {
     }
 
     /// Opens a plain TCP connection to a port of a node.
-    pub(super) async fn stream(&self, node: u32, port: u16) -> std::io::Result<Traced> {
-        timeout(CONNECT, self.connector.stream(&format!("{}:{port}", host(node)))).await?
+    pub(super) async fn stream(&self, node: u32, port: u16) -> std::io::Result<TracedStream> {
+        timeout(CONNECT_TIMEOUT, self.connector.stream(&format!("{}:{port}", host(node)))).await?
     }
 
     /// Sends one request to a node, without retries.
@@ -84,17 +84,17 @@ impl Direct {
         work: impl AsyncFnOnce(Channel) -> Result<Response<A>, Status>,
     ) -> Result<A, Error> {
         let channel = self.channel(node).await?;
-        let error = match timeout(PATIENCE, work(channel)).await {
-            Ok(Ok(answer)) => return Ok(answer.into_inner()),
+        let error = match timeout(REQUEST_TIMEOUT, work(channel)).await {
+            Ok(Ok(response)) => return Ok(response.into_inner()),
             Ok(Err(status)) => self::error(&status),
             Err(_) => failure(v1::ErrorKind::Unknown, "request timed out"),
         };
-        self.broke(node, &error);
+        self.evict_if_broken(node, &error);
         Err(error)
     }
 
     /// Drops the cached channel to a node if the error suggests that its connection is dead.
-    pub(super) fn broke(&self, node: u32, error: &Error) {
+    pub(super) fn evict_if_broken(&self, node: u32, error: &Error) {
         if error.kind == v1::ErrorKind::Unknown && error.code == 0 {
             self.channels().remove(&node);
         }
@@ -104,8 +104,8 @@ impl Direct {
 /// Converts a gRPC status to a client error. Without error details from the node, the outcome is
 /// unknown.
 pub(super) fn error(status: &Status) -> Error {
-    let said = details::error(status).map(Error::from);
-    said.unwrap_or_else(|| failure(v1::ErrorKind::Unknown, status.message()))
+    let detailed = details::error(status).map(Error::from);
+    detailed.unwrap_or_else(|| failure(v1::ErrorKind::Unknown, status.message()))
 }
 
 pub(super) fn failure(kind: v1::ErrorKind, message: &str) -> Error {

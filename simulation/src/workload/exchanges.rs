@@ -9,24 +9,24 @@ use v1::ExchangeKind::{ConsistentHash, Direct, Fanout, Headers, Topic};
 use v1::binding::Destination;
 use v1::content_filter::Filter;
 
-use super::setup::again;
+use super::setup::with_retries;
 use super::{Context, FAILED_EXCHANGE, record};
-use crate::history::{Answer, Call, RecordName};
+use crate::history::{Call, OpResponse, RecordName};
 use kontiki_checks::routes::{
-    self, BY_HASH, BY_HEADER, BY_KEY, BY_TOPIC, FIXED, KIND, SPARE, TINT, TO_SOME,
+    self, ALTERNATE, BY_HASH, BY_HEADER, BY_KEY, BY_TOPIC, FANOUT, FIXED, KIND, TINT,
 };
 
 /// Maximum number of attempts to publish a message.
-pub(super) const TIMES_MAX: u32 = 6;
+pub(super) const PUBLISH_ATTEMPTS_MAX: u32 = 6;
 
 /// Creates the exchanges and their bindings.
 pub(super) async fn set_up(client: &Client) -> Result<(), Error> {
     let exchanges = [
         (BY_TOPIC, Topic, None),
-        (TO_SOME, Fanout, None),
+        (FANOUT, Fanout, None),
         (FAILED_EXCHANGE, Fanout, None),
-        (BY_KEY, Direct, Some(SPARE)),
-        (SPARE, Fanout, None),
+        (BY_KEY, Direct, Some(ALTERNATE)),
+        (ALTERNATE, Fanout, None),
         (BY_HEADER, Headers, None),
         (BY_HASH, ConsistentHash, None),
     ];
@@ -38,23 +38,23 @@ pub(super) async fn set_up(client: &Client) -> Result<(), Error> {
             ..v1::Exchange::default()
         };
         let request = v1::CreateExchangeRequest { exchange: Some(exchange) };
-        again(|| async { client.admin().create_exchange(request.clone()).await }).await?;
+        with_retries(|| async { client.admin().create_exchange(request.clone()).await }).await?;
     }
     let mut bindings: Vec<v1::Binding> = FIXED.iter().map(binding).collect();
     bindings.push(v1::Binding {
         exchange: BY_TOPIC.to_owned(),
-        destination: Some(Destination::ToExchange(TO_SOME.to_owned())),
+        destination: Some(Destination::ToExchange(FANOUT.to_owned())),
         key: "*.copy".to_owned(),
         ..v1::Binding::default()
     });
     for binding in bindings {
         let request = v1::BindRequest { binding: Some(binding) };
-        again(|| async { client.admin().bind(request.clone()).await }).await?;
+        with_retries(|| async { client.admin().bind(request.clone()).await }).await?;
     }
     Ok(())
 }
 
-fn binding(fixed: &routes::Fixed) -> v1::Binding {
+fn binding(fixed: &routes::FixedBinding) -> v1::Binding {
     let argument = |(name, value): &(&str, &str)| v1::binding::Argument {
         name: (*name).to_owned(),
         value: Some(value.as_bytes().to_vec().into()),
@@ -78,12 +78,12 @@ pub(super) async fn run(mut context: Context) {
         let body = record::value(message, &mut context.rng);
         let (exchange, key) =
             routes::PUBLISHED.choose(&mut context.rng).expect("the list is not empty");
-        for _ in 0..TIMES_MAX {
+        for _ in 0..PUBLISH_ATTEMPTS_MAX {
             let request = request(exchange, key, message, body.clone());
             let (exchange, key) = ((*exchange).to_owned(), (*key).to_owned());
             let call = Call::Publish { exchange, key, message, through: None };
             let admin = context.client.admin();
-            let work = async move { published(admin.publish(request).await?) };
+            let work = async move { publish_result(admin.publish(request).await?) };
             let done = context.op(call, work).await;
             if done.is_some() && context.rng.random_bool(0.9) || context.stopped() {
                 break;
@@ -121,10 +121,10 @@ pub(super) fn request(
     v1::PublishRequest { exchange, messages, timeout_ms: 3_000, correlation_id: 0 }
 }
 
-pub(super) fn published(mut response: v1::PublishResponse) -> Result<Answer, Error> {
+pub(super) fn publish_result(mut response: v1::PublishResponse) -> Result<OpResponse, Error> {
     let result = response.results.pop().expect("one result per published message");
     match result.error {
-        None => Ok(Answer::Published { queues: result.queues }),
+        None => Ok(OpResponse::Published { queues: result.queues }),
         Some(mut error) => {
             // One queue failed, but others may have stored the message: the outcome is unknown.
             error.set_kind(v1::ErrorKind::Unknown);

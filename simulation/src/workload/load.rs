@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use super::everywhere::{each_node, part, produce};
+use super::all_nodes::{each_node, produce, target_partition};
 use super::{Context, record};
 use crate::history::RecordName;
 
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Appends small records through each node, one at a time, without retries.
 pub(super) async fn write(context: Context) {
-    let (at, number) = (part(&context), Cell::new(0));
+    let (at, number) = (target_partition(&context), Cell::new(0));
     let (context, at, number) = (&context, &at, &number);
     each_node(context, context.pace_ms, async |node, rng| {
         let name = RecordName { client: context.id.0, number: number.replace(number.get() + 1) };
@@ -33,7 +33,7 @@ pub(super) async fn store_ballast(mut context: Context) {
         let name = RecordName { client: context.id.0, number };
         number += 1;
         let value = record::padded(name, BALLAST_RECORD_BYTES, &mut context.rng);
-        let (at, node) = (context.any_part(), context.direct.any(&mut context.rng));
+        let (at, node) = (context.random_partition(), context.direct.random_node(&mut context.rng));
         if produce(&context, node, &at, name, value, TIMEOUT).await {
             stored += 1;
         } else {

@@ -1,12 +1,12 @@
 //! Client workloads, with one file for each kind of operation. Most use the production client.
 //! Every operation is recorded with its start time, end time and outcome.
 
+mod all_nodes;
 mod amqp;
 mod bindings;
 mod churn;
 mod delete_records;
 mod direct;
-mod everywhere;
 mod exchanges;
 mod groups;
 mod ledger;
@@ -20,9 +20,9 @@ mod redrive;
 mod retention;
 mod rewind;
 mod setup;
-mod side;
 mod streams;
 mod subscribe;
+mod suite;
 mod tail;
 
 use std::future::Future;
@@ -38,20 +38,22 @@ use rand::seq::IndexedRandom as _;
 use tokio::sync::watch;
 use tonic::transport::Endpoint;
 
-pub use self::direct::Direct;
-pub use self::groups::{Gathering, gather};
+pub use self::direct::DirectClient;
+pub use self::groups::{DrainProgress, drain_groups};
 pub use self::load::BALLAST_RECORDS;
 pub use self::queue_receive::drain;
 pub use self::setup::{final_logs, set_up};
-pub use self::side::*;
 pub use self::subscribe::drain_subscription;
+pub use self::suite::*;
 use crate::cluster::Connector;
-use crate::history::{Answer, Call, ClientId, Ms, OpId, Outcome, Part, Recorder, Refusal};
+use crate::history::{
+    Call, ClientId, Ms, OpId, OpRejection, OpResponse, Outcome, PartitionName, Recorder,
+};
 use crate::trace::{Event, Trace};
 
 /// The workload that a client runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum Workload {
     /// Produces records that must be stored exactly once.
     IdempotentProducer,
     /// Produces records that must be stored at least once.
@@ -67,7 +69,7 @@ pub enum Kind {
     /// Deletes records.
     RecordDeleter,
     /// Requests the earliest and latest offsets of partitions.
-    Prober,
+    OffsetProber,
     /// Sends messages to queues.
     QueueSender,
     /// Receives messages from queues and settles most of them.
@@ -75,13 +77,13 @@ pub enum Kind {
     /// Publishes messages to exchanges.
     Publisher,
     /// Publishes through random nodes to exchanges whose bindings keep changing.
-    PublisherThrough,
+    DirectPublisher,
     /// Creates and deletes bindings.
     Binder,
     /// Sends messages to the queues of an optional workload suite.
-    SideSender(Side),
+    SuiteSender(Suite),
     /// Receives messages from the queues of an optional workload suite and settles most of them.
-    SideWorker(Side),
+    SuiteWorker(Suite),
     /// Sends batches of messages of widely varying sizes.
     BulkSender,
     /// Receives the bulk sender's messages over streams and with unary requests to random nodes.
@@ -101,9 +103,9 @@ pub enum Kind {
     /// Consumes over AMQP.
     AmqpConsumer,
     /// Appends to one partition through all nodes concurrently.
-    WriterEverywhere,
+    AllNodesWriter,
     /// Requests one partition's latest offset from all nodes concurrently.
-    ReaderEverywhere,
+    AllNodesReader,
     /// Overfills queues that have limits.
     Overfiller,
     /// Deletes queues whose dead letters are in transit.
@@ -122,13 +124,16 @@ pub enum Kind {
     BallastWriter,
 }
 
-impl Kind {
+impl Workload {
     /// Whether this workload is read-only.
     #[must_use]
-    pub fn only_reads(self) -> bool {
+    pub fn is_read_only(self) -> bool {
         matches!(
             self,
-            Self::TailingConsumer | Self::RewindingConsumer | Self::Prober | Self::ReaderEverywhere
+            Self::TailingConsumer
+                | Self::RewindingConsumer
+                | Self::OffsetProber
+                | Self::AllNodesReader
         )
     }
 }
@@ -149,7 +154,7 @@ pub struct Topics {
     /// Queues, with their settings.
     pub queues: Vec<Queue>,
     /// The optional workload suites of this run.
-    pub sides: Vec<Side>,
+    pub suites: Vec<Suite>,
 }
 
 /// A queue of a run.
@@ -162,7 +167,7 @@ pub struct Queue {
     /// Whether its messages have a group key.
     pub grouped: bool,
     /// Whether clients send to it directly; otherwise messages come from exchanges or other queues.
-    pub sent_to: bool,
+    pub has_senders: bool,
 }
 
 fn queues() -> Vec<Queue> {
@@ -170,7 +175,7 @@ fn queues() -> Vec<Queue> {
         name: name.to_owned(),
         settings: settings.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
         grouped: settings.contains(&("fifo", "true")),
-        sent_to: name != DEAD,
+        has_senders: name != DEAD,
     };
     let (attempts, later) = (ATTEMPTS_MAX.to_string(), LATER_MS.to_string());
     let length = LENGTH_MAX.to_string();
@@ -198,7 +203,7 @@ impl Default for Topics {
             shared: Vec::new(),
             churned: vec![name("churn-a"), name("churn-b")],
             queues: queues(),
-            sides: Vec::new(),
+            suites: Vec::new(),
         }
     }
 }
@@ -206,15 +211,15 @@ impl Default for Topics {
 impl Topics {
     /// Returns the topics and queues for a run with these clients.
     #[must_use]
-    pub fn of(clients: &[Kind]) -> Self {
-        let sides = Side::ALL
+    pub fn of(clients: &[Workload]) -> Self {
+        let suites = Suite::ALL
             .into_iter()
-            .filter(|side| clients.iter().any(|kind| side.clients().contains(kind)));
-        let sides: Vec<Side> = sides.collect();
-        let has_groups = sides.contains(&Side::Groups);
+            .filter(|suite| clients.iter().any(|kind| suite.clients().contains(kind)));
+        let suites: Vec<Suite> = suites.collect();
+        let has_groups = suites.contains(&Suite::Groups);
         let shared = SHARED.into_iter().zip([3, 1]).filter(|_| has_groups);
         let shared = shared.map(|(topic, partitions)| (topic.to_owned(), partitions));
-        Self { shared: shared.collect(), sides, ..Self::default() }
+        Self { shared: shared.collect(), suites, ..Self::default() }
     }
 }
 
@@ -225,7 +230,7 @@ pub struct Context {
     /// The production client, which routes and retries requests.
     pub client: Client,
     /// The client for single-attempt requests to individual nodes.
-    pub direct: Direct,
+    pub direct: DirectClient,
     /// Records the client's operations in the history.
     pub recorder: Recorder,
     /// The trace of all events.
@@ -246,44 +251,44 @@ pub struct Context {
 ///
 /// # Errors
 /// Fails on behavior that no injected fault can explain.
-pub async fn run(kind: Kind, context: Context) -> Result<(), String> {
+pub async fn run(kind: Workload, context: Context) -> Result<(), String> {
     match kind {
-        Kind::IdempotentProducer => produce::run(context, true).await,
-        Kind::PlainProducer => produce::run(context, false).await,
-        Kind::TailingConsumer => tail::run(context).await,
-        Kind::RewindingConsumer => rewind::run(context).await,
-        Kind::TopicChurn => churn::run(context).await,
-        Kind::Retention => retention::run(context).await,
-        Kind::RecordDeleter => delete_records::run(context).await,
-        Kind::Prober => probe::run(context).await,
-        Kind::QueueSender => {
+        Workload::IdempotentProducer => produce::run(context, true).await,
+        Workload::PlainProducer => produce::run(context, false).await,
+        Workload::TailingConsumer => tail::run(context).await,
+        Workload::RewindingConsumer => rewind::run(context).await,
+        Workload::TopicChurn => churn::run(context).await,
+        Workload::Retention => retention::run(context).await,
+        Workload::RecordDeleter => delete_records::run(context).await,
+        Workload::OffsetProber => probe::run(context).await,
+        Workload::QueueSender => {
             let queues = context.topics.queues.clone();
             queue_send::run(context, queues).await;
         }
-        Kind::QueueWorker => queue_receive::run(context).await,
-        Kind::Publisher => exchanges::run(context).await,
-        Kind::PublisherThrough => bindings::publish(context).await,
-        Kind::Binder => bindings::bind(context).await,
-        Kind::SideSender(side) => queue_send::run(context, side.queues()).await,
-        Kind::SideWorker(side) => queue_receive::run_side(context, side).await,
-        Kind::BulkSender => streams::send(context).await,
-        Kind::StreamWorker => streams::run(context).await?,
-        Kind::Redriver => redrive::run(context).await,
-        Kind::Subscriber => subscribe::run(context).await,
-        Kind::GroupFeeder => groups::feed(context).await,
-        Kind::GroupMember => groups::run(context).await,
-        Kind::GroupReader => groups::read(context).await,
-        Kind::AmqpPublisher => amqp::publish(context).await,
-        Kind::AmqpConsumer => amqp::consume(context).await,
-        Kind::WriterEverywhere => everywhere::write(context).await,
-        Kind::ReaderEverywhere => everywhere::read(context).await,
-        Kind::Overfiller => Box::pin(ledger::limits::run(context)).await?,
-        Kind::QueueDeleter => Box::pin(ledger::deletions::run(context)).await?,
-        Kind::BindingPublisher => Box::pin(ledger::bindings::run(context)).await?,
-        Kind::LeaderOnlyProducer => Box::pin(ledger::producers::run(context)).await?,
-        Kind::Restorer => Box::pin(ledger::restore::run(context)).await?,
-        Kind::SteadyWriter | Kind::BusyWriter => Box::pin(load::write(context)).await,
-        Kind::BallastWriter => Box::pin(load::store_ballast(context)).await,
+        Workload::QueueWorker => queue_receive::run(context).await,
+        Workload::Publisher => exchanges::run(context).await,
+        Workload::DirectPublisher => bindings::publish(context).await,
+        Workload::Binder => bindings::bind(context).await,
+        Workload::SuiteSender(suite) => queue_send::run(context, suite.queues()).await,
+        Workload::SuiteWorker(suite) => queue_receive::run_suite(context, suite).await,
+        Workload::BulkSender => streams::send(context).await,
+        Workload::StreamWorker => streams::run(context).await?,
+        Workload::Redriver => redrive::run(context).await,
+        Workload::Subscriber => subscribe::run(context).await,
+        Workload::GroupFeeder => groups::feed(context).await,
+        Workload::GroupMember => groups::run(context).await,
+        Workload::GroupReader => groups::read(context).await,
+        Workload::AmqpPublisher => amqp::publish(context).await,
+        Workload::AmqpConsumer => amqp::consume(context).await,
+        Workload::AllNodesWriter => all_nodes::write(context).await,
+        Workload::AllNodesReader => all_nodes::read(context).await,
+        Workload::Overfiller => Box::pin(ledger::limits::run(context)).await?,
+        Workload::QueueDeleter => Box::pin(ledger::deletions::run(context)).await?,
+        Workload::BindingPublisher => Box::pin(ledger::bindings::run(context)).await?,
+        Workload::LeaderOnlyProducer => Box::pin(ledger::producers::run(context)).await?,
+        Workload::Restorer => Box::pin(ledger::restore::run(context)).await?,
+        Workload::SteadyWriter | Workload::BusyWriter => Box::pin(load::write(context)).await,
+        Workload::BallastWriter => Box::pin(load::store_ballast(context)).await,
     }
     Ok(())
 }
@@ -312,7 +317,7 @@ struct Network(Connector);
 impl Connect for Network {
     fn connect(&self, endpoint: Endpoint) -> Connecting {
         let connector = self.0.clone();
-        Box::pin(async move { connector.at_once(&endpoint).await })
+        Box::pin(async move { connector.connect_channel(&endpoint).await })
     }
 }
 
@@ -332,7 +337,7 @@ impl Context {
     }
 
     /// Returns a random partition of the stable topics, with a bias toward the first topic.
-    fn any_part(&mut self) -> Part {
+    fn random_partition(&mut self) -> PartitionName {
         let topics = &self.topics.stable;
         let first = self.rng.random_bool(0.6);
         let (topic, partitions) = if first {
@@ -340,7 +345,7 @@ impl Context {
         } else {
             topics.choose(&mut self.rng).expect("the list is not empty")
         };
-        Part { topic: topic.clone(), partition: self.rng.random_range(0..*partitions) }
+        PartitionName { topic: topic.clone(), partition: self.rng.random_range(0..*partitions) }
     }
 
     fn invoke(&self, call: Call) -> OpId {
@@ -362,23 +367,23 @@ impl Context {
     async fn op(
         &self,
         call: Call,
-        work: impl Future<Output = Result<Answer, Error>>,
-    ) -> Option<Answer> {
+        work: impl Future<Output = Result<OpResponse, Error>>,
+    ) -> Option<OpResponse> {
         let op = self.invoke(call);
         let done = work.await;
-        let answer = done.as_ref().ok().cloned();
+        let response = done.as_ref().ok().cloned();
         self.complete(op, outcome(done));
-        answer
+        response
     }
 }
 
-fn outcome(done: Result<Answer, Error>) -> Outcome {
+fn outcome(done: Result<OpResponse, Error>) -> Outcome {
     match done {
-        Ok(answer) => Outcome::Ok(answer),
+        Ok(response) => Outcome::Ok(response),
         Err(error) if error.surely_not_done() => {
             let kind = error.kind.as_str_name();
             let kind = kind.strip_prefix("ERROR_KIND_").unwrap_or(kind).to_owned();
-            Outcome::Refused(Refusal { kind, text: error.to_string() })
+            Outcome::Refused(OpRejection { kind, text: error.to_string() })
         }
         Err(error) => Outcome::Unknown(error.to_string()),
     }

@@ -6,11 +6,11 @@ use v1::list_offsets_request::Query;
 use v1::list_offsets_request::query::At;
 
 use super::Context;
-use crate::history::{Answer, Call, Part};
+use crate::history::{Call, OpResponse, PartitionName};
 
 pub(super) async fn run(mut context: Context) {
     while !context.stopped() {
-        let at = context.any_part();
+        let at = context.random_partition();
         let latest = context.rng.random_bool(0.7);
         let call = if latest {
             Call::Latest { at: at.clone() }
@@ -24,7 +24,11 @@ pub(super) async fn run(mut context: Context) {
 }
 
 /// Returns a partition's earliest offset, or its high watermark if `latest` is set.
-pub(super) async fn list(client: &Client, at: &Part, latest: bool) -> Result<Answer, Error> {
+pub(super) async fn list(
+    client: &Client,
+    at: &PartitionName,
+    latest: bool,
+) -> Result<OpResponse, Error> {
     let query = Query {
         topic: at.topic.clone(),
         partition: at.partition,
@@ -35,6 +39,6 @@ pub(super) async fn list(client: &Client, at: &Part, latest: bool) -> Result<Ans
     let result = response.results.pop().expect("one result per requested partition");
     match result.error {
         Some(error) => Err(error.into()),
-        None => Ok(Answer::Offset(result.offset)),
+        None => Ok(OpResponse::Offset(result.offset)),
     }
 }

@@ -8,7 +8,7 @@ use kontiki_client::{Error, NewRecord, Producer, ProducerOptions};
 use rand::Rng as _;
 
 use super::{Context, outcome, record};
-use crate::history::{self, Answer, Call, OpId, RecordName};
+use crate::history::{self, Call, OpId, OpResponse, RecordName};
 
 /// Maximum number of records that a client has in flight.
 const IN_FLIGHT_MAX: usize = 60;
@@ -58,13 +58,13 @@ async fn send_session(
     number: &mut u64,
 ) {
     let records = context.rng.random_range(20..400);
-    let mut under_way = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
     let mut failed = false;
     for _ in 0..records {
         if context.stopped() || failed {
             break;
         }
-        let at = context.any_part();
+        let at = context.random_partition();
         let name = RecordName { client: context.id.0, number: *number };
         *number += 1;
         let value = record::value(name, &mut context.rng);
@@ -77,13 +77,13 @@ async fn send_session(
         let op = context.invoke(call);
         let new = NewRecord::new(at.topic, value).partition(at.partition);
         match producer.send(new).await {
-            Ok(delivery) => under_way.push(async move { (op, delivery.await) }),
-            Err(error) => failed |= settle(context, op, Err(error)),
+            Ok(delivery) => in_flight.push(async move { (op, delivery.await) }),
+            Err(error) => failed |= record_outcome(context, op, Err(error)),
         }
         let more = context.rng.random_bool(0.7);
-        while !under_way.is_empty() && (under_way.len() >= IN_FLIGHT_MAX || !more) {
-            let (op, delivered) = under_way.next().await.expect("a record is in flight");
-            failed |= settle(context, op, delivered);
+        while !in_flight.is_empty() && (in_flight.len() >= IN_FLIGHT_MAX || !more) {
+            let (op, delivered) = in_flight.next().await.expect("a record is in flight");
+            failed |= record_outcome(context, op, delivered);
             if more || context.rng.random_bool(0.5) {
                 break;
             }
@@ -95,20 +95,20 @@ async fn send_session(
             tokio::time::sleep(Duration::from_millis(context.rng.random_range(0..4))).await;
         }
     }
-    while let Some((op, delivered)) = under_way.next().await {
-        settle(context, op, delivered);
+    while let Some((op, delivered)) = in_flight.next().await {
+        record_outcome(context, op, delivered);
     }
 }
 
 /// Records the outcome of a send. Returns whether it failed, in which case the producer is
 /// replaced.
-fn settle(
+fn record_outcome(
     context: &Context,
     op: OpId,
     delivered: Result<kontiki_client::Delivered, Error>,
 ) -> bool {
-    let answer = delivered.map(|delivered| Answer::Produced { offset: delivered.offset });
-    let failed = answer.is_err();
-    context.complete(op, outcome(answer));
+    let response = delivered.map(|delivered| OpResponse::Produced { offset: delivered.offset });
+    let failed = response.is_err();
+    context.complete(op, outcome(response));
     failed
 }

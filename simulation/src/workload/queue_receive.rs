@@ -8,13 +8,13 @@ use rand::seq::IndexedRandom as _;
 
 use kontiki_checks::names::LEASE_MS;
 
-use super::{AGAIN, AGAIN_DEAD, Context, Queue, SINGLE, Side, amqp, record};
-use crate::history::{Action, Answer, Call, Counts, DeadLetter, Delivery};
+use super::{AGAIN, AGAIN_DEAD, Context, Queue, SINGLE, Suite, amqp, record};
+use crate::history::{Action, Call, Counts, DeadLetter, Delivery, OpResponse};
 
 /// Maximum number of passes over all queues while draining them.
-const DRAIN_LOOKS: u32 = 250;
+const DRAIN_PASSES_MAX: u32 = 250;
 /// Maximum receives per queue and drain pass; a response holds few messages if they are large.
-const RECEIVES: u32 = 50;
+const DRAIN_RECEIVES_MAX: u32 = 50;
 
 pub(super) async fn run(mut context: Context) {
     let names: Vec<String> = context.topics.queues.iter().map(|queue| queue.name.clone()).collect();
@@ -34,8 +34,8 @@ pub(super) async fn run(mut context: Context) {
             };
             // Sometimes settle after the lease has expired.
             if context.rng.random_bool(0.05) {
-                let late = LEASE_MS + context.rng.random_range(0..1_000);
-                tokio::time::sleep(Duration::from_millis(late)).await;
+                let delay_ms = LEASE_MS + context.rng.random_range(0..1_000);
+                tokio::time::sleep(Duration::from_millis(delay_ms)).await;
             }
             settle(&context, &queue, &delivery, receipt, action).await;
         }
@@ -47,9 +47,10 @@ pub(super) async fn run(mut context: Context) {
 }
 
 /// Receives and settles messages from the queues of an optional workload suite.
-pub(super) async fn run_side(mut context: Context, side: Side) {
+pub(super) async fn run_suite(mut context: Context, suite: Suite) {
     // Skip the dead-letter queue: its messages must stay there until they are redriven.
-    let names = side.queues().into_iter().map(|queue| queue.name).filter(|name| name != AGAIN_DEAD);
+    let names =
+        suite.queues().into_iter().map(|queue| queue.name).filter(|name| name != AGAIN_DEAD);
     let names: Vec<String> = names.collect();
     while !context.stopped() {
         let queue = names.choose(&mut context.rng).expect("the list is not empty").clone();
@@ -98,18 +99,18 @@ async fn receive(
         priority,
     };
     let mut receipts = Vec::new();
-    let taken = &mut receipts;
+    let receipts_out = &mut receipts;
     let work = async move {
         let messages = admin.receive(request).await?.messages;
         let deliveries = messages.into_iter().map(|message| {
             let delivery = delivery(&message);
-            taken.push(message.receipt);
+            receipts_out.push(message.receipt);
             delivery
         });
-        Ok(Answer::Received(deliveries.collect()))
+        Ok(OpResponse::Received(deliveries.collect()))
     };
     match context.op(call, work).await {
-        Some(Answer::Received(deliveries)) => deliveries.into_iter().zip(receipts).collect(),
+        Some(OpResponse::Received(deliveries)) => deliveries.into_iter().zip(receipts).collect(),
         _ => Vec::new(),
     }
 }
@@ -155,17 +156,17 @@ pub(super) async fn settle(
     };
     let admin = context.client.admin();
     let queue = queue.to_owned();
-    context.op(call, act(admin, queue, receipt, action)).await;
+    context.op(call, send_settlement(admin, queue, receipt, action)).await;
 }
 
-async fn act(
+async fn send_settlement(
     admin: Admin,
     queue: String,
     receipt: String,
     action: Action,
-) -> Result<Answer, Error> {
+) -> Result<OpResponse, Error> {
     let receipts = vec![receipt];
-    let answer = match action {
+    let response = match action {
         Action::Acknowledge => {
             admin
                 .acknowledge(v1::AcknowledgeRequest { queue, receipts, even_if_ended: false })
@@ -186,12 +187,12 @@ async fn act(
             admin.extend(v1::ExtendRequest { queue, receipts, lease_ms: LEASE_MS }).await?
         }
     };
-    let result = answer.results.into_iter().next().expect("one result per receipt");
+    let result = response.results.into_iter().next().expect("one result per receipt");
     let until_ms = result.lease_until_ms;
     match result.error {
-        None => Ok(Answer::Settled { done: true, until_ms }),
+        None => Ok(OpResponse::Settled { done: true, until_ms }),
         Some(error) if error.kind() == v1::ErrorKind::Conflict => {
-            Ok(Answer::Settled { done: false, until_ms })
+            Ok(OpResponse::Settled { done: false, until_ms })
         }
         Some(error) => Err(error.into()),
     }
@@ -201,23 +202,23 @@ async fn count(context: &Context, queue: &str) -> Option<(Counts, u64)> {
     let admin = context.client.admin();
     let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
     let mut bytes = 0;
-    let seen = &mut bytes;
+    let bytes_out = &mut bytes;
     let work = async move {
-        let is = admin.describe_queue(request).await?;
-        *seen = is.bytes;
-        Ok(Answer::Counted(Counts {
-            waiting: is.available + is.scheduled,
-            leased: is.leased,
-            moving: is.moving,
-            sent: is.sent_total,
-            delivered: is.delivered_total,
-            acknowledged: is.acknowledged_total,
-            dropped: is.dropped_total,
-            moved: is.moved_total,
+        let info = admin.describe_queue(request).await?;
+        *bytes_out = info.bytes;
+        Ok(OpResponse::Counted(Counts {
+            waiting: info.available + info.scheduled,
+            leased: info.leased,
+            moving: info.moving,
+            sent: info.sent_total,
+            delivered: info.delivered_total,
+            acknowledged: info.acknowledged_total,
+            dropped: info.dropped_total,
+            moved: info.moved_total,
         }))
     };
     match context.op(Call::Count { queue: queue.to_owned() }, work).await {
-        Some(Answer::Counted(counts)) => Some((counts, bytes)),
+        Some(OpResponse::Counted(counts)) => Some((counts, bytes)),
         _ => None,
     }
 }
@@ -227,17 +228,17 @@ async fn count(context: &Context, queue: &str) -> Option<(Counts, u64)> {
 /// # Errors
 /// Fails if the queues are still not empty after the last pass.
 pub async fn drain(mut context: Context) -> Result<(), String> {
-    if context.topics.sides.contains(&Side::Amqp) {
+    if context.topics.suites.contains(&Suite::Amqp) {
         amqp::drain(&mut context).await?;
     }
     let mut queues: Vec<Queue> = context.topics.queues.clone();
-    queues.extend(context.topics.sides.iter().flat_map(|side| side.queues()));
+    queues.extend(context.topics.suites.iter().flat_map(|suite| suite.queues()));
     let names: Vec<String> = queues.into_iter().map(|queue| queue.name).collect();
-    let mut left = String::new();
-    for _ in 0..DRAIN_LOOKS {
-        left.clear();
+    let mut remaining = String::new();
+    for _ in 0..DRAIN_PASSES_MAX {
+        remaining.clear();
         for name in &names {
-            for _ in 0..RECEIVES {
+            for _ in 0..DRAIN_RECEIVES_MAX {
                 let wait_ms = if name == SINGLE { 100 } else { 0 };
                 let received = receive(&context, name, 50, wait_ms, 0).await;
                 if received.is_empty() {
@@ -248,17 +249,17 @@ pub async fn drain(mut context: Context) -> Result<(), String> {
                 }
             }
             let Some((counts, bytes)) = count(&context, name).await else {
-                left += &format!("failed to describe {name}; ");
+                remaining += &format!("failed to describe {name}; ");
                 continue;
             };
             if counts.waiting + counts.leased + counts.moving > 0 || bytes > 0 {
-                left += &format!("{name}: {counts:?}, {bytes} bytes; ");
+                remaining += &format!("{name}: {counts:?}, {bytes} bytes; ");
             }
         }
-        if left.is_empty() {
+        if remaining.is_empty() {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    Err(format!("failed to drain the queues: {left}"))
+    Err(format!("failed to drain the queues: {remaining}"))
 }

@@ -9,17 +9,17 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 
 use super::{Context, JOBS, Queue, record};
-use crate::history::{Answer, Call, RecordName};
+use crate::history::{Call, OpResponse, RecordName};
 
 /// Maximum number of attempts to send a message.
-const TIMES_MAX: u32 = 6;
+const SEND_ATTEMPTS_MAX: u32 = 6;
 /// Timeout for a send request.
 const TIMEOUT_MS: u32 = 3_000;
 /// Number of message groups in FIFO and fair queues.
 const GROUPS: u64 = 4;
 
 pub(super) async fn run(mut context: Context, queues: Vec<Queue>) {
-    let queues: Vec<Queue> = queues.into_iter().filter(|queue| queue.sent_to).collect();
+    let queues: Vec<Queue> = queues.into_iter().filter(|queue| queue.has_senders).collect();
     let mut number = 0;
     let mut senders: BTreeMap<String, Sender> = BTreeMap::new();
     while !context.stopped() {
@@ -31,7 +31,7 @@ pub(super) async fn run(mut context: Context, queues: Vec<Queue>) {
         let priority = context.rng.random_range(0..4);
         let is_delayed = queue.name == JOBS && context.rng.random_bool(0.3);
         let delay_ms = is_delayed.then(|| context.rng.random_range(100..2_000));
-        for _ in 0..TIMES_MAX {
+        for _ in 0..SEND_ATTEMPTS_MAX {
             let outgoing = v1::OutgoingMessage {
                 body: body.clone(),
                 group: group.map(|group| group.to_string()).unwrap_or_default(),
@@ -63,7 +63,7 @@ pub(super) async fn run(mut context: Context, queues: Vec<Queue>) {
                 };
                 let sent = results.pop().expect("one result per sent message");
                 let v1::send_response::Result { message_id, duplicate } = sent;
-                Ok(Answer::Sent { message_id, duplicate })
+                Ok(OpResponse::Sent { message_id, duplicate })
             };
             let done = context.op(call, work).await;
             // Sometimes resend an acknowledged message, to exercise deduplication.

@@ -5,37 +5,37 @@ use kontiki_client::ConsumedRecord;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, RngCore as _};
 
-use crate::history::{RecordName, Seen};
+use crate::history::{FetchedRecord, RecordName};
 
 const MAGIC: u32 = 0x6b6f_6e74;
 
 /// Returns a record value: the record's name followed by random padding. The padding is usually
 /// short, but sometimes long enough for the payload to be stored outside the Raft log.
 pub(super) fn value(name: RecordName, rng: &mut SmallRng) -> Bytes {
-    let more = match rng.random_range(0..100) {
+    let padding_bytes = match rng.random_range(0..100) {
         0 => rng.random_range(10_000..100_000),
         1..=9 => rng.random_range(4_000..6_000),
         _ => rng.random_range(0..200),
     };
-    padded(name, more, rng)
+    padded(name, padding_bytes, rng)
 }
 
 /// Returns a record value like `value`, but with long padding much more often.
 pub(super) fn bulky(name: RecordName, rng: &mut SmallRng) -> Bytes {
-    let more = match rng.random_range(0..100) {
+    let padding_bytes = match rng.random_range(0..100) {
         0..=14 => rng.random_range(6_000..20_000),
         15..=44 => rng.random_range(1_000..6_000),
         _ => rng.random_range(0..200),
     };
-    padded(name, more, rng)
+    padded(name, padding_bytes, rng)
 }
 
-pub(super) fn padded(name: RecordName, more: usize, rng: &mut SmallRng) -> Bytes {
-    let mut value = BytesMut::with_capacity(16 + more);
+pub(super) fn padded(name: RecordName, padding_bytes: usize, rng: &mut SmallRng) -> Bytes {
+    let mut value = BytesMut::with_capacity(16 + padding_bytes);
     value.put_u32(MAGIC);
     value.put_u32(name.client);
     value.put_u64(name.number);
-    let mut padding = vec![0; more];
+    let mut padding = vec![0; padding_bytes];
     rng.fill_bytes(&mut padding);
     value.extend_from_slice(&padding);
     value.freeze()
@@ -50,14 +50,14 @@ pub(super) fn name(value: Option<&Bytes>) -> Option<RecordName> {
 }
 
 /// Converts a consumed record to its history entry.
-pub(super) fn seen(record: &ConsumedRecord) -> Seen {
-    found(record.offset, record.timestamp_ms, record.value.as_ref())
+pub(super) fn from_consumed(record: &ConsumedRecord) -> FetchedRecord {
+    from_parts(record.offset, record.timestamp_ms, record.value.as_ref())
 }
 
 /// Builds the history entry for a record that was read.
-pub(super) fn found(offset: u64, timestamp_ms: i64, value: Option<&Bytes>) -> Seen {
+pub(super) fn from_parts(offset: u64, timestamp_ms: i64, value: Option<&Bytes>) -> FetchedRecord {
     let checksum = value.map_or(0, |value| crc32c::crc32c(value));
-    Seen { offset, record: name(value), checksum, timestamp_ms }
+    FetchedRecord { offset, record: name(value), checksum, timestamp_ms }
 }
 
 #[cfg(test)]
@@ -67,17 +67,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_says_which_record_it_is() {
+    fn value_identifies_its_record() {
         let mut rng = SmallRng::seed_from_u64(1);
         let mut sizes = Vec::new();
         for number in 0..300 {
             let expected = RecordName { client: 7, number };
             let value = value(expected, &mut rng);
-            assert_eq!(found(5, 6, Some(&value)).record, Some(expected));
+            assert_eq!(from_parts(5, 6, Some(&value)).record, Some(expected));
             sizes.push(value.len());
         }
         assert!(sizes.iter().any(|size| *size < 100) && sizes.iter().any(|size| *size > 4_096));
-        assert_eq!(found(5, 6, Some(&Bytes::from_static(b"something else"))).record, None);
-        assert_eq!(found(5, 6, None).record, None);
+        assert_eq!(from_parts(5, 6, Some(&Bytes::from_static(b"something else"))).record, None);
+        assert_eq!(from_parts(5, 6, None).record, None);
     }
 }

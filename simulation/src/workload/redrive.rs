@@ -7,10 +7,10 @@ use rand::Rng as _;
 use v1::RedriveStatus;
 
 use super::{AGAIN, AGAIN_DEAD, Context};
-use crate::history::{Answer, Call};
+use crate::history::{Call, OpResponse};
 
 /// Interval between checks whether all redrives have finished.
-const LOOK_MS: u64 = 300;
+const POLL_MS: u64 = 300;
 
 pub(super) async fn run(mut context: Context) {
     while !context.stopped() {
@@ -28,16 +28,16 @@ pub(super) async fn run(mut context: Context) {
         }
         let call = Call::StartRedrive { queue: AGAIN_DEAD.to_owned() };
         let admin = context.client.admin();
-        let work = async move { admin.start_redrive(request).await.map(|_| Answer::Done) };
+        let work = async move { admin.start_redrive(request).await.map(|_| OpResponse::Done) };
         context.op(call, work).await;
     }
-    while is_under_way(&context).await {
-        tokio::time::sleep(Duration::from_millis(LOOK_MS)).await;
+    while is_redrive_running(&context).await {
+        tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
     }
 }
 
 /// Whether a redrive is still running, or its status is unknown.
-async fn is_under_way(context: &Context) -> bool {
+async fn is_redrive_running(context: &Context) -> bool {
     let queue = AGAIN_DEAD.to_owned();
     let call = Call::ListRedrives { queue: queue.clone() };
     let admin = context.client.admin();
@@ -47,7 +47,7 @@ async fn is_under_way(context: &Context) -> bool {
         let stranded = redrives.iter().filter_map(|task| Some(task.progress.as_ref()?.stranded));
         let under_way = count(RedriveStatus::Running) + count(RedriveStatus::Cancelling) > 0;
         let failed = count(RedriveStatus::Failed);
-        Ok(Answer::Redrives { under_way, failed, stranded: stranded.sum() })
+        Ok(OpResponse::Redrives { under_way, failed, stranded: stranded.sum() })
     };
-    !matches!(context.op(call, work).await, Some(Answer::Redrives { under_way: false, .. }))
+    !matches!(context.op(call, work).await, Some(OpResponse::Redrives { under_way: false, .. }))
 }

@@ -6,7 +6,7 @@ use kontiki_client::v1;
 use rand::Rng as _;
 
 use super::Context;
-use crate::history::{Answer, Call};
+use crate::history::{Call, OpResponse};
 
 pub(super) async fn run(mut context: Context) {
     let topic = context.topics.retained.clone();
@@ -27,7 +27,7 @@ pub(super) async fn run(mut context: Context) {
         context
             .op(call, async move {
                 let altered = admin.alter_topic(request).await?;
-                Ok(Answer::Settings(altered.settings.into_iter().collect()))
+                Ok(OpResponse::Settings(altered.settings.into_iter().collect()))
             })
             .await;
         for _ in 0..context.rng.random_range(2..20) {

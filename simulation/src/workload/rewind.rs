@@ -6,13 +6,13 @@ use kontiki_client::{Client, Error, v1};
 use rand::Rng as _;
 
 use super::{Context, record};
-use crate::history::{Answer, Call, Part};
+use crate::history::{Call, OpResponse, PartitionName};
 
 pub(super) async fn run(mut context: Context) {
-    let mut known: BTreeMap<Part, (u64, u64)> = BTreeMap::new();
+    let mut bounds: BTreeMap<PartitionName, (u64, u64)> = BTreeMap::new();
     while !context.stopped() {
-        let at = context.any_part();
-        let (start, end) = known.get(&at).copied().unwrap_or_default();
+        let at = context.random_partition();
+        let (start, end) = bounds.get(&at).copied().unwrap_or_default();
         let from = match context.rng.random_range(0..4) {
             0 => start,
             1 => end,
@@ -22,12 +22,12 @@ pub(super) async fn run(mut context: Context) {
         let max_bytes = context.rng.random_range(1_000..200_000);
         let call = Call::Fetch { at: at.clone(), from };
         let client = context.client.clone();
-        let answer = context.op(call, fetch(&client, &at, from, max_bytes, 50)).await;
-        if let Some(Answer::Fetched { high_watermark, log_start, .. }) = answer {
-            known.insert(at, (log_start, high_watermark));
+        let response = context.op(call, fetch(&client, &at, from, max_bytes, 50)).await;
+        if let Some(OpResponse::Fetched { high_watermark, log_start, .. }) = response {
+            bounds.insert(at, (log_start, high_watermark));
         } else {
             // The offset may have been out of range, so discard the cached bounds.
-            known.remove(&at);
+            bounds.remove(&at);
         }
         context.pause().await;
     }
@@ -36,11 +36,11 @@ pub(super) async fn run(mut context: Context) {
 /// Sends one fetch request for one partition.
 pub(super) async fn fetch(
     client: &Client,
-    at: &Part,
+    at: &PartitionName,
     from: u64,
     max_bytes: u32,
     max_wait_ms: u32,
-) -> Result<Answer, Error> {
+) -> Result<OpResponse, Error> {
     let partition = v1::FetchPartition {
         topic: at.topic.clone(),
         partition: at.partition,
@@ -60,9 +60,9 @@ pub(super) async fn fetch(
         return Err(error.into());
     }
     let seen = |record: &v1::Record| {
-        record::found(record.offset, record.timestamp_ms, record.value.as_ref())
+        record::from_parts(record.offset, record.timestamp_ms, record.value.as_ref())
     };
-    Ok(Answer::Fetched {
+    Ok(OpResponse::Fetched {
         records: part.records.iter().map(seen).collect(),
         high_watermark: part.high_watermark,
         log_start: part.log_start_offset,

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use kontiki_client::{Client, Error, v1};
 
-use super::{Side, Topics, exchanges, probe, rewind, subscribe};
+use super::{Suite, Topics, exchanges, probe, rewind, subscribe};
 use crate::check::FinalLog;
-use crate::history::{Answer, Call, ClientId, Outcome, Part, Recorder};
+use crate::history::{Call, ClientId, OpResponse, Outcome, PartitionName, Recorder};
 use crate::trace::Trace;
 
 /// Maximum number of attempts; each includes the production client's own retries.
-const TRIES: usize = 4;
+const RETRY_ATTEMPTS_MAX: usize = 4;
 
 /// Creates the topics, queues, exchanges and subscription that exist for the entire run.
 ///
@@ -28,7 +28,7 @@ pub async fn set_up(
         let settings = BTreeMap::new();
         let call = Call::CreateTopic { topic: topic.clone(), partitions, settings };
         let op = recorder.invoke(trace.now(), ClientId(0), call);
-        let made = again(|| async {
+        let created = with_retries(|| async {
             let request = v1::CreateTopicRequest {
                 topic: topic.clone(),
                 partitions,
@@ -39,13 +39,13 @@ pub async fn set_up(
         })
         .await
         .map_err(|error| format!("failed to create topic {topic}: {error}"))?;
-        let (id, partitions) = (made.topic_id, made.partitions);
-        let answer = Answer::Topic { id, partitions, settings: BTreeMap::new() };
-        recorder.complete(trace.now(), op, Outcome::Ok(answer));
+        let (id, partitions) = (created.topic_id, created.partitions);
+        let response = OpResponse::Topic { id, partitions, settings: BTreeMap::new() };
+        recorder.complete(trace.now(), op, Outcome::Ok(response));
     }
-    let of_sides = topics.sides.iter().flat_map(|side| side.queues());
-    for queue in topics.queues.iter().cloned().chain(of_sides) {
-        again(|| async {
+    let suite_queues = topics.suites.iter().flat_map(|suite| suite.queues());
+    for queue in topics.queues.iter().cloned().chain(suite_queues) {
+        with_retries(|| async {
             let request = v1::CreateQueueRequest {
                 queue: queue.name.clone(),
                 settings: queue.settings.iter().cloned().collect(),
@@ -57,12 +57,12 @@ pub async fn set_up(
         .await
         .map_err(|error| format!("failed to create queue {}: {error}", queue.name))?;
     }
-    if topics.sides.contains(&Side::Exchanges) {
+    if topics.suites.contains(&Suite::Exchanges) {
         exchanges::set_up(client)
             .await
             .map_err(|error| format!("failed to create the exchanges: {error}"))?;
     }
-    if topics.sides.contains(&Side::Subscription) {
+    if topics.suites.contains(&Suite::Subscription) {
         subscribe::set_up(client)
             .await
             .map_err(|error| format!("failed to create the subscription: {error}"))?;
@@ -82,10 +82,10 @@ pub async fn final_logs(
     for (topic, _) in topics.stable.iter().chain(&topics.shared) {
         let request = v1::DescribeTopicRequest { topic: topic.clone() };
         let described =
-            again(|| async { client.admin().describe_topic(request.clone()).await }).await;
+            with_retries(|| async { client.admin().describe_topic(request.clone()).await }).await;
         let described = described.map_err(|error| format!("{topic}: {error}"))?;
         for partition in (0..).take(described.partitions.len()) {
-            let part = Part { topic: topic.clone(), partition };
+            let part = PartitionName { topic: topic.clone(), partition };
             let log = read(client, &part).await;
             let log = log.map_err(|error| format!("{topic}/{partition}: {error}"))?;
             logs.entry(topic.clone()).or_default().insert(partition, log);
@@ -94,22 +94,22 @@ pub async fn final_logs(
     Ok(logs)
 }
 
-pub(super) async fn read(client: &Client, part: &Part) -> Result<FinalLog, String> {
-    let bound = |latest| again(move || probe::list(client, part, latest));
+pub(super) async fn read(client: &Client, part: &PartitionName) -> Result<FinalLog, String> {
+    let bound = |latest| with_retries(move || probe::list(client, part, latest));
     let text = |error: Error| error.to_string();
-    let Answer::Offset(high_watermark) = bound(true).await.map_err(text)? else {
+    let OpResponse::Offset(high_watermark) = bound(true).await.map_err(text)? else {
         return Err("the response contains no offset".to_owned());
     };
     // Records may expire during the read; in that case, start over.
-    for _ in 0..TRIES {
-        let Answer::Offset(log_start) = bound(false).await.map_err(text)? else {
+    for _ in 0..RETRY_ATTEMPTS_MAX {
+        let OpResponse::Offset(log_start) = bound(false).await.map_err(text)? else {
             return Err("the response contains no offset".to_owned());
         };
         let mut log = FinalLog { log_start, high_watermark, records: Vec::new() };
         let mut from = log_start;
         while from < high_watermark {
-            let fetched = again(|| rewind::fetch(client, part, from, 1 << 20, 0)).await;
-            let Ok(Answer::Fetched { records, next, .. }) = fetched else { break };
+            let fetched = with_retries(|| rewind::fetch(client, part, from, 1 << 20, 0)).await;
+            let Ok(OpResponse::Fetched { records, next, .. }) = fetched else { break };
             if next <= from {
                 return Err(format!(
                     "empty fetch at offset {from}, below the high watermark {high_watermark}"
@@ -125,16 +125,18 @@ pub(super) async fn read(client: &Client, part: &Part) -> Result<FinalLog, Strin
     Err(format!("failed to read up to the high watermark {high_watermark}"))
 }
 
-pub(super) async fn again<T, F>(mut ask: impl FnMut() -> F) -> Result<T, Error>
+pub(super) async fn with_retries<T, F>(mut attempt: impl FnMut() -> F) -> Result<T, Error>
 where
     F: Future<Output = Result<T, Error>>,
 {
-    let mut tries = 1;
+    let mut attempts = 1;
     loop {
-        match ask().await {
-            Ok(answer) => return Ok(answer),
-            Err(error) if tries == TRIES || !error.is_retriable() => return Err(error),
-            Err(_) => tries += 1,
+        match attempt().await {
+            Ok(response) => return Ok(response),
+            Err(error) if attempts == RETRY_ATTEMPTS_MAX || !error.is_retriable() => {
+                return Err(error);
+            }
+            Err(_) => attempts += 1,
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }

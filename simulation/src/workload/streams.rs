@@ -17,10 +17,10 @@ use tonic::transport::Channel;
 use v1::queue_client::QueueClient;
 use v1::settlement::{Acknowledged, Extended, Rejected, Released};
 
-use super::direct::{self, PATIENCE, failure};
+use super::direct::{self, REQUEST_TIMEOUT, failure};
 use super::queue_receive::{delivery, settle};
 use super::{BULKY, BULKY_DEAD, Context, LEASE_MS, outcome, record};
-use crate::history::{Action, Answer, Call, Delivery, OpId, Outcome, RecordName};
+use crate::history::{Action, Call, Delivery, OpId, OpResponse, Outcome, RecordName};
 
 /// Timeout for the next response on a stream.
 const WAIT: Duration = Duration::from_millis(500);
@@ -29,7 +29,7 @@ const CREDIT_MAX: u32 = 40;
 /// Maximum number of requests buffered for the stream.
 const REQUESTS_MAX: usize = 64;
 /// Maximum number of attempts to send a batch.
-const TIMES_MAX: u32 = 6;
+const SEND_ATTEMPTS_MAX: u32 = 6;
 
 /// Repeatedly sends batches of messages; each batch is stored atomically.
 pub(super) async fn send(mut context: Context) {
@@ -50,7 +50,7 @@ pub(super) async fn send(mut context: Context) {
             timeout_ms: 3_000,
             correlation_id: 0,
         };
-        for _ in 0..TIMES_MAX {
+        for _ in 0..SEND_ATTEMPTS_MAX {
             let call = |message: &RecordName| Call::Send {
                 queue: BULKY.to_owned(),
                 message: *message,
@@ -64,7 +64,7 @@ pub(super) async fn send(mut context: Context) {
                 let sent = done.clone().map(|response| {
                     let v1::send_response::Result { message_id, duplicate } =
                         response.results[at].clone();
-                    Answer::Sent { message_id, duplicate }
+                    OpResponse::Sent { message_id, duplicate }
                 });
                 context.complete(op, outcome(sent));
             }
@@ -84,9 +84,9 @@ pub(super) async fn send(mut context: Context) {
 pub(super) async fn run(mut context: Context) -> Result<(), String> {
     while !context.stopped() {
         if context.rng.random_bool(0.3) {
-            by_call(&mut context).await;
+            receive_unary(&mut context).await;
         } else {
-            by_stream(&mut context).await?;
+            receive_streaming(&mut context).await?;
         }
         context.pause().await;
     }
@@ -94,7 +94,7 @@ pub(super) async fn run(mut context: Context) -> Result<(), String> {
 }
 
 /// Picks a random settlement for a message; `None` leaves it unsettled for now.
-fn verdict(context: &mut Context) -> Option<Action> {
+fn random_action(context: &mut Context) -> Option<Action> {
     match context.rng.random_range(0..100) {
         0..8 => None,
         8..14 => Some(Action::Extend),
@@ -105,8 +105,8 @@ fn verdict(context: &mut Context) -> Option<Action> {
     }
 }
 
-async fn by_call(context: &mut Context) {
-    let node = context.direct.any(&mut context.rng);
+async fn receive_unary(context: &mut Context) {
+    let node = context.direct.random_node(&mut context.rng);
     let queue = if context.rng.random_bool(0.9) { BULKY } else { BULKY_DEAD };
     let max = context.rng.random_range(1..20);
     let request = v1::ReceiveRequest {
@@ -117,17 +117,17 @@ async fn by_call(context: &mut Context) {
         ..v1::ReceiveRequest::default()
     };
     let mut receipts = Vec::new();
-    let (direct, taken) = (&context.direct, &mut receipts);
+    let (direct, receipts_out) = (&context.direct, &mut receipts);
     let work = async move {
         let receive = async |channel: Channel| QueueClient::new(channel).receive(request).await;
         let messages = direct.call(node, receive).await?.messages;
-        taken.extend(messages.iter().map(|message| message.receipt.clone()));
-        Ok(Answer::Received(messages.iter().map(delivery).collect()))
+        receipts_out.extend(messages.iter().map(|message| message.receipt.clone()));
+        Ok(OpResponse::Received(messages.iter().map(delivery).collect()))
     };
     let done = context.op(Call::Receive { queue: queue.to_owned(), max }, work).await;
-    let Some(Answer::Received(deliveries)) = done else { return };
+    let Some(OpResponse::Received(deliveries)) = done else { return };
     for (delivery, receipt) in deliveries.into_iter().zip(receipts) {
-        if let Some(action) = verdict(context) {
+        if let Some(action) = random_action(context) {
             // The dead-letter queue has no dead-letter queue of its own, so acknowledge instead.
             let is_last = queue == BULKY_DEAD && action == Action::Reject;
             let action = if is_last { Action::Acknowledge } else { action };
@@ -136,8 +136,8 @@ async fn by_call(context: &mut Context) {
     }
 }
 
-async fn by_stream(context: &mut Context) -> Result<(), String> {
-    let node = context.direct.any(&mut context.rng);
+async fn receive_streaming(context: &mut Context) -> Result<(), String> {
+    let node = context.direct.random_node(&mut context.rng);
     let credit = context.rng.random_range(0..6);
     let Some(mut session) = Session::open(context, node, credit).await else { return Ok(()) };
     for _ in 0..context.rng.random_range(1..30) {
@@ -145,19 +145,19 @@ async fn by_stream(context: &mut Context) -> Result<(), String> {
             break;
         }
         if !session.next(context, WAIT).await? {
-            session.end(context);
+            session.record_end(context);
             return Ok(());
         }
-        session.work(context).await;
+        session.grant_and_settle(context).await;
     }
     match context.rng.random_range(0..10) {
         0..5 => session.close(context).await?,
-        5..8 => session.drop_all(context),
+        5..8 => session.abandon(context),
         _ => {
             // Keep the stream open without reading it, possibly until the leases have expired.
             let ms = context.rng.random_range(500..5_000);
             tokio::time::sleep(Duration::from_millis(ms)).await;
-            session.drop_all(context);
+            session.abandon(context);
         }
     }
     Ok(())
@@ -166,25 +166,25 @@ async fn by_stream(context: &mut Context) -> Result<(), String> {
 /// An open receive stream.
 struct Session {
     requests: mpsc::Sender<v1::StreamingReceiveRequest>,
-    answers: Streaming<v1::StreamingReceiveResponse>,
+    responses: Streaming<v1::StreamingReceiveResponse>,
     /// Number of messages that the node may still deliver.
     credit: u32,
     /// Unsettled messages with their receipts.
-    in_hand: Vec<(Delivery, String)>,
+    unsettled: Vec<(Delivery, String)>,
     /// In-flight settlements, oldest first.
-    asked: VecDeque<Asked>,
+    pending: VecDeque<PendingSettlement>,
     /// Whether the stream ended with an error.
     has_failed: bool,
 }
 
-struct Asked {
+struct PendingSettlement {
     op: OpId,
     delivery: Delivery,
     receipt: String,
     action: Action,
 }
 
-fn receive(max: u32) -> Call {
+fn receive_call(max: u32) -> Call {
     Call::Receive { queue: BULKY.to_owned(), max }
 }
 
@@ -192,14 +192,14 @@ impl Session {
     /// Opens a stream. Recorded as a receive, because a failed attempt may have leased messages
     /// that the client never saw.
     async fn open(context: &Context, node: u32, credit: u32) -> Option<Self> {
-        let op = context.invoke(receive(credit));
+        let op = context.invoke(receive_call(credit));
         match Self::open_at(context, node, credit).await {
             Ok(session) => {
-                context.complete(op, Outcome::Ok(Answer::Received(Vec::new())));
+                context.complete(op, Outcome::Ok(OpResponse::Received(Vec::new())));
                 Some(session)
             }
             Err(error) => {
-                context.direct.broke(node, &error);
+                context.direct.evict_if_broken(node, &error);
                 context.complete(op, outcome(Err(error)));
                 None
             }
@@ -218,24 +218,25 @@ impl Session {
         requests.try_send(first).expect("the channel is empty");
         let mut client = QueueClient::new(channel);
         let opened = client.streaming_receive(ReceiverStream::new(received));
-        let opened = timeout(PATIENCE, opened).await;
-        let late = |_| failure(v1::ErrorKind::Unknown, "request timed out");
-        let answers = opened.map_err(late)?.map_err(|status| direct::error(&status))?.into_inner();
-        let (in_hand, asked) = (Vec::new(), VecDeque::new());
-        Ok(Self { requests, answers, credit, in_hand, asked, has_failed: false })
+        let opened = timeout(REQUEST_TIMEOUT, opened).await;
+        let timed_out = |_| failure(v1::ErrorKind::Unknown, "request timed out");
+        let responses =
+            opened.map_err(timed_out)?.map_err(|status| direct::error(&status))?.into_inner();
+        let (unsettled, pending) = (Vec::new(), VecDeque::new());
+        Ok(Self { requests, responses, credit, unsettled, pending, has_failed: false })
     }
 
     /// Processes the next response, if one arrives within `wait`. Returns whether the stream is
     /// still open.
     async fn next(&mut self, context: &Context, wait: Duration) -> Result<bool, String> {
-        let op = context.invoke(receive(self.credit));
-        let nothing = || Outcome::Ok(Answer::Received(Vec::new()));
-        let answer = match timeout(wait, self.answers.message()).await {
+        let op = context.invoke(receive_call(self.credit));
+        let nothing = || Outcome::Ok(OpResponse::Received(Vec::new()));
+        let response = match timeout(wait, self.responses.message()).await {
             Err(_) => {
                 context.complete(op, nothing());
                 return Ok(true);
             }
-            Ok(Ok(Some(answer))) => answer,
+            Ok(Ok(Some(response))) => response,
             Ok(Ok(None)) => {
                 context.complete(op, nothing());
                 return Ok(false);
@@ -248,31 +249,31 @@ impl Session {
                 return Ok(false);
             }
         };
-        let v1::StreamingReceiveResponse { messages, results } = answer;
+        let v1::StreamingReceiveResponse { messages, results } = response;
         let deliveries: Vec<Delivery> = messages.iter().map(delivery).collect();
         let count = u32::try_from(deliveries.len()).unwrap_or(u32::MAX);
         self.credit = self.credit.saturating_sub(count);
         let receipts = messages.into_iter().map(|message| message.receipt);
-        self.in_hand.extend(deliveries.iter().cloned().zip(receipts));
-        context.complete(op, Outcome::Ok(Answer::Received(deliveries)));
+        self.unsettled.extend(deliveries.iter().cloned().zip(receipts));
+        context.complete(op, Outcome::Ok(OpResponse::Received(deliveries)));
         for result in results {
-            self.settled(context, result)?;
+            self.handle_result(context, result)?;
         }
         Ok(true)
     }
 
     /// Records a settlement result, which must belong to the oldest in-flight settlement.
-    fn settled(
+    fn handle_result(
         &mut self,
         context: &Context,
         result: v1::settle_response::Result,
     ) -> Result<(), String> {
         let v1::settle_response::Result { receipt, error, lease_until_ms } = result;
-        let asked = self.asked.pop_front().filter(|asked| asked.receipt == receipt);
-        let Some(Asked { op, delivery, receipt, action }) = asked else {
+        let pending = self.pending.pop_front().filter(|pending| pending.receipt == receipt);
+        let Some(PendingSettlement { op, delivery, receipt, action }) = pending else {
             return Err(format!("settlement result for receipt {receipt} is out of order"));
         };
-        let settled = |done| Answer::Settled { done, until_ms: lease_until_ms };
+        let settled = |done| OpResponse::Settled { done, until_ms: lease_until_ms };
         let (outcome, ended) = match error {
             None => (Outcome::Ok(settled(true)), action != Action::Extend),
             Some(error) if error.kind() == v1::ErrorKind::Conflict => {
@@ -282,13 +283,13 @@ impl Session {
         };
         context.complete(op, outcome);
         if !ended {
-            self.in_hand.push((delivery, receipt));
+            self.unsettled.push((delivery, receipt));
         }
         Ok(())
     }
 
     /// Randomly grants more credit, and settles some of the unsettled messages.
-    async fn work(&mut self, context: &mut Context) {
+    async fn grant_and_settle(&mut self, context: &mut Context) {
         if context.rng.random_bool(0.5) && self.credit < CREDIT_MAX {
             let more = context.rng.random_range(1..12);
             let request = v1::StreamingReceiveRequest { credit: more, ..Default::default() };
@@ -297,36 +298,36 @@ impl Session {
             }
         }
         let mut settlements = Vec::new();
-        let mut some = Vec::new();
-        for (delivery, receipt) in std::mem::take(&mut self.in_hand) {
-            let Some(action) = verdict(context) else {
-                self.in_hand.push((delivery, receipt));
+        let mut batch = Vec::new();
+        for (delivery, receipt) in std::mem::take(&mut self.unsettled) {
+            let Some(action) = random_action(context) else {
+                self.unsettled.push((delivery, receipt));
                 continue;
             };
             if context.rng.random_bool(0.1) {
                 // Settle with a separate request; the stream still tracks the message as unsettled.
                 settle(context, BULKY, &delivery, receipt.clone(), action).await;
-                self.in_hand.push((delivery, receipt));
+                self.unsettled.push((delivery, receipt));
                 continue;
             }
-            settlements.push(v1::Settlement { receipt: receipt.clone(), action: wire(action) });
+            settlements.push(v1::Settlement { receipt: receipt.clone(), action: to_proto(action) });
             let message_id = delivery.message_id.clone();
             let (queue, number) = (BULKY.to_owned(), delivery.number);
             let call = Call::Settle { queue, message_id, delivery: number, action };
-            some.push(Asked { op: context.invoke(call), delivery, receipt, action });
+            batch.push(PendingSettlement { op: context.invoke(call), delivery, receipt, action });
         }
         if settlements.is_empty() {
             return;
         }
         let request = v1::StreamingReceiveRequest { settlements, ..Default::default() };
         if self.requests.try_send(request).is_ok() {
-            self.asked.extend(some);
+            self.pending.extend(batch);
             return;
         }
-        for Asked { op, delivery, receipt, .. } in some {
+        for PendingSettlement { op, delivery, receipt, .. } in batch {
             let error = failure(v1::ErrorKind::Unavailable, "the stream ended");
             context.complete(op, outcome(Err(error)));
-            self.in_hand.push((delivery, receipt));
+            self.unsettled.push((delivery, receipt));
         }
     }
 
@@ -335,42 +336,42 @@ impl Session {
         let (requests, _) = mpsc::channel(1);
         drop(std::mem::replace(&mut self.requests, requests));
         let since = tokio::time::Instant::now();
-        while self.next(context, PATIENCE).await? {
-            if since.elapsed() >= PATIENCE {
-                self.drop_all(context);
+        while self.next(context, REQUEST_TIMEOUT).await? {
+            if since.elapsed() >= REQUEST_TIMEOUT {
+                self.abandon(context);
                 return Ok(());
             }
         }
-        self.end(context);
+        self.record_end(context);
         Ok(())
     }
 
     /// Drops the stream without closing it. Buffered and in-flight messages are never seen.
-    fn drop_all(mut self, context: &Context) {
-        while let Some(answer) = self.answers.message().now_or_never() {
-            self.has_failed |= answer.is_err();
-            if !matches!(answer, Ok(Some(_))) {
+    fn abandon(mut self, context: &Context) {
+        while let Some(response) = self.responses.message().now_or_never() {
+            self.has_failed |= response.is_err();
+            if !matches!(response, Ok(Some(_))) {
                 break;
             }
         }
         if self.credit > 0 {
-            let op = context.invoke(receive(self.credit));
+            let op = context.invoke(receive_call(self.credit));
             context.complete(op, Outcome::Unknown("the stream was dropped".to_owned()));
         }
-        self.end(context);
+        self.record_end(context);
     }
 
     /// Records that the node may release the unsettled messages: as failed attempts, unless the
     /// node itself ended the stream. The client cannot distinguish that from a broken connection.
-    fn end(self, context: &Context) {
-        let mut in_hand = self.in_hand;
+    fn record_end(self, context: &Context) {
+        let mut unsettled = self.unsettled;
         let unknown = || Outcome::Unknown("the stream ended".to_owned());
-        for Asked { op, delivery, receipt, .. } in self.asked {
+        for PendingSettlement { op, delivery, receipt, .. } in self.pending {
             context.complete(op, unknown());
-            in_hand.push((delivery, receipt));
+            unsettled.push((delivery, receipt));
         }
         let returned = self.has_failed.then_some(Action::Return);
-        for (delivery, _) in in_hand {
+        for (delivery, _) in unsettled {
             let Delivery { message_id, number, .. } = delivery;
             for action in [Action::Fail].into_iter().chain(returned) {
                 let (queue, message_id) = (BULKY.to_owned(), message_id.clone());
@@ -382,7 +383,7 @@ impl Session {
     }
 }
 
-fn wire(action: Action) -> Option<v1::settlement::Action> {
+fn to_proto(action: Action) -> Option<v1::settlement::Action> {
     use v1::settlement::Action as Wire;
     let released = |failed| Wire::Release(Released { failed, ..Released::default() });
     Some(match action {

@@ -11,30 +11,32 @@ use tokio::time::timeout;
 use v1::content_filter::Filter;
 use v1::start_at::At;
 
-use kontiki_checks::names::FOLLOWED;
+use kontiki_checks::names::SUBSCRIBED_TOPIC;
 
-use super::setup::again;
-use super::{Context, Side, record};
-use crate::history::{Answer, Call, Part, Reset};
+use super::setup::with_retries;
+use super::{Context, Suite, record};
+use crate::history::{Call, OpResponse, PartitionName, Reset};
 
 const NAME: &str = "follower";
 const FILTER: &str = "meta.offset % 2 == 0";
 /// Timeout for the next batch of records.
 const WAIT: Duration = Duration::from_millis(500);
 /// Maximum number of passes when draining the subscription at the end of a run.
-const DRAIN_LOOKS: u32 = 100;
+const DRAIN_PASSES_MAX: u32 = 100;
 
 /// Creates the subscription.
 pub(super) async fn set_up(client: &Client) -> Result<(), Error> {
     let request = v1::CreateSubscriptionRequest {
         subscription: NAME.to_owned(),
-        pattern: FOLLOWED.to_owned(),
+        pattern: SUBSCRIBED_TOPIC.to_owned(),
         filter: Some(v1::ContentFilter { filter: Some(Filter::Cel(FILTER.to_owned())) }),
         from: Some(v1::StartAt { at: Some(At::Earliest(true)) }),
         if_not_exists: true,
         ..v1::CreateSubscriptionRequest::default()
     };
-    again(|| async { client.admin().create_subscription(request.clone()).await }).await.map(drop)
+    with_retries(|| async { client.admin().create_subscription(request.clone()).await })
+        .await
+        .map(drop)
 }
 
 pub(super) async fn run(mut context: Context) {
@@ -67,7 +69,7 @@ pub(super) async fn run(mut context: Context) {
 /// An open subscription.
 struct Session {
     subscription: Subscription,
-    acknowledged: BTreeMap<Part, u64>,
+    acknowledged: BTreeMap<PartitionName, u64>,
 }
 
 impl Session {
@@ -84,10 +86,10 @@ impl Session {
             ..SubscribeOptions::default()
         };
         let (client, mut opened) = (context.client.clone(), None);
-        let place = &mut opened;
+        let slot = &mut opened;
         let work = async move {
-            *place = Some(client.subscribe(options).await?);
-            Ok(Answer::Done)
+            *slot = Some(client.subscribe(options).await?);
+            Ok(OpResponse::Done)
         };
         context.op(Call::Subscribe { reset }, work).await;
         opened.map(|subscription| Self { subscription, acknowledged: BTreeMap::new() })
@@ -98,24 +100,27 @@ impl Session {
         let Self { subscription, acknowledged } = self;
         let work = async move {
             let Ok(next) = timeout(WAIT, subscription.next()).await else {
-                return Ok(Answer::Followed(None));
+                return Ok(OpResponse::Followed(None));
             };
             let next = next?;
-            let at = Part { topic: next.topic.clone(), partition: next.partition };
+            let at = PartitionName { topic: next.topic.clone(), partition: next.partition };
             if acknowledges {
                 subscription.acknowledge(&next);
                 acknowledged.insert(at.clone(), next.next_offset);
             }
-            Ok(Answer::Followed(Some((at, next.records.iter().map(record::seen).collect()))))
+            Ok(OpResponse::Followed(Some((
+                at,
+                next.records.iter().map(record::from_consumed).collect(),
+            ))))
         };
-        let answer = context.op(Call::Follow, work).await?;
-        Some(matches!(answer, Answer::Followed(Some(_))))
+        let response = context.op(Call::Follow, work).await?;
+        Some(matches!(response, OpResponse::Followed(Some(_))))
     }
 
     async fn close(self, context: &Context) {
         let acknowledged = self.acknowledged.into_iter().collect();
         let call = Call::Unsubscribe { acknowledged };
-        let work = async move { self.subscription.close().await.map(|()| Answer::Done) };
+        let work = async move { self.subscription.close().await.map(|()| OpResponse::Done) };
         context.op(call, work).await;
     }
 }
@@ -125,11 +130,11 @@ impl Session {
 /// # Errors
 /// Fails if the subscription does not exist, or still lags after the last pass.
 pub async fn drain_subscription(context: &Context) -> Result<(), String> {
-    if !context.topics.sides.contains(&Side::Subscription) {
+    if !context.topics.suites.contains(&Suite::Subscription) {
         return Ok(());
     }
-    let mut left = "failed to open the subscription".to_owned();
-    for _ in 0..DRAIN_LOOKS {
+    let mut problem = "failed to open the subscription".to_owned();
+    for _ in 0..DRAIN_PASSES_MAX {
         let Some(mut session) = Session::open(context, 1_000, None).await else {
             tokio::time::sleep(WAIT).await;
             continue;
@@ -142,18 +147,18 @@ pub async fn drain_subscription(context: &Context) -> Result<(), String> {
             ..v1::ListSubscriptionsRequest::default()
         };
         match context.client.admin().list_subscriptions(request).await {
-            Err(error) => left = error.to_string(),
+            Err(error) => problem = error.to_string(),
             Ok(list) => {
-                let Some(known) = list.durable.first() else {
+                let Some(info) = list.durable.first() else {
                     return Err("the subscription no longer exists".to_owned());
                 };
-                let unknown = known.partitions.iter().any(|one| one.error.is_some());
-                if known.lag == 0 && !unknown && !known.partitions.is_empty() {
+                let unknown = info.partitions.iter().any(|one| one.error.is_some());
+                if info.lag == 0 && !unknown && !info.partitions.is_empty() {
                     return Ok(());
                 }
-                left = format!("{:?}", known.partitions);
+                problem = format!("{:?}", info.partitions);
             }
         }
     }
-    Err(format!("failed to drain the subscription: {left}"))
+    Err(format!("failed to drain the subscription: {problem}"))
 }

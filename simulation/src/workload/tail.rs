@@ -6,7 +6,7 @@ use kontiki_client::{Consumer, ConsumerOptions, OutOfRange, Position};
 use rand::Rng as _;
 
 use super::{Context, record};
-use crate::history::{Answer, Call, Ms, Outcome, Part};
+use crate::history::{Call, Ms, OpResponse, Outcome, PartitionName};
 
 /// The time at which a partition was assigned, and the next offset to read.
 struct Stream {
@@ -22,7 +22,7 @@ pub(super) async fn run(mut context: Context) {
         let mut consumer = consumer.expect("the options are valid");
         let mut streams = BTreeMap::new();
         for _ in 0..context.rng.random_range(1..4) {
-            let part = context.any_part();
+            let part = context.random_partition();
             let since = context.trace.now();
             let assigned = consumer.assign(&part.topic, part.partition, Position::Earliest).await;
             if assigned.is_ok() {
@@ -43,7 +43,7 @@ pub(super) async fn run(mut context: Context) {
 async fn read(
     context: &mut Context,
     consumer: &mut Consumer,
-    streams: &mut BTreeMap<Part, Stream>,
+    streams: &mut BTreeMap<PartitionName, Stream>,
 ) -> bool {
     let item = tokio::select! {
         biased;
@@ -51,7 +51,7 @@ async fn read(
         item = consumer.next() => item,
     };
     let Ok(fetched) = item else { return false };
-    let part = Part { topic: fetched.topic.to_string(), partition: fetched.partition };
+    let part = PartitionName { topic: fetched.topic.to_string(), partition: fetched.partition };
     let Some(stream) = streams.get_mut(&part) else { return true };
     let first = fetched.records.first().map_or(fetched.next_offset, |record| record.offset);
     // If records have expired meanwhile, the stream continues at the first remaining one.
@@ -64,8 +64,8 @@ async fn read(
     let op = context.invoke_at(stream.since, Call::Fetch { at: part, from });
     context.complete(
         op,
-        Outcome::Ok(Answer::Fetched {
-            records: fetched.records.iter().map(record::seen).collect(),
+        Outcome::Ok(OpResponse::Fetched {
+            records: fetched.records.iter().map(record::from_consumed).collect(),
             high_watermark: fetched.high_watermark,
             log_start: fetched.log_start_offset,
             next: fetched.next_offset,

@@ -15,21 +15,21 @@ use rocksdb::statistics::Ticker;
 use rocksdb::{Cache, ColumnFamily, DB, ReadOptions, properties};
 
 use crate::continuity;
+use crate::corruption_flag;
+use crate::disk_full::{SpaceWait, is_transient};
 use crate::error::convert;
-use crate::full::{SpaceWait, is_transient};
 use crate::inventory::Inventory;
-use crate::kept;
-use crate::mark::Mark;
+use crate::mark::DurabilityMark;
 use crate::options::Options;
-use crate::ranges::SmallRanges;
+use crate::range_delete::SmallRanges;
 use crate::reclaim::{self, DeletedBytes, Reclaimer};
 use crate::recovery::{self, BackgroundSync};
 use crate::reserve::Reserve;
-use crate::suspect;
 use crate::sync_marker::SyncMarkers;
 use crate::tuning;
 use crate::view::{self, Snapshot};
 use crate::wal::{self, Wal};
+use crate::wal_links;
 
 /// Disk space needed to open a store, in addition to the replayed data: a MANIFEST, an options file
 /// and a log.
@@ -54,7 +54,7 @@ pub struct Store {
     reserve: Reserve,
     poison: Arc<OnceLock<String>>,
     /// The error that poisoned the store, if it was a corrupt or unreadable file.
-    pub damage: OnceLock<Error>,
+    pub corruption: OnceLock<Error>,
     wal: Mutex<Wal>,
     journal_allowed: AtomicBool,
     markers: SyncMarkers,
@@ -62,7 +62,7 @@ pub struct Store {
     synced: AtomicU64,
     /// Declared before `mark` to be dropped first: the mark's file lock must outlive the thread.
     _background: BackgroundSync,
-    pub mark: Arc<Mutex<Mark>>,
+    pub mark: Arc<Mutex<DurabilityMark>>,
     wal_bytes: AtomicU64,
     syncs: AtomicU64,
     pub deleted: DeletedBytes,
@@ -80,7 +80,7 @@ impl RocksEngine {
         let op = format!("opening {}", dir.display());
         fs::create_dir_all(dir).map_err(|e| Error::io(op.clone(), e))?;
         let exists = dir.join("CURRENT").exists();
-        let mut mark = Mark::open(dir, exists)?;
+        let mut mark = DurabilityMark::open(dir, exists)?;
         if !exists && mark.sequence() > 0 {
             return Err(Error::corrupt(dir.display().to_string(), "CURRENT file is missing"));
         }
@@ -88,7 +88,7 @@ impl RocksEngine {
         reserve.release_for_open()?;
         let mut inventory = Inventory::open(dir, exists)?;
         recovery::prepare(dir, &mut mark, &mut inventory)?;
-        room_for_opening(dir, &reserve, options.free_bytes_min)?;
+        check_space_for_open(dir, &reserve, options.free_bytes_min)?;
         let cache = tuning::cache(&options);
         let db_options = tuning::database(&options);
         continuity::enforce(dir, &db_options)?;
@@ -98,13 +98,13 @@ impl RocksEngine {
         let found = db.latest_sequence_number();
         if found < mark.sequence() {
             let durable = mark.sequence();
-            let why = format!("synced writes were lost: recovered {found} of {durable} changes");
-            return Err(Error::corrupt(dir.display().to_string(), why));
+            let reason = format!("synced writes were lost: recovered {found} of {durable} changes");
+            return Err(Error::corrupt(dir.display().to_string(), reason));
         }
-        let markers = SyncMarkers::of(dir)?.ok_or_else(|| {
+        let markers = SyncMarkers::load(dir)?.ok_or_else(|| {
             Error::corrupt(dir.display().to_string(), "IDENTITY file is truncated")
         })?;
-        kept::unlink(dir);
+        wal_links::unlink(dir);
         inventory.refresh().map_err(|e| Error::io(op.clone(), e))?;
         let inventory = Arc::new(Mutex::new(inventory));
         let period = Duration::from_millis(options.mark_interval_ms);
@@ -127,7 +127,7 @@ impl RocksEngine {
             db_options,
             cache,
             poison,
-            damage: OnceLock::new(),
+            corruption: OnceLock::new(),
             markers,
             synced,
             _background: background,
@@ -136,7 +136,7 @@ impl RocksEngine {
             syncs: AtomicU64::new(0),
             deleted: DeletedBytes::default(),
         };
-        suspect::verify(dir, &store)?;
+        corruption_flag::verify(dir, &store)?;
         Self::start(Arc::new(store))
     }
 
@@ -148,8 +148,8 @@ impl RocksEngine {
 
     /// Returns the error for the corrupt or unreadable file that poisoned the store, if any.
     #[must_use]
-    pub fn damage(&self) -> Option<&Error> {
-        self.store.damage.get()
+    pub fn corruption(&self) -> Option<&Error> {
+        self.store.corruption.get()
     }
 }
 
@@ -161,7 +161,7 @@ impl Drop for RocksEngine {
 }
 
 /// Checks for enough free space to open the store: RocksDB flushes the replayed WAL to an SST file.
-fn room_for_opening(dir: &Path, reserve: &Reserve, reserved: u64) -> Result<(), Error> {
+fn check_space_for_open(dir: &Path, reserve: &Reserve, reserved: u64) -> Result<(), Error> {
     let replayed = wal::bytes(dir);
     let (free, limit) = (reserve.free()?, replayed.min(reserved).saturating_add(OPENING_BYTES));
     if free < limit {
@@ -172,12 +172,12 @@ fn room_for_opening(dir: &Path, reserve: &Reserve, reserved: u64) -> Result<(), 
 
 /// Estimated bytes that one batch deletes.
 #[derive(Default)]
-struct Deleted {
+struct BatchDeletions {
     log: u64,
     state: u64,
 }
 
-impl Deleted {
+impl BatchDeletions {
     fn add(&mut self, family: Family, bytes: u64) {
         match family {
             Family::Log => self.log += bytes,
@@ -204,20 +204,20 @@ impl Store {
 
     /// Returns the free disk space in bytes, or 0 if it is unknown or the store is poisoned.
     pub fn writable_bytes(&self) -> u64 {
-        self.healthy().and_then(|()| self.reserve.free()).unwrap_or(0)
+        self.check_not_poisoned().and_then(|()| self.reserve.free()).unwrap_or(0)
     }
 
-    fn healthy(&self) -> Result<(), Error> {
+    fn check_not_poisoned(&self) -> Result<(), Error> {
         match self.poison.get() {
-            Some(why) => Err(Error::Poisoned(why.clone())),
+            Some(reason) => Err(Error::Poisoned(reason.clone())),
             None => Ok(()),
         }
     }
 
-    fn poisoned_by(&self, error: Error) -> Error {
+    fn poison_with(&self, error: Error) -> Error {
         if error.is_corrupt() {
-            self.damage.get_or_init(|| {
-                suspect::mark(&self.dir, &error);
+            self.corruption.get_or_init(|| {
+                corruption_flag::set(&self.dir, &error);
                 error.clone()
             });
         }
@@ -229,14 +229,14 @@ impl Store {
     }
 
     pub fn write(&self, batch: WriteBatch) -> Result<Sequence, Error> {
-        self.healthy()?;
+        self.check_not_poisoned()?;
         let (size, limit) = (batch.bytes() as u64, self.options.batch_bytes_max as u64);
         if size > limit {
             return Err(Error::TooLarge { what: "write batch", size, limit });
         }
-        let mut wait = self.wait_for_room(size)?;
+        let mut wait = self.wait_for_space(size)?;
         loop {
-            let (changes, deleted) = self.changes(&batch);
+            let (changes, deleted) = self.convert_batch(&batch);
             let bytes = changes.size_in_bytes() as u64;
             match self.db.write(changes) {
                 Ok(()) => {
@@ -248,23 +248,23 @@ impl Store {
                 Err(error) if is_transient(&error) && wait.may_recover(self.reserve.free()?) => {
                     wait.pause();
                 }
-                Err(error) => return Err(self.poisoned_by(convert("write", &error))),
+                Err(error) => return Err(self.poison_with(convert("write", &error))),
             }
         }
     }
 
     /// Blocks until the disk has space for `size` bytes, for example after the reserve is shrunk.
-    fn wait_for_room(&self, size: u64) -> Result<SpaceWait, Error> {
+    fn wait_for_space(&self, size: u64) -> Result<SpaceWait, Error> {
         let mut wait = SpaceWait::default();
-        while !self.reserve.has_room(size)? {
+        while !self.reserve.has_space(size)? {
             wait.pause();
         }
         Ok(wait)
     }
 
-    fn changes(&self, batch: &WriteBatch) -> (rocksdb::WriteBatch, Deleted) {
+    fn convert_batch(&self, batch: &WriteBatch) -> (rocksdb::WriteBatch, BatchDeletions) {
         let mut changes = rocksdb::WriteBatch::default();
-        let (mut deleted, mut small) = (Deleted::default(), SmallRanges::default());
+        let (mut deleted, mut small) = (BatchDeletions::default(), SmallRanges::default());
         for (number, op) in batch.ops().iter().enumerate() {
             match op {
                 Op::Put { family, key, value } => changes.put_cf(self.handle(*family), key, value),
@@ -300,15 +300,15 @@ impl Store {
     }
 
     fn sync(&self) -> Result<Sequence, Error> {
-        self.healthy()?;
+        self.check_not_poisoned()?;
         let sequence = self.db.latest_sequence_number();
         // Writes since the last sync may still be buffered in memory and need disk space.
-        self.wait_for_room(0)?;
+        self.wait_for_space(0)?;
         let mut wal = self.wal.lock().expect("lock is not poisoned");
         // Check again under the lock: a sync that failed in the meantime must not be retried.
-        self.healthy()?;
+        self.check_not_poisoned()?;
         let journal_allowed = self.journal_allowed.load(Ordering::Relaxed);
-        wal.sync(&self.db, journal_allowed).map_err(|error| self.poisoned_by(error))?;
+        wal.sync(&self.db, journal_allowed).map_err(|error| self.poison_with(error))?;
         self.syncs.fetch_add(1, Ordering::Relaxed);
         self.record_synced(sequence);
         Ok(Sequence(sequence))
@@ -316,7 +316,7 @@ impl Store {
 
     fn record_synced(&self, sequence: u64) {
         self.synced.fetch_max(sequence, Ordering::Relaxed);
-        let raised = self.mark.lock().unwrap_or_else(PoisonError::into_inner).raise(sequence);
+        let raised = self.mark.lock().unwrap_or_else(PoisonError::into_inner).advance(sequence);
         if let Err(error) = raised {
             tracing::warn!(dir = %self.dir.display(), %error, "failed to write durable.mark");
         }

@@ -11,7 +11,7 @@ use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
 
 use crate::{Options, RocksEngine};
 
-pub fn small() -> Options {
+pub fn test_options() -> Options {
     Options { free_bytes_min: 0, mark_interval_ms: 0, ..Options::default() }
 }
 
@@ -43,7 +43,7 @@ pub fn numbers(view: &dyn View, family: Family, order: Order) -> Vec<u32> {
 }
 
 /// Copies the store's files as a `kill -9` would leave them.
-pub fn image(dir: &Path, to: &Path) -> PathBuf {
+pub fn crash_image(dir: &Path, to: &Path) -> PathBuf {
     fs::create_dir_all(to).unwrap();
     let mut names: Vec<_> = fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name()).collect();
     // Copy the durability mark first: it must not be newer than the other files.
@@ -54,27 +54,27 @@ pub fn image(dir: &Path, to: &Path) -> PathBuf {
     to.to_owned()
 }
 
-pub fn newest(dir: &Path, extension: &str) -> PathBuf {
+pub fn newest_file(dir: &Path, extension: &str) -> PathBuf {
     let files = fs::read_dir(dir).unwrap().map(|e| e.unwrap().path());
     files.filter(|p| p.extension().is_some_and(|x| x == extension)).max().unwrap()
 }
 
-pub fn refused(dir: &Path) -> Error {
-    RocksEngine::open(dir, small()).map(|_| ()).expect_err("opening must fail")
+pub fn open_error(dir: &Path) -> Error {
+    RocksEngine::open(dir, test_options()).map(|_| ()).expect_err("opening must fail")
 }
 
 #[test]
-fn it_conforms() {
+fn engine_passes_the_conformance_suite() {
     kontiki_storage::conformance::engine(&|| {
         let dir = tempfile::tempdir().unwrap();
-        Box::new(move || with_journal(dir.path(), small()))
+        Box::new(move || with_journal(dir.path(), test_options()))
     });
 }
 
 #[test]
 fn batches_scans_and_snapshots() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(dir.path(), small()).unwrap();
+    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
     (0..10).for_each(|n| put(&engine, n));
     let before = engine.snapshot();
     let mut batch = WriteBatch::new();
@@ -95,45 +95,51 @@ fn batches_scans_and_snapshots() {
 }
 
 #[test]
-fn a_crash_keeps_a_prefix_and_a_lost_one_is_noticed() {
+fn a_crash_keeps_a_prefix_and_lost_synced_writes_are_detected() {
     let dir = tempfile::tempdir().unwrap();
     let open = dir.path().join("open");
-    let engine = RocksEngine::open(&open, small()).unwrap();
+    let engine = RocksEngine::open(&open, test_options()).unwrap();
     (0..50).for_each(|n| put(&engine, n));
     sync(&engine);
-    let marked = fs::metadata(newest(&open, "log")).unwrap().len();
+    let marked = fs::metadata(newest_file(&open, "log")).unwrap().len();
     (50..80).for_each(|n| put(&engine, n));
-    let unsynced = image(&open, &dir.path().join("unsynced"));
+    let unsynced = crash_image(&open, &dir.path().join("unsynced"));
     let durable_mark = fs::read(open.join(crate::mark::FILE)).unwrap();
     sync(&engine);
-    let torn = image(&open, &dir.path().join("torn"));
+    let torn = crash_image(&open, &dir.path().join("torn"));
     fs::write(torn.join(crate::mark::FILE), durable_mark).unwrap();
-    let short = image(&open, &dir.path().join("short"));
+    let short = crash_image(&open, &dir.path().join("short"));
 
-    let rows =
-        numbers(&*RocksEngine::open(&unsynced, small()).unwrap(), Family::Log, Order::Forward);
+    let rows = numbers(
+        &*RocksEngine::open(&unsynced, test_options()).unwrap(),
+        Family::Log,
+        Order::Forward,
+    );
     assert!(rows.len() >= 50 && rows.iter().copied().eq(0..rows.len() as u32));
 
     // Tear the tail after the durability mark: all earlier writes are recovered.
-    let log = newest(&torn, "log");
+    let log = newest_file(&torn, "log");
     let length = fs::metadata(&log).unwrap().len();
     assert!(length > marked + 100);
     fs::OpenOptions::new().write(true).open(&log).unwrap().set_len(length - 100).unwrap();
-    let rows = numbers(&*RocksEngine::open(&torn, small()).unwrap(), Family::State, Order::Forward);
+    let rows =
+        numbers(&*RocksEngine::open(&torn, test_options()).unwrap(), Family::State, Order::Forward);
     assert!(rows.iter().copied().eq(0..79));
 
     // The same truncation is corruption if the durability mark covers the lost write.
-    let log = newest(&short, "log");
+    let log = newest_file(&short, "log");
     fs::OpenOptions::new().write(true).open(&log).unwrap().set_len(length - 100).unwrap();
-    assert!(matches!(refused(&short), Error::Corrupt { why, .. } if why.contains("were lost")));
-    assert!(refused(&short).is_corrupt(), "second open must fail too");
+    assert!(
+        matches!(open_error(&short), Error::Corrupt { reason, .. } if reason.contains("were lost"))
+    );
+    assert!(open_error(&short).is_corrupt(), "second open must fail too");
 }
 
 #[test]
-fn damage_below_the_mark_is_corrupt() {
+fn corruption_of_synced_data_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let open = |to: &str| dir.path().join(to);
-    let engine = RocksEngine::open(&open("rows"), small()).unwrap();
+    let engine = RocksEngine::open(&open("rows"), test_options()).unwrap();
     (0..500).for_each(|n| put(&engine, n));
     drop(engine);
     let flip = |path: &Path| {
@@ -142,12 +148,12 @@ fn damage_below_the_mark_is_corrupt() {
         bytes[middle] ^= 1;
         fs::write(path, bytes).unwrap();
     };
-    let wal = image(&open("rows"), &open("wal"));
-    flip(&newest(&wal, "log"));
-    assert!(refused(&wal).is_corrupt());
+    let wal = crash_image(&open("rows"), &open("wal"));
+    flip(&newest_file(&wal, "log"));
+    assert!(open_error(&wal).is_corrupt());
 
     // Recovery flushes the rows to SST files.
-    drop(RocksEngine::open(&open("rows"), small()).unwrap());
+    drop(RocksEngine::open(&open("rows"), test_options()).unwrap());
     let mut found = 0;
     for entry in fs::read_dir(open("rows")).unwrap() {
         let path = entry.unwrap().path();
@@ -155,7 +161,7 @@ fn damage_below_the_mark_is_corrupt() {
             flip(&path);
         }
     }
-    match RocksEngine::open(&open("rows"), small()) {
+    match RocksEngine::open(&open("rows"), test_options()) {
         Err(error) => assert!(error.is_corrupt(), "{error}"),
         Ok(engine) => {
             for n in 0..500 {
@@ -173,9 +179,9 @@ fn damage_below_the_mark_is_corrupt() {
 }
 
 #[test]
-fn a_batch_that_is_too_large_does_no_harm() {
+fn an_oversized_batch_is_rejected_without_poisoning() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(dir.path(), small()).unwrap();
+    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
     let mut batch = WriteBatch::new();
     batch.put(Family::State, key(4), vec![0; 65 << 20]);
     assert!(matches!(engine.write(batch), Err(Error::TooLarge { .. })));
@@ -184,23 +190,23 @@ fn a_batch_that_is_too_large_does_no_harm() {
 }
 
 #[test]
-fn a_store_that_is_open_is_left_alone() {
+fn a_second_open_fails_without_touching_the_store() {
     let dir = tempfile::tempdir().unwrap();
-    let _engine = RocksEngine::open(dir.path(), small()).unwrap();
-    assert!(refused(dir.path()).to_string().contains("already open"));
+    let _engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+    assert!(open_error(dir.path()).to_string().contains("already open"));
     assert!(dir.path().join(crate::journal::FILE).exists());
 }
 
 #[test]
-fn invalid_options_are_named() {
-    let error = Options { open_files_max: 1, ..small() }.validate().unwrap_err();
+fn validation_names_the_invalid_option() {
+    let error = Options { open_files_max: 1, ..test_options() }.validate().unwrap_err();
     assert_eq!(error.field, "open_files_max");
 }
 
 #[test]
-fn what_is_flushed_is_counted() {
+fn flushed_bytes_are_counted() {
     let dir = tempfile::tempdir().unwrap();
-    let options = Options { log_write_buffer_bytes: 1 << 16, ..small() };
+    let options = Options { log_write_buffer_bytes: 1 << 16, ..test_options() };
     let engine = RocksEngine::open(dir.path(), options).unwrap();
     for n in 0..2000 {
         put(&engine, n);

@@ -3,12 +3,12 @@
 use std::io;
 
 use kontiki_storage::Error;
-use kontiki_storage::error::DAMAGE_ERRNOS;
+use kontiki_storage::error::UNREADABLE_ERRNOS;
 use rocksdb::ErrorKind;
 
 /// Message fragments of failed reads in RocksDB's `env/io_posix.cc` and `fs_posix.cc`. The C API
 /// reports errors only as text.
-const READS: [&str; 4] = [
+const READ_ERROR_FRAGMENTS: [&str; 4] = [
     "While pread",
     "While open a file for random read",
     "While reading file sequentially",
@@ -28,11 +28,11 @@ pub fn convert(op: &str, error: &rocksdb::Error) -> Error {
 }
 
 fn is_failed_read(text: &str) -> bool {
-    let mut messages = DAMAGE_ERRNOS.iter().map(|errno| io::Error::from(*errno).to_string());
+    let mut messages = UNREADABLE_ERRNOS.iter().map(|errno| io::Error::from(*errno).to_string());
     // Strip the error number that Rust appends to the C library's message.
-    let is_named =
+    let is_in_text =
         |message: String| message.split(" (os error").next().is_some_and(|it| text.contains(it));
-    READS.iter().any(|read| text.contains(read)) && messages.any(is_named)
+    READ_ERROR_FRAGMENTS.iter().any(|read| text.contains(read)) && messages.any(is_in_text)
 }
 
 #[cfg(test)]
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_reads_that_fail_because_of_the_file_are_damage() {
+    fn only_file_related_read_errors_count_as_corruption() {
         let read = "IO error: While pread offset 0 len 8: /data/rows/000008.sst";
         let open = "While open a file for random read: /data/rows/000008.sst";
         assert!(is_failed_read(&format!("{read}: Input/output error")));

@@ -26,11 +26,11 @@ use kontiki_storage::Error;
 
 use crate::mark;
 
-const COPIES: [u64; 2] = [512, mark::STRIDE + 512];
+const COPY_OFFSETS: [u64; 2] = [512, mark::STRIDE + 512];
 const ENTRY_BYTES: usize = 25;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Entry {
+struct InventoryRecord {
     manifest: u64,
     length: u64,
     crc: u32,
@@ -41,7 +41,7 @@ struct Entry {
 pub struct Inventory {
     dir: PathBuf,
     file: File,
-    entry: Entry,
+    entry: InventoryRecord,
 }
 
 impl Inventory {
@@ -51,9 +51,10 @@ impl Inventory {
         let failed = |e| Error::io(format!("reading {}", path.display()), e);
         let file = OpenOptions::new().write(true).open(&path).map_err(failed)?;
         let bytes = fs::read(&path).map_err(failed)?;
-        let copy = |at: u64| Entry::decode(bytes.get(usize::try_from(at).ok()?..)?);
-        let stored = COPIES.into_iter().find_map(copy).unwrap_or_default();
-        let entry = if store_exists { verified(dir, stored)? } else { Entry::default() };
+        let copy = |at: u64| InventoryRecord::decode(bytes.get(usize::try_from(at).ok()?..)?);
+        let stored = COPY_OFFSETS.into_iter().find_map(copy).unwrap_or_default();
+        let entry =
+            if store_exists { verify_manifest(dir, stored)? } else { InventoryRecord::default() };
         Ok(Self { dir: dir.to_owned(), file, entry })
     }
 
@@ -64,7 +65,7 @@ impl Inventory {
 
     /// Durably records whether the journal is in use.
     pub fn set_journal(&mut self, has_journal: bool) -> io::Result<()> {
-        self.store(Entry { has_journal, ..self.entry })
+        self.store(InventoryRecord { has_journal, ..self.entry })
     }
 
     /// Durably records the number, length and checksum of the current MANIFEST.
@@ -72,7 +73,7 @@ impl Inventory {
         let (manifest, file) = current_manifest(&self.dir)?;
         let mut entry = self.entry;
         if entry.manifest != manifest {
-            entry = Entry { manifest, length: 0, crc: 0, ..entry };
+            entry = InventoryRecord { manifest, length: 0, crc: 0, ..entry };
         }
         entry.extend(&file, u64::MAX)?;
         if entry != self.entry {
@@ -82,9 +83,9 @@ impl Inventory {
         self.store(entry)
     }
 
-    fn store(&mut self, entry: Entry) -> io::Result<()> {
+    fn store(&mut self, entry: InventoryRecord) -> io::Result<()> {
         if entry != self.entry {
-            for at in COPIES {
+            for at in COPY_OFFSETS {
                 self.file.write_all_at(&entry.encode(), at)?;
                 self.file.sync_data()?;
             }
@@ -96,8 +97,8 @@ impl Inventory {
 
 /// Verifies the current MANIFEST against `stored`. Returns an empty entry if `stored` describes
 /// another MANIFEST.
-fn verified(dir: &Path, stored: Entry) -> Result<Entry, Error> {
-    let corrupt = |why: String| Error::corrupt(dir.display().to_string(), why);
+fn verify_manifest(dir: &Path, stored: InventoryRecord) -> Result<InventoryRecord, Error> {
+    let corrupt = |reason: String| Error::corrupt(dir.display().to_string(), reason);
     let failed = |e: io::Error| {
         if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) {
             return corrupt("CURRENT file is corrupt or the MANIFEST is missing".to_owned());
@@ -106,9 +107,9 @@ fn verified(dir: &Path, stored: Entry) -> Result<Entry, Error> {
     };
     let (manifest, file) = current_manifest(dir).map_err(failed)?;
     if manifest != stored.manifest {
-        return Ok(Entry::default());
+        return Ok(InventoryRecord::default());
     }
-    let mut found = Entry { length: 0, crc: 0, ..stored };
+    let mut found = InventoryRecord { length: 0, crc: 0, ..stored };
     found.extend(&file, stored.length).map_err(failed)?;
     if found != stored {
         return Err(corrupt(format!("MANIFEST-{manifest:06} is corrupt or truncated")));
@@ -123,7 +124,7 @@ fn current_manifest(dir: &Path) -> io::Result<(u64, File)> {
     Ok((number.ok_or(ErrorKind::InvalidData)?, File::open(dir.join(name))?))
 }
 
-impl Entry {
+impl InventoryRecord {
     /// Extends the length and checksum by up to `limit` more bytes of the MANIFEST.
     fn extend(&mut self, mut manifest: &File, limit: u64) -> io::Result<()> {
         manifest.seek(SeekFrom::Start(self.length))?;

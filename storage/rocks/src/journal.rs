@@ -89,14 +89,14 @@ impl Journal {
     }
 
     /// Returns the maximum length that [`Self::copy`] currently accepts.
-    pub fn room(&self) -> usize {
+    pub fn available(&self) -> usize {
         (self.capacity - self.used).min(FRAME_BYTES_MAX).saturating_sub(HEADER)
     }
 
     /// Durably copies `length` bytes of a WAL file into the journal. The bytes must directly follow
     /// the previous copy, unless the journal was rewound.
     pub fn copy(&mut self, log: &File, from: Position, length: usize) -> io::Result<()> {
-        assert!(length <= self.room(), "{length} bytes don't fit into the journal");
+        assert!(length <= self.available(), "{length} bytes don't fit into the journal");
         let frame = &mut self.frame;
         frame.clear();
         frame.put_u32_le(0);
@@ -108,8 +108,8 @@ impl Journal {
         // Write whole blocks: for a partial block, the kernel may have to read it first.
         frame.resize(end.next_multiple_of(BLOCK), 0);
         log.read_exact_at(&mut frame[HEADER..end], from.offset)?;
-        let sum = crc32c::crc32c(&frame[4..end]);
-        frame[..4].copy_from_slice(&sum.to_le_bytes());
+        let crc = crc32c::crc32c(&frame[4..end]);
+        frame[..4].copy_from_slice(&crc.to_le_bytes());
         self.file.write_all_at(frame, self.used as u64)?;
         self.used += frame.len();
         self.file.sync_data()
@@ -126,10 +126,10 @@ impl Journal {
 pub fn read(dir: &Path, was_in_use: bool) -> Result<Vec<u8>, Error> {
     let path = dir.join(FILE);
     let failed = |e| Error::io(format!("reading {}", path.display()), e);
-    let bytes = existing(fs::read(&path)).map_err(failed)?.unwrap_or_default();
+    let bytes = none_if_missing(fs::read(&path)).map_err(failed)?.unwrap_or_default();
     if was_in_use && !bytes.chunks(BLOCK).last().is_some_and(|last| last.starts_with(TRAILER)) {
-        let why = "file is missing, truncated or overwritten, and the last shutdown was unclean";
-        return Err(Error::corrupt(path.display().to_string(), why));
+        let reason = "file is missing, truncated or overwritten, and the last shutdown was unclean";
+        return Err(Error::corrupt(path.display().to_string(), reason));
     }
     Ok(bytes)
 }
@@ -137,23 +137,24 @@ pub fn read(dir: &Path, was_in_use: bool) -> Result<Vec<u8>, Error> {
 /// Durably writes the journal's copies back into the WAL.
 pub fn restore(dir: &Path, bytes: &[u8]) -> Result<(), Error> {
     if let Some((from, copy)) = last_lap(bytes)
-        && let Some(log) = log_reaching(dir, from)?
+        && let Some(log) = open_durable_log(dir, from)?
     {
         let written = log.write_all_at(&copy, from.offset).and_then(|()| log.sync_data());
         written.map_err(|e| Error::io(format!("restoring the log in {}", dir.display()), e))?;
     }
     // Journals of release 2a7ad36 have no sync markers, so only this check detects their
     // corruption.
-    last_frame(bytes).map_or(Ok(()), |from| log_reaching(dir, from).map(drop))
+    last_frame(bytes).map_or(Ok(()), |from| open_durable_log(dir, from).map(drop))
 }
 
 /// Opens a WAL file and checks that it extends to the `durable` position. Returns `None` if the
 /// file was deleted because its rows were flushed to SST files.
-fn log_reaching(dir: &Path, durable: Position) -> Result<Option<File>, Error> {
+fn open_durable_log(dir: &Path, durable: Position) -> Result<Option<File>, Error> {
     let path = log_path(dir, durable.file);
     let failed = |e| Error::io(format!("opening {}", path.display()), e);
-    let corrupt = |why: String| Err(Error::corrupt(path.display().to_string(), why));
-    let Some(log) = existing(OpenOptions::new().write(true).open(&path)).map_err(failed)? else {
+    let corrupt = |reason: String| Err(Error::corrupt(path.display().to_string(), reason));
+    let Some(log) = none_if_missing(OpenOptions::new().write(true).open(&path)).map_err(failed)?
+    else {
         let has_successor = wal::files(dir).any(|(number, _)| number > durable.file);
         return if has_successor { Ok(None) } else { corrupt("file is missing".to_owned()) };
     };
@@ -168,11 +169,11 @@ fn log_reaching(dir: &Path, durable: Position) -> Result<Option<File>, Error> {
 
 /// Removes the journal in `dir`, if it exists.
 pub fn remove(dir: &Path) -> io::Result<()> {
-    existing(fs::remove_file(dir.join(FILE))).map(drop)
+    none_if_missing(fs::remove_file(dir.join(FILE))).map(drop)
 }
 
 /// Converts a "not found" error to `Ok(None)`.
-pub fn existing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub fn none_if_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
@@ -187,15 +188,15 @@ struct Frame<'a> {
 
 impl<'a> Frame<'a> {
     fn read(bytes: &'a [u8]) -> Option<Self> {
-        let Header { sum, length, lap, from } = Header::read(bytes)?;
+        let Header { crc, length, lap, from } = Header::read(bytes)?;
         let copy = bytes[HEADER..].get(..length as usize)?;
-        (crc32c::crc32c(&bytes[4..HEADER + copy.len()]) == sum).then_some(Self { lap, from, copy })
+        (crc32c::crc32c(&bytes[4..HEADER + copy.len()]) == crc).then_some(Self { lap, from, copy })
     }
 }
 
 /// A frame header whose checksum has not been verified.
 struct Header {
-    sum: u32,
+    crc: u32,
     length: u32,
     lap: u64,
     from: Position,
@@ -205,7 +206,7 @@ impl Header {
     fn read(bytes: &[u8]) -> Option<Self> {
         let mut header = bytes.get(..HEADER)?;
         Some(Self {
-            sum: header.get_u32_le(),
+            crc: header.get_u32_le(),
             length: header.get_u32_le(),
             lap: header.get_u64_le(),
             from: Position { file: header.get_u64_le(), offset: header.get_u64_le() },
@@ -220,10 +221,10 @@ fn last_frame(bytes: &[u8]) -> Option<Position> {
     // The first frame's lap may be corrupt; its successor is then identified by WAL position.
     let next =
         Position { offset: first.from.offset.wrapping_add(first.length.into()), ..first.from };
-    let is_damaged = Frame::read(bytes).is_none();
+    let is_corrupt = Frame::read(bytes).is_none();
     let frames = (0..bytes.len()).step_by(BLOCK).filter_map(|at| Frame::read(&bytes[at..]));
-    let mut of_lap = frames.filter(|it| it.lap == first.lap || (is_damaged && it.from == next));
-    of_lap.next_back().map(|frame| frame.from)
+    let mut lap_frames = frames.filter(|it| it.lap == first.lap || (is_corrupt && it.from == next));
+    lap_frames.next_back().map(|frame| frame.from)
 }
 
 /// Returns the start position and the concatenated copies of all frames before the first one that

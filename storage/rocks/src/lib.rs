@@ -26,28 +26,28 @@ pub mod mark;
 
 mod clock;
 mod continuity;
+mod corruption_flag;
+mod disk_full;
 mod engine;
 mod error;
-mod full;
 mod inventory;
 mod journal;
-mod kept;
 mod options;
-mod ranges;
+mod range_delete;
 mod reclaim;
 mod recovery;
 mod reserve;
-mod suspect;
 mod sync_marker;
 mod tuning;
 mod view;
 mod wal;
+mod wal_links;
 
 pub use engine::RocksEngine;
 pub use options::{InvalidOption, Options};
 
 #[cfg(test)]
-mod damage_test;
+mod corruption_test;
 #[cfg(test)]
 mod engine_test;
 #[cfg(test)]

@@ -25,7 +25,7 @@ const SLOT: usize = 16;
 
 /// The open, locked file of the durability mark.
 #[derive(Debug)]
-pub struct Mark {
+pub struct DurabilityMark {
     file: Arc<File>,
     sequence: u64,
     /// Index of the slot that receives updates; the other slot is durable.
@@ -33,7 +33,7 @@ pub struct Mark {
     is_dirty: bool,
 }
 
-impl Mark {
+impl DurabilityMark {
     /// Opens and locks the durability mark in `dir`, creating it for a new store.
     ///
     /// # Errors
@@ -47,7 +47,7 @@ impl Mark {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false);
         let file = options.open(&path).map_err(io)?;
-        file.try_lock().map_err(|e| io(locked(e)))?;
+        file.try_lock().map_err(|e| io(lock_error(e)))?;
         let slots = slots(&file).map_err(io)?;
         let newest = (0u64..).zip(slots).filter_map(|(n, s)| Some((s?, n))).max();
         match newest {
@@ -79,7 +79,7 @@ impl Mark {
     ///
     /// # Errors
     /// I/O errors. The next sync retries the write.
-    pub fn raise(&mut self, sequence: u64) -> io::Result<()> {
+    pub fn advance(&mut self, sequence: u64) -> io::Result<()> {
         if sequence <= self.sequence {
             return Ok(());
         }
@@ -92,7 +92,7 @@ impl Mark {
         if self.is_dirty {
             self.write()?;
             self.file.sync_data()?;
-            self.synced(self.sequence);
+            self.finish_sync(self.sequence);
         }
         Ok(())
     }
@@ -109,13 +109,13 @@ impl Mark {
         let (file, sequence) = (Arc::clone(&mark.file), mark.sequence);
         drop(mark);
         file.sync_data()?;
-        lock().synced(sequence);
+        lock().finish_sync(sequence);
         Ok(())
     }
 
     /// Switches slots after a sync of `sequence`. If the slot was updated during the sync, it can
     /// still be torn, so the other slot must not be overwritten yet.
-    fn synced(&mut self, sequence: u64) {
+    fn finish_sync(&mut self, sequence: u64) {
         if self.is_dirty && sequence == self.sequence {
             self.slot = 1 - self.slot;
             self.is_dirty = false;
@@ -127,14 +127,14 @@ impl Mark {
     }
 }
 
-impl Drop for Mark {
+impl Drop for DurabilityMark {
     fn drop(&mut self) {
         // Closing doesn't release the lock while a forked child process still shares the file.
         let _ = self.file.unlock();
     }
 }
 
-fn locked(error: TryLockError) -> io::Error {
+fn lock_error(error: TryLockError) -> io::Error {
     match error {
         TryLockError::WouldBlock => {
             io::Error::other("store is already open; stop the node that uses it")
@@ -147,8 +147,8 @@ fn encode(sequence: u64) -> [u8; SLOT] {
     let mut bytes = [0; SLOT];
     bytes[..4].copy_from_slice(MAGIC);
     bytes[4..12].copy_from_slice(&sequence.to_le_bytes());
-    let sum = crc32c::crc32c(&bytes[..12]);
-    bytes[12..].copy_from_slice(&sum.to_le_bytes());
+    let crc = crc32c::crc32c(&bytes[..12]);
+    bytes[12..].copy_from_slice(&crc.to_le_bytes());
     bytes
 }
 

@@ -2,33 +2,33 @@
 
 use super::*;
 use crate::RocksEngine;
-use crate::engine_test::{put, small, sync};
+use crate::engine_test::{put, sync, test_options};
 use kontiki_storage::{Engine, WriteBatch};
 
 #[test]
 fn the_synced_slot_is_kept_until_the_other_is_synced() {
     let dir = tempfile::tempdir().unwrap();
-    let mut mark = Mark::open(dir.path(), false).unwrap();
-    (1..=4).for_each(|n| mark.raise(n).unwrap());
+    let mut mark = DurabilityMark::open(dir.path(), false).unwrap();
+    (1..=4).for_each(|n| mark.advance(n).unwrap());
     assert_eq!(slots(&mark.file).unwrap(), [Some(0), Some(4)]);
     mark.sync().unwrap();
     mark.sync().unwrap();
-    (5..=6).for_each(|n| mark.raise(n).unwrap());
+    (5..=6).for_each(|n| mark.advance(n).unwrap());
     assert_eq!(slots(&mark.file).unwrap(), [Some(6), Some(4)]);
     // Simulates a sync that started before the last write.
-    mark.synced(5);
-    mark.raise(7).unwrap();
+    mark.finish_sync(5);
+    mark.advance(7).unwrap();
     assert_eq!(slots(&mark.file).unwrap(), [Some(7), Some(4)]);
     drop(mark);
-    let mut mark = Mark::open(dir.path(), true).unwrap();
-    (8..=9).for_each(|n| mark.raise(n).unwrap());
+    let mut mark = DurabilityMark::open(dir.path(), true).unwrap();
+    (8..=9).for_each(|n| mark.advance(n).unwrap());
     assert_eq!(slots(&mark.file).unwrap(), [Some(7), Some(9)]);
 }
 
 #[test]
-fn a_mark_that_keeps_failing_stops_the_store() {
+fn repeated_mark_sync_failures_poison_the_store() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(dir.path(), small()).unwrap();
+    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
     let read_only = File::open(dir.path().join(FILE)).unwrap();
     engine.store.mark.lock().unwrap().file = Arc::new(read_only);
     put(&engine, 0);
@@ -39,5 +39,5 @@ fn a_mark_that_keeps_failing_stops_the_store() {
             Err(error) => break error,
         }
     };
-    assert!(matches!(&error, Error::Poisoned(why) if why.contains(FILE)), "{error}");
+    assert!(matches!(&error, Error::Poisoned(reason) if reason.contains(FILE)), "{error}");
 }

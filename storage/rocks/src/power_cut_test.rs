@@ -10,7 +10,9 @@ use rand::{Rng, SeedableRng};
 use rocksdb::WaitForCompactOptions;
 use rocksdb::statistics::Ticker;
 
-use crate::engine_test::{image, newest, numbers, put, refused, small, sync, with_journal};
+use crate::engine_test::{
+    crash_image, newest_file, numbers, open_error, put, sync, test_options, with_journal,
+};
 use crate::journal::{BLOCK, FILE};
 use crate::{Options, RocksEngine};
 
@@ -20,7 +22,7 @@ fn log_syncs(engine: &RocksEngine) -> u64 {
 }
 
 fn log_end(dir: &Path) -> (PathBuf, usize) {
-    let log = newest(dir, "log");
+    let log = newest_file(dir, "log");
     let length = fs::read(&log).unwrap().len();
     (log, length)
 }
@@ -34,7 +36,7 @@ pub fn flush(engine: &RocksEngine, family: Family) {
 
 /// Randomly truncates the newest WAL file and zeroes blocks in it, after the first `durable` bytes.
 fn tear(dir: &Path, durable: usize, random: &mut SmallRng) {
-    let log = newest(dir, "log");
+    let log = newest_file(dir, "log");
     let mut bytes = fs::read(&log).unwrap();
     bytes.truncate(random.random_range(durable..=bytes.len()));
     bytes[durable..].chunks_mut(BLOCK).filter(|_| random.random()).for_each(|block| block.fill(0));
@@ -45,7 +47,7 @@ fn tear(dir: &Path, durable: usize, random: &mut SmallRng) {
 fn every_synced_write_survives() {
     let mut random = SmallRng::seed_from_u64(1);
     let root = tempfile::tempdir().unwrap();
-    let options = Options { journal_bytes: 16 * BLOCK, ..small() };
+    let options = Options { journal_bytes: 16 * BLOCK, ..test_options() };
     let (mut dir, mut written, mut journaled) = (root.path().join("first"), 0, 0);
     for cut in 0..60 {
         let engine = with_journal(&dir, options.clone());
@@ -72,7 +74,7 @@ fn every_synced_write_survives() {
         let (log, length) = log_end(&dir);
         let durable = if log == durable.0 { durable.1 } else { 0 };
         journaled += u32::from(durable < length);
-        dir = image(&dir, &root.path().join(cut.to_string()));
+        dir = crash_image(&dir, &root.path().join(cut.to_string()));
         tear(&dir, durable, &mut random);
     }
     assert!(journaled >= 20, "only {journaled} cuts needed the journal");
@@ -83,7 +85,8 @@ fn small_writes_sync_the_log_once_for_each_lap_of_the_journal() {
     for (blocks, allowed, expected) in [(0, true, 34), (16, false, 34), (16, true, 2)] {
         let journal_bytes = blocks * BLOCK;
         let dir = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(dir.path(), Options { journal_bytes, ..small() }).unwrap();
+        let engine =
+            RocksEngine::open(dir.path(), Options { journal_bytes, ..test_options() }).unwrap();
         if allowed {
             engine.allow_journal();
         }
@@ -100,24 +103,26 @@ fn small_writes_sync_the_log_once_for_each_lap_of_the_journal() {
 }
 
 #[test]
-fn the_journal_is_needed_after_a_crash_and_its_loss_is_noticed() {
+fn the_journal_is_needed_after_a_crash_and_its_loss_is_detected() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("open");
-    let engine = with_journal(&dir, small());
+    let engine = with_journal(&dir, test_options());
     put(&engine, 0);
     sync(&engine);
-    let durable = fs::read(newest(&dir, "log")).unwrap();
+    let durable = fs::read(newest_file(&dir, "log")).unwrap();
     put(&engine, 1);
     sync(&engine);
-    let [killed, cut, lost] = ["a", "b", "c"].map(|name| image(&dir, &root.path().join(name)));
+    let [killed, cut, lost] =
+        ["a", "b", "c"].map(|name| crash_image(&dir, &root.path().join(name)));
     for dir in [&cut, &lost] {
-        fs::write(newest(dir, "log"), &durable).unwrap();
+        fs::write(newest_file(dir, "log"), &durable).unwrap();
     }
     fs::remove_file(lost.join(FILE)).unwrap();
     for dir in [killed, cut] {
         // Disabling the journal must not discard the writes in an existing one.
-        let engine = RocksEngine::open(&dir, Options { journal_bytes: 0, ..small() }).unwrap();
+        let engine =
+            RocksEngine::open(&dir, Options { journal_bytes: 0, ..test_options() }).unwrap();
         assert_eq!(numbers(&*engine, Family::Log, Order::Forward), [0, 1]);
     }
-    assert!(refused(&lost).is_corrupt());
+    assert!(open_error(&lost).is_corrupt());
 }

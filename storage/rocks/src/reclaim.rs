@@ -49,7 +49,7 @@ pub const ROW_BYTES: u64 = 4 << 10;
 
 /// Bytes assumed to be deleted when a store is opened. SST files don't record how much their range
 /// tombstones cover, and above this size (`max_bytes_for_level_base`) RocksDB compacts them itself.
-const OPENING_BYTES: u64 = 256 << 20;
+const INITIAL_DELETED_BYTES: u64 = 256 << 20;
 
 /// An estimate of the bytes deleted in each column family since its last reclaim pass.
 #[derive(Default)]
@@ -61,7 +61,7 @@ pub struct DeletedBytes {
 }
 
 impl DeletedBytes {
-    fn of(&self, family: Family) -> &AtomicU64 {
+    fn counter(&self, family: Family) -> &AtomicU64 {
         match family {
             Family::Log => &self.log,
             Family::State => &self.state,
@@ -70,7 +70,7 @@ impl DeletedBytes {
 
     pub fn add(&self, family: Family, bytes: u64) {
         if bytes > 0 {
-            self.of(family).fetch_add(bytes, Ordering::Relaxed);
+            self.counter(family).fetch_add(bytes, Ordering::Relaxed);
         }
     }
 
@@ -97,7 +97,7 @@ impl Reclaimer {
         for family in Family::ALL {
             let files = files(&store, family).unwrap_or_default();
             let tombstones: u64 = files.iter().map(|file| file.num_deletions).sum();
-            store.deleted.add(family, OPENING_BYTES + tombstones * ROW_BYTES);
+            store.deleted.add(family, INITIAL_DELETED_BYTES + tombstones * ROW_BYTES);
         }
         let (stop, stopped) = mpsc::sync_channel(1);
         let in_pass = Arc::new(AtomicBool::new(false));
@@ -122,13 +122,13 @@ impl Drop for Reclaimer {
 
 /// Reason why a reclaim pass ended early.
 #[derive(Debug, thiserror::Error)]
-pub enum Interrupted {
+pub enum ReclaimError {
     #[error("the store is closing")]
     Closing,
     #[error("the disk is full or the store has failed")]
     Unwritable,
     #[error("a compaction needs {0} bytes of free disk space")]
-    NoRoom(u64),
+    NoSpace(u64),
     #[error(transparent)]
     Failed(#[from] rocksdb::Error),
 }
@@ -138,11 +138,11 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
     let wait = |time: Duration| {
         let before = store.written_bytes();
         if stopped.recv_timeout(time) != Err(RecvTimeoutError::Timeout) {
-            return Err(Interrupted::Closing);
+            return Err(ReclaimError::Closing);
         }
         Ok((store.written_bytes() - before) as f64 > BUSY_BYTES_PER_SECOND * time.as_secs_f64())
     };
-    let pause = |worked: Duration| -> Result<(), Interrupted> {
+    let pause = |worked: Duration| -> Result<(), ReclaimError> {
         let end = Instant::now() + worked * BUSY_PAUSE_FACTOR;
         while wait(worked.clamp(PAUSE_MIN, CHECK_INTERVAL))? && Instant::now() < end {}
         Ok(())
@@ -157,17 +157,17 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
             store.deleted.add_written(store.written_bytes());
         }
         in_pass.store(true, Ordering::SeqCst);
-        let result = pass(store, &|| store.writable_bytes(), &pause);
+        let result = run_pass(store, &|| store.writable_bytes(), &pause);
         in_pass.store(false, Ordering::SeqCst);
         (last_pass, failed) = (Instant::now(), false);
         match result {
-            Ok(()) | Err(Interrupted::Unwritable) => {}
-            Err(Interrupted::Closing) => return,
-            Err(error @ Interrupted::NoRoom(_)) => {
+            Ok(()) | Err(ReclaimError::Unwritable) => {}
+            Err(ReclaimError::Closing) => return,
+            Err(error @ ReclaimError::NoSpace(_)) => {
                 failed = true;
                 tracing::warn!(%error, "cannot reclaim the space of deleted rows yet");
             }
-            Err(Interrupted::Failed(error)) => {
+            Err(ReclaimError::Failed(error)) => {
                 failed = true;
                 if error.kind() != rocksdb::ErrorKind::ShutdownInProgress {
                     tracing::warn!(%error, "failed to reclaim the space of deleted rows; retrying");
@@ -178,13 +178,17 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
 }
 
 /// Throttling callback, called with the duration of each step.
-type Pause<'a> = &'a dyn Fn(Duration) -> Result<(), Interrupted>;
+type Pause<'a> = &'a dyn Fn(Duration) -> Result<(), ReclaimError>;
 
 /// Runs one reclaim pass: flushes and compacts where worthwhile and `free` disk space allows.
-pub fn pass(store: &Store, free: &dyn Fn() -> u64, pause: Pause<'_>) -> Result<(), Interrupted> {
-    let flush = |family: Family| -> Result<(), Interrupted> {
+pub fn run_pass(
+    store: &Store,
+    free: &dyn Fn() -> u64,
+    pause: Pause<'_>,
+) -> Result<(), ReclaimError> {
+    let flush = |family: Family| -> Result<(), ReclaimError> {
         if free() < FREE_BYTES_MIN {
-            return Err(Interrupted::Unwritable);
+            return Err(ReclaimError::Unwritable);
         }
         Ok(store.db.flush_cf(store.handle(family))?)
     };
@@ -193,14 +197,14 @@ pub fn pass(store: &Store, free: &dyn Fn() -> u64, pause: Pause<'_>) -> Result<(
     }
     let mut result = Ok(());
     for family in Family::ALL.into_iter().filter(|family| is_due(store, *family)) {
-        let deleted = store.deleted.of(family).load(Ordering::Relaxed);
+        let deleted = store.deleted.counter(family).load(Ordering::Relaxed);
         // Flush first, so that the measured SST files contain every counted deletion.
         flush(family)?;
         match shrink(store, family, free, pause) {
             Ok(()) => {
-                store.deleted.of(family).fetch_sub(deleted, Ordering::Relaxed);
+                store.deleted.counter(family).fetch_sub(deleted, Ordering::Relaxed);
             }
-            Err(Interrupted::Closing) => return Err(Interrupted::Closing),
+            Err(ReclaimError::Closing) => return Err(ReclaimError::Closing),
             Err(error) => result = Err(error),
         }
     }
@@ -214,7 +218,7 @@ fn shrink(
     family: Family,
     free: &dyn Fn() -> u64,
     pause: Pause<'_>,
-) -> Result<(), Interrupted> {
+) -> Result<(), ReclaimError> {
     let mut slices = slices(store, family)?;
     for slice in &mut slices {
         let started = Instant::now();
@@ -245,7 +249,7 @@ fn shrink(
         let output = live.min(inputs.iter().map(|file| file.size as u64).sum());
         let needed = FREE_BYTES_MIN.max(output + FREE_BYTES_MIN / 2);
         if free() < needed {
-            result = Err(Interrupted::NoRoom(needed));
+            result = Err(ReclaimError::NoSpace(needed));
             continue;
         }
         let started = Instant::now();
@@ -281,7 +285,7 @@ fn is_due(store: &Store, family: Family) -> bool {
     let size =
         store.db.property_int_value_cf(store.handle(family), properties::LIVE_SST_FILES_SIZE);
     let size = size.ok().flatten().unwrap_or(0);
-    let deleted = store.deleted.of(family).load(Ordering::Relaxed);
+    let deleted = store.deleted.counter(family).load(Ordering::Relaxed);
     size >= SLACK_BYTES && deleted >= (size / 8).max(SLACK_BYTES / 2)
 }
 

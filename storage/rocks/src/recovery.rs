@@ -11,9 +11,9 @@ use std::time::Duration;
 use kontiki_storage::Error;
 
 use crate::inventory::Inventory;
-use crate::mark::Mark;
+use crate::mark::DurabilityMark;
 use crate::sync_marker::SyncMarkers;
-use crate::{journal, kept, wal};
+use crate::{journal, wal, wal_links};
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
@@ -23,20 +23,24 @@ const FAILURES_MAX: u32 = 3;
 
 /// Restores the WAL from the journal, and advances the durability mark to the highest sequence
 /// number known to have been synced. RocksDB must recover at least up to that number.
-pub fn prepare(dir: &Path, mark: &mut Mark, inventory: &mut Inventory) -> Result<(), Error> {
+pub fn prepare(
+    dir: &Path,
+    mark: &mut DurabilityMark,
+    inventory: &mut Inventory,
+) -> Result<(), Error> {
     let failed = |e| Error::io(format!("recovering {}", dir.display()), e);
     if mark.sequence() > 0 && wal::files(dir).next().is_none() {
         return Err(Error::corrupt(dir.display().to_string(), "write-ahead log is missing"));
     }
     let copies = journal::read(dir, inventory.has_journal())?;
     journal::restore(dir, &copies)?;
-    if let Some(markers) = SyncMarkers::of(dir)? {
+    if let Some(markers) = SyncMarkers::load(dir)? {
         let synced = markers.scan_logs(dir)?.max(markers.highest_in(&copies));
         // Persist the mark now: RocksDB deletes the WAL with its sync markers, and a corrupt store
         // must also fail to open next time.
-        mark.raise(synced).and_then(|()| mark.sync()).map_err(failed)?;
+        mark.advance(synced).and_then(|()| mark.sync()).map_err(failed)?;
     }
-    kept::link(dir);
+    wal_links::link(dir);
     inventory.set_journal(false).and_then(|()| journal::remove(dir)).map_err(failed)
 }
 
@@ -49,7 +53,7 @@ pub struct BackgroundSync {
 
 impl BackgroundSync {
     pub fn start(
-        mark: Arc<Mutex<Mark>>,
+        mark: Arc<Mutex<DurabilityMark>>,
         inventory: Arc<Mutex<Inventory>>,
         poison: Arc<OnceLock<String>>,
         period: Duration,
@@ -59,7 +63,7 @@ impl BackgroundSync {
             let mut failures = 0;
             while stopped.recv_timeout(period.max(INTERVAL_MIN)) == Err(RecvTimeoutError::Timeout) {
                 let refreshed = inventory.lock().unwrap_or_else(PoisonError::into_inner).refresh();
-                let synced = Mark::sync_shared(&mark);
+                let synced = DurabilityMark::sync_shared(&mark);
                 failures = if synced.is_ok() { 0 } else { failures + 1 };
                 if let Err(error) = &synced
                     && failures >= FAILURES_MAX

@@ -57,13 +57,13 @@ impl Reserve {
     }
 
     /// Returns the current size of the reserve file.
-    pub fn held(&self) -> u64 {
+    pub fn allocated_bytes(&self) -> u64 {
         fs::metadata(self.path()).map_or(0, |file| file.len())
     }
 
     /// Releases the whole reserve if a store could not be opened without it.
     pub fn release_for_open(&self) -> Result<(), Error> {
-        if self.held() > 0 && self.free()? < self.bytes {
+        if self.allocated_bytes() > 0 && self.free()? < self.bytes {
             self.resize(0);
         }
         Ok(())
@@ -73,9 +73,9 @@ impl Reserve {
     /// space. Returns the free disk space in bytes.
     pub fn maintain(&self) -> Result<u64, Error> {
         let free = self.free()?;
-        let held = self.held();
-        let target = target_bytes(self.bytes, held, free);
-        if target == held {
+        let allocated_bytes = self.allocated_bytes();
+        let target = target_bytes(self.bytes, allocated_bytes, free);
+        if target == allocated_bytes {
             return Ok(free);
         }
         self.resize(target);
@@ -83,14 +83,14 @@ impl Reserve {
     }
 
     /// Whether there is space for a write of this size.
-    pub fn has_room(&self, bytes: u64) -> Result<bool, Error> {
+    pub fn has_space(&self, bytes: u64) -> Result<bool, Error> {
         Ok(self.free()? >= (self.bytes / WRITE_DIVISOR).saturating_add(bytes))
     }
 
     /// Resizes the reserve file. A failure is only logged: the reserve matters only on a full disk.
     fn resize(&self, bytes: u64) {
         let path = self.path();
-        let before = self.held();
+        let before = self.allocated_bytes();
         let options = OpenOptions::new().write(true).create(true).truncate(false).to_owned();
         let resized = options.open(&path).and_then(|file| {
             if bytes <= before {
@@ -116,14 +116,14 @@ impl Reserve {
 
 /// Returns the target size of the reserve file, given its configured and current size and the free
 /// disk space.
-fn target_bytes(configured: u64, held: u64, free: u64) -> u64 {
-    if held > configured {
+fn target_bytes(configured: u64, allocated_bytes: u64, free: u64) -> u64 {
+    if allocated_bytes > configured {
         return configured;
     }
     if free < configured / 2 {
-        return held.saturating_sub(configured.div_ceil(STEPS));
+        return allocated_bytes.saturating_sub(configured.div_ceil(STEPS));
     }
-    if free / FREE_FACTOR >= configured { configured } else { held }
+    if free / FREE_FACTOR >= configured { configured } else { allocated_bytes }
 }
 
 #[cfg(test)]
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_released_in_steps_and_allocated_when_there_is_plenty_of_space() {
+    fn the_reserve_is_released_in_steps_and_allocated_when_space_is_plentiful() {
         let rows = [
             // (allocated, free, expected target)
             (0, 10_000, 100),
@@ -147,8 +147,12 @@ mod tests {
             (0, 0, 0),
             (400, 0, 100),
         ];
-        for (held, free, expected) in rows {
-            assert_eq!(target_bytes(100, held, free), expected, "{held} allocated, {free} free");
+        for (allocated_bytes, free, expected) in rows {
+            assert_eq!(
+                target_bytes(100, allocated_bytes, free),
+                expected,
+                "{allocated_bytes} allocated, {free} free"
+            );
         }
         assert_eq!((target_bytes(0, 0, 0), target_bytes(0, 0, 1_000)), (0, 0), "disabled");
     }
@@ -157,18 +161,18 @@ mod tests {
     fn the_file_follows_the_configured_size_and_the_free_space() {
         let dir = tempfile::tempdir().unwrap();
         let reserve = Reserve::new(dir.path(), 1 << 20);
-        assert_eq!(reserve.held(), 0);
+        assert_eq!(reserve.allocated_bytes(), 0);
         reserve.maintain().unwrap();
-        assert_eq!(reserve.held(), 1 << 20);
+        assert_eq!(reserve.allocated_bytes(), 1 << 20);
         let smaller = Reserve::new(dir.path(), 1 << 16);
         smaller.maintain().unwrap();
-        assert_eq!(smaller.held(), 1 << 16);
+        assert_eq!(smaller.allocated_bytes(), 1 << 16);
         // A reserve larger than the disk.
         let huge = Reserve::new(dir.path(), u64::MAX / 2);
         huge.release_for_open().unwrap();
-        assert_eq!(huge.held(), 0);
-        assert!(!huge.has_room(1).unwrap());
+        assert_eq!(huge.allocated_bytes(), 0);
+        assert!(!huge.has_space(1).unwrap());
         reserve.maintain().unwrap();
-        assert!(reserve.has_room(1).unwrap());
+        assert!(reserve.has_space(1).unwrap());
     }
 }

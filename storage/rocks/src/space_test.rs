@@ -8,7 +8,7 @@ use kontiki_storage::engine::{KeyRange, Order};
 use kontiki_storage::{Engine, Family, View, WriteBatch};
 use rocksdb::properties;
 
-use crate::engine_test::{image, numbers, small, sync, with_journal};
+use crate::engine_test::{crash_image, numbers, sync, test_options, with_journal};
 use crate::{RocksEngine, reclaim, wal};
 
 const ROWS: u32 = 12_000;
@@ -34,18 +34,18 @@ fn write(engine: &RocksEngine, change: impl FnOnce(&mut WriteBatch)) {
     engine.write(batch).unwrap();
 }
 
-fn buffered(engine: &RocksEngine, family: Family) -> u64 {
+fn memtable_entries(engine: &RocksEngine, family: Family) -> u64 {
     let (store, name) = (&engine.store, properties::NUM_ENTRIES_ACTIVE_MEM_TABLE);
     store.db.property_int_value_cf(store.handle(family), name).unwrap().unwrap()
 }
 
-fn pass(engine: &RocksEngine) {
-    reclaim::pass(&engine.store, &|| u64::MAX, &|_| Ok(())).unwrap();
+fn reclaim_once(engine: &RocksEngine) {
+    reclaim::run_pass(&engine.store, &|| u64::MAX, &|_| Ok(())).unwrap();
 }
 
 /// Creates a store with 36 MB of SST files in one family and automatic compaction disabled.
-fn filled(dir: &Path, family: Family) -> Arc<RocksEngine> {
-    let mut engine = with_journal(dir, small());
+fn filled_store(dir: &Path, family: Family) -> Arc<RocksEngine> {
+    let mut engine = with_journal(dir, test_options());
     Arc::get_mut(&mut engine).unwrap().reclaimer = None;
     let store = &engine.store;
     store.db.set_options_cf(store.handle(family), &[("disable_auto_compactions", "true")]).unwrap();
@@ -54,7 +54,7 @@ fn filled(dir: &Path, family: Family) -> Arc<RocksEngine> {
     }
     sync(&engine);
     store.db.flush_cf(store.handle(family)).unwrap();
-    pass(&engine);
+    reclaim_once(&engine);
     engine
 }
 
@@ -65,11 +65,11 @@ fn file_bytes(engine: &RocksEngine) -> u64 {
 #[test]
 fn deleting_an_empty_range_writes_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(dir.path(), small()).unwrap();
+    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
     for n in 0..100 {
         write(&engine, |batch| batch.delete_range(Family::State, range(n, n + 1)));
     }
-    assert_eq!(buffered(&engine, Family::State), 0);
+    assert_eq!(memtable_entries(&engine, Family::State), 0);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_range_deletion_covers_earlier_puts_of_its_batch_and_no_later_ones() {
     // One case below and one above the limit for point deletions.
     for stored in [3, 1_000] {
         let dir = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(dir.path(), small()).unwrap();
+        let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
         write(&engine, |batch| (9..9 + stored).for_each(|n| batch.put(Family::State, key(n), "")));
         write(&engine, |batch| {
             batch.put(Family::State, key(2_000), "");
@@ -96,19 +96,19 @@ fn a_range_deletion_covers_earlier_puts_of_its_batch_and_no_later_ones() {
 #[test]
 fn a_write_buffer_holds_few_range_tombstones() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(dir.path(), small()).unwrap();
+    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
     for n in 0..1_400 {
         write(&engine, |batch| batch.delete_range(Family::Log, range(n, n + 1)));
     }
-    assert!(buffered(&engine, Family::Log) <= 500);
+    assert!(memtable_entries(&engine, Family::Log) <= 500);
 }
 
 #[test]
-fn the_space_of_deleted_rows_returns_and_the_others_survive_a_crash() {
+fn deleted_space_is_reclaimed_and_remaining_rows_survive_a_crash() {
     for family in Family::ALL {
         let dir = tempfile::tempdir().unwrap();
         let open = dir.path().join("open");
-        let engine = filled(&open, family);
+        let engine = filled_store(&open, family);
         let kept: Vec<u32> = match family {
             Family::Log => (ROWS - 120..ROWS).collect(),
             Family::State => (0..ROWS).step_by(100).collect(),
@@ -121,13 +121,15 @@ fn the_space_of_deleted_rows_returns_and_the_others_survive_a_crash() {
         });
         sync(&engine);
         assert!(file_bytes(&engine) > 30 << 20);
-        pass(&engine);
+        reclaim_once(&engine);
         assert!(file_bytes(&engine) < 4 << 20, "{} bytes", file_bytes(&engine));
 
         // Obsolete files are removed in the background, and must not vanish during the copy.
         engine.store.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
         assert!(wal::bytes(&open) < 16 << 20);
-        let crashed = RocksEngine::open(&image(&open, &dir.path().join("crash")), small()).unwrap();
+        let crashed =
+            RocksEngine::open(&crash_image(&open, &dir.path().join("crash")), test_options())
+                .unwrap();
         assert_eq!(numbers(&*crashed, family, Order::Forward), kept);
         for n in kept {
             assert_eq!(crashed.get(family, &key(n)).unwrap().unwrap(), value(n));
@@ -138,27 +140,27 @@ fn the_space_of_deleted_rows_returns_and_the_others_survive_a_crash() {
 #[test]
 fn files_that_are_mostly_live_are_not_rewritten() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = filled(dir.path(), Family::State);
+    let engine = filled_store(dir.path(), Family::State);
     let before = engine.stats().compaction_bytes;
     write(&engine, |batch| (0..ROWS).step_by(5).for_each(|n| batch.delete(Family::State, key(n))));
-    pass(&engine);
-    assert_eq!(buffered(&engine, Family::State), 0, "the pass must have flushed");
+    reclaim_once(&engine);
+    assert_eq!(memtable_entries(&engine, Family::State), 0, "the pass must have flushed");
     assert!(engine.stats().compaction_bytes - before < 1 << 20);
 }
 
 #[test]
-fn overwritten_rows_are_reclaimed_once_the_store_is_quiet() {
+fn overwritten_rows_are_reclaimed_once_the_store_is_idle() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = filled(dir.path(), Family::State);
+    let engine = filled_store(dir.path(), Family::State);
     write(&engine, |batch| (0..ROWS).for_each(|n| batch.put(Family::State, key(n), "")));
     engine.store.deleted.add_written(engine.store.written_bytes());
-    pass(&engine);
+    reclaim_once(&engine);
     assert!(file_bytes(&engine) < 4 << 20, "{} bytes", file_bytes(&engine));
 }
 
 /// Creates a store with `count` files of 36 MB in the last level.
-fn in_large_files(dir: &Path, count: u32) -> Arc<RocksEngine> {
-    let mut engine = with_journal(dir, small());
+fn store_with_large_files(dir: &Path, count: u32) -> Arc<RocksEngine> {
+    let mut engine = with_journal(dir, test_options());
     Arc::get_mut(&mut engine).unwrap().reclaimer = None;
     let (db, state) = (&engine.store.db, engine.store.handle(Family::State));
     db.set_options_cf(state, &[("disable_auto_compactions", "true")]).unwrap();
@@ -174,46 +176,46 @@ fn in_large_files(dir: &Path, count: u32) -> Arc<RocksEngine> {
 }
 
 #[test]
-fn a_compaction_waits_for_room_for_the_live_rows_that_it_rewrites() {
+fn a_compaction_waits_for_space_for_the_live_rows_that_it_rewrites() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = in_large_files(dir.path(), 3);
+    let engine = store_with_large_files(dir.path(), 3);
     // The SST file with these two changes overlaps all others, so compaction rewrites them too.
     write(&engine, |batch| {
         batch.delete_range(Family::State, range(0, ROWS));
         batch.put(Family::State, key(3 * ROWS), "");
     });
-    let result = reclaim::pass(&engine.store, &|| reclaim::FREE_BYTES_MIN, &|_| Ok(()));
-    assert!(matches!(result, Err(reclaim::Interrupted::NoRoom(_))), "{result:?}");
+    let result = reclaim::run_pass(&engine.store, &|| reclaim::FREE_BYTES_MIN, &|_| Ok(()));
+    assert!(matches!(result, Err(reclaim::ReclaimError::NoSpace(_))), "{result:?}");
     assert!(file_bytes(&engine) > 100 << 20);
-    pass(&engine);
+    reclaim_once(&engine);
     assert!(file_bytes(&engine) < 80 << 20, "{} bytes", file_bytes(&engine));
 }
 
 #[test]
-fn a_damaged_file_is_left_alone_and_later_slices_shrink() {
+fn a_corrupt_file_is_skipped_and_later_slices_shrink() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = in_large_files(dir.path(), 2);
+    let engine = store_with_large_files(dir.path(), 2);
     let files = engine.store.db.live_files().unwrap();
     let first = files.iter().find(|file| file.start_key == Some(key(0))).unwrap();
     let path = dir.path().join(first.name.trim_start_matches('/'));
     let file = std::fs::File::options().write(true).open(path).unwrap();
     file.write_all_at(&[0; 64], 1 << 20).unwrap();
     write(&engine, |batch| batch.delete_range(Family::State, range(ROWS + 1, 2 * ROWS)));
-    pass(&engine);
+    reclaim_once(&engine);
     assert!(file_bytes(&engine) < 40 << 20, "{} bytes", file_bytes(&engine));
     // Delete the corrupt rows, as a replica rebuild does.
     write(&engine, |batch| batch.delete_range(Family::State, range(0, ROWS)));
-    pass(&engine);
+    reclaim_once(&engine);
     write(&engine, |batch| batch.put(Family::State, key(0), "still writable"));
 }
 
 #[test]
 fn a_store_whose_compactions_were_cancelled_closes_with_all_writes() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = with_journal(dir.path(), small());
+    let engine = with_journal(dir.path(), test_options());
     write(&engine, |batch| batch.put(Family::State, key(1), ""));
     engine.store.db.cancel_all_background_work(false);
     drop(engine);
-    let engine = RocksEngine::open(dir.path(), small()).unwrap();
+    let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
     assert_eq!(numbers(&*engine, Family::State, Order::Forward), [1]);
 }

@@ -44,9 +44,9 @@ pub struct SyncMarkers {
 
 impl SyncMarkers {
     /// Reads the store's id. Returns `None` if it has none yet: RocksDB writes it on open.
-    pub fn of(dir: &Path) -> Result<Option<Self>, Error> {
+    pub fn load(dir: &Path) -> Result<Option<Self>, Error> {
         let path = dir.join("IDENTITY");
-        let id = journal::existing(fs::read(&path))
+        let id = journal::none_if_missing(fs::read(&path))
             .map_err(|e| Error::io(format!("reading {}", path.display()), e))?;
         Ok(id.and_then(|id| id.last_chunk().copied()).map(|tag| Self { tag }))
     }
@@ -54,10 +54,10 @@ impl SyncMarkers {
     /// Encodes the marker for a durable sequence number.
     pub fn encode(self, sequence: u64) -> [u8; MARKER_BYTES] {
         let mut marker = [0; MARKER_BYTES];
-        let (body, sum) = marker.split_at_mut(TAG_BYTES + 8);
+        let (body, crc) = marker.split_at_mut(TAG_BYTES + 8);
         body[..TAG_BYTES].copy_from_slice(&self.tag);
         body[TAG_BYTES..].copy_from_slice(&sequence.to_le_bytes());
-        sum.copy_from_slice(&crc32c::crc32c(body).to_le_bytes());
+        crc.copy_from_slice(&crc32c::crc32c(body).to_le_bytes());
         marker
     }
 

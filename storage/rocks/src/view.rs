@@ -60,7 +60,7 @@ pub fn get(
     read: &ReadOptions,
 ) -> Result<Option<Bytes>, Error> {
     let found = store.db.get_pinned_cf_opt(store.handle(family), key, read);
-    let value = found.map_err(|e| failure("read", family, &e))?;
+    let value = found.map_err(|e| read_error("read", family, &e))?;
     Ok(value.map(|v| Bytes::copy_from_slice(&v)))
 }
 
@@ -78,13 +78,13 @@ pub fn scan(
     }
     read.set_iterate_lower_bound(range.start.as_ref());
     read.set_iterate_upper_bound(range.end.as_ref());
-    let mut at = store.db.raw_iterator_cf_opt(store.handle(family), read);
+    let mut iterator = store.db.raw_iterator_cf_opt(store.handle(family), read);
     match order {
-        Order::Forward => at.seek_to_first(),
-        Order::Reverse => at.seek_to_last(),
+        Order::Forward => iterator.seek_to_first(),
+        Order::Reverse => iterator.seek_to_last(),
     }
     let mut bytes = 0usize;
-    while let Some((key, value)) = at.item() {
+    while let Some((key, value)) = iterator.item() {
         // The row that reaches a limit is included and ends the scan.
         bytes = bytes.saturating_add(key.len() + value.len());
         rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
@@ -92,16 +92,16 @@ pub fn scan(
             return Ok(rows);
         }
         match order {
-            Order::Forward => at.next(),
-            Order::Reverse => at.prev(),
+            Order::Forward => iterator.next(),
+            Order::Reverse => iterator.prev(),
         }
     }
     // An iterator also ends on a read error, so check its status.
-    at.status().map_err(|e| failure("scan", family, &e))?;
+    iterator.status().map_err(|e| read_error("scan", family, &e))?;
     Ok(rows)
 }
 
 /// Converts a RocksDB read error to a storage error.
-pub fn failure(op: &str, family: Family, error: &rocksdb::Error) -> Error {
+pub fn read_error(op: &str, family: Family, error: &rocksdb::Error) -> Error {
     convert(&format!("{op} of {} rows", family.name()), error)
 }

@@ -18,7 +18,7 @@ use crate::journal::{self, Journal, Position};
 
 /// While the journal is used, WAL writeback is started in chunks of this size. Syncs queue behind a
 /// chunk: with 256 KiB, the p99 latency of single writes was 40% higher.
-const PIECE_BYTES: u64 = 32 << 10;
+const WRITEBACK_BYTES: u64 = 32 << 10;
 
 /// The write-ahead log of an open store.
 pub struct Wal {
@@ -28,12 +28,12 @@ pub struct Wal {
     journal_is_listed: bool,
     inventory: Arc<Mutex<Inventory>>,
     /// Everything before this position is durable, either in the WAL or in the journal.
-    durable: Option<End>,
+    durable: Option<WalEnd>,
 }
 
 /// The end position of the WAL at some point in time.
 #[derive(Clone, Copy)]
-struct End {
+struct WalEnd {
     position: Position,
     /// Changes whenever RocksDB may have switched WAL files; see [`version`].
     version: u64,
@@ -70,7 +70,7 @@ impl Wal {
         let added = before.zip(now.as_ref()).and_then(|(before, (log, end))| {
             let length = usize::try_from(end.since(before)?).ok()?;
             // If the file hasn't grown, RocksDB may be writing to another one.
-            (1..=journal.room()).contains(&length).then_some((log, before.position, length))
+            (1..=journal.available()).contains(&length).then_some((log, before.position, length))
         });
         if let Some((log, from, length)) = added {
             journal.copy(log, from, length).map_err(|e| {
@@ -100,7 +100,7 @@ fn lock(inventory: &Mutex<Inventory>) -> MutexGuard<'_, Inventory> {
     inventory.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl End {
+impl WalEnd {
     /// Returns the number of bytes appended since `before`, if all of them are in one file.
     fn since(self, before: Self) -> Option<u64> {
         let added = self.position.offset.checked_sub(before.position.offset);
@@ -111,16 +111,16 @@ impl End {
 /// Starts writeback of the WAL chunk that the new bytes complete, so that the WAL sync has little
 /// left to write when the journal is full.
 fn write_behind(log: &File, from: u64, length: u64) {
-    let piece = from - from % PIECE_BYTES;
-    if from + length >= piece + PIECE_BYTES {
+    let chunk = from - from % WRITEBACK_BYTES;
+    if from + length >= chunk + WRITEBACK_BYTES {
         // Only a hint: it doesn't block and doesn't discard dirty pages.
-        let _ = rustix::fs::fadvise(log, piece, NonZeroU64::new(PIECE_BYTES), Advice::DontNeed);
+        let _ = rustix::fs::fadvise(log, chunk, NonZeroU64::new(WRITEBACK_BYTES), Advice::DontNeed);
     }
 }
 
 /// Opens the current WAL file and returns it with its end position. The handle is not cached,
 /// because it would keep the disk space in use after RocksDB deletes the file.
-fn current_file(dir: &Path, db: &DB, before: Option<End>) -> Option<(File, End)> {
+fn current_file(dir: &Path, db: &DB, before: Option<WalEnd>) -> Option<(File, WalEnd)> {
     // Read the version first: if RocksDB switches files afterwards, the next sync detects it.
     let version = version(db)?;
     let file = match before {
@@ -129,17 +129,17 @@ fn current_file(dir: &Path, db: &DB, before: Option<End>) -> Option<(File, End)>
     };
     let mut log = File::open(journal::log_path(dir, file)).ok()?;
     let offset = log.seek(SeekFrom::End(0)).ok()?;
-    Some((log, End { position: Position { file, offset }, version }))
+    Some((log, WalEnd { position: Position { file, offset }, version }))
 }
 
 /// Returns a number that increases before anything is written to a new WAL file. RocksDB starts one
 /// only together with a new write buffer in some family, including the unused default family.
 fn version(db: &DB) -> Option<u64> {
-    let of_default = db.property_int_value(CURRENT_SUPER_VERSION_NUMBER).ok()?;
-    let of_family = |family: Family| {
+    let default_version = db.property_int_value(CURRENT_SUPER_VERSION_NUMBER).ok()?;
+    let family_version = |family: Family| {
         db.property_int_value_cf(db.cf_handle(family.name())?, CURRENT_SUPER_VERSION_NUMBER).ok()?
     };
-    Family::ALL.into_iter().map(of_family).chain([of_default]).sum()
+    Family::ALL.into_iter().map(family_version).chain([default_version]).sum()
 }
 
 /// Lists the WAL files with their numbers.

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use super::{OpenEngine, OpenPayloads};
 use crate::files::{self, Files};
-use crate::memory::{self, Disk, Keep, MemoryEngine, MemoryPayloads};
+use crate::memory::{self, CrashRetention, Disk, MemoryEngine, MemoryPayloads};
 
 #[test]
 fn the_engine_in_memory_conforms() {
     super::engine(&|| -> OpenEngine {
         let disk = Disk::new();
         Box::new(move || {
-            disk.faults().crash(Keep::SYNCED);
+            disk.faults().crash(CrashRetention::SYNCED);
             MemoryEngine::open(&disk)
         })
     });
@@ -23,7 +23,7 @@ fn payloads_in_memory_conform() {
         let disk = Disk::new();
         let options = memory::Options { segment_bytes: 8 << 10 };
         Box::new(move || {
-            disk.faults().crash(Keep::SYNCED);
+            disk.faults().crash(CrashRetention::SYNCED);
             MemoryPayloads::open(&disk, options.clone())
         })
     });

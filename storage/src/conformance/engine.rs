@@ -7,24 +7,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use super::{Numbers, OpenEngine};
+use super::{OpenEngine, SeededRng};
 use crate::WriteBatch;
 use crate::engine::{Engine, Family, KeyRange, Order, ScanLimit, Sequence, View};
 
-/// Runs all checks, each on a new empty store from `place`.
+/// Runs all checks, each on a new empty store from `new_store`.
 ///
 /// # Panics
 /// If the engine violates its contract.
-pub fn engine(place: &dyn Fn() -> OpenEngine) {
-    batches_are_whole_and_in_order(place()().as_ref());
-    scans_are_ordered_and_limited(place()().as_ref());
-    keys_and_values_of_all_kinds(place()().as_ref());
-    snapshots_stay_as_they_are(place()().as_ref());
-    sequences_grow(place()().as_ref());
-    a_view_shows_the_newest(place()());
-    threads_see_whole_batches(place()().as_ref());
-    what_was_synced_is_kept(&place());
-    it_behaves_like_a_map(&place());
+pub fn engine(new_store: &dyn Fn() -> OpenEngine) {
+    batches_are_atomic_and_ordered(new_store()().as_ref());
+    scans_are_ordered_and_limited(new_store()().as_ref());
+    edge_case_keys_and_values_round_trip(new_store()().as_ref());
+    snapshots_ignore_later_writes(new_store()().as_ref());
+    sequences_increase(new_store()().as_ref());
+    a_view_shows_the_latest_writes(new_store()());
+    threads_never_see_partial_batches(new_store()().as_ref());
+    synced_writes_survive_reopening(&new_store());
+    random_operations_match_a_map(&new_store());
 }
 
 fn all() -> KeyRange {
@@ -56,7 +56,7 @@ fn get(view: &dyn View, key: &'static str) -> Option<Bytes> {
     view.get(Family::State, key.as_bytes()).expect("read failed")
 }
 
-fn batches_are_whole_and_in_order(engine: &dyn Engine) {
+fn batches_are_atomic_and_ordered(engine: &dyn Engine) {
     assert_eq!(get(engine, "a"), None);
     write(engine, |batch| {
         batch.put(Family::Log, "a", "log");
@@ -126,7 +126,7 @@ fn scans_are_ordered_and_limited(engine: &dyn Engine) {
     assert_eq!(numbers(range, Order::Reverse, max, max), [3, 2, 1, 0]);
 }
 
-fn keys_and_values_of_all_kinds(engine: &dyn Engine) {
+fn edge_case_keys_and_values_round_trip(engine: &dyn Engine) {
     let large = Bytes::from(vec![7; 1 << 20]);
     let rows: Vec<(Vec<u8>, Bytes)> = vec![
         (vec![0], Bytes::new()),
@@ -151,7 +151,7 @@ fn keys_and_values_of_all_kinds(engine: &dyn Engine) {
     assert_eq!(scan(engine, Family::State, all(), Order::Forward).len(), 4);
 }
 
-fn snapshots_stay_as_they_are(engine: &dyn Engine) {
+fn snapshots_ignore_later_writes(engine: &dyn Engine) {
     write(engine, |batch| {
         for key in ["a", "b", "c"] {
             batch.put(Family::State, key, "old");
@@ -178,7 +178,7 @@ fn snapshots_stay_as_they_are(engine: &dyn Engine) {
     assert_eq!(keys(engine, Family::State), "");
 }
 
-fn sequences_grow(engine: &dyn Engine) {
+fn sequences_increase(engine: &dyn Engine) {
     let before = engine.stats().syncs;
     let first = write(engine, |batch| batch.put(Family::Log, "a", "1"));
     let second = write(engine, |batch| batch.put(Family::Log, "b", "2"));
@@ -189,13 +189,13 @@ fn sequences_grow(engine: &dyn Engine) {
     assert_eq!(engine.stats().syncs, before + 2);
 }
 
-fn a_view_shows_the_newest(engine: Arc<dyn Engine>) {
+fn a_view_shows_the_latest_writes(engine: Arc<dyn Engine>) {
     let view = engine.clone().into_view();
     write(engine.as_ref(), |batch| batch.put(Family::State, "a", "later"));
     assert_eq!(get(view.as_ref(), "a").expect("row exists"), "later");
 }
 
-fn threads_see_whole_batches(engine: &dyn Engine) {
+fn threads_never_see_partial_batches(engine: &dyn Engine) {
     let done = AtomicBool::new(false);
     let key = |writer: u8| vec![writer];
     std::thread::scope(|scope| {
@@ -224,16 +224,16 @@ fn threads_see_whole_batches(engine: &dyn Engine) {
         };
         let writers: Vec<_> = (0..3).map(|n| scope.spawn(writer(n))).collect();
         scope.spawn(reader);
-        let ended: Vec<_> = writers.into_iter().map(|writer| writer.join()).collect();
+        let results: Vec<_> = writers.into_iter().map(|writer| writer.join()).collect();
         done.store(true, Ordering::Release);
-        assert!(ended.into_iter().all(|writer| writer.is_ok()));
+        assert!(results.into_iter().all(|writer| writer.is_ok()));
     });
     for (_, value) in scan(engine, Family::Log, all(), Order::Forward) {
         assert_eq!(value, 299_u32.to_be_bytes().to_vec());
     }
 }
 
-fn what_was_synced_is_kept(open: &OpenEngine) {
+fn synced_writes_survive_reopening(open: &OpenEngine) {
     let engine = open();
     write(engine.as_ref(), |batch| {
         batch.put(Family::State, "a", "1");
@@ -251,8 +251,8 @@ fn what_was_synced_is_kept(open: &OpenEngine) {
     }
 }
 
-fn it_behaves_like_a_map(open: &OpenEngine) {
-    let mut numbers = Numbers(2_024);
+fn random_operations_match_a_map(open: &OpenEngine) {
+    let mut numbers = SeededRng(2_024);
     let mut engine = open();
     let mut model: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
     let key = |n: u64| format!("{n:03}").into_bytes();

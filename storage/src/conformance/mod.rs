@@ -21,9 +21,9 @@ pub type OpenEngine = Box<dyn Fn() -> Arc<dyn Engine>>;
 pub type OpenPayloads = Box<dyn Fn() -> Arc<dyn Payloads>>;
 
 /// A deterministic pseudo-random number generator.
-struct Numbers(u64);
+struct SeededRng(u64);
 
-impl Numbers {
+impl SeededRng {
     /// Returns the next number, which is less than `bound`.
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -7,29 +7,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use super::{Numbers, OpenPayloads};
+use super::{OpenPayloads, SeededRng};
 use crate::Error;
 use crate::id::{SegmentId, ShardId};
 use crate::payload::{PayloadLocation, Payloads};
 
 const SHARD: ShardId = ShardId(1);
 
-/// Runs all checks, each on a new empty store from `place`.
+/// Runs all checks, each on a new empty store from `new_store`.
 ///
 /// # Panics
 /// If the store violates its contract.
-pub fn payloads(place: &dyn Fn() -> OpenPayloads) {
-    what_is_appended_can_be_read(place()().as_ref());
-    wrong_locations_are_noticed(place()().as_ref());
-    segments_follow_each_other(place()().as_ref());
-    segments_are_removed_unless_pinned(place()().as_ref());
-    costs_are_counted(place()().as_ref());
-    threads_append_and_read(place()().as_ref());
-    what_was_synced_is_kept(&place());
+pub fn payloads(new_store: &dyn Fn() -> OpenPayloads) {
+    appended_payloads_are_readable(new_store()().as_ref());
+    wrong_locations_are_detected(new_store()().as_ref());
+    full_segments_are_sealed_in_order(new_store()().as_ref());
+    segments_are_removed_unless_pinned(new_store()().as_ref());
+    stats_count_appends_and_syncs(new_store()().as_ref());
+    threads_append_and_read(new_store()().as_ref());
+    synced_payloads_survive_reopening(&new_store());
 }
 
 fn payload(n: u64) -> Bytes {
-    let length = Numbers(n).below(900) as usize;
+    let length = SeededRng(n).below(900) as usize;
     vec![n as u8; length].into()
 }
 
@@ -57,14 +57,14 @@ fn fill(payloads: &dyn Payloads) -> PayloadLocation {
     first
 }
 
-fn what_is_appended_can_be_read(payloads: &dyn Payloads) {
+fn appended_payloads_are_readable(payloads: &dyn Payloads) {
     assert_eq!(payloads.append(SHARD, &[]).expect("an empty append is valid"), []);
     let mut written: Vec<(PayloadLocation, Bytes)> = Vec::new();
     for n in 0..40 {
-        let some: Vec<Bytes> = (0..n % 7).map(|m| payload(n * 10 + m)).collect();
-        let at = payloads.append(ShardId(n as u32), &some).expect("append failed");
-        assert_eq!(at.len(), some.len());
-        written.extend(at.into_iter().zip(some));
+        let batch: Vec<Bytes> = (0..n % 7).map(|m| payload(n * 10 + m)).collect();
+        let at = payloads.append(ShardId(n as u32), &batch).expect("append failed");
+        assert_eq!(at.len(), batch.len());
+        written.extend(at.into_iter().zip(batch));
         if n % 9 == 0 {
             sync(payloads);
         }
@@ -75,11 +75,11 @@ fn what_is_appended_can_be_read(payloads: &dyn Payloads) {
         assert_read(payloads, *at, payload);
     }
     assert!(written.is_sorted_by_key(|(at, _)| (at.segment, at.offset)));
-    let places: BTreeSet<_> = written.iter().map(|(at, _)| (at.segment, at.offset)).collect();
-    assert_eq!(places.len(), written.len());
+    let positions: BTreeSet<_> = written.iter().map(|(at, _)| (at.segment, at.offset)).collect();
+    assert_eq!(positions.len(), written.len());
 }
 
-fn wrong_locations_are_noticed(payloads: &dyn Payloads) {
+fn wrong_locations_are_detected(payloads: &dyn Payloads) {
     let first = append(payloads, &Bytes::from(vec![1; 50]));
     let at = append(payloads, &Bytes::from(vec![2; 60]));
     let wrong = [
@@ -103,7 +103,7 @@ fn wrong_locations_are_noticed(payloads: &dyn Payloads) {
     }
 }
 
-fn segments_follow_each_other(payloads: &dyn Payloads) {
+fn full_segments_are_sealed_in_order(payloads: &dyn Payloads) {
     for _ in 0..3 {
         fill(payloads);
     }
@@ -139,7 +139,7 @@ fn segments_are_removed_unless_pinned(payloads: &dyn Payloads) {
     assert_eq!(payloads.segments().len(), 1);
 }
 
-fn costs_are_counted(payloads: &dyn Payloads) {
+fn stats_count_appends_and_syncs(payloads: &dyn Payloads) {
     let before = payloads.stats();
     append(payloads, &Bytes::from(vec![1; 700]));
     sync(payloads);
@@ -158,35 +158,35 @@ fn threads_append_and_read(payloads: &dyn Payloads) {
         let appender = |shard: u64| {
             move || {
                 for n in 0..150 {
-                    let some = [payload(shard * 1_000 + n), payload(n)];
-                    let at = payloads.append(ShardId(shard as u32), &some).expect("append failed");
+                    let batch = [payload(shard * 1_000 + n), payload(n)];
+                    let at = payloads.append(ShardId(shard as u32), &batch).expect("append failed");
                     if n % 32 == 0 {
                         sync(payloads);
                     }
-                    lock().extend(at.into_iter().zip(some));
+                    lock().extend(at.into_iter().zip(batch));
                 }
             }
         };
         let reader = || {
             while !done.load(Ordering::Acquire) {
-                let some: Vec<_> = lock().iter().rev().step_by(5).cloned().collect();
-                some.iter().for_each(|(at, payload)| assert_read(payloads, *at, payload));
+                let batch: Vec<_> = lock().iter().rev().step_by(5).cloned().collect();
+                batch.iter().for_each(|(at, payload)| assert_read(payloads, *at, payload));
             }
         };
         let appenders: Vec<_> = (1..4).map(|shard| scope.spawn(appender(shard))).collect();
         scope.spawn(reader);
-        let ended: Vec<_> = appenders.into_iter().map(|appender| appender.join()).collect();
+        let results: Vec<_> = appenders.into_iter().map(|appender| appender.join()).collect();
         done.store(true, Ordering::Release);
-        assert!(ended.into_iter().all(|appender| appender.is_ok()));
+        assert!(results.into_iter().all(|appender| appender.is_ok()));
     });
     let written = lock();
     assert_eq!(written.len(), 900);
     written.iter().for_each(|(at, payload)| assert_read(payloads, *at, payload));
-    let places: BTreeSet<_> = written.iter().map(|(at, _)| (at.segment, at.offset)).collect();
-    assert_eq!(places.len(), 900, "locations must be unique");
+    let positions: BTreeSet<_> = written.iter().map(|(at, _)| (at.segment, at.offset)).collect();
+    assert_eq!(positions.len(), 900, "locations must be unique");
 }
 
-fn what_was_synced_is_kept(open: &OpenPayloads) {
+fn synced_payloads_survive_reopening(open: &OpenPayloads) {
     let mut written: Vec<(PayloadLocation, Bytes)> = Vec::new();
     for round in 0..4 {
         let payloads = open();

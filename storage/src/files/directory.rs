@@ -8,8 +8,8 @@ use rustix::fs::{FallocateFlags, FlockOperation};
 use rustix::io::Errno;
 
 use super::format;
-use super::transfer;
-use crate::error::{DAMAGE_ERRNOS, Error};
+use super::positional_io;
+use crate::error::{Error, UNREADABLE_ERRNOS};
 use crate::id::SegmentId;
 
 const EXTENSION: &str = "segment";
@@ -76,11 +76,13 @@ impl Directory {
         let error = |e: io::Error| Error::io(format!("creating {}", path.display()), e);
         let file = match options.open(&path) {
             Ok(file) => file,
-            Err(e) if Errno::from_io_error(&e).is_some_and(is_full) => return Err(self.full()),
+            Err(e) if Errno::from_io_error(&e).is_some_and(is_full) => {
+                return Err(self.full_error());
+            }
             Err(e) => return Err(error(e)),
         };
         let filled = bytes.map_or(Ok(()), |bytes| allocate(&file, bytes)).and_then(|()| {
-            transfer::write(&file, &mut [io::IoSlice::new(&format::file_header(id))], 0)
+            positional_io::write(&file, &mut [io::IoSlice::new(&format::file_header(id))], 0)
         });
         match filled {
             Ok(()) => Ok(file),
@@ -88,7 +90,7 @@ impl Directory {
                 let removed = fs::remove_file(&path);
                 if is_full(errno) {
                     removed.map_err(error)?;
-                    return Err(self.full());
+                    return Err(self.full_error());
                 }
                 Err(error(errno.into()))
             }
@@ -100,7 +102,7 @@ impl Directory {
     pub fn remove(&self, id: SegmentId) -> Result<(), Error> {
         let path = self.path(id);
         let Err(error) = fs::remove_file(&path) else { return Ok(()) };
-        if Errno::from_io_error(&error).is_some_and(|errno| DAMAGE_ERRNOS.contains(&errno)) {
+        if Errno::from_io_error(&error).is_some_and(|errno| UNREADABLE_ERRNOS.contains(&errno)) {
             tracing::warn!(file = %path.display(), %error, "failed to remove corrupt segment");
             return Ok(());
         }
@@ -129,12 +131,12 @@ impl Directory {
     }
 
     /// Returns the free bytes above the configured minimum.
-    pub fn room(&self) -> Result<u64, Error> {
+    pub fn usable_bytes(&self) -> Result<u64, Error> {
         Ok(self.free()?.saturating_sub(self.free_bytes_min))
     }
 
     /// Fails if using `bytes` would leave less than the minimum free space.
-    pub fn reserve(&self, bytes: u64) -> Result<(), Error> {
+    pub fn check_space(&self, bytes: u64) -> Result<(), Error> {
         let free = self.free()?;
         let limit = self.free_bytes_min;
         if free < limit.saturating_add(bytes) {
@@ -144,7 +146,7 @@ impl Directory {
     }
 
     /// Creates the error for a full disk.
-    pub fn full(&self) -> Error {
+    pub fn full_error(&self) -> Error {
         Error::Full { op: OP, free: self.free().unwrap_or(0), limit: self.free_bytes_min }
     }
 }

@@ -17,12 +17,12 @@ use crate::payload::{PayloadLocation, Payloads};
 
 const SHARD: ShardId = ShardId(3);
 
-fn small() -> Options {
+fn test_options() -> Options {
     Options { segment_bytes: 64 << 10, free_bytes_min: 0, open_files_max: 2, ..Options::default() }
 }
 
 fn open(dir: &Path) -> Files {
-    Files::open(dir, small()).unwrap()
+    Files::open(dir, test_options()).unwrap()
 }
 
 fn payload(n: u8, length: usize) -> Bytes {
@@ -49,7 +49,7 @@ fn flip(dir: &Path, segment: SegmentId, at: u64) {
 }
 
 #[test]
-fn what_was_appended_is_read_and_survives_a_reopening() {
+fn appended_payloads_are_readable_and_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let files = open(dir.path());
     let payloads: Vec<Bytes> = (0..3000).map(|n| payload(n as u8, n as usize % 700)).collect();
@@ -86,17 +86,17 @@ fn what_was_appended_is_read_and_survives_a_reopening() {
 }
 
 #[test]
-fn a_directory_is_opened_once() {
+fn a_directory_cannot_be_opened_twice() {
     let dir = tempfile::tempdir().unwrap();
     let files = open(dir.path());
-    let error = Files::open(dir.path(), small()).unwrap_err();
+    let error = Files::open(dir.path(), test_options()).unwrap_err();
     assert!(error.to_string().contains("another node"), "{error}");
     drop(files);
     open(dir.path());
 }
 
 #[test]
-fn a_torn_tail_is_kept_apart_from_what_follows() {
+fn appends_after_a_torn_tail_go_to_a_new_segment() {
     let dir = tempfile::tempdir().unwrap();
     let files = open(dir.path());
     let kept = append(&files, 1, 5000);
@@ -120,7 +120,7 @@ fn a_torn_tail_is_kept_apart_from_what_follows() {
 }
 
 #[test]
-fn frames_behind_a_damaged_one_are_kept() {
+fn frames_after_a_corrupt_one_are_kept() {
     let dir = tempfile::tempdir().unwrap();
     let files = open(dir.path());
     let all: Vec<_> = (0..4).map(|n| append(&files, n, 6000)).collect();
@@ -131,24 +131,24 @@ fn frames_behind_a_damaged_one_are_kept() {
     flip(dir.path(), segment, u64::from(all[2].offset) + FRAME_HEADER_BYTES as u64 + 77);
 
     let files = open(dir.path());
-    let why = |at| match files.read(at) {
-        Err(Error::Corrupt { what, why }) => format!("{what}: {why}"),
+    let reason = |at| match files.read(at) {
+        Err(Error::Corrupt { what, reason }) => format!("{what}: {reason}"),
         other => panic!("{other:?}"),
     };
     assert_eq!(files.read(all[0]).unwrap(), payload(0, 6000));
-    assert!(why(all[1]).contains("invalid frame header"), "{}", why(all[1]));
-    assert!(why(all[2]).contains("CRC"), "{}", why(all[2]));
-    assert!(why(all[2]).contains("00000000000000000001.segment"), "{}", why(all[2]));
+    assert!(reason(all[1]).contains("invalid frame header"), "{}", reason(all[1]));
+    assert!(reason(all[2]).contains("CRC"), "{}", reason(all[2]));
+    assert!(reason(all[2]).contains("00000000000000000001.segment"), "{}", reason(all[2]));
     assert_eq!(files.read(all[3]).unwrap(), payload(3, 6000));
     // Locations that don't match the stored frame.
     let wrong = PayloadLocation { crc: all[3].crc ^ 1, ..all[3] };
-    assert!(why(wrong).contains("different payload"));
+    assert!(reason(wrong).contains("different payload"));
     let within = PayloadLocation { offset: all[3].offset + 1, length: 10, ..all[3] };
-    assert!(why(within).contains("no frame at this offset"));
+    assert!(reason(within).contains("no frame at this offset"));
 }
 
 #[test]
-fn a_file_that_is_no_segment_does_not_stop_the_others() {
+fn invalid_files_do_not_affect_other_segments() {
     let dir = tempfile::tempdir().unwrap();
     let files = open(dir.path());
     let first = append(&files, 1, 60_000);
@@ -173,7 +173,7 @@ fn a_file_that_is_no_segment_does_not_stop_the_others() {
 }
 
 #[test]
-fn a_payload_larger_than_a_segment_has_its_own() {
+fn an_oversized_payload_gets_its_own_segment() {
     let dir = tempfile::tempdir().unwrap();
     let files = open(dir.path());
     let all = files.append(SHARD, &[payload(1, 10), payload(2, 300_000), payload(3, 10)]).unwrap();
@@ -186,7 +186,7 @@ fn a_payload_larger_than_a_segment_has_its_own() {
 }
 
 #[test]
-fn a_failed_write_or_sync_is_the_last() {
+fn a_failed_write_or_sync_poisons_the_store() {
     let poisoned = |files: &Files| {
         assert!(matches!(files.append(SHARD, &[payload(1, 9)]), Err(Error::Poisoned(_))));
         assert!(matches!(sync(files), Err(Error::Poisoned(_))));
@@ -219,7 +219,7 @@ fn a_failed_write_or_sync_is_the_last() {
 }
 
 #[test]
-fn a_full_disk_refuses_appends_and_nothing_else() {
+fn a_full_disk_rejects_only_appends() {
     let dir = tempfile::tempdir().unwrap();
     let files = open(dir.path());
     let before = append(&files, 1, 60_000);
@@ -233,7 +233,7 @@ fn a_full_disk_refuses_appends_and_nothing_else() {
     sync(&files).unwrap();
     drop(files);
 
-    let full = Options { free_bytes_min: u64::MAX / 2, ..small() };
+    let full = Options { free_bytes_min: u64::MAX / 2, ..test_options() };
     let files = Files::open(dir.path(), full.clone()).unwrap();
     assert!(files.segments().iter().all(|segment| segment.sealed), "no segment is created");
     assert!(files.append(SHARD, &[payload(4, 100)]).unwrap_err().is_full());
@@ -270,9 +270,9 @@ fn segments_are_removed_unless_they_are_pinned() {
 }
 
 #[test]
-fn syncs_happen_only_where_there_is_something_to_sync() {
+fn sync_is_skipped_without_new_appends() {
     let dir = tempfile::tempdir().unwrap();
-    let files = Files::open(dir.path(), Options { preallocate: false, ..small() }).unwrap();
+    let files = Files::open(dir.path(), Options { preallocate: false, ..test_options() }).unwrap();
     sync(&files).unwrap();
     assert_eq!(files.stats().syncs, 0);
     for n in 0..5 {
@@ -336,16 +336,16 @@ fn payloads_are_read_while_others_are_appended_and_removed() {
 }
 
 #[test]
-fn options_are_checked_and_have_names() {
-    let error = Options { segment_bytes: 1, ..small() }.validate().unwrap_err();
+fn validation_names_the_invalid_option() {
+    let error = Options { segment_bytes: 1, ..test_options() }.validate().unwrap_err();
     assert_eq!(error.field, "segment_bytes");
-    let error = Options { open_files_max: 0, ..small() }.validate().unwrap_err();
+    let error = Options { open_files_max: 0, ..test_options() }.validate().unwrap_err();
     assert_eq!(error.field, "open_files_max");
     Options::default().validate().unwrap();
 }
 
 #[test]
-fn an_unreadable_segment_is_damage_that_can_pass_and_blocks_nothing() {
+fn an_unreadable_segment_can_recover_and_blocks_no_appends() {
     let dir = tempfile::tempdir().unwrap();
     let old = {
         let files = open(dir.path());

@@ -34,7 +34,7 @@ pub fn file_header(segment: SegmentId) -> [u8; FILE_HEADER_BYTES] {
     header
 }
 
-fn number(bytes: &[u8], at: usize) -> u32 {
+fn read_u32(bytes: &[u8], at: usize) -> u32 {
     u32::from_be_bytes(bytes[at..at + 4].try_into().expect("slice is four bytes long"))
 }
 
@@ -47,7 +47,7 @@ pub fn check_file_header(header: &[u8], segment: SegmentId) -> Result<(), String
     if &header[..8] != FILE_MAGIC {
         return Err("not a segment file".to_owned());
     }
-    let version = number(header, 8);
+    let version = read_u32(header, 8);
     if version != VERSION {
         return Err(format!("unsupported segment version {version}; this release reads {VERSION}"));
     }
@@ -82,22 +82,22 @@ pub fn frame_bytes(length: usize) -> u64 {
 
 /// Decodes a frame header into the payload's location and shard. Returns `None` if the header is
 /// invalid or was written for another segment or offset.
-pub fn frame_at(
+pub fn decode_frame_header(
     header: &[u8],
     segment: SegmentId,
     offset: u32,
 ) -> Option<(PayloadLocation, ShardId)> {
     let header = header.get(..FRAME_HEADER_BYTES)?;
-    let good = number(header, 0) == FRAME_MAGIC
-        && number(header, 16) == header_crc(header, segment, offset);
+    let is_valid = read_u32(header, 0) == FRAME_MAGIC
+        && read_u32(header, 16) == header_crc(header, segment, offset);
     let at =
-        PayloadLocation { segment, offset, length: number(header, 4), crc: number(header, 12) };
-    good.then_some((at, ShardId(number(header, 8))))
+        PayloadLocation { segment, offset, length: read_u32(header, 4), crc: read_u32(header, 12) };
+    is_valid.then_some((at, ShardId(read_u32(header, 8))))
 }
 
 /// Validates a frame against the location that it was read from. The error describes the problem.
 pub fn check_frame(frame: &[u8], at: &PayloadLocation) -> Result<(), &'static str> {
-    let Some((found, _)) = frame_at(frame, at.segment, at.offset) else {
+    let Some((found, _)) = decode_frame_header(frame, at.segment, at.offset) else {
         return Err("invalid frame header, or no frame at this offset");
     };
     if found != *at {

@@ -10,9 +10,9 @@
 mod directory;
 mod format;
 mod options;
+mod positional_io;
 mod recovery;
 mod table;
-mod transfer;
 mod writer;
 
 use std::fs::File;
@@ -27,7 +27,7 @@ pub use self::options::{InvalidOption, Options};
 
 use self::directory::Directory;
 use self::format::FRAME_HEADER_BYTES;
-use self::table::Table;
+use self::table::SegmentTable;
 use self::writer::Writer;
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
@@ -39,7 +39,7 @@ use crate::pins::Pins;
 pub struct Files {
     directory: Directory,
     options: Options,
-    table: Table,
+    table: SegmentTable,
     pins: Arc<Pins>,
     writer: Mutex<Writer>,
     /// Serializes syncs, so that a sync can't return while another is still flushing its data.
@@ -66,12 +66,12 @@ impl Files {
         for id in ids {
             found.extend(recovery::recover(&directory, id)?);
         }
-        let table = Table::new(found, options.open_files_max);
+        let table = SegmentTable::new(found, options.open_files_max);
         let mut writer = Writer::new(last);
-        match writer.begin(&directory, &table, &options, 0) {
+        match writer.start_segment(&directory, &table, &options, 0) {
             Ok(()) => {
                 directory.sync()?;
-                writer.take_directory();
+                writer.take_directory_dirty();
             }
             Err(error) if error.is_full() => {
                 tracing::warn!(%error, "disk is full; not creating a new segment yet");
@@ -95,14 +95,14 @@ impl Files {
         self.writer.lock().expect("lock is not poisoned")
     }
 
-    fn healthy(&self) -> Result<(), Error> {
+    fn check_not_poisoned(&self) -> Result<(), Error> {
         match self.poison.get() {
-            Some(why) => Err(Error::Poisoned(why.clone())),
+            Some(reason) => Err(Error::Poisoned(reason.clone())),
             None => Ok(()),
         }
     }
 
-    fn poisoned_by(&self, error: Error) -> Error {
+    fn poison_with(&self, error: Error) -> Error {
         if !error.is_full() {
             // Only the first cause is recorded.
             let _ = self.poison.set(error.to_string());
@@ -110,9 +110,9 @@ impl Files {
         error
     }
 
-    fn sync_now(&self) -> Result<(), Error> {
-        let _turn = self.syncing.lock().expect("lock is not poisoned");
-        self.healthy()?;
+    fn sync_blocking(&self) -> Result<(), Error> {
+        let _guard = self.syncing.lock().expect("lock is not poisoned");
+        self.check_not_poisoned()?;
         let unsynced = self.writer().take_unsynced();
         if unsynced.files.is_empty() {
             return Ok(());
@@ -121,11 +121,11 @@ impl Files {
         for (id, file) in &unsynced.files {
             rustix::fs::fdatasync(file).map_err(|e| {
                 let op = format!("syncing {}", self.directory.path(*id).display());
-                self.poisoned_by(Error::io(op, e.into()))
+                self.poison_with(Error::io(op, e.into()))
             })?;
         }
         if unsynced.directory {
-            self.directory.sync().map_err(|error| self.poisoned_by(error))?;
+            self.directory.sync().map_err(|error| self.poison_with(error))?;
         }
         Ok(())
     }
@@ -136,26 +136,26 @@ impl Files {
         let length = FRAME_HEADER_BYTES + at.length as usize;
         let end = u64::from(at.offset) + length as u64;
         let file = self.table.file(&at, end, || File::open(&path), what)?;
-        let frame = transfer::read(&file, length, u64::from(at.offset))
+        let frame = positional_io::read(&file, length, u64::from(at.offset))
             .map_err(|e| Error::unreadable(what(), e.into()))?;
         if frame.len() < length {
             return Err(Error::corrupt(what(), "unexpected end of file"));
         }
-        format::check_frame(&frame, &at).map_err(|why| Error::corrupt(what(), why))?;
+        format::check_frame(&frame, &at).map_err(|reason| Error::corrupt(what(), reason))?;
         Ok(Bytes::from(frame).slice(FRAME_HEADER_BYTES..))
     }
 
-    fn remove_now(&self, id: SegmentId) -> Result<bool, Error> {
-        self.healthy()?;
+    fn remove_blocking(&self, id: SegmentId) -> Result<bool, Error> {
+        self.check_not_poisoned()?;
         let Some(segment) = self.table.take(id) else { return Ok(false) };
         // Sync the newest segment's directory entry first, so that a crash can't cause id reuse.
-        let removed = if self.writer().take_directory() {
-            self.directory.sync().map_err(|error| self.poisoned_by(error))
+        let removed = if self.writer().take_directory_dirty() {
+            self.directory.sync().map_err(|error| self.poison_with(error))
         } else {
             Ok(())
         };
         if let Err(error) = removed.and_then(|()| self.directory.remove(id)) {
-            self.table.put_back(id, segment);
+            self.table.reinsert(id, segment);
             return Err(error);
         }
         Ok(true)
@@ -173,21 +173,21 @@ impl Payloads for Files {
             payloads.iter().map(|payload| (payload.clone(), crc32c::crc32c(payload))).collect();
         let bytes = payloads.iter().map(|(payload, _)| format::frame_bytes(payload.len())).sum();
         let mut writer = self.writer();
-        self.healthy()?;
+        self.check_not_poisoned()?;
         let appended = writer.append(&self.directory, &self.table, &self.options, shard, &payloads);
-        let locations = appended.map_err(|error| self.poisoned_by(error))?;
+        let locations = appended.map_err(|error| self.poison_with(error))?;
         self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(locations)
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(async { crate::blocking::run(|| self.sync_now()) })
+        Box::pin(async { crate::blocking::run(|| self.sync_blocking()) })
     }
 
     fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
         self.read_frame(at).inspect_err(|error| {
             // The rebuilt replica must not be written to a file that may also be affected.
-            if error.is_unreadable() && self.table.note_unreadable(at.segment) {
+            if error.is_unreadable() && self.table.mark_unreadable(at.segment) {
                 self.writer().end_segment();
             }
         })
@@ -203,7 +203,7 @@ impl Payloads for Files {
 
     fn remove(&self, segment: SegmentId) -> Result<bool, Error> {
         self.pins
-            .unless_pinned(segment, || crate::blocking::run(|| self.remove_now(segment)))
+            .unless_pinned(segment, || crate::blocking::run(|| self.remove_blocking(segment)))
             .unwrap_or(Ok(false))
     }
 

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 
 use super::directory::Directory;
 use super::format::{self, FILE_HEADER_BYTES, FRAME_HEADER_BYTES};
-use super::transfer;
+use super::positional_io;
 use crate::error::Error;
 use crate::id::SegmentId;
 
@@ -20,29 +20,29 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// A segment that existed when the directory was opened.
 #[derive(Debug)]
-pub struct Found {
+pub struct RecoveredSegment {
     /// Id of the segment.
     pub id: SegmentId,
     /// File size in bytes.
     pub bytes: u64,
     /// Description of the corruption, if the whole segment is unusable.
-    pub damaged: Option<String>,
+    pub corruption: Option<String>,
 }
 
 /// Inspects and trims a segment. Returns `None` if it held no payloads and was removed.
-pub fn recover(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Error> {
+pub fn recover(directory: &Directory, id: SegmentId) -> Result<Option<RecoveredSegment>, Error> {
     match inspect(directory, id) {
         // The error may be transient, so later reads retry. Each frame has its own checksum.
         Err(error) if error.is_unreadable() => {
             tracing::error!(%error, "failed to read segment");
             let metadata = std::fs::metadata(directory.path(id)).map_err(|_| error)?;
-            Ok(Some(Found { id, bytes: metadata.len(), damaged: None }))
+            Ok(Some(RecoveredSegment { id, bytes: metadata.len(), corruption: None }))
         }
         found => found,
     }
 }
 
-fn inspect(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Error> {
+fn inspect(directory: &Directory, id: SegmentId) -> Result<Option<RecoveredSegment>, Error> {
     let path = directory.path(id);
     let error = |e| Error::unreadable(path.display().to_string(), e);
     let file = File::options().read(true).write(true).open(&path).map_err(error)?;
@@ -52,16 +52,16 @@ fn inspect(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Error>
         directory.remove(id)?;
         return Ok(None);
     }
-    let header = transfer::read(&file, FILE_HEADER_BYTES, 0).map_err(|e| error(e.into()))?;
+    let header = positional_io::read(&file, FILE_HEADER_BYTES, 0).map_err(|e| error(e.into()))?;
     if let Err(why) = format::check_file_header(&header, id) {
         tracing::error!(file = %path.display(), why, "invalid segment header");
-        return Ok(Some(Found { id, bytes: length, damaged: Some(why) }));
+        return Ok(Some(RecoveredSegment { id, bytes: length, corruption: Some(why) }));
     }
     let used = match used_end(&file, id, written, length) {
         Ok(used) => used,
         Err(errno) => {
             tracing::error!(file = %path.display(), %errno, "failed to read segment to its end");
-            return Ok(Some(Found { id, bytes: length, damaged: None }));
+            return Ok(Some(RecoveredSegment { id, bytes: length, corruption: None }));
         }
     };
     if used == FILE_HEADER_BYTES as u64 {
@@ -72,7 +72,7 @@ fn inspect(directory: &Directory, id: SegmentId) -> Result<Option<Found>, Error>
         rustix::fs::ftruncate(&file, used)
             .map_err(|e| Error::io(format!("truncating {}", path.display()), e.into()))?;
     }
-    Ok(Some(Found { id, bytes: used, damaged: None }))
+    Ok(Some(RecoveredSegment { id, bytes: used, corruption: None }))
 }
 
 /// Returns the end of the file's last data extent, according to `SEEK_DATA` and `SEEK_HOLE`.
@@ -101,7 +101,7 @@ fn used_end(file: &File, id: SegmentId, written: u64, length: u64) -> Result<u64
     let last = frames_end(file, id, length)?;
     let mut at = last;
     while at < written {
-        let chunk = transfer::read(file, CHUNK_BYTES, at)?;
+        let chunk = positional_io::read(file, CHUNK_BYTES, at)?;
         if chunk.is_empty() {
             break;
         }
@@ -117,8 +117,8 @@ fn used_end(file: &File, id: SegmentId, written: u64, length: u64) -> Result<u64
 fn frames_end(file: &File, segment: SegmentId, length: u64) -> Result<u64, Errno> {
     let mut end = FILE_HEADER_BYTES as u64;
     while let Ok(offset) = u32::try_from(end) {
-        let header = transfer::read(file, FRAME_HEADER_BYTES, end)?;
-        let Some((at, _)) = format::frame_at(&header, segment, offset) else { break };
+        let header = positional_io::read(file, FRAME_HEADER_BYTES, end)?;
+        let Some((at, _)) = format::decode_frame_header(&header, segment, offset) else { break };
         let next = end + format::frame_bytes(at.length as usize);
         if next > length {
             break;

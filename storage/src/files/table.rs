@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::recovery::Found;
+use super::recovery::RecoveredSegment;
 use crate::error::Error;
 use crate::id::SegmentId;
 use crate::payload::{PayloadLocation, SegmentInfo};
@@ -20,13 +20,13 @@ pub struct Segment {
     /// File size in bytes, including preallocated space.
     pub file_bytes: u64,
     /// Description of the corruption, if the whole segment is unusable.
-    damaged: Option<String>,
+    corruption: Option<String>,
     /// Whether a read has failed.
     unreadable: bool,
     /// The cached file handle, if the file is open for reads.
     file: Option<Arc<File>>,
     /// Value of the table's read counter at the last access, for LRU eviction.
-    used: u64,
+    last_used: u64,
 }
 
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ struct Inner {
 
 /// All segments, with a bounded number of open files.
 #[derive(Debug)]
-pub struct Table {
+pub struct SegmentTable {
     inner: Mutex<Inner>,
     open_files_max: usize,
 }
@@ -48,31 +48,33 @@ impl Inner {
     fn keep_open(&mut self, id: SegmentId, file: Arc<File>, max: usize) {
         let reads = self.reads;
         let Some(segment) = self.segments.get_mut(&id) else { return };
-        segment.used = reads;
+        segment.last_used = reads;
         if segment.file.replace(file).is_some() {
             return;
         }
         self.open += 1;
         while self.open > max {
             let open = self.segments.iter_mut().filter(|(of, s)| **of != id && s.file.is_some());
-            let Some((_, oldest)) = open.min_by_key(|(_, segment)| segment.used) else { return };
+            let Some((_, oldest)) = open.min_by_key(|(_, segment)| segment.last_used) else {
+                return;
+            };
             oldest.file = None;
             self.open -= 1;
         }
     }
 }
 
-impl Table {
+impl SegmentTable {
     /// Creates the table from the recovered segments.
-    pub fn new(found: Vec<Found>, open_files_max: usize) -> Self {
-        let segment = |found: Found| Segment {
+    pub fn new(found: Vec<RecoveredSegment>, open_files_max: usize) -> Self {
+        let segment = |found: RecoveredSegment| Segment {
             sealed: true,
             bytes: found.bytes,
             file_bytes: found.bytes,
-            damaged: found.damaged,
+            corruption: found.corruption,
             unreadable: false,
             file: None,
-            used: 0,
+            last_used: 0,
         };
         let segments = found.into_iter().map(|found| (found.id, segment(found))).collect();
         let inner = Mutex::new(Inner { segments, open: 0, reads: 0 });
@@ -89,10 +91,10 @@ impl Table {
             sealed: false,
             bytes,
             file_bytes,
-            damaged: None,
+            corruption: None,
             unreadable: false,
             file: None,
-            used: 0,
+            last_used: 0,
         };
         let mut inner = self.lock();
         inner.segments.insert(id, segment);
@@ -101,7 +103,7 @@ impl Table {
     }
 
     /// Records a segment's new size after an append.
-    pub fn grown(&self, id: SegmentId, bytes: u64) {
+    pub fn record_append(&self, id: SegmentId, bytes: u64) {
         if let Some(segment) = self.lock().segments.get_mut(&id) {
             segment.bytes = bytes;
             segment.file_bytes = segment.file_bytes.max(bytes);
@@ -109,7 +111,7 @@ impl Table {
     }
 
     /// Marks a segment as sealed and its preallocated space as released.
-    pub fn sealed(&self, id: SegmentId) {
+    pub fn mark_sealed(&self, id: SegmentId) {
         if let Some(segment) = self.lock().segments.get_mut(&id) {
             segment.sealed = true;
             segment.file_bytes = segment.bytes;
@@ -118,7 +120,7 @@ impl Table {
 
     /// Closes the file after a failed read, since the next attempt may need a new descriptor.
     /// Returns whether this is the segment's first failure.
-    pub fn note_unreadable(&self, id: SegmentId) -> bool {
+    pub fn mark_unreadable(&self, id: SegmentId) -> bool {
         let mut inner = self.lock();
         let Some(segment) = inner.segments.get_mut(&id) else { return false };
         let is_first = !std::mem::replace(&mut segment.unreadable, true);
@@ -143,7 +145,7 @@ impl Table {
     }
 
     /// Reinserts a segment whose file could not be removed.
-    pub fn put_back(&self, id: SegmentId, segment: Segment) {
+    pub fn reinsert(&self, id: SegmentId, segment: Segment) {
         self.lock().segments.insert(id, segment);
     }
 
@@ -183,14 +185,14 @@ impl Table {
             inner.reads += 1;
             let reads = inner.reads;
             let Some(segment) = inner.segments.get_mut(&at.segment) else { return Err(missing) };
-            if let Some(why) = &segment.damaged {
-                return Err(Error::corrupt(what(), why.as_str()));
+            if let Some(reason) = &segment.corruption {
+                return Err(Error::corrupt(what(), reason.as_str()));
             }
             if end > segment.bytes {
                 return Err(missing);
             }
             if let Some(file) = &segment.file {
-                segment.used = reads;
+                segment.last_used = reads;
                 return Ok(file.clone());
             }
         }

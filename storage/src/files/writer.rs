@@ -8,27 +8,27 @@ use bytes::Bytes;
 
 use super::directory::{self, Directory};
 use super::format::{self, FILE_HEADER_BYTES};
-use super::table::Table;
-use super::{Options, transfer};
+use super::table::SegmentTable;
+use super::{Options, positional_io};
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 use crate::payload::PayloadLocation;
 
 /// The segment that receives appends.
 #[derive(Debug)]
-struct Active {
+struct ActiveSegment {
     id: SegmentId,
     file: Arc<File>,
     end: u64,
     /// Size limit in bytes. The segment is sealed before it would grow beyond this.
     limit: u64,
-    /// Whether the segment is listed in [`Unsynced`].
+    /// Whether the segment is listed in [`UnsyncedFiles`].
     dirty: bool,
 }
 
 /// The files that the next sync must make durable.
 #[derive(Debug, Default)]
-pub struct Unsynced {
+pub struct UnsyncedFiles {
     /// Files with unsynced payloads, oldest first.
     pub files: Vec<(SegmentId, Arc<File>)>,
     /// Whether files were created, so that the directory needs a sync.
@@ -38,16 +38,16 @@ pub struct Unsynced {
 /// Appends to the newest segment and starts new ones.
 #[derive(Debug)]
 pub struct Writer {
-    active: Option<Active>,
+    active: Option<ActiveSegment>,
     /// The highest segment id ever used.
     last: SegmentId,
-    unsynced: Unsynced,
+    unsynced: UnsyncedFiles,
 }
 
 impl Writer {
     /// Creates a writer whose first segment follows `last`.
     pub fn new(last: SegmentId) -> Self {
-        Self { active: None, last, unsynced: Unsynced::default() }
+        Self { active: None, last, unsynced: UnsyncedFiles::default() }
     }
 
     /// Redirects appends to another file and returns the previous one.
@@ -59,9 +59,9 @@ impl Writer {
     }
 
     /// Takes the files that were appended to or created since the previous call.
-    pub fn take_unsynced(&mut self) -> Unsynced {
+    pub fn take_unsynced(&mut self) -> UnsyncedFiles {
         if self.unsynced.files.is_empty() {
-            return Unsynced::default();
+            return UnsyncedFiles::default();
         }
         if let Some(active) = &mut self.active {
             active.dirty = false;
@@ -70,7 +70,7 @@ impl Writer {
     }
 
     /// Returns and clears the flag that the directory needs a sync. The caller must perform it.
-    pub fn take_directory(&mut self) -> bool {
+    pub fn take_directory_dirty(&mut self) -> bool {
         std::mem::take(&mut self.unsynced.directory)
     }
 
@@ -82,30 +82,30 @@ impl Writer {
     }
 
     /// Starts a segment with space for at least `frame` bytes, and seals the previous one.
-    pub fn begin(
+    pub fn start_segment(
         &mut self,
         directory: &Directory,
-        table: &Table,
+        table: &SegmentTable,
         options: &Options,
         frame: u64,
     ) -> Result<(), Error> {
-        let least = FILE_HEADER_BYTES as u64 + frame;
-        let room = if options.preallocate { directory.room()? } else { u64::MAX };
-        let limit = segment_bytes(options.segment_bytes, least, room);
+        let required = FILE_HEADER_BYTES as u64 + frame;
+        let usable = if options.preallocate { directory.usable_bytes()? } else { u64::MAX };
+        let limit = segment_bytes(options.segment_bytes, required, usable);
         let space = options.preallocate.then_some(limit);
-        directory.reserve(space.unwrap_or(frame))?;
+        directory.check_space(space.unwrap_or(frame))?;
         self.last.0 += 1;
         let id = self.last;
         let file = Arc::new(directory.create(id, space)?);
         self.unsynced.directory = true;
         let end = FILE_HEADER_BYTES as u64;
         table.insert(id, file.clone(), end, space.unwrap_or(end));
-        let next = Active { id, file, end, limit, dirty: false };
+        let next = ActiveSegment { id, file, end, limit, dirty: false };
         if let Some(before) = self.active.replace(next) {
             rustix::fs::ftruncate(&before.file, before.end).map_err(|e| {
                 Error::io(format!("sealing {}", directory.path(before.id).display()), e.into())
             })?;
-            table.sealed(before.id);
+            table.mark_sealed(before.id);
         }
         Ok(())
     }
@@ -114,21 +114,21 @@ impl Writer {
     pub fn append(
         &mut self,
         directory: &Directory,
-        table: &Table,
+        table: &SegmentTable,
         options: &Options,
         shard: ShardId,
         payloads: &[(Bytes, u32)],
     ) -> Result<Vec<PayloadLocation>, Error> {
         if !options.preallocate {
             let bytes = payloads.iter().map(|(p, _)| format::frame_bytes(p.len())).sum();
-            directory.reserve(bytes)?;
+            directory.check_space(bytes)?;
         }
         let mut locations = Vec::with_capacity(payloads.len());
         let mut rest = payloads;
         while let Some((first, _)) = rest.first() {
             let frame = format::frame_bytes(first.len());
             if self.active.as_ref().is_none_or(|active| active.end + frame > active.limit) {
-                self.begin(directory, table, options, frame)?;
+                self.start_segment(directory, table, options, frame)?;
             }
             let active = self.active.as_mut().expect("a segment was started above");
             if !active.dirty {
@@ -137,7 +137,7 @@ impl Writer {
             }
             let before = locations.len();
             active.append(directory, shard, rest, &mut locations)?;
-            table.grown(active.id, active.end);
+            table.record_append(active.id, active.end);
             rest = &rest[locations.len() - before..];
         }
         assert_eq!(locations.len(), payloads.len(), "every payload must have a location");
@@ -145,7 +145,7 @@ impl Writer {
     }
 }
 
-impl Active {
+impl ActiveSegment {
     /// Appends as many payloads as fit, at least one, with a single write.
     fn append(
         &mut self,
@@ -174,10 +174,10 @@ impl Active {
             .iter()
             .flat_map(|(_, header, payload)| [IoSlice::new(header), IoSlice::new(payload)])
             .collect();
-        match transfer::write(&self.file, &mut buffers, self.end) {
+        match positional_io::write(&self.file, &mut buffers, self.end) {
             Ok(()) => {}
             // The next append overwrites any partial write.
-            Err(errno) if directory::is_full(errno) => return Err(directory.full()),
+            Err(errno) if directory::is_full(errno) => return Err(directory.full_error()),
             Err(errno) => {
                 let path = directory.path(self.id);
                 return Err(Error::io(format!("appending to {}", path.display()), errno.into()));
@@ -189,10 +189,10 @@ impl Active {
     }
 }
 
-/// Returns the size of a new segment that must hold `least` bytes, given `room` usable bytes. It is
-/// smaller than `wanted` on a nearly full disk, so that compaction can still free space.
-fn segment_bytes(wanted: u64, least: u64, room: u64) -> u64 {
-    wanted.min(room).max(least)
+/// Returns the size of a new segment that must hold `required` bytes, given `room` usable bytes. It is
+/// smaller than `configured` on a nearly full disk, so that compaction can still free space.
+fn segment_bytes(configured: u64, required: u64, usable: u64) -> u64 {
+    configured.min(usable).max(required)
 }
 
 #[cfg(test)]
@@ -200,7 +200,7 @@ mod tests {
     use super::segment_bytes;
 
     #[test]
-    fn segments_are_as_large_as_there_is_room() {
+    fn segment_size_is_limited_by_usable_space() {
         assert_eq!(segment_bytes(64, 10, u64::MAX), 64);
         assert_eq!(segment_bytes(64, 100, u64::MAX), 100, "for one large payload");
         assert_eq!(segment_bytes(64, 10, 30), 30);

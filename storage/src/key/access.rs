@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn backups_have_them() {
+    fn backups_include_users_roles_and_rules() {
         let space = Space::first(ShardId::CATALOG);
         for key in [user(space, "ann"), role(space, "reader"), rule(space, 7)] {
             assert!(is_backed_up(strip_space(&key)), "{key:?}");

@@ -42,7 +42,7 @@ pub fn state(space: Space, name: &str) -> Bytes {
 /// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
 pub fn committed(space: Space, name: &str, topic: TopicId, partition: u32) -> Bytes {
-    let mut key = committed_of(space, name, 12);
+    let mut key = committed_prefix(space, name, 12);
     key.put_u64(topic.0);
     key.put_u32(partition);
     key.freeze()
@@ -54,7 +54,7 @@ pub fn committed(space: Space, name: &str, topic: TopicId, partition: u32) -> By
 /// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
 pub fn all_committed(space: Space, name: &str) -> KeyRange {
-    KeyRange::prefix(&committed_of(space, name, 0))
+    KeyRange::prefix(&committed_prefix(space, name, 0))
 }
 
 /// Returns the topic and partition number in a [`committed`] key.
@@ -94,9 +94,9 @@ fn named(space: Space, kind: u8, name: &str) -> Bytes {
     key.freeze()
 }
 
-fn committed_of(space: Space, name: &str, more: usize) -> BytesMut {
+fn committed_prefix(space: Space, name: &str, suffix_bytes: usize) -> BytesMut {
     let length = u8::try_from(name.len()).expect("the group name was validated");
-    let mut key = state_key(space, COMMITTED, 1 + name.len() + more);
+    let mut key = state_key(space, COMMITTED, 1 + name.len() + suffix_bytes);
     key.put_u8(length);
     key.put_slice(name.as_bytes());
     key
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_of_a_group_are_apart_from_those_of_longer_names() {
+    fn the_offset_range_of_a_group_excludes_other_groups() {
         let space = Space::first(ShardId(1));
         let range = all_committed(space, "a");
         let own = committed(space, "a", TopicId(u64::MAX), u32::MAX);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_has_groups() {
+    fn backups_include_groups() {
         let space = Space::first(ShardId(1));
         for key in [group(space, "a"), state(space, "a"), committed(space, "a", TopicId(1), 0)] {
             assert!(is_backed_up(strip_space(&key)));

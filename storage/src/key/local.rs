@@ -6,25 +6,25 @@ use super::{IDENTITY, LIVE, PAYLOAD_REF, PROMISE, REPLICA, Space, space_of, stat
 use crate::engine::KeyRange;
 use crate::id::{SegmentId, ShardId};
 
-const OWN: Space = Space { shard: ShardId::NODE, generation: 0 };
+const LOCAL_SPACE: Space = Space { shard: ShardId::NODE, generation: 0 };
 
 /// Key of this node's identity.
 #[must_use]
 pub fn identity() -> Bytes {
-    state_key(OWN, IDENTITY, 0).freeze()
+    state_key(LOCAL_SPACE, IDENTITY, 0).freeze()
 }
 
 /// Key of the duration for which a local replica votes for no other candidate after responding to a
 /// leader. The value is a `u64` in milliseconds.
 #[must_use]
 pub fn promise() -> Bytes {
-    state_key(OWN, PROMISE, 0).freeze()
+    state_key(LOCAL_SPACE, PROMISE, 0).freeze()
 }
 
 /// Key of the id of a shard's local replica.
 #[must_use]
 pub fn replica(shard: ShardId) -> Bytes {
-    let mut key = state_key(OWN, REPLICA, 4);
+    let mut key = state_key(LOCAL_SPACE, REPLICA, 4);
     key.put_u32(shard.0);
     key.freeze()
 }
@@ -32,7 +32,7 @@ pub fn replica(shard: ShardId) -> Bytes {
 /// Key range of all local replicas.
 #[must_use]
 pub fn replicas() -> KeyRange {
-    KeyRange::prefix(&state_key(OWN, REPLICA, 0))
+    KeyRange::prefix(&state_key(LOCAL_SPACE, REPLICA, 0))
 }
 
 /// Returns the shard in a [`replica`] key.
@@ -45,7 +45,7 @@ pub fn replica_shard(key: &[u8]) -> Option<ShardId> {
 /// Key of the back-reference from a payload location to the row that refers to it.
 #[must_use]
 pub fn payload_ref(segment: SegmentId, offset: u32) -> Bytes {
-    let mut key = state_key(OWN, PAYLOAD_REF, 12);
+    let mut key = state_key(LOCAL_SPACE, PAYLOAD_REF, 12);
     key.put_u64(segment.0);
     key.put_u32(offset);
     key.freeze()
@@ -54,7 +54,7 @@ pub fn payload_ref(segment: SegmentId, offset: u32) -> Bytes {
 /// Key range of all payload back-references of a segment.
 #[must_use]
 pub fn payload_refs(segment: SegmentId) -> KeyRange {
-    let mut key = state_key(OWN, PAYLOAD_REF, 8);
+    let mut key = state_key(LOCAL_SPACE, PAYLOAD_REF, 8);
     key.put_u64(segment.0);
     KeyRange::prefix(&key)
 }
@@ -70,7 +70,7 @@ pub fn payload_ref_of(key: &[u8]) -> Option<(SegmentId, u32)> {
 /// Key of the live byte count of one space (shard and generation) in a segment.
 #[must_use]
 pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
-    let mut key = state_key(OWN, LIVE, 16);
+    let mut key = state_key(LOCAL_SPACE, LIVE, 16);
     key.put_u64(segment.0);
     key.put_u32(space.shard.0);
     key.put_u32(space.generation);
@@ -80,7 +80,7 @@ pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
 /// Key range of all live byte counts.
 #[must_use]
 pub fn segments_live() -> KeyRange {
-    KeyRange::prefix(&state_key(OWN, LIVE, 0))
+    KeyRange::prefix(&state_key(LOCAL_SPACE, LIVE, 0))
 }
 
 /// Returns the segment and space in a [`segment_live`] key.

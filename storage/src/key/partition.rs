@@ -81,7 +81,7 @@ pub fn producer_of(key: &[u8]) -> Option<(PartitionId, ProducerId)> {
 
 /// Whether `key` is a [`producer`] key.
 #[must_use]
-pub fn is_of_a_producer(key: &[u8]) -> bool {
+pub fn is_producer_key(key: &[u8]) -> bool {
     key.get(SPACE_BYTES) == Some(&PRODUCER)
 }
 

@@ -48,22 +48,22 @@ const PARKED: u8 = 47;
 const RENUMBERED: u8 = 48;
 
 /// Length of the key prefix up to and including the partition id, in bytes.
-const HEAD: usize = 17;
+const PREFIX_BYTES: usize = 17;
 
-fn begin(space: Space, kind: u8, queue: PartitionId, more: usize) -> BytesMut {
-    let mut key = state_key(space, kind, 8 + more);
+fn queue_prefix(space: Space, kind: u8, queue: PartitionId, suffix_bytes: usize) -> BytesMut {
+    let mut key = state_key(space, kind, 8 + suffix_bytes);
     key.put_u64(queue.0);
     key
 }
 
 fn with_u64(space: Space, kind: u8, queue: PartitionId, number: u64) -> Bytes {
-    let mut key = begin(space, kind, queue, 8);
+    let mut key = queue_prefix(space, kind, queue, 8);
     key.put_u64(number);
     key.freeze()
 }
 
 fn with_time(space: Space, kind: u8, queue: PartitionId, time_ms: i64, offset: Offset) -> Bytes {
-    let mut key = begin(space, kind, queue, 16);
+    let mut key = queue_prefix(space, kind, queue, 16);
     key.put_u64(u64::try_from(time_ms).unwrap_or(0));
     key.put_u64(offset.0);
     key.freeze()
@@ -76,7 +76,7 @@ fn u64_at(key: &[u8], at: usize) -> Option<u64> {
 /// Key of a queue's counters and positions.
 #[must_use]
 pub fn queue(space: Space, queue: PartitionId) -> Bytes {
-    begin(space, QUEUE, queue, 0).freeze()
+    queue_prefix(space, QUEUE, queue, 0).freeze()
 }
 
 /// Key range of all queues of a shard.
@@ -87,27 +87,27 @@ pub fn queues(space: Space) -> KeyRange {
 
 /// Key of a message that is leased or awaiting redelivery.
 #[must_use]
-pub fn held(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
+pub fn delivery(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, HELD, queue, offset.0)
 }
 
-/// Key range of the [`held`] rows of all queues of a shard.
+/// Key range of the [`delivery`] rows of all queues of a shard.
 #[must_use]
-pub fn all_held(space: Space) -> KeyRange {
+pub fn all_deliveries(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, HELD, 0))
 }
 
 /// Key of the per-message state of an unleased message. Messages with only default state have no
 /// such row.
 #[must_use]
-pub fn mark(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
+pub fn message(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, MARK, queue, offset.0)
 }
 
-/// Key range of a queue's [`mark`] rows with offsets in `from..to`.
+/// Key range of a queue's [`message`] rows with offsets in `from..to`.
 #[must_use]
-pub fn marks(space: Space, queue: PartitionId, from: Offset, to: Offset) -> KeyRange {
-    KeyRange { start: mark(space, queue, from), end: mark(space, queue, to) }
+pub fn messages(space: Space, queue: PartitionId, from: Offset, to: Offset) -> KeyRange {
+    KeyRange { start: message(space, queue, from), end: message(space, queue, to) }
 }
 
 /// Returns the offset at the end of a per-message key.
@@ -125,7 +125,12 @@ pub fn due(space: Space, queue: PartitionId, time_ms: i64, offset: Offset) -> By
 /// Key range of a queue's scheduled messages, from a time and offset up to and including
 /// `through_ms`.
 #[must_use]
-pub fn dues(space: Space, queue: PartitionId, from: (i64, Offset), through_ms: i64) -> KeyRange {
+pub fn due_range(
+    space: Space,
+    queue: PartitionId,
+    from: (i64, Offset),
+    through_ms: i64,
+) -> KeyRange {
     let end = due(space, queue, through_ms.saturating_add(1), Offset(0));
     KeyRange { start: due(space, queue, from.0, from.1), end }
 }
@@ -152,30 +157,30 @@ pub fn expiries(
 /// Returns the time and offset in a [`due`] or [`expiry`] key.
 #[must_use]
 pub fn time_of(key: &[u8]) -> Option<(i64, Offset)> {
-    let time = i64::try_from(u64_at(key, HEAD)?).ok()?;
-    Some((time, Offset(u64_at(key, HEAD + 8)?)))
+    let time = i64::try_from(u64_at(key, PREFIX_BYTES)?).ok()?;
+    Some((time, Offset(u64_at(key, PREFIX_BYTES + 8)?)))
 }
 
 /// Key of a message that is available out of offset order. Class 0 is delivered first.
 #[must_use]
-pub fn ready(space: Space, queue: PartitionId, class: u8, offset: Offset) -> Bytes {
-    let mut key = begin(space, READY, queue, 9);
+pub fn available(space: Space, queue: PartitionId, class: u8, offset: Offset) -> Bytes {
+    let mut key = queue_prefix(space, READY, queue, 9);
     key.put_u8(class);
     key.put_u64(offset.0);
     key.freeze()
 }
 
-/// Key range of the [`ready`] rows of one class, from an offset on.
+/// Key range of the [`available`] rows of one class, from an offset on.
 #[must_use]
-pub fn ready_class(space: Space, queue: PartitionId, class: u8, from: Offset) -> KeyRange {
-    let end = ready(space, queue, class, Offset(u64::MAX));
-    KeyRange { start: ready(space, queue, class, from), end }
+pub fn available_class(space: Space, queue: PartitionId, class: u8, from: Offset) -> KeyRange {
+    let end = available(space, queue, class, Offset(u64::MAX));
+    KeyRange { start: available(space, queue, class, from), end }
 }
 
 /// Key of a pending message of a FIFO group.
 #[must_use]
 pub fn group(space: Space, queue: PartitionId, group: u64, offset: Offset) -> Bytes {
-    let mut key = begin(space, GROUP, queue, 16);
+    let mut key = queue_prefix(space, GROUP, queue, 16);
     key.put_u64(group);
     key.put_u64(offset.0);
     key.freeze()
@@ -191,13 +196,13 @@ pub fn in_group(space: Space, queue: PartitionId, id: u64, offsets: Range<Offset
 /// Key of an unblocked FIFO group, by the offset of its next message. The value identifies the
 /// group.
 #[must_use]
-pub fn free_group(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
+pub fn resume_point(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, FREE_GROUP, queue, offset.0)
 }
 
 /// Key range of the unblocked FIFO groups of all queues of a shard.
 #[must_use]
-pub fn all_free_groups(space: Space) -> KeyRange {
+pub fn all_resume_points(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, FREE_GROUP, 0))
 }
 
@@ -209,16 +214,16 @@ pub fn settled(space: Space, queue: PartitionId, base_offset: Offset) -> Bytes {
 
 /// Key of a stored deduplication id.
 #[must_use]
-pub fn seen(space: Space, queue: PartitionId, id: [u8; 16]) -> Bytes {
-    let mut key = begin(space, SEEN, queue, 16);
+pub fn deduplication(space: Space, queue: PartitionId, id: [u8; 16]) -> Bytes {
+    let mut key = queue_prefix(space, SEEN, queue, 16);
     key.put_slice(&id);
     key.freeze()
 }
 
 /// Key of a deduplication id in the index by expiry time.
 #[must_use]
-pub fn seen_until(space: Space, queue: PartitionId, time_ms: i64, id: [u8; 16]) -> Bytes {
-    let mut key = begin(space, SEEN_UNTIL, queue, 24);
+pub fn deduplication_expiry(space: Space, queue: PartitionId, time_ms: i64, id: [u8; 16]) -> Bytes {
+    let mut key = queue_prefix(space, SEEN_UNTIL, queue, 24);
     key.put_u64(u64::try_from(time_ms).unwrap_or(0));
     key.put_slice(&id);
     key.freeze()
@@ -226,18 +231,23 @@ pub fn seen_until(space: Space, queue: PartitionId, time_ms: i64, id: [u8; 16]) 
 
 /// Key range of the deduplication ids that expire in `from_ms..=through_ms`.
 #[must_use]
-pub fn seen_through(space: Space, queue: PartitionId, from_ms: i64, through_ms: i64) -> KeyRange {
+pub fn deduplication_expiries(
+    space: Space,
+    queue: PartitionId,
+    from_ms: i64,
+    through_ms: i64,
+) -> KeyRange {
     KeyRange {
-        start: seen_until(space, queue, from_ms, [0; 16]),
-        end: seen_until(space, queue, through_ms.saturating_add(1), [0; 16]),
+        start: deduplication_expiry(space, queue, from_ms, [0; 16]),
+        end: deduplication_expiry(space, queue, through_ms.saturating_add(1), [0; 16]),
     }
 }
 
-/// Returns the time and id in a [`seen_until`] key.
+/// Returns the time and id in a [`deduplication_expiry`] key.
 #[must_use]
-pub fn seen_until_of(key: &[u8]) -> Option<(i64, [u8; 16])> {
-    let time = i64::try_from(u64_at(key, HEAD)?).ok()?;
-    Some((time, key.get(HEAD + 8..HEAD + 24)?.try_into().ok()?))
+pub fn deduplication_expiry_of(key: &[u8]) -> Option<(i64, [u8; 16])> {
+    let time = i64::try_from(u64_at(key, PREFIX_BYTES)?).ok()?;
+    Some((time, key.get(PREFIX_BYTES + 8..PREFIX_BYTES + 24)?.try_into().ok()?))
 }
 
 /// Key of a message in the outbox, awaiting transfer to another queue.
@@ -248,7 +258,7 @@ pub fn outbox(space: Space, queue: PartitionId, sequence: u64) -> Bytes {
 
 /// Key range of the outbox messages with sequence numbers in `from..to`.
 #[must_use]
-pub fn outboxes(space: Space, queue: PartitionId, from: u64, to: u64) -> KeyRange {
+pub fn outbox_range(space: Space, queue: PartitionId, from: u64, to: u64) -> KeyRange {
     KeyRange { start: outbox(space, queue, from), end: outbox(space, queue, to) }
 }
 
@@ -273,7 +283,7 @@ pub fn all_origins(space: Space, renumbered: bool) -> KeyRange {
 /// Key of a parked message: one that is set aside until its target queue accepts it.
 #[must_use]
 pub fn parked(space: Space, queue: PartitionId, target: PartitionId, number: u64) -> Bytes {
-    let mut key = begin(space, PARKED, queue, 16);
+    let mut key = queue_prefix(space, PARKED, queue, 16);
     key.put_u64(target.0);
     key.put_u64(number);
     key.freeze()
@@ -294,12 +304,12 @@ pub fn parked_for(
 /// Key range of all parked messages of a queue.
 #[must_use]
 pub fn all_parked(space: Space, queue: PartitionId) -> KeyRange {
-    KeyRange::prefix(&begin(space, PARKED, queue, 0))
+    KeyRange::prefix(&queue_prefix(space, PARKED, queue, 0))
 }
 
 /// Key range of the messages parked for targets with ids above `target`.
 #[must_use]
-pub fn parked_behind(space: Space, queue: PartitionId, target: PartitionId) -> KeyRange {
+pub fn parked_after(space: Space, queue: PartitionId, target: PartitionId) -> KeyRange {
     let all = all_parked(space, queue);
     KeyRange { start: parked(space, queue, PartitionId(target.0.saturating_add(1)), 0), ..all }
 }
@@ -307,7 +317,7 @@ pub fn parked_behind(space: Space, queue: PartitionId, target: PartitionId) -> K
 /// Returns the target queue in a [`parked`] key.
 #[must_use]
 pub fn target_of(key: &[u8]) -> Option<PartitionId> {
-    u64_at(key, HEAD).map(PartitionId)
+    u64_at(key, PREFIX_BYTES).map(PartitionId)
 }
 
 /// Key of a message's history of failed deliveries.
@@ -325,7 +335,7 @@ pub fn redrive(space: Space, queue: PartitionId, number: u64) -> Bytes {
 /// Key range of all redrives of a queue.
 #[must_use]
 pub fn redrives(space: Space, queue: PartitionId) -> KeyRange {
-    KeyRange::prefix(&begin(space, REDRIVE, queue, 0))
+    KeyRange::prefix(&queue_prefix(space, REDRIVE, queue, 0))
 }
 
 /// Key range of the redrives of all queues of a shard.
@@ -337,10 +347,10 @@ pub fn all_redrives(space: Space) -> KeyRange {
 /// The ranges of [`rows_of`] whose rows can outlive a queue's messages, except the queue's own row.
 pub fn lasting_rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
     let kinds = [SEEN, SEEN_UNTIL, ORIGIN, HISTORY, REDRIVE, RENUMBERED];
-    kinds.into_iter().map(move |kind| KeyRange::prefix(&begin(space, kind, queue, 0)))
+    kinds.into_iter().map(move |kind| KeyRange::prefix(&queue_prefix(space, kind, queue, 0)))
 }
 
 /// Key ranges of all rows of a queue except its batches, one range per row type.
 pub fn rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
-    (QUEUE..=RENUMBERED).map(move |kind| KeyRange::prefix(&begin(space, kind, queue, 0)))
+    (QUEUE..=RENUMBERED).map(move |kind| KeyRange::prefix(&queue_prefix(space, kind, queue, 0)))
 }

@@ -7,18 +7,18 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::rows::Rows;
-use super::{Condition, Device, Disk, ReadError};
+use super::{Device, DeviceStatus, Disk, ReadError};
 use crate::batch::{Op, WriteBatch};
 use crate::engine::{Engine, EngineStats, Family, KeyRange, Order, Row, ScanLimit, Sequence, View};
 use crate::error::Error;
 
 /// The sequence number of a write and the keys that it changed.
-type Touched = (u64, Vec<(Family, Bytes)>);
+type WrittenKeys = (u64, Vec<(Family, Bytes)>);
 
 /// The part of a simulated disk that stores rows.
 #[derive(Debug, Clone, Default)]
 pub(super) struct RowsDevice {
-    pub(super) condition: Condition,
+    pub(super) status: DeviceStatus,
     log: Rows,
     state: Rows,
     /// Sequence number of the last write.
@@ -26,7 +26,7 @@ pub(super) struct RowsDevice {
     /// Sequence number of the last write that is guaranteed to survive a crash.
     durable: u64,
     /// Writes after `durable`.
-    unsynced: VecDeque<Touched>,
+    unsynced: VecDeque<WrittenKeys>,
     /// Keys whose older versions can be pruned once neither a snapshot nor a crash needs them.
     outdated: VecDeque<(u64, Family, Bytes)>,
     /// Number of open snapshots at each sequence number.
@@ -60,11 +60,11 @@ impl RowsDevice {
     }
 
     pub(super) fn crash(&mut self, keep: usize) {
-        self.condition.reopen();
-        self.lose(keep);
+        self.status.reopen();
+        self.discard_unsynced(keep);
     }
 
-    fn lose(&mut self, keep: usize) {
+    fn discard_unsynced(&mut self, keep: usize) {
         while self.unsynced.len() > keep {
             let (sequence, keys) =
                 self.unsynced.pop_back().expect("the loop condition checked the length");
@@ -78,7 +78,7 @@ impl RowsDevice {
         self.snapshots.clear();
         let written = self.written;
         self.outdated.retain(|(sequence, ..)| *sequence <= written);
-        self.forget();
+        self.prune_versions();
     }
 
     pub(super) fn corrupt(&mut self, family: Family, key: Bytes, error: Option<ReadError>) {
@@ -86,16 +86,16 @@ impl RowsDevice {
     }
 
     fn open(&mut self) -> u64 {
-        let (epoch, lost) = self.condition.reopen();
+        let (epoch, lost) = self.status.reopen();
         if lost {
-            self.lose(0);
+            self.discard_unsynced(0);
         }
         self.snapshots.clear();
         self.written_bytes = 0;
         epoch
     }
 
-    fn set(&mut self, family: Family, key: Bytes, value: Option<Bytes>, keys: &mut Touched) {
+    fn set(&mut self, family: Family, key: Bytes, value: Option<Bytes>, keys: &mut WrittenKeys) {
         self.corrupt.remove(&(family, key.clone()));
         self.outdated.push_back((keys.0, family, key.clone()));
         keys.1.push((family, key.clone()));
@@ -105,19 +105,21 @@ impl RowsDevice {
     fn write(&mut self, batch: WriteBatch) -> Sequence {
         self.written += 1;
         self.written_bytes += batch.bytes() as u64;
-        let mut touched: Touched = (self.written, Vec::with_capacity(batch.ops().len()));
+        let mut written_keys: WrittenKeys = (self.written, Vec::with_capacity(batch.ops().len()));
         for op in batch.into_ops() {
             match op {
-                Op::Put { family, key, value } => self.set(family, key, Some(value), &mut touched),
-                Op::Delete { family, key } => self.set(family, key, None, &mut touched),
+                Op::Put { family, key, value } => {
+                    self.set(family, key, Some(value), &mut written_keys)
+                }
+                Op::Delete { family, key } => self.set(family, key, None, &mut written_keys),
                 Op::DeleteRange { family, range } => {
                     for key in self.rows(family).keys(&range) {
-                        self.set(family, key, None, &mut touched);
+                        self.set(family, key, None, &mut written_keys);
                     }
                 }
             }
         }
-        self.unsynced.push_back(touched);
+        self.unsynced.push_back(written_keys);
         Sequence(self.written)
     }
 
@@ -126,16 +128,16 @@ impl RowsDevice {
         while self.unsynced.front().is_some_and(|(written, _)| *written <= sequence) {
             self.unsynced.pop_front();
         }
-        self.forget();
+        self.prune_versions();
     }
 
-    fn forget(&mut self) {
+    fn prune_versions(&mut self) {
         let oldest = self.snapshots.keys().next().copied().unwrap_or(u64::MAX);
         let horizon = oldest.min(self.durable);
         while self.outdated.front().is_some_and(|(sequence, ..)| *sequence <= horizon) {
             let (_, family, key) =
                 self.outdated.pop_front().expect("the loop condition checked the front");
-            self.rows_mut(family).forget(&key, horizon);
+            self.rows_mut(family).prune(&key, horizon);
         }
     }
 
@@ -194,7 +196,7 @@ impl MemoryEngine {
 impl View for MemoryEngine {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let device = self.disk.rows();
-        device.condition.alive(self.epoch)?;
+        device.status.check_epoch(self.epoch)?;
         device.get(family, key, u64::MAX)
     }
 
@@ -206,7 +208,7 @@ impl View for MemoryEngine {
         limit: ScanLimit,
     ) -> Result<Vec<Row>, Error> {
         let device = self.disk.rows();
-        device.condition.alive(self.epoch)?;
+        device.status.check_epoch(self.epoch)?;
         device.scan(family, &range, order, limit, u64::MAX)
     }
 }
@@ -214,7 +216,7 @@ impl View for MemoryEngine {
 impl Engine for MemoryEngine {
     fn write(&self, batch: WriteBatch) -> Result<Sequence, Error> {
         let mut device = self.disk.rows();
-        device.condition.writable(self.epoch)?;
+        device.status.check_writable(self.epoch)?;
         Ok(device.write(batch))
     }
 
@@ -222,16 +224,16 @@ impl Engine for MemoryEngine {
         // Read the sequence before the future is polled: a sync covers the writes before the call.
         let (sequence, delay) = {
             let device = self.disk.rows();
-            (device.written, device.condition.switches.delay)
+            (device.written, device.status.fault_settings.delay)
         };
         Box::pin(async move {
-            self.disk.rows().condition.writable(self.epoch)?;
+            self.disk.rows().status.check_writable(self.epoch)?;
             if !delay.is_zero() {
                 tokio::time::sleep(delay).await;
             }
             self.disk.wait_while_stalled(Device::Rows).await;
             let mut device = self.disk.rows();
-            if device.condition.synced(self.epoch, "rows")? {
+            if device.status.finish_sync(self.epoch, "rows")? {
                 device.sync(sequence);
             }
             Ok(Sequence(sequence))
@@ -241,7 +243,7 @@ impl Engine for MemoryEngine {
     fn snapshot(&self) -> Arc<dyn View> {
         let mut device = self.disk.rows();
         let sequence = device.written;
-        if device.condition.epoch == self.epoch {
+        if device.status.epoch == self.epoch {
             *device.snapshots.entry(sequence).or_default() += 1;
         }
         drop(device);
@@ -254,8 +256,8 @@ impl Engine for MemoryEngine {
         EngineStats {
             memory_bytes,
             wal_bytes: device.written_bytes,
-            syncs: device.condition.syncs,
-            free_bytes: device.condition.free_bytes(),
+            syncs: device.status.syncs,
+            free_bytes: device.status.free_bytes(),
             ..EngineStats::default()
         }
     }
@@ -274,7 +276,7 @@ struct Snapshot {
 impl View for Snapshot {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let device = self.disk.rows();
-        device.condition.alive(self.epoch)?;
+        device.status.check_epoch(self.epoch)?;
         device.get(family, key, self.sequence)
     }
 
@@ -286,7 +288,7 @@ impl View for Snapshot {
         limit: ScanLimit,
     ) -> Result<Vec<Row>, Error> {
         let device = self.disk.rows();
-        device.condition.alive(self.epoch)?;
+        device.status.check_epoch(self.epoch)?;
         device.scan(family, &range, order, limit, self.sequence)
     }
 }
@@ -294,23 +296,23 @@ impl View for Snapshot {
 impl Drop for Snapshot {
     fn drop(&mut self) {
         let mut device = self.disk.rows();
-        if device.condition.epoch != self.epoch {
+        if device.status.epoch != self.epoch {
             return;
         }
         if let Some(count) = device.snapshots.get_mut(&self.sequence) {
             *count -= 1;
             if *count == 0 {
                 device.snapshots.remove(&self.sequence);
-                device.forget();
+                device.prune_versions();
             }
         }
     }
 }
 
 /// A view that reads a disk's rows directly, without opening an engine.
-pub(super) struct Look(pub(super) Disk);
+pub(super) struct DiskView(pub(super) Disk);
 
-impl View for Look {
+impl View for DiskView {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.0.rows().get(family, key, u64::MAX)
     }

@@ -20,14 +20,14 @@ pub enum Device {
 
 /// Number of unsynced writes that survive a crash, counted from the oldest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Keep {
+pub struct CrashRetention {
     /// Number of row write batches.
     pub writes: usize,
     /// Number of payload append calls.
     pub appends: usize,
 }
 
-impl Keep {
+impl CrashRetention {
     /// Only synced data survives, as in a worst-case power cut.
     pub const SYNCED: Self = Self { writes: 0, appends: 0 };
     /// All writes survive, as when only the process dies.
@@ -55,10 +55,10 @@ impl ReadError {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Switches {
+pub(super) struct FaultSettings {
     pub fail_sync: bool,
     pub full: bool,
-    pub lie: bool,
+    pub skip_sync: bool,
     pub stalled: bool,
     pub delay: Duration,
 }
@@ -75,29 +75,29 @@ impl Faults {
         Self { disk }
     }
 
-    fn switch(&self, device: Device, change: impl FnOnce(&mut Switches)) {
+    fn configure(&self, device: Device, change: impl FnOnce(&mut FaultSettings)) {
         match device {
-            Device::Rows => change(&mut self.disk.rows().condition.switches),
-            Device::Payloads => change(&mut self.disk.payloads().condition.switches),
+            Device::Rows => change(&mut self.disk.rows().status.fault_settings),
+            Device::Payloads => change(&mut self.disk.payloads().status.fault_settings),
         }
     }
 
     /// Simulates a machine crash. Synced data survives, plus the unsynced writes that `keep`
     /// specifies. Existing handles then fail with [`Error::Stopped`].
-    pub fn crash(&self, keep: Keep) {
+    pub fn crash(&self, keep: CrashRetention) {
         self.disk.rows().crash(keep.writes);
         self.disk.payloads().crash(keep.appends);
     }
 
     /// Like [`crash`](Self::crash), but derives the number of surviving writes deterministically
     /// from `seed`, and returns it.
-    pub fn crash_seeded(&self, seed: u64) -> Keep {
+    pub fn crash_seeded(&self, seed: u64) -> CrashRetention {
         let unsynced = self.unsynced();
-        let pick = |salt: u64, of: usize| {
-            let number = mix(seed ^ salt) % (of as u64 + 1);
+        let pick = |salt: u64, count: usize| {
+            let number = mix(seed ^ salt) % (count as u64 + 1);
             usize::try_from(number).expect("the value is bounded by a usize")
         };
-        let keep = Keep {
+        let keep = CrashRetention {
             writes: pick(0x57_72, unsynced.writes),
             appends: pick(0x41_70, unsynced.appends),
         };
@@ -107,35 +107,38 @@ impl Faults {
 
     /// Returns the number of unsynced writes and appends.
     #[must_use]
-    pub fn unsynced(&self) -> Keep {
-        Keep { writes: self.disk.rows().unsynced(), appends: self.disk.payloads().unsynced() }
+    pub fn unsynced(&self) -> CrashRetention {
+        CrashRetention {
+            writes: self.disk.rows().unsynced(),
+            appends: self.disk.payloads().unsynced(),
+        }
     }
 
     /// Makes the next sync fail and poison its store. Unsynced data is lost when the store is
     /// reopened.
     pub fn fail_next_sync(&self, device: Device) {
-        self.switch(device, |switches| switches.fail_sync = true);
+        self.configure(device, |settings| settings.fail_sync = true);
     }
 
     /// Sets whether the disk is full. Payload appends then fail; row writes still succeed, because
     /// real engines have a reserve for them.
     pub fn set_full(&self, device: Device, full: bool) {
-        self.switch(device, |switches| switches.full = full);
+        self.configure(device, |settings| settings.full = full);
     }
 
     /// Sets whether syncs report success without making anything durable.
-    pub fn set_lying_sync(&self, device: Device, lie: bool) {
-        self.switch(device, |switches| switches.lie = lie);
+    pub fn set_lying_sync(&self, device: Device, skip_sync: bool) {
+        self.configure(device, |settings| settings.skip_sync = skip_sync);
     }
 
     /// Delays each sync by `delay`, measured on Tokio's clock.
     pub fn set_sync_delay(&self, device: Device, delay: Duration) {
-        self.switch(device, |switches| switches.delay = delay);
+        self.configure(device, |settings| settings.delay = delay);
     }
 
     /// Sets whether syncs hang. Pending syncs complete when the stall is cleared.
     pub fn set_stalled(&self, device: Device, stalled: bool) {
-        self.switch(device, |switches| switches.stalled = stalled);
+        self.configure(device, |settings| settings.stalled = stalled);
     }
 
     /// Puts a row on a bad sector: reads of it fail until it is written again.

@@ -32,12 +32,12 @@ async fn a_stalled_sync_completes_when_the_stall_ends() {
 
 #[test]
 fn a_row_on_a_bad_sector_fails_until_it_is_written_again() {
-    for (error, is_damage) in [(ReadError::Unreadable, true), (ReadError::Io, false)] {
+    for (error, is_corrupt) in [(ReadError::Unreadable, true), (ReadError::Io, false)] {
         let disk = Disk::new();
         let engine = MemoryEngine::open(&disk);
         put(&engine);
         disk.faults().fail_row_reads(Family::State, &[1], error);
-        assert_eq!(engine.get(Family::State, &[1]).unwrap_err().is_corrupt(), is_damage);
+        assert_eq!(engine.get(Family::State, &[1]).unwrap_err().is_corrupt(), is_corrupt);
         put(&engine);
         assert!(engine.get(Family::State, &[1]).unwrap().is_some());
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use proptest::prelude::*;
 
-use super::{Device, Disk, Keep, MemoryEngine, MemoryPayloads, Options};
+use super::{CrashRetention, Device, Disk, MemoryEngine, MemoryPayloads, Options};
 use crate::engine::{Engine, Family, KeyRange, Order, ScanLimit, View};
 use crate::id::ShardId;
 use crate::payload::Payloads;
@@ -37,14 +37,14 @@ fn a_crash_keeps_a_prefix_and_makes_handles_stale() {
     sync(&*engine).unwrap();
     (3..7).for_each(|n| put(&engine, n));
     let snapshot = engine.snapshot();
-    disk.faults().crash(Keep { writes: 2, appends: 0 });
+    disk.faults().crash(CrashRetention { writes: 2, appends: 0 });
     assert!(matches!(engine.get(Family::Log, b"x"), Err(Error::Stopped)));
     assert!(matches!(snapshot.get(Family::Log, b"x"), Err(Error::Stopped)));
     assert!(matches!(engine.write(WriteBatch::new()), Err(Error::Stopped)));
     assert!(matches!(sync(&*engine), Err(Error::Stopped)));
     let engine = MemoryEngine::open(&disk);
     assert_eq!(keys(&*engine), [0, 1, 2, 3, 4]);
-    disk.faults().crash(Keep::SYNCED);
+    disk.faults().crash(CrashRetention::SYNCED);
     assert_eq!(
         keys(&*MemoryEngine::open(&disk)),
         [0, 1, 2, 3, 4],
@@ -53,7 +53,7 @@ fn a_crash_keeps_a_prefix_and_makes_handles_stale() {
 }
 
 #[test]
-fn a_copy_has_the_synced_rows_of_its_moment() {
+fn a_disk_copy_has_only_the_rows_synced_before_it() {
     let disk = Disk::new();
     let engine = MemoryEngine::open(&disk);
     put(&engine, 1);
@@ -66,7 +66,7 @@ fn a_copy_has_the_synced_rows_of_its_moment() {
 }
 
 #[test]
-fn a_failed_sync_poisons_and_loses_what_was_not_synced() {
+fn a_failed_sync_poisons_the_engine_and_loses_unsynced_writes() {
     let disk = Disk::new();
     let engine = MemoryEngine::open(&disk);
     put(&engine, 1);
@@ -81,7 +81,7 @@ fn a_failed_sync_poisons_and_loses_what_was_not_synced() {
 }
 
 #[test]
-fn lies_damage_and_a_full_disk() {
+fn corruption_a_full_disk_and_skipped_syncs_are_simulated() {
     let disk = Disk::new();
     let faults = disk.faults();
     let engine = MemoryEngine::open(&disk);
@@ -101,12 +101,12 @@ fn lies_damage_and_a_full_disk() {
     assert!(engine.maintain_reserve() > 0);
     faults.set_lying_sync(Device::Rows, true);
     sync(&*engine).unwrap();
-    faults.crash(Keep::SYNCED);
+    faults.crash(CrashRetention::SYNCED);
     assert_eq!(keys(&*MemoryEngine::open(&disk)), Vec::<u8>::new());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sync_covers_what_was_written_before_the_call() {
+async fn a_sync_covers_only_writes_before_the_call() {
     let disk = Disk::new();
     disk.faults().set_sync_delay(Device::Rows, Duration::from_secs(3));
     let engine = MemoryEngine::open(&disk);
@@ -117,13 +117,13 @@ async fn a_sync_covers_what_was_written_before_the_call() {
     sync.await.unwrap();
     assert_eq!(started.elapsed(), Duration::from_secs(3));
     let late = engine.sync();
-    disk.faults().crash(Keep::SYNCED);
+    disk.faults().crash(CrashRetention::SYNCED);
     assert!(matches!(late.await, Err(Error::Stopped)));
     assert_eq!(keys(&*MemoryEngine::open(&disk)), [1]);
 }
 
 #[test]
-fn payloads_are_lost_and_damaged_too() {
+fn payloads_can_be_lost_and_corrupted() {
     let disk = Disk::new();
     let faults = disk.faults();
     let open = || MemoryPayloads::open(&disk, Options { segment_bytes: 200 });
@@ -134,7 +134,7 @@ fn payloads_are_lost_and_damaged_too() {
     let (second, third) = (append(2), append(3));
     assert!(first.segment < second.segment && second.segment < third.segment);
     assert_eq!(payloads.read(third).unwrap(), vec![3; 100]);
-    faults.crash(Keep { writes: 0, appends: 1 });
+    faults.crash(CrashRetention { writes: 0, appends: 1 });
     assert!(matches!(payloads.read(first), Err(Error::Stopped)));
     let payloads = open();
     assert_eq!(payloads.read(first).unwrap(), vec![1; 100]);
@@ -227,7 +227,7 @@ proptest! {
                 Step::Snapshot if snapshots.len() > 3 => drop(snapshots.remove(1)),
                 Step::Snapshot => snapshots.push((engine.snapshot(), model)),
                 Step::Crash(keep) => {
-                    disk.faults().crash(Keep { writes: keep, appends: 0 });
+                    disk.faults().crash(CrashRetention { writes: keep, appends: 0 });
                     versions.truncate(keep + 1);
                     versions = vec![versions.pop().unwrap()];
                     snapshots.clear();

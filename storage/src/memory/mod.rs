@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 pub use engine::MemoryEngine;
-pub use faults::{Device, Faults, Keep, ReadError};
+pub use faults::{CrashRetention, Device, Faults, ReadError};
 pub use payloads::{MemoryPayloads, Options};
 
 use crate::error::Error;
@@ -42,7 +42,7 @@ impl Disk {
     pub fn copy(&self) -> Self {
         let (rows, payloads) = (self.rows().clone(), self.payloads().clone());
         let copy = Self { rows: Arc::new(rows.into()), payloads: Arc::new(payloads.into()) };
-        copy.faults().crash(Keep::SYNCED);
+        copy.faults().crash(CrashRetention::SYNCED);
         copy
     }
 
@@ -55,14 +55,14 @@ impl Disk {
     /// Returns a view of the current rows, synced or not. It doesn't make handles stale, so it can
     /// be used while a node has the disk open.
     #[must_use]
-    pub fn look(&self) -> impl crate::engine::View + use<> {
-        engine::Look(self.clone())
+    pub fn view(&self) -> impl crate::engine::View + use<> {
+        engine::DiskView(self.clone())
     }
 
     async fn wait_while_stalled(&self, device: Device) {
         let is_stalled = || match device {
-            Device::Rows => self.rows().condition.switches.stalled,
-            Device::Payloads => self.payloads().condition.switches.stalled,
+            Device::Rows => self.rows().status.fault_settings.stalled,
+            Device::Payloads => self.payloads().status.fault_settings.stalled,
         };
         while is_stalled() {
             tokio::time::sleep(STALL_POLL).await;
@@ -86,40 +86,40 @@ impl std::fmt::Debug for Disk {
 
 /// State that the row and payload devices both have: the current handle and the fault settings.
 #[derive(Debug, Clone, Default)]
-struct Condition {
+struct DeviceStatus {
     /// Incremented on every open or crash. Handles with another epoch are stale.
     epoch: u64,
     /// The error that poisoned the current handle, if any.
     poison: Option<String>,
-    switches: faults::Switches,
+    fault_settings: faults::FaultSettings,
     syncs: u64,
 }
 
-impl Condition {
-    fn alive(&self, epoch: u64) -> Result<(), Error> {
+impl DeviceStatus {
+    fn check_epoch(&self, epoch: u64) -> Result<(), Error> {
         if self.epoch == epoch { Ok(()) } else { Err(Error::Stopped) }
     }
 
-    fn writable(&self, epoch: u64) -> Result<(), Error> {
-        self.alive(epoch)?;
+    fn check_writable(&self, epoch: u64) -> Result<(), Error> {
+        self.check_epoch(epoch)?;
         match &self.poison {
-            Some(why) => Err(Error::Poisoned(why.clone())),
+            Some(reason) => Err(Error::Poisoned(reason.clone())),
             None => Ok(()),
         }
     }
 
-    fn space(&self, op: &'static str) -> Result<(), Error> {
-        if self.switches.full { Err(Error::Full { op, free: 0, limit: 1 }) } else { Ok(()) }
+    fn check_space(&self, op: &'static str) -> Result<(), Error> {
+        if self.fault_settings.full { Err(Error::Full { op, free: 0, limit: 1 }) } else { Ok(()) }
     }
 
     fn free_bytes(&self) -> u64 {
-        if self.switches.full { 0 } else { u64::MAX }
+        if self.fault_settings.full { 0 } else { u64::MAX }
     }
 
     /// Completes a sync. Returns whether it makes the data durable.
-    fn synced(&mut self, epoch: u64, device: &str) -> Result<bool, Error> {
-        self.writable(epoch)?;
-        if std::mem::take(&mut self.switches.fail_sync) {
+    fn finish_sync(&mut self, epoch: u64, device: &str) -> Result<bool, Error> {
+        self.check_writable(epoch)?;
+        if std::mem::take(&mut self.fault_settings.fail_sync) {
             let error = Error::io(
                 format!("syncing in-memory {device}"),
                 std::io::Error::other("injected sync failure"),
@@ -128,7 +128,7 @@ impl Condition {
             return Err(error);
         }
         self.syncs += 1;
-        Ok(!self.switches.lie)
+        Ok(!self.fault_settings.skip_sync)
     }
 
     /// Starts a new epoch. Returns it, and whether unsynced data is lost because a sync failed.

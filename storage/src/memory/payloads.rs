@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
-use super::{Condition, Device, Disk, ReadError};
+use super::{Device, DeviceStatus, Disk, ReadError};
 use crate::error::Error;
 use crate::id::{SegmentId, ShardId};
 use crate::payload::{PayloadLocation, PayloadStats, Payloads, SegmentInfo, SegmentPin};
@@ -54,7 +54,7 @@ impl Segment {
 /// The part of a simulated disk that stores payloads.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PayloadsDevice {
-    pub(super) condition: Condition,
+    pub(super) status: DeviceStatus,
     segments: BTreeMap<SegmentId, Segment>,
     /// The highest segment id ever used.
     last: SegmentId,
@@ -84,11 +84,11 @@ impl PayloadsDevice {
     }
 
     pub(super) fn crash(&mut self, keep: usize) {
-        self.condition.reopen();
-        self.lose(keep);
+        self.status.reopen();
+        self.discard_unsynced(keep);
     }
 
-    fn lose(&mut self, keep: usize) {
+    fn discard_unsynced(&mut self, keep: usize) {
         while self.unsynced.len() > keep {
             let (_, locations) =
                 self.unsynced.pop_back().expect("the loop condition checked the length");
@@ -105,9 +105,9 @@ impl PayloadsDevice {
     }
 
     fn open(&mut self) -> u64 {
-        let (epoch, lost) = self.condition.reopen();
+        let (epoch, lost) = self.status.reopen();
         if lost {
-            self.lose(0);
+            self.discard_unsynced(0);
         }
         self.segments.retain(|_, segment| !segment.frames.is_empty());
         self.appended_bytes = 0;
@@ -183,11 +183,11 @@ impl PayloadsDevice {
         let Some(frame) = segment.and_then(|segment| segment.frames.get_mut(&at.offset)) else {
             return false;
         };
-        let mut damaged = frame.payload.to_vec();
-        let middle = damaged.len() / 2;
-        let Some(byte) = damaged.get_mut(middle) else { return false };
+        let mut corrupted = frame.payload.to_vec();
+        let middle = corrupted.len() / 2;
+        let Some(byte) = corrupted.get_mut(middle) else { return false };
         *byte ^= 1;
-        frame.payload = damaged.into();
+        frame.payload = corrupted.into();
         true
     }
 }
@@ -215,7 +215,7 @@ impl Payloads for MemoryPayloads {
     fn append(&self, shard: ShardId, payloads: &[Bytes]) -> Result<Vec<PayloadLocation>, Error> {
         let _ = shard;
         let mut device = self.disk.payloads();
-        device.condition.writable(self.epoch)?;
+        device.status.check_writable(self.epoch)?;
         let limit = u64::from(self.options.segment_bytes).saturating_sub(2 * HEADER_BYTES);
         if let Some(large) = payloads.iter().find(|payload| payload.len() as u64 > limit) {
             return Err(Error::TooLarge { what: "payload", size: large.len() as u64, limit });
@@ -223,7 +223,7 @@ impl Payloads for MemoryPayloads {
         if payloads.is_empty() {
             return Ok(Vec::new());
         }
-        device.condition.space("appending payloads")?;
+        device.status.check_space("appending payloads")?;
         let segment_bytes = self.options.segment_bytes;
         let locations: Vec<_> =
             payloads.iter().map(|payload| device.append(payload, segment_bytes)).collect();
@@ -237,16 +237,16 @@ impl Payloads for MemoryPayloads {
         // Read the count before the future is polled: a sync covers the appends before the call.
         let (appends, delay) = {
             let device = self.disk.payloads();
-            (device.appends, device.condition.switches.delay)
+            (device.appends, device.status.fault_settings.delay)
         };
         Box::pin(async move {
-            self.disk.payloads().condition.writable(self.epoch)?;
+            self.disk.payloads().status.check_writable(self.epoch)?;
             if !delay.is_zero() {
                 tokio::time::sleep(delay).await;
             }
             self.disk.wait_while_stalled(Device::Payloads).await;
             let mut device = self.disk.payloads();
-            if device.condition.synced(self.epoch, "payloads")? {
+            if device.status.finish_sync(self.epoch, "payloads")? {
                 while device.unsynced.front().is_some_and(|(append, _)| *append <= appends) {
                     device.unsynced.pop_front();
                 }
@@ -257,7 +257,7 @@ impl Payloads for MemoryPayloads {
 
     fn read(&self, location: PayloadLocation) -> Result<Bytes, Error> {
         let device = self.disk.payloads();
-        device.condition.alive(self.epoch)?;
+        device.status.check_epoch(self.epoch)?;
         device.read(location)
     }
 
@@ -278,7 +278,7 @@ impl Payloads for MemoryPayloads {
     fn remove(&self, segment: SegmentId) -> Result<bool, Error> {
         let removed = self.pins.unless_pinned(segment, || {
             let mut device = self.disk.payloads();
-            device.condition.writable(self.epoch)?;
+            device.status.check_writable(self.epoch)?;
             if device.segments.get(&segment).is_some_and(|found| found.sealed) {
                 device.segments.remove(&segment);
                 return Ok(true);
@@ -294,8 +294,8 @@ impl Payloads for MemoryPayloads {
             segments: device.segments.len() as u64,
             disk_bytes: device.segments.values().map(|segment| segment.bytes).sum(),
             appended_bytes: device.appended_bytes,
-            syncs: device.condition.syncs,
-            free_bytes: device.condition.free_bytes(),
+            syncs: device.status.syncs,
+            free_bytes: device.status.free_bytes(),
             total_bytes: u64::MAX,
         }
     }

@@ -16,14 +16,14 @@ pub struct Rows {
     map: BTreeMap<Bytes, Vec<Version>>,
 }
 
-fn at(versions: &[Version], sequence: u64) -> Option<&Bytes> {
+fn value_at(versions: &[Version], sequence: u64) -> Option<&Bytes> {
     versions.iter().rev().find(|(written, _)| *written <= sequence)?.1.as_ref()
 }
 
 impl Rows {
     /// Returns the value of `key` as of write `sequence`.
     pub fn get(&self, key: &[u8], sequence: u64) -> Option<&Bytes> {
-        at(self.map.get(key)?, sequence)
+        value_at(self.map.get(key)?, sequence)
     }
 
     /// Returns the rows of a range as of write `sequence`.
@@ -40,7 +40,7 @@ impl Rows {
         let bounds = (Bound::Included(range.start.as_ref()), Bound::Excluded(range.end.as_ref()));
         let rows = self.map.range::<[u8], _>(bounds);
         let live = |(key, versions): (&Bytes, &Vec<Version>)| {
-            Some((key.clone(), at(versions, sequence)?.clone()))
+            Some((key.clone(), value_at(versions, sequence)?.clone()))
         };
         match order {
             Order::Forward => limited(rows.filter_map(live), limit),
@@ -75,7 +75,7 @@ impl Rows {
     }
 
     /// Discards the versions of `key` that are not visible at `sequence` or later.
-    pub fn forget(&mut self, key: &[u8], sequence: u64) {
+    pub fn prune(&mut self, key: &[u8], sequence: u64) {
         if let Some(versions) = self.map.get_mut(key) {
             let newest = versions.iter().rposition(|(written, _)| *written <= sequence);
             versions.drain(..newest.unwrap_or(0));

@@ -44,7 +44,7 @@ pub struct CallError {
 impl CallError {
     /// Whether an idempotent caller may succeed by retrying later or at another node.
     #[must_use]
-    pub fn is_passing(&self) -> bool {
+    pub fn is_retryable(&self) -> bool {
         match self.kind {
             ErrorKind::NotLeader
             | ErrorKind::Throttled
@@ -91,7 +91,7 @@ impl From<v1::Error> for CallError {
 ///
 /// # Errors
 /// Returns the item's error, if it has one.
-pub fn part(error: Option<v1::Error>) -> Result<(), CallError> {
+pub fn item_result(error: Option<v1::Error>) -> Result<(), CallError> {
     error.map_or(Ok(()), |error| Err(error.into()))
 }
 
@@ -111,8 +111,8 @@ impl Api {
     /// # Panics
     /// Never: a socket address always forms a valid URI.
     #[must_use]
-    pub fn to(address: SocketAddrV4) -> Self {
-        Self::with_timeout(address, wait::PATIENCE)
+    pub fn new(address: SocketAddrV4) -> Self {
+        Self::with_timeout(address, wait::TIMEOUT)
     }
 
     fn with_timeout(address: SocketAddrV4, timeout: Duration) -> Self {
@@ -166,7 +166,7 @@ impl Api {
         let mut results = self.log().produce(request).await?.into_inner().results;
         assert_eq!(results.len(), 1, "one result per partition");
         let mut result = results.remove(0);
-        part(result.error.take())?;
+        item_result(result.error.take())?;
         Ok(result)
     }
 
@@ -181,10 +181,10 @@ impl Api {
         offset: u64,
         max_wait_ms: u32,
     ) -> Result<v1::FetchedPartition, CallError> {
-        let wanted =
+        let fetch_partition =
             v1::FetchPartition { topic: topic.to_owned(), partition, offset, max_bytes: 4 << 20 };
         let request = v1::FetchRequest {
-            partitions: vec![wanted],
+            partitions: vec![fetch_partition],
             max_wait_ms,
             format: v1::RecordFormat::Records.into(),
             ..Default::default()
@@ -192,7 +192,7 @@ impl Api {
         let mut fetched = self.log().fetch(request).await?.into_inner().partitions;
         assert_eq!(fetched.len(), 1, "one result per partition");
         let mut fetched = fetched.remove(0);
-        part(fetched.error.take())?;
+        item_result(fetched.error.take())?;
         Ok(fetched)
     }
 
@@ -210,7 +210,7 @@ impl Api {
         let results = self.log().list_offsets(request).await?.into_inner().results;
         assert_eq!(results.len(), 2, "one result per query");
         for result in &results {
-            part(result.error.clone())?;
+            item_result(result.error.clone())?;
         }
         Ok((results[0].offset, results[1].offset))
     }
@@ -220,7 +220,7 @@ impl Api {
 #[derive(Debug, Clone)]
 pub struct AnyNode {
     nodes: Arc<Vec<Api>>,
-    turn: Arc<AtomicUsize>,
+    index: Arc<AtomicUsize>,
 }
 
 impl AnyNode {
@@ -228,47 +228,47 @@ impl AnyNode {
     ///
     /// # Panics
     /// Panics if `addresses` is empty.
-    pub fn of(addresses: impl IntoIterator<Item = SocketAddrV4>) -> Self {
+    pub fn new(addresses: impl IntoIterator<Item = SocketAddrV4>) -> Self {
         let connect = |address| Api::with_timeout(address, FAILOVER_TIMEOUT);
         let nodes: Vec<Api> = addresses.into_iter().map(connect).collect();
         assert!(!nodes.is_empty(), "no addresses");
-        Self { nodes: Arc::new(nodes), turn: Arc::default() }
+        Self { nodes: Arc::new(nodes), index: Arc::default() }
     }
 
     /// Returns the currently selected node.
     #[must_use]
     pub fn current(&self) -> Api {
-        self.nodes[self.turn.load(Ordering::Relaxed) % self.nodes.len()].clone()
+        self.nodes[self.index.load(Ordering::Relaxed) % self.nodes.len()].clone()
     }
 
     /// Selects the next node, typically after the current one has failed.
-    pub fn next(&self) {
-        self.turn.fetch_add(1, Ordering::Relaxed);
+    pub fn fail_over(&self) {
+        self.index.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Runs `call` against one node after another until it succeeds. `what` names the operation in
     /// panic messages.
     ///
     /// # Panics
-    /// Panics on a non-retryable error, or if no node succeeds within [`wait::PATIENCE`].
-    pub async fn ask<T, F>(&self, what: &str, call: impl Fn(Api) -> F) -> T
+    /// Panics on a non-retryable error, or if no node succeeds within [`wait::TIMEOUT`].
+    pub async fn retry<T, F>(&self, what: &str, call: impl Fn(Api) -> F) -> T
     where
         F: Future<Output = Result<T, CallError>>,
     {
         wait::until(what, || async {
             let api = self.current();
             let address = api.address;
-            let answer = call(api).await;
-            if let Err(error) = &answer {
-                assert!(error.is_passing(), "request for {what} failed at {address}: {error}");
-                self.next();
+            let result = call(api).await;
+            if let Err(error) = &result {
+                assert!(error.is_retryable(), "request for {what} failed at {address}: {error}");
+                self.fail_over();
             }
-            answer.map_err(|error| at(address, &error))
+            result.map_err(|error| with_address(address, &error))
         })
         .await
     }
 }
 
-fn at(address: SocketAddrV4, error: &dyn Display) -> String {
+fn with_address(address: SocketAddrV4, error: &dyn Display) -> String {
     format!("{address}: {error}")
 }

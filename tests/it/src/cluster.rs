@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::api::{AnyNode, Api, CallError};
 use crate::process::{Node, NodeSpec};
-use crate::scratch::Scratch;
+use crate::scratch::ScratchDir;
 use crate::wait;
 
 /// Limits the clusters that run at once under `cargo test`, as `.config/nextest.toml` does for
@@ -22,7 +22,7 @@ const STABLE_LEADERS: &str =
 
 /// Options for starting the nodes of a cluster.
 #[derive(Debug, Clone, Default)]
-pub struct Launch {
+pub struct LaunchConfig {
     /// The contents of a TOML configuration file.
     pub config: Option<String>,
     /// If set, each node gets its own file system of this size instead of the machine's disk.
@@ -36,33 +36,33 @@ pub struct Launch {
 pub struct Cluster {
     /// The nodes, in the order in which they were added.
     pub nodes: Vec<Node>,
-    launch: Launch,
+    launch: LaunchConfig,
     members: String,
     // Declared before the permit, so that the files are removed before the next cluster starts.
-    scratch: Scratch,
+    scratch: ScratchDir,
     _permit: SemaphorePermit<'static>,
 }
 
 impl Cluster {
     /// Starts three nodes and waits until they are ready.
-    pub async fn of_three(name: &str) -> Self {
-        Self::launch(name, 3, Launch::default()).await
+    pub async fn start_three(name: &str) -> Self {
+        Self::launch(name, 3, LaunchConfig::default()).await
     }
 
     /// Starts three nodes with long election timeouts, for tests that stop no node. A short stall
     /// of the machine then causes no election, which would fail calls that are not retried.
-    pub async fn stable(name: &str) -> Self {
+    pub async fn start_stable(name: &str) -> Self {
         let config = Some(STABLE_LEADERS.to_owned());
-        Self::launch(name, 3, Launch { config, ..Launch::default() }).await
+        Self::launch(name, 3, LaunchConfig { config, ..LaunchConfig::default() }).await
     }
 
     /// Starts `count` nodes and waits until they are ready.
     ///
     /// # Panics
     /// Panics if a node is not ready within a minute.
-    pub async fn launch(name: &str, count: u32, launch: Launch) -> Self {
+    pub async fn launch(name: &str, count: u32, launch: LaunchConfig) -> Self {
         let permit = CLUSTERS.acquire().await.expect("the semaphore is never closed");
-        let scratch = Scratch::new(name);
+        let scratch = ScratchDir::new(name);
         if let Some(archive) = &launch.data {
             scratch.unpack(archive);
         }
@@ -78,13 +78,13 @@ impl Cluster {
             .collect();
         let mut cluster = Self { nodes, launch, members, scratch, _permit: permit };
         cluster.nodes.iter_mut().for_each(Node::start);
-        cluster.ready().await;
+        cluster.wait_ready().await;
         cluster
     }
 
     /// Returns the directory with the nodes' logs and data.
     #[must_use]
-    pub fn folder(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         self.scratch.path()
     }
 
@@ -98,7 +98,7 @@ impl Cluster {
         spec.disk_bytes = self.launch.disk_bytes;
         let mut node = Node::new(spec, &self.members, self.launch.config.as_deref());
         node.start();
-        node.ready().await;
+        node.wait_ready().await;
         self.nodes.push(node);
         id
     }
@@ -107,9 +107,9 @@ impl Cluster {
     ///
     /// # Panics
     /// Panics if a node is not ready within a minute.
-    pub async fn ready(&mut self) {
+    pub async fn wait_ready(&mut self) {
         for node in &mut self.nodes {
-            node.ready().await;
+            node.wait_ready().await;
         }
     }
 
@@ -130,13 +130,13 @@ impl Cluster {
 
     /// Returns a client that fails over between all nodes.
     #[must_use]
-    pub fn any(&self) -> AnyNode {
-        AnyNode::of(self.addresses())
+    pub fn any_node(&self) -> AnyNode {
+        AnyNode::new(self.addresses())
     }
 
     /// Returns a client for the node with this id.
     pub fn api(&mut self, id: u32) -> Api {
-        Api::to(self.node(id).spec.client)
+        Api::new(self.node(id).spec.client)
     }
 
     /// Creates a topic.
@@ -144,8 +144,8 @@ impl Cluster {
     /// # Panics
     /// Panics if the topic cannot be created.
     pub async fn create_topic(&self, topic: &str, partitions: u32) {
-        self.any()
-            .ask("topic creation", |api| async move {
+        self.any_node()
+            .retry("topic creation", |api| async move {
                 let request = v1::CreateTopicRequest {
                     topic: topic.to_owned(),
                     partitions,
@@ -163,21 +163,21 @@ impl Cluster {
     /// # Panics
     /// Panics if the partition has no leader within a minute.
     pub async fn leader(&self, topic: &str, partition: u32) -> (u32, u32) {
-        let any = self.any();
+        let any = self.any_node();
         wait::until("a leader", || {
             let any = any.clone();
             async move {
                 let request =
                     v1::MetadataRequest { topics: vec![topic.to_owned()], ..Default::default() };
-                let answer = any.current().log().metadata(request).await;
-                let answer = answer.inspect_err(|_| any.next()).map_err(CallError::from);
-                let answer = answer.map_err(|e| e.to_string())?.into_inner();
-                let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+                let response = any.current().log().metadata(request).await;
+                let response = response.inspect_err(|_| any.fail_over()).map_err(CallError::from);
+                let response = response.map_err(|e| e.to_string())?.into_inner();
+                let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
                 let found = partitions.into_iter().find(|info| info.partition == partition);
                 match found {
                     Some(info) if info.leader != 0 => Ok((info.shard, info.leader)),
                     other => {
-                        any.next();
+                        any.fail_over();
                         Err(format!("{topic}/{partition}: {other:?}"))
                     }
                 }
@@ -188,8 +188,8 @@ impl Cluster {
 
     /// Returns the `DescribeCluster` response of any node.
     pub async fn describe(&self) -> v1::DescribeClusterResponse {
-        self.any()
-            .ask("the cluster description", |api| async move {
+        self.any_node()
+            .retry("the cluster description", |api| async move {
                 let request = v1::DescribeClusterRequest {};
                 Ok(api.cluster().describe_cluster(request).await?.into_inner())
             })
@@ -201,10 +201,10 @@ impl Cluster {
     ///
     /// # Panics
     /// Panics if that takes longer than two minutes.
-    pub async fn settled(&self, voters: usize) {
-        wait::until_within(wait::PATIENCE * 2, "a stable cluster", || async {
-            let answer = self.describe().await;
-            let unsettled: Vec<String> = answer
+    pub async fn wait_until_stable(&self, voters: usize) {
+        wait::until_within(wait::TIMEOUT * 2, "a stable cluster", || async {
+            let response = self.describe().await;
+            let unstable: Vec<String> = response
                 .shards
                 .iter()
                 .filter(|shard| {
@@ -215,7 +215,7 @@ impl Cluster {
                     format!("{id}: leader {leader}, {:?} + {:?}", shard.voters, shard.moving)
                 })
                 .collect();
-            if unsettled.is_empty() { Ok(()) } else { Err(unsettled.join("; ")) }
+            if unstable.is_empty() { Ok(()) } else { Err(unstable.join("; ")) }
         })
         .await;
     }
@@ -224,21 +224,21 @@ impl Cluster {
     ///
     /// # Panics
     /// Panics if the node is not the leader within a minute.
-    pub async fn lead(&mut self, shard: u32, to_node: u32) {
-        let any = self.any();
+    pub async fn transfer_leadership(&mut self, shard: u32, to_node: u32) {
+        let any = self.any_node();
         wait::until("the leadership transfer", || {
             let any = any.clone();
             async move {
                 let api = any.current();
-                any.next();
+                any.fail_over();
                 let request = v1::TransferLeadershipRequest { shard, to_node };
-                let asked = api.cluster().transfer_leadership(request).await;
+                let transfer = api.cluster().transfer_leadership(request).await;
                 let described = api.cluster().describe_cluster(v1::DescribeClusterRequest {}).await;
                 let described = described.map_err(|e| e.to_string())?.into_inner();
                 let found = described.shards.iter().find(|found| found.shard == shard);
                 match found {
                     Some(found) if found.leader == to_node => Ok(()),
-                    other => Err(format!("{other:?}, transfer result: {asked:?}")),
+                    other => Err(format!("{other:?}, transfer result: {transfer:?}")),
                 }
             }
         })
@@ -250,7 +250,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
             for node in &self.nodes {
-                eprintln!("end of node {}'s log:\n{}", node.spec.id, node.log_end());
+                eprintln!("end of node {}'s log:\n{}", node.spec.id, node.log_tail());
             }
         }
     }

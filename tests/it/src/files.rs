@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 /// Lists all files under a directory, recursively and sorted. Directories that disappear during the
 /// scan are skipped.
 #[must_use]
-pub fn below(folder: &Path) -> Vec<PathBuf> {
+pub fn list_recursive(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let mut folders = vec![folder.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        let Ok(entries) = fs::read_dir(&folder) else { continue };
+    let mut pending = vec![directory.to_path_buf()];
+    while let Some(directory) = pending.pop() {
+        let Ok(entries) = fs::read_dir(&directory) else { continue };
         for entry in entries.flatten() {
             let path = entry.path();
             if path.is_dir() {
-                folders.push(path);
+                pending.push(path);
             } else {
                 found.push(path);
             }
@@ -30,7 +30,7 @@ pub fn below(folder: &Path) -> Vec<PathBuf> {
 ///
 /// # Errors
 /// Fails if the file cannot be read.
-pub fn position(path: &Path, bytes: &[u8]) -> io::Result<Option<u64>> {
+pub fn find_bytes(path: &Path, bytes: &[u8]) -> io::Result<Option<u64>> {
     let all = fs::read(path)?;
     let found = all.windows(bytes.len()).position(|window| window == bytes);
     Ok(found.map(|at| at as u64))
@@ -40,7 +40,7 @@ pub fn position(path: &Path, bytes: &[u8]) -> io::Result<Option<u64>> {
 ///
 /// # Errors
 /// Fails if the file cannot be read or written.
-pub fn flip(path: &Path, at: u64) -> io::Result<()> {
+pub fn flip_bit(path: &Path, at: u64) -> io::Result<()> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let mut byte = [0];
     file.read_exact_at(&mut byte, at)?;
@@ -54,12 +54,12 @@ pub fn flip(path: &Path, at: u64) -> io::Result<()> {
 ///
 /// # Errors
 /// Fails if the file cannot be created or written.
-pub fn fill(folder: &Path, leave_bytes: u64) -> io::Result<PathBuf> {
-    let path = folder.join("filler");
+pub fn fill_disk(directory: &Path, leave_bytes: u64) -> io::Result<PathBuf> {
+    let path = directory.join("filler");
     let mut file = File::create(&path)?;
     let block = vec![0x5a_u8; 1 << 20];
     loop {
-        let space = rustix::fs::statvfs(folder)?;
+        let space = rustix::fs::statvfs(directory)?;
         if space.f_bavail * space.f_frsize < leave_bytes + block.len() as u64 {
             return Ok(path);
         }

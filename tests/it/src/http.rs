@@ -5,27 +5,27 @@ use std::net::SocketAddrV4;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::wait::PATIENCE;
+use crate::wait::TIMEOUT;
 
 /// Sends a GET request and returns the response's status and body.
 ///
 /// # Errors
-/// Returns a message if there is no valid HTTP response within [`PATIENCE`].
+/// Returns a message if there is no valid HTTP response within [`TIMEOUT`].
 pub async fn get(address: SocketAddrV4, path: &str) -> Result<(u16, String), String> {
     let exchange = async {
         let mut stream = TcpStream::connect(address).await?;
         let request =
             format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        Ok::<_, std::io::Error>(answer)
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await?;
+        Ok::<_, std::io::Error>(response)
     };
-    let answer = tokio::time::timeout(PATIENCE, exchange)
+    let response = tokio::time::timeout(TIMEOUT, exchange)
         .await
-        .map_err(|_| format!("http://{address}{path}: no response within {PATIENCE:?}"))?
+        .map_err(|_| format!("http://{address}{path}: no response within {TIMEOUT:?}"))?
         .map_err(|e| format!("http://{address}{path}: {e}"))?;
-    let text = String::from_utf8_lossy(&answer);
+    let text = String::from_utf8_lossy(&response);
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
     let status = head.split(' ').nth(1).and_then(|word| word.parse().ok());
     let status =
@@ -35,8 +35,8 @@ pub async fn get(address: SocketAddrV4, path: &str) -> Result<(u16, String), Str
 
 /// Returns the sum of a metric's samples in a Prometheus text exposition, or `None` if it has none.
 #[must_use]
-pub fn metric(page: &str, name: &str) -> Option<f64> {
-    let samples = page.lines().filter_map(|line| {
+pub fn metric(exposition: &str, name: &str) -> Option<f64> {
+    let samples = exposition.lines().filter_map(|line| {
         let rest = line.strip_prefix(name)?;
         rest.starts_with([' ', '{']).then(|| rest.rsplit(' ').next()?.parse::<f64>().ok())?
     });
@@ -48,9 +48,9 @@ mod tests {
     use super::metric;
 
     #[test]
-    fn samples_of_one_name_are_added() {
-        let page = "# HELP a b\na{x=\"1\"} 2\na{x=\"2\"} 3.5\nab 7\n";
-        assert_eq!(metric(page, "a"), Some(5.5));
-        assert_eq!(metric(page, "b"), None);
+    fn samples_of_one_metric_are_summed() {
+        let exposition = "# HELP a b\na{x=\"1\"} 2\na{x=\"2\"} 3.5\nab 7\n";
+        assert_eq!(metric(exposition, "a"), Some(5.5));
+        assert_eq!(metric(exposition, "b"), None);
     }
 }

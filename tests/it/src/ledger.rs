@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard};
 
-use crate::payload::RecordName;
+use crate::payload::RecordId;
 
 /// Record counts for a test's summary line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct RecordCounts {
     /// Records passed to a producer.
     pub sent: u64,
     /// Records acknowledged to a producer.
@@ -21,7 +21,7 @@ pub struct Counts {
     pub read: u64,
 }
 
-impl fmt::Display for Counts {
+impl fmt::Display for RecordCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -33,15 +33,15 @@ impl fmt::Display for Counts {
 
 /// A record that was read from the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Read {
+pub struct ReadRecord {
     /// The record's offset.
     pub offset: u64,
     /// The record's writer and sequence number.
-    pub name: RecordName,
+    pub id: RecordId,
 }
 
 #[derive(Debug, Default)]
-struct Written {
+struct WriterHistory {
     sent: u64,
     /// Acknowledged offsets by record number.
     acknowledged: BTreeMap<u64, u64>,
@@ -51,7 +51,7 @@ struct Written {
 #[derive(Debug, Default)]
 pub struct Ledger {
     /// Keyed by partition and writer.
-    written: Mutex<BTreeMap<(u32, u32), Written>>,
+    written: Mutex<BTreeMap<(u32, u32), WriterHistory>>,
 }
 
 impl Ledger {
@@ -63,7 +63,7 @@ impl Ledger {
 
     /// Records that a writer is about to send its next `count` records to a partition. Returns the
     /// number of the first one.
-    pub fn sending(&self, partition: u32, writer: u32, count: u64) -> u64 {
+    pub fn record_sent(&self, partition: u32, writer: u32, count: u64) -> u64 {
         let mut written = self.lock();
         let written = written.entry((partition, writer)).or_default();
         written.sent += count;
@@ -75,7 +75,14 @@ impl Ledger {
     ///
     /// # Panics
     /// Panics if one of them was never sent, or was already acknowledged at a different offset.
-    pub fn acknowledged(&self, partition: u32, writer: u32, first: u64, count: u64, base: u64) {
+    pub fn record_acknowledged(
+        &self,
+        partition: u32,
+        writer: u32,
+        first: u64,
+        count: u64,
+        base: u64,
+    ) {
         let mut written = self.lock();
         let written = written.entry((partition, writer)).or_default();
         for step in 0..count {
@@ -102,15 +109,16 @@ impl Ledger {
     ///
     /// # Panics
     /// Panics with a list of the violations, if there are any.
-    pub fn check(&self, partition: u32, read: &[Read]) -> Counts {
-        self.check_from(&self.acknowledgements(), partition, read)
+    pub fn check(&self, partition: u32, read: &[ReadRecord]) -> RecordCounts {
+        self.check_against(&self.acknowledgements(), partition, read)
     }
 
-    /// Returns a snapshot of the acknowledgements so far, for [`check_from`](Self::check_from).
+    /// Returns a snapshot of the acknowledgements so far, for [`check_against`](Self::check_against).
     #[must_use]
     pub fn acknowledgements(&self) -> Acknowledgements {
         let written = self.lock();
-        let copy = |(key, written): (&(u32, u32), &Written)| (*key, written.acknowledged.clone());
+        let copy =
+            |(key, written): (&(u32, u32), &WriterHistory)| (*key, written.acknowledged.clone());
         Acknowledgements(written.iter().map(copy).collect())
     }
 
@@ -119,11 +127,20 @@ impl Ledger {
     ///
     /// # Panics
     /// Panics with a list of the violations, if there are any.
-    pub fn check_from(&self, known: &Acknowledgements, partition: u32, read: &[Read]) -> Counts {
-        let faults = self.faults(known, partition, read);
-        let shown = faults.iter().take(20).cloned().collect::<Vec<_>>().join("\n");
-        assert!(faults.is_empty(), "partition {partition}: {} violations:\n{shown}", faults.len());
-        let mut counts = Counts { read: read.len() as u64, ..Counts::default() };
+    pub fn check_against(
+        &self,
+        known: &Acknowledgements,
+        partition: u32,
+        read: &[ReadRecord],
+    ) -> RecordCounts {
+        let violations = self.violations(known, partition, read);
+        let shown = violations.iter().take(20).cloned().collect::<Vec<_>>().join("\n");
+        assert!(
+            violations.is_empty(),
+            "partition {partition}: {} violations:\n{shown}",
+            violations.len()
+        );
+        let mut counts = RecordCounts { read: read.len() as u64, ..RecordCounts::default() };
         for ((p, _), written) in self.lock().iter() {
             if *p == partition {
                 counts.sent += written.sent;
@@ -135,44 +152,49 @@ impl Ledger {
 
     /// Returns a description of each invariant that the records in `read` violate.
     #[must_use]
-    pub fn faults(&self, known: &Acknowledgements, partition: u32, read: &[Read]) -> Vec<String> {
-        let mut faults = Vec::new();
-        for (place, record) in read.iter().enumerate() {
-            if record.offset != place as u64 {
-                faults.push(format!("offset {} found at position {place}", record.offset));
+    pub fn violations(
+        &self,
+        known: &Acknowledgements,
+        partition: u32,
+        read: &[ReadRecord],
+    ) -> Vec<String> {
+        let mut violations = Vec::new();
+        for (position, record) in read.iter().enumerate() {
+            if record.offset != position as u64 {
+                violations.push(format!("offset {} found at position {position}", record.offset));
             }
         }
-        let mut offsets: BTreeMap<RecordName, u64> = BTreeMap::new();
+        let mut offsets: BTreeMap<RecordId, u64> = BTreeMap::new();
         let mut next: BTreeMap<u32, u64> = BTreeMap::new();
         for record in read {
-            let mark = record.name.mark();
-            if let Some(first) = offsets.insert(record.name, record.offset) {
-                faults.push(format!("{mark} stored twice: at {first} and {}", record.offset));
+            let marker = record.id.marker();
+            if let Some(first) = offsets.insert(record.id, record.offset) {
+                violations.push(format!("{marker} stored twice: at {first} and {}", record.offset));
                 continue;
             }
-            let next = next.entry(record.name.writer).or_default();
-            if record.name.number < *next {
-                faults.push(format!("{mark} at {} comes after {next}", record.offset));
-            } else if record.name.number > *next {
-                faults.push(format!(
-                    "record number {next} is missing before {mark} at {}",
+            let next = next.entry(record.id.writer).or_default();
+            if record.id.number < *next {
+                violations.push(format!("{marker} at {} comes after {next}", record.offset));
+            } else if record.id.number > *next {
+                violations.push(format!(
+                    "record number {next} is missing before {marker} at {}",
                     record.offset
                 ));
             }
-            *next = record.name.number + 1;
+            *next = record.id.number + 1;
         }
         let written = self.lock();
-        for name in offsets.keys() {
-            let sent = written.get(&(partition, name.writer)).map_or(0, |written| written.sent);
-            if name.number >= sent {
-                faults.push(format!("{} was never sent to this partition", name.mark()));
+        for id in offsets.keys() {
+            let sent = written.get(&(partition, id.writer)).map_or(0, |written| written.sent);
+            if id.number >= sent {
+                violations.push(format!("{} was never sent to this partition", id.marker()));
             }
         }
-        known.compare(partition, &offsets, &mut faults);
-        faults
+        known.compare(partition, &offsets, &mut violations);
+        violations
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u32, u32), Written>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u32, u32), WriterHistory>> {
         self.written.lock().expect("the mutex is not poisoned")
     }
 }
@@ -182,17 +204,23 @@ impl Ledger {
 pub struct Acknowledgements(BTreeMap<(u32, u32), BTreeMap<u64, u64>>);
 
 impl Acknowledgements {
-    fn compare(&self, partition: u32, read: &BTreeMap<RecordName, u64>, faults: &mut Vec<String>) {
+    fn compare(
+        &self,
+        partition: u32,
+        read: &BTreeMap<RecordId, u64>,
+        violations: &mut Vec<String>,
+    ) {
         for ((_, writer), acknowledged) in self.0.iter().filter(|((p, _), _)| *p == partition) {
             for (number, offset) in acknowledged {
-                let name = RecordName { writer: *writer, number: *number };
-                let mark = name.mark();
-                match read.get(&name) {
+                let id = RecordId { writer: *writer, number: *number };
+                let marker = id.marker();
+                match read.get(&id) {
                     Some(found) if found == offset => {}
                     Some(found) => {
-                        faults.push(format!("{mark} acknowledged at {offset}, read at {found}"));
+                        violations
+                            .push(format!("{marker} acknowledged at {offset}, read at {found}"));
                     }
-                    None => faults.push(format!("{mark} acknowledged at {offset}, lost")),
+                    None => violations.push(format!("{marker} acknowledged at {offset}, lost")),
                 }
             }
         }

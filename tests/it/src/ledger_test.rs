@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn read(records: &[(u64, u32, u64)]) -> Vec<Read> {
-    let name = |&(offset, writer, number)| Read { offset, name: RecordName { writer, number } };
+fn read(records: &[(u64, u32, u64)]) -> Vec<ReadRecord> {
+    let name = |&(offset, writer, number)| ReadRecord { offset, id: RecordId { writer, number } };
     records.iter().map(name).collect()
 }
 
@@ -11,23 +11,23 @@ fn read(records: &[(u64, u32, u64)]) -> Vec<Read> {
 /// 1, and writer 1 sent one.
 fn ledger() -> Ledger {
     let ledger = Ledger::new();
-    assert_eq!(ledger.sending(0, 0, 2), 0);
-    ledger.acknowledged(0, 0, 0, 2, 0);
-    assert_eq!(ledger.sending(0, 0, 1), 2);
-    assert_eq!(ledger.sending(0, 1, 1), 0);
+    assert_eq!(ledger.record_sent(0, 0, 2), 0);
+    ledger.record_acknowledged(0, 0, 0, 2, 0);
+    assert_eq!(ledger.record_sent(0, 0, 1), 2);
+    assert_eq!(ledger.record_sent(0, 1, 1), 0);
     ledger
 }
 
 #[test]
-fn what_is_right_passes() {
+fn valid_history_passes() {
     let counts = ledger().check(0, &read(&[(0, 0, 0), (1, 0, 1), (2, 1, 0), (3, 0, 2)]));
-    assert_eq!(counts, Counts { sent: 4, acknowledged: 2, read: 4 });
+    assert_eq!(counts, RecordCounts { sent: 4, acknowledged: 2, read: 4 });
     // Unacknowledged records may be missing.
     assert_eq!(ledger().check(0, &read(&[(0, 0, 0), (1, 0, 1)])).read, 2);
 }
 
 #[test]
-fn each_fault_is_noticed() {
+fn each_violation_is_detected() {
     type Records = &'static [(u64, u32, u64)];
     let cases: [(&str, Records); 7] = [
         ("acknowledged at 1, lost", &[(0, 0, 0)]),
@@ -40,7 +40,8 @@ fn each_fault_is_noticed() {
     ];
     for (expected, records) in cases {
         let ledger = ledger();
-        let faults = ledger.faults(&ledger.acknowledgements(), 0, &read(records)).join("\n");
-        assert!(faults.contains(expected), "{expected:?} is not in {faults:?}");
+        let violations =
+            ledger.violations(&ledger.acknowledgements(), 0, &read(records)).join("\n");
+        assert!(violations.contains(expected), "{expected:?} is not in {violations:?}");
     }
 }

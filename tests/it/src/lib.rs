@@ -12,7 +12,7 @@
 //! | [`writer`] | an idempotent producer that retries until it is acknowledged |
 //! | [`reader`] | reading and verifying a whole partition |
 //! | [`requests`], [`raw`] | generating and sending a request for every gRPC method |
-//! | [`scene`] | a cluster with running writers, and the final check |
+//! | [`fixture`] | a cluster with running writers, and the final check |
 //! | [`wait`] | polling for conditions instead of sleeping |
 //! | [`s3`] | a mock S3 server for backups |
 //!
@@ -21,6 +21,7 @@
 pub mod api;
 pub mod cluster;
 pub mod files;
+pub mod fixture;
 pub mod http;
 pub mod ledger;
 pub mod payload;
@@ -30,13 +31,12 @@ pub mod raw;
 pub mod reader;
 pub mod requests;
 pub mod s3;
-pub mod scene;
 pub mod scratch;
 pub mod wait;
 pub mod writer;
 
 pub use api::{Api, CallError};
-pub use cluster::{Cluster, Launch};
-pub use ledger::{Counts, Ledger};
+pub use cluster::{Cluster, LaunchConfig};
+pub use ledger::{Ledger, RecordCounts};
 pub use reader::read_all;
 pub use writer::{Writer, WriterOptions};

@@ -40,8 +40,8 @@ pub fn block(length: u16) -> SocketAddrV4 {
     let address = |port| SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
     for _ in 0..COUNT {
         let step = NEXT.fetch_add(length, Ordering::Relaxed);
-        let place = (u32::from(start) * 7 + u32::from(step)) % u32::from(COUNT);
-        let first = FIRST + u16::try_from(place).expect("below COUNT");
+        let offset = (u32::from(start) * 7 + u32::from(step)) % u32::from(COUNT);
+        let first = FIRST + u16::try_from(offset).expect("below COUNT");
         let sockets: Option<Vec<_>> = (first..first + length).map(address).map(reserve).collect();
         if let Some(sockets) = sockets {
             let mut reservations = RESERVATIONS.lock().expect("the mutex is not poisoned");

@@ -66,7 +66,7 @@ pub struct NodeSpec {
 impl NodeSpec {
     /// Creates a spec with newly reserved ports and with files under `directory`.
     #[must_use]
-    pub fn new(id: u32, folder: &Path) -> Self {
+    pub fn new(id: u32, directory: &Path) -> Self {
         Self {
             id,
             client: ports::free(),
@@ -76,8 +76,8 @@ impl NodeSpec {
             sqs: ports::free(),
             amqp: ports::free(),
             management: ports::free(),
-            data: folder.join(format!("node-{id}")),
-            log: folder.join(format!("node-{id}.log")),
+            data: directory.join(format!("node-{id}")),
+            log: directory.join(format!("node-{id}.log")),
             disk_bytes: None,
             open_files_max: None,
         }
@@ -185,7 +185,7 @@ impl Node {
     /// Panics if the process does not exit within a minute.
     pub async fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
-        let status = self.exited().await;
+        let status = self.wait_for_exit().await;
         self.child = None;
         status
     }
@@ -194,7 +194,7 @@ impl Node {
     ///
     /// # Panics
     /// Panics if the process does not exit within a minute.
-    pub async fn exited(&mut self) -> ExitStatus {
+    pub async fn wait_for_exit(&mut self) -> ExitStatus {
         let id = self.spec.id;
         let child = self.child.as_mut().expect("the node was started");
         wait::until("the node to exit", move || {
@@ -217,25 +217,25 @@ impl Node {
     ///
     /// # Panics
     /// Panics with the end of the node's log if it exits or is not ready within a minute.
-    pub async fn ready(&mut self) {
+    pub async fn wait_ready(&mut self) {
         let start = tokio::time::Instant::now();
         loop {
-            let why = match http::get(self.spec.http, "/readyz").await {
+            let reason = match http::get(self.spec.http, "/readyz").await {
                 Ok((200, _)) => return,
                 Ok((status, body)) => format!("/readyz returned {status}: {body}"),
-                Err(why) => why,
+                Err(reason) => reason,
             };
             let id = self.spec.id;
-            assert!(self.is_running(), "node {id} exited:\n{}", self.log_end());
+            assert!(self.is_running(), "node {id} exited:\n{}", self.log_tail());
             let waited = start.elapsed();
-            assert!(waited < wait::PATIENCE, "node {id} not ready: {why}\n{}", self.log_end());
+            assert!(waited < wait::TIMEOUT, "node {id} not ready: {reason}\n{}", self.log_tail());
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 
     /// Returns the last 4 KiB of the node's log.
     #[must_use]
-    pub fn log_end(&self) -> String {
+    pub fn log_tail(&self) -> String {
         const BYTES_MAX: u64 = 4_096;
         let read = || -> io::Result<String> {
             let mut file = File::open(&self.spec.log)?;
@@ -295,7 +295,7 @@ pub fn on_small_disk(bytes: u64, data: &Path, program: &Path) -> Command {
 
 /// Whether this machine supports [`NodeSpec::disk_bytes`].
 #[must_use]
-pub fn has_small_disks() -> bool {
+pub fn supports_small_disks() -> bool {
     let mut command = on_small_disk(1 << 20, &std::env::temp_dir(), Path::new("true"));
     command.stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok_and(|status| status.success())

@@ -12,11 +12,11 @@ use tonic::{Request, Status};
 use crate::requests::Method;
 
 /// Time to wait for a response. A stream that stays silent this long counts as accepted.
-const WITHIN: Duration = Duration::from_millis(700);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The first response to a call.
 #[derive(Debug)]
-pub enum Answer {
+pub enum RawResponse {
     /// An encoded message; empty if none arrived before the timeout.
     Bytes(Bytes),
     /// The call's error status.
@@ -24,31 +24,31 @@ pub enum Answer {
 }
 
 /// Calls a method, with an optional `authorization` header.
-pub async fn call(channel: Channel, method: &Method, authorization: Option<&str>) -> Answer {
+pub async fn call(channel: Channel, method: &Method, authorization: Option<&str>) -> RawResponse {
     let mut request = Request::new(tokio_stream::once(Bytes::from(method.request.clone())));
-    request.set_timeout(WITHIN);
+    request.set_timeout(RESPONSE_TIMEOUT);
     if let Some(header) = authorization {
         let value: MetadataValue<_> = header.parse().expect("the header is ASCII");
         request.metadata_mut().insert("authorization", value);
     }
-    let answered = async {
+    let response = async {
         let mut grpc = Grpc::new(channel);
         grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let path = method.path.parse().expect("the method path is valid");
-        let mut answers = grpc.streaming(request, path, Raw).await?.into_inner();
-        Ok::<_, Status>(answers.message().await?.unwrap_or_default())
+        let mut responses = grpc.streaming(request, path, RawCodec).await?.into_inner();
+        Ok::<_, Status>(responses.message().await?.unwrap_or_default())
     };
-    match tokio::time::timeout(WITHIN, answered).await {
-        Ok(Ok(bytes)) => Answer::Bytes(bytes),
-        Ok(Err(status)) => Answer::Failed(status),
-        Err(_) => Answer::Bytes(Bytes::new()),
+    match tokio::time::timeout(RESPONSE_TIMEOUT, response).await {
+        Ok(Ok(bytes)) => RawResponse::Bytes(bytes),
+        Ok(Err(status)) => RawResponse::Failed(status),
+        Err(_) => RawResponse::Bytes(Bytes::new()),
     }
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Raw;
+struct RawCodec;
 
-impl Codec for Raw {
+impl Codec for RawCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -63,7 +63,7 @@ impl Codec for Raw {
     }
 }
 
-impl Encoder for Raw {
+impl Encoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -73,7 +73,7 @@ impl Encoder for Raw {
     }
 }
 
-impl Decoder for Raw {
+impl Decoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 

@@ -9,7 +9,7 @@ use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
 const PACKAGE: &str = "kontiki.v1";
 /// Maximum nesting depth to which message fields are filled.
-const DEPTH: usize = 3;
+const DEPTH_MAX: usize = 3;
 
 /// A gRPC method and a sample request in which every name is `x`.
 #[derive(Debug, Clone)]
@@ -43,14 +43,17 @@ pub fn all() -> Vec<Method> {
     for service in files.iter().flat_map(|file| &file.service) {
         for method in &service.method {
             let path = format!("/{PACKAGE}.{}/{}", service.name(), method.name());
-            all.push(Method { path, request: filled(method.input_type(), &messages, DEPTH) });
+            all.push(Method {
+                path,
+                request: sample_message(method.input_type(), &messages, DEPTH_MAX),
+            });
         }
     }
     all
 }
 
 /// Encodes the message type `name` with sample values in its fields.
-fn filled(name: &str, messages: &[(String, &DescriptorProto)], depth: usize) -> Vec<u8> {
+fn sample_message(name: &str, messages: &[(String, &DescriptorProto)], depth: usize) -> Vec<u8> {
     let Some((_, message)) = messages.iter().find(|(known, _)| known == name) else {
         return Vec::new();
     };
@@ -68,12 +71,12 @@ fn filled(name: &str, messages: &[(String, &DescriptorProto)], depth: usize) -> 
             }
             chosen.push(oneof);
         }
-        put(field, messages, depth, &mut bytes);
+        put_field(field, messages, depth, &mut bytes);
     }
     bytes.to_vec()
 }
 
-fn put(
+fn put_field(
     field: &FieldDescriptorProto,
     messages: &[(String, &DescriptorProto)],
     depth: usize,
@@ -86,7 +89,7 @@ fn put(
         bytes.put_slice(value);
     };
     match field.r#type() {
-        Type::Message if depth > 0 => text(&filled(field.type_name(), messages, depth - 1)),
+        Type::Message if depth > 0 => text(&sample_message(field.type_name(), messages, depth - 1)),
         Type::String if field.name().ends_with("address") => text(b"127.0.0.1:1"),
         // Meets the minimum password length.
         Type::String if field.name().ends_with("password") => text(b"xxxxxxxxxxxx"),

@@ -23,7 +23,7 @@ pub const BUCKET: &str = "backups";
 
 /// A mock S3 server. It runs until the tokio runtime shuts down.
 #[derive(Debug, Clone)]
-pub struct Store {
+pub struct MockS3 {
     address: SocketAddrV4,
     shared: Arc<Shared>,
 }
@@ -32,11 +32,11 @@ pub struct Store {
 struct Shared {
     objects: Mutex<BTreeMap<String, Vec<u8>>>,
     /// If set, PUT requests for keys with this suffix never get a response.
-    silent: Mutex<Option<String>>,
-    reached: watch::Sender<bool>,
+    stall_suffix: Mutex<Option<String>>,
+    stalled: watch::Sender<bool>,
 }
 
-struct Request {
+struct HttpRequest {
     method: String,
     path: String,
     query: String,
@@ -44,7 +44,7 @@ struct Request {
     body: Vec<u8>,
 }
 
-impl Store {
+impl MockS3 {
     /// Starts a server with an empty bucket.
     ///
     /// # Panics
@@ -54,22 +54,22 @@ impl Store {
         let listener = TcpListener::bind(address).await.expect("the port is reserved");
         let shared = Shared {
             objects: Mutex::default(),
-            silent: Mutex::default(),
-            reached: watch::channel(false).0,
+            stall_suffix: Mutex::default(),
+            stalled: watch::channel(false).0,
         };
-        let store = Self { address, shared: Arc::new(shared) };
-        let serving = store.clone();
+        let server = Self { address, shared: Arc::new(shared) };
+        let serving = server.clone();
         tokio::spawn(async move {
             while let Ok((connection, _)) = listener.accept().await {
-                let store = serving.clone();
-                tokio::spawn(async move { store.serve(connection).await });
+                let server = serving.clone();
+                tokio::spawn(async move { server.serve(connection).await });
             }
         });
-        store
+        server
     }
 
     /// Sets the environment variables that make a command use this server.
-    pub fn admit(&self, command: &mut Command) {
+    pub fn configure(&self, command: &mut Command) {
         let endpoint = format!("http://{}", self.address);
         command.env("AWS_ENDPOINT_URL", endpoint).env("AWS_REGION", "eu-north-1");
         command.env("AWS_ACCESS_KEY_ID", KEY_ID).env("AWS_SECRET_ACCESS_KEY", SECRET);
@@ -85,7 +85,7 @@ impl Store {
     /// # Panics
     /// Panics if no key contains `part`.
     #[must_use]
-    pub fn flip(&self, part: &str) -> String {
+    pub fn flip_bit(&self, part: &str) -> String {
         let mut objects = self.objects();
         let found = objects.iter_mut().filter(|(key, _)| key.contains(part));
         let (key, object) =
@@ -96,23 +96,24 @@ impl Store {
     }
 
     /// Makes PUT requests for keys with this suffix hang without a response. `None` turns this off.
-    pub fn be_silent(&self, end: Option<&str>) {
-        *self.shared.silent.lock().expect("the mutex is not poisoned") = end.map(str::to_owned);
+    pub fn stall_puts(&self, suffix: Option<&str>) {
+        *self.shared.stall_suffix.lock().expect("the mutex is not poisoned") =
+            suffix.map(str::to_owned);
     }
 
-    /// Waits until a PUT request hangs because of [`be_silent`](Self::be_silent).
+    /// Waits until a PUT request hangs because of [`stall_puts`](Self::stall_puts).
     ///
     /// # Panics
     /// Never: `self` keeps the channel open.
-    pub async fn reached(&self) {
-        let mut reached = self.shared.reached.subscribe();
+    pub async fn wait_for_stalled_put(&self) {
+        let mut reached = self.shared.stalled.subscribe();
         reached.wait_for(|reached| *reached).await.expect("`self` keeps the channel open");
     }
 
     async fn serve(&self, mut connection: TcpStream) {
         let mut read = Vec::new();
         while let Some(request) = next_request(&mut connection, &mut read).await {
-            let (status, body) = self.answer(request).await;
+            let (status, body) = self.respond(request).await;
             let head = format!(
                 "HTTP/1.1 {status}\r\nContent-Length: {}\r\nETag: \"1\"\r\n\
                  Last-Modified: Thu, 24 Dec 2026 18:00:00 GMT\r\n\r\n",
@@ -125,7 +126,7 @@ impl Store {
         }
     }
 
-    async fn answer(&self, request: Request) -> (&'static str, Vec<u8>) {
+    async fn respond(&self, request: HttpRequest) -> (&'static str, Vec<u8>) {
         if !is_signed(&request) {
             return ("403 Forbidden", b"<Error><Code>AccessDenied</Code></Error>".to_vec());
         }
@@ -134,9 +135,10 @@ impl Store {
         let Some(key) = key else { return ("404 Not Found", Vec::new()) };
         match request.method.as_str() {
             "PUT" => {
-                let silent = self.shared.silent.lock().expect("the mutex is not poisoned").clone();
-                if silent.is_some_and(|end| key.ends_with(&end)) {
-                    self.shared.reached.send_replace(true);
+                let stall_suffix =
+                    self.shared.stall_suffix.lock().expect("the mutex is not poisoned").clone();
+                if stall_suffix.is_some_and(|suffix| key.ends_with(&suffix)) {
+                    self.shared.stalled.send_replace(true);
                     std::future::pending::<()>().await;
                 }
                 self.objects().insert(key.to_owned(), request.body);
@@ -155,17 +157,17 @@ impl Store {
     fn list(&self, query: &str) -> String {
         let prefix = query.split('&').find_map(|pair| pair.strip_prefix("prefix="));
         let prefix = prefix.unwrap_or_default().replace("%2F", "/");
-        let mut folders: Vec<String> = self
+        let mut directories: Vec<String> = self
             .objects()
             .keys()
             .filter_map(|key| Some(key.strip_prefix(&prefix)?.split_once('/')?.0.to_owned()))
             .collect();
-        folders.dedup();
+        directories.dedup();
         let mut text = "<ListBucketResult><IsTruncated>false</IsTruncated>".to_owned();
-        for folder in folders {
-            let folder =
-                format!("<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>");
-            text.push_str(&folder);
+        for directory in directories {
+            let directory =
+                format!("<CommonPrefixes><Prefix>{prefix}{directory}/</Prefix></CommonPrefixes>");
+            text.push_str(&directory);
         }
         text + "</ListBucketResult>"
     }
@@ -173,7 +175,7 @@ impl Store {
 
 /// Whether the request has the expected key id and region, and a body that matches its SHA-256
 /// header. The signature itself is not verified.
-fn is_signed(request: &Request) -> bool {
+fn is_signed(request: &HttpRequest) -> bool {
     let header = |name: &str| request.headers.get(name).map(String::as_str).unwrap_or_default();
     let credential = format!("AWS4-HMAC-SHA256 Credential={KEY_ID}/");
     let mut digest = String::new();
@@ -186,7 +188,7 @@ fn is_signed(request: &Request) -> bool {
         && header("x-amz-content-sha256") == digest
 }
 
-async fn next_request(connection: &mut TcpStream, read: &mut Vec<u8>) -> Option<Request> {
+async fn next_request(connection: &mut TcpStream, read: &mut Vec<u8>) -> Option<HttpRequest> {
     let mut more = vec![0; 64 << 10];
     let head_bytes = loop {
         if let Some(at) = read.windows(4).position(|four| four == b"\r\n\r\n") {
@@ -211,5 +213,5 @@ async fn next_request(connection: &mut TcpStream, read: &mut Vec<u8>) -> Option<
     let rest = read.split_off(head_bytes + length);
     let body = std::mem::replace(read, rest).split_off(head_bytes);
     let (path, query) = target.split_once('?').unwrap_or((&target, ""));
-    Some(Request { method, path: path.to_owned(), query: query.to_owned(), headers, body })
+    Some(HttpRequest { method, path: path.to_owned(), query: query.to_owned(), headers, body })
 }

@@ -9,11 +9,11 @@ static NEXT: AtomicU32 = AtomicU32::new(0);
 
 /// A temporary directory that is removed on drop, unless the test is panicking.
 #[derive(Debug)]
-pub struct Scratch {
+pub struct ScratchDir {
     path: PathBuf,
 }
 
-impl Scratch {
+impl ScratchDir {
     /// Creates an empty directory under the system's temporary directory.
     ///
     /// # Panics
@@ -21,8 +21,8 @@ impl Scratch {
     #[must_use]
     pub fn new(name: &str) -> Self {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let folder = format!("kontiki-it-{name}-{}-{number}", std::process::id());
-        let path = std::env::temp_dir().join(folder);
+        let directory = format!("kontiki-it-{name}-{}-{number}", std::process::id());
+        let path = std::env::temp_dir().join(directory);
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
         Self { path }
@@ -49,7 +49,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("the nodes' data and logs are kept in {}", self.path.display());

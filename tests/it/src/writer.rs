@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::api::AnyNode;
 use crate::ledger::Ledger;
-use crate::payload::RecordName;
+use crate::payload::RecordId;
 use crate::wait;
 
 /// The destination and batch shape of a writer.
@@ -75,7 +75,7 @@ impl Writer {
         let (stop, stopped) = watch::channel(false);
         let start = Progress { acknowledged: 0, longest_gap: Duration::ZERO };
         let (report, progress) = watch::channel(start);
-        let nodes = AnyNode::of(addresses);
+        let nodes = AnyNode::new(addresses);
         let task = tokio::spawn(write(nodes, ledger, options, stopped, report));
         Self { task, stop, progress }
     }
@@ -84,16 +84,16 @@ impl Writer {
     ///
     /// # Panics
     /// Panics after a minute, or if the writer fails with a non-retryable error.
-    pub async fn progress(&mut self, records: u64) {
+    pub async fn wait_for_progress(&mut self, records: u64) {
         let goal = self.progress.borrow().acknowledged + records;
         let reached = self.progress.wait_for(|progress| progress.acknowledged >= goal);
-        match tokio::time::timeout(wait::PATIENCE, reached).await {
+        match tokio::time::timeout(wait::TIMEOUT, reached).await {
             Ok(Ok(_)) => {}
             Ok(Err(_)) => {
                 panic!("the writer stopped before {records} more records were acknowledged")
             }
             Err(_) => {
-                panic!("{records} more records were not acknowledged within {:?}", wait::PATIENCE)
+                panic!("{records} more records were not acknowledged within {:?}", wait::TIMEOUT)
             }
         }
     }
@@ -111,8 +111,8 @@ impl Writer {
     /// Panics if the batch is not acknowledged within a minute, or on a non-retryable error.
     pub async fn stop(self) -> Duration {
         let _ = self.stop.send(true);
-        let ended = tokio::time::timeout(wait::PATIENCE, self.task).await;
-        ended.expect("the last batch is acknowledged in time").expect("the writer did not fail");
+        let joined = tokio::time::timeout(wait::TIMEOUT, self.task).await;
+        joined.expect("the last batch is acknowledged in time").expect("the writer did not fail");
         self.progress.borrow().longest_gap
     }
 }
@@ -125,7 +125,7 @@ async fn write(
     report: watch::Sender<Progress>,
 ) {
     let producer = nodes
-        .ask("a producer id", |api| async move {
+        .retry("a producer id", |api| async move {
             let request = v1::InitProducerRequest { current: None };
             Ok(api.log().init_producer(request).await?.into_inner())
         })
@@ -133,16 +133,22 @@ async fn write(
     let count = u64::from(options.batch_records);
     let mut last = Instant::now();
     while !*stopped.borrow() {
-        let first = ledger.sending(options.partition, options.writer, count);
+        let first = ledger.record_sent(options.partition, options.writer, count);
         let batch = batch(&options, &producer, first);
         let result = nodes
-            .ask("producing a batch", |api| {
+            .retry("producing a batch", |api| {
                 let batch = batch.clone();
                 async move { api.produce(batch).await }
             })
             .await;
         assert!(result.offset_known, "a quorum acknowledgement must include the offset");
-        ledger.acknowledged(options.partition, options.writer, first, count, result.base_offset);
+        ledger.record_acknowledged(
+            options.partition,
+            options.writer,
+            first,
+            count,
+            result.base_offset,
+        );
         report.send_modify(|progress| {
             progress.acknowledged += count;
             progress.longest_gap = progress.longest_gap.max(last.elapsed());
@@ -159,8 +165,8 @@ fn batch(
 ) -> v1::PartitionRecords {
     let numbers = first..first + u64::from(options.batch_records);
     let records = numbers.map(|number| {
-        let name = RecordName { writer: options.writer, number };
-        let value = Bytes::from(name.value(options.value_bytes));
+        let id = RecordId { writer: options.writer, number };
+        let value = Bytes::from(id.value(options.value_bytes));
         v1::Record { key: None, value: Some(value), ..Default::default() }
     });
     let sequence = v1::ProducerSequence {

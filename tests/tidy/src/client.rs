@@ -10,7 +10,7 @@ use crate::source::Source;
 pub fn exhaustive_types(sources: &[Source], released: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in sources.iter().filter(|source| source.path.starts_with("clients/rust/src")) {
-        for (number, line) in source.product_lines() {
+        for (number, line) in source.non_test_lines() {
             let Some((kind, name)) = public_type(&line.code) else { continue };
             let is_released = released.contains(&format!("!({name} {{"));
             let is_opaque = kind == "struct" && has_private_field(source, number);

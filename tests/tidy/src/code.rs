@@ -7,7 +7,7 @@ use crate::source::Source;
 
 /// A banned code fragment.
 #[derive(Debug, Clone, Copy)]
-pub struct Refused {
+pub struct BannedCode {
     /// The source text to search for.
     pub code: &'static str,
     /// The reason for the ban, or the alternative to use.
@@ -18,7 +18,7 @@ pub struct Refused {
 
 /// Paths that may read a real clock: executables, benchmarks, clients, tests, each crate's
 /// `clock.rs` (which provides the time to the rest of the crate), and one deliberate bug.
-const CLOCKS: &[&str] = &[
+const CLOCK_USERS: &[&str] = &[
     "node/bench",
     "node/cli",
     "node/server/src",
@@ -29,73 +29,73 @@ const CLOCKS: &[&str] = &[
 ];
 
 /// The fragments that are banned in all non-test code.
-pub const REFUSED: &[Refused] = &[
-    Refused { code: "todo!", reason: "implement the missing code", allowed: &[] },
-    Refused { code: "unimplemented!", reason: "implement the missing code", allowed: &[] },
-    Refused { code: "dbg!", reason: "use tracing", allowed: &[] },
-    Refused {
+pub const BANNED: &[BannedCode] = &[
+    BannedCode { code: "todo!", reason: "implement the missing code", allowed: &[] },
+    BannedCode { code: "unimplemented!", reason: "implement the missing code", allowed: &[] },
+    BannedCode { code: "dbg!", reason: "use tracing", allowed: &[] },
+    BannedCode {
         code: "println!",
         reason: "use tracing",
         allowed: &["node/bench", "node/cli", "examples", "build.rs"],
     },
-    Refused {
+    BannedCode {
         code: "eprintln!",
         reason: "use tracing",
         allowed: &["node/bench", "node/cli", "examples", "build.rs"],
     },
-    Refused {
+    BannedCode {
         code: ".unwrap()",
         reason: "return the error, or use `expect` with the reason why it cannot occur",
         allowed: &["examples"],
     },
-    Refused {
+    BannedCode {
         code: ".expect(\"\")",
         reason: "state why the error cannot occur",
         // The lexer empties string literals, so this fragment is matched in the raw text.
         allowed: &[],
     },
-    Refused {
+    BannedCode {
         code: "unbounded_channel",
         reason: "use a bounded channel with its limit in an Options struct",
         allowed: &[],
     },
-    Refused {
+    BannedCode {
         code: "unbounded()",
         reason: "use a bounded channel with a named limit",
         allowed: &[],
     },
-    Refused {
+    BannedCode {
         code: "SystemTime::now",
         reason: "use the crate's clock, which the simulation controls",
-        allowed: CLOCKS,
+        allowed: CLOCK_USERS,
     },
-    Refused {
+    BannedCode {
         code: "std::time::Instant",
         reason: "use tokio::time::Instant, which the simulation controls",
-        allowed: CLOCKS,
+        allowed: CLOCK_USERS,
     },
-    Refused {
+    BannedCode {
         code: "thread_rng",
         reason: "use a seeded generator passed in by the caller",
         // There it is a method of openraft's runtime trait, which is only forwarded.
         allowed: &["raft/src/supervisor.rs"],
     },
-    Refused {
+    BannedCode {
         code: "rand::rng",
         reason: "use a seeded generator passed in by the caller",
         allowed: &[],
     },
-    Refused {
+    BannedCode {
         code: "mutant::arm",
         reason: "only the simulation enables deliberate bugs; development builds contain them",
         allowed: &["simulation"],
     },
-    Refused {
+    BannedCode {
         code: "openraft",
         reason: "only kontiki-raft may use the consensus library",
         allowed: &["raft"],
     },
-    Refused {
+    BannedCode {
         code: "rocksdb::",
         reason: "only kontiki-storage-rocks may use RocksDB",
         allowed: &["storage/rocks"],
@@ -104,17 +104,17 @@ pub const REFUSED: &[Refused] = &[
 
 /// Finds every use of a banned fragment.
 #[must_use]
-pub fn refused(sources: &[Source]) -> Vec<Finding> {
+pub fn banned(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in sources {
-        let rules: Vec<&Refused> =
-            REFUSED.iter().filter(|rule| !is_allowed(&source.path, rule.allowed)).collect();
-        for (number, line) in source.product_lines() {
-            for rule in rules.iter().filter(|rule| holds(line, rule.code)) {
+        let rules: Vec<&BannedCode> =
+            BANNED.iter().filter(|rule| !is_allowed(&source.path, rule.allowed)).collect();
+        for (number, line) in source.non_test_lines() {
+            for rule in rules.iter().filter(|rule| contains_fragment(line, rule.code)) {
                 let message = format!("`{}`: {}", rule.code, rule.reason);
                 findings.push(Finding::new(&source.path, number, message));
             }
-            if !is_allowed(&source.path, CLOCKS) && imports_clock(&line.code) {
+            if !is_allowed(&source.path, CLOCK_USERS) && imports_clock(&line.code) {
                 let message = "std clock imported: use tokio::time::Instant or the crate's clock";
                 findings.push(Finding::new(&source.path, number, message));
             }
@@ -130,7 +130,7 @@ fn imports_clock(code: &str) -> bool {
     names.any(|name| name == "Instant" || name == "SystemTime")
 }
 
-fn holds(line: &crate::source::Line, code: &str) -> bool {
+fn contains_fragment(line: &crate::source::Line, code: &str) -> bool {
     if code.contains("\"\"") {
         return line.text.contains(code) && line.code.contains(code);
     }
@@ -175,17 +175,17 @@ pub fn unexplained_unsafe(sources: &[Source]) -> Vec<Finding> {
 
 /// Returns whether the line or the comment above it (skipping attributes) contains `SAFETY:`.
 fn is_explained(source: &Source, index: usize) -> bool {
-    let says = |at: usize| source.lines[at].comment.contains("SAFETY:");
+    let has_safety_comment = |at: usize| source.lines[at].comment.contains("SAFETY:");
     let mut above = index;
     loop {
-        if says(above) || source.lines[above].comment.contains("# Safety") {
+        if has_safety_comment(above) || source.lines[above].comment.contains("# Safety") {
             return true;
         }
         let Some(next) = above.checked_sub(1) else { return false };
         let code = source.lines[next].code.trim();
         // Continue upward through comments, attributes and the start of the same statement.
         if !(code.is_empty() || code.starts_with("#[") || code.ends_with('=')) {
-            return says(next);
+            return has_safety_comment(next);
         }
         if source.lines[next].text.trim().is_empty() {
             return false;
@@ -204,19 +204,19 @@ mod tests {
     }
 
     #[test]
-    fn every_refused_piece_is_found_in_code_and_nowhere_else() {
-        for rule in REFUSED {
+    fn banned_fragments_are_reported_only_in_non_test_code() {
+        for rule in BANNED {
             let code = format!("//! x\nlet a = {};\n// {}\n", rule.code, rule.code);
-            let findings = refused(&source("node/broker/src/a.rs", &code));
+            let findings = banned(&source("node/broker/src/a.rs", &code));
             assert!(findings.iter().any(|f| f.line == 2), "{} is not found", rule.code);
             assert!(findings.iter().all(|f| f.line == 2), "{} in a comment", rule.code);
-            let test = refused(&source("node/broker/src/a_test.rs", &code));
+            let test = banned(&source("node/broker/src/a_test.rs", &code));
             assert_eq!(test, [], "{} in a test", rule.code);
             for allowed in rule.allowed {
                 let path = format!("{allowed}/src/a.rs");
                 let message = format!("`{}`: {}", rule.code, rule.reason);
-                let there = refused(&source(&path, &code));
-                assert!(there.iter().all(|f| f.message != message), "{} in {path}", rule.code);
+                let exempt = banned(&source(&path, &code));
+                assert!(exempt.iter().all(|f| f.message != message), "{} in {path}", rule.code);
             }
         }
     }
@@ -224,23 +224,23 @@ mod tests {
     #[test]
     fn imported_clocks_are_found() {
         let code = "//! x\nuse std::time::{Duration, Instant};\n";
-        assert_eq!(refused(&source("raft/src/a.rs", code))[0].line, 2);
-        assert_eq!(refused(&source("node/server/src/a.rs", code)), []);
+        assert_eq!(banned(&source("raft/src/a.rs", code))[0].line, 2);
+        assert_eq!(banned(&source("node/server/src/a.rs", code)), []);
         let code = "//! x\nuse std::time::Duration;\n";
-        assert_eq!(refused(&source("raft/src/a.rs", code)), []);
+        assert_eq!(banned(&source("raft/src/a.rs", code)), []);
     }
 
     #[test]
-    fn words_within_words_are_not_meant() {
-        assert_eq!(refused(&source("raft/src/a.rs", "//! x\nlet a = my_dbg!(1);\n")), []);
-        assert_eq!(refused(&source("raft/src/a.rs", "//! x\nx.expect(\"a reason\");\n")), []);
-        assert_eq!(refused(&source("raft/src/a.rs", "//! x\nuse rand::rngs::SmallRng;\n")), []);
-        let found = refused(&source("node/broker/src/a.rs", "//! x\nuse openraft_rt::Watch;\n"));
+    fn fragments_inside_longer_words_do_not_match() {
+        assert_eq!(banned(&source("raft/src/a.rs", "//! x\nlet a = my_dbg!(1);\n")), []);
+        assert_eq!(banned(&source("raft/src/a.rs", "//! x\nx.expect(\"a reason\");\n")), []);
+        assert_eq!(banned(&source("raft/src/a.rs", "//! x\nuse rand::rngs::SmallRng;\n")), []);
+        let found = banned(&source("node/broker/src/a.rs", "//! x\nuse openraft_rt::Watch;\n"));
         assert_eq!(found.len(), 1, "openraft's subcrates match too");
     }
 
     #[test]
-    fn unsafe_needs_its_reason() {
+    fn unsafe_requires_a_safety_comment() {
         let without = "fn a() {\n    unsafe { b() }\n}\n";
         assert_eq!(unexplained_unsafe(&source("raft/src/a.rs", without))[0].line, 2);
         let with = "fn a() {\n    // SAFETY: b has no\n    // preconditions.\n    \

@@ -20,14 +20,14 @@ pub fn lines(descriptors: &[u8], package: &str) -> Vec<String> {
     let mut lines = Vec::new();
     for file in set.file.iter().filter(|file| file.package() == package) {
         for message in &file.message_type {
-            of_message(package, message, &mut lines);
+            push_message_lines(package, message, &mut lines);
         }
         for values in &file.enum_type {
-            of_enum(package, values, &mut lines);
+            push_enum_lines(package, values, &mut lines);
         }
         for service in &file.service {
             let name = format!("{package}.{}", service.name());
-            lines.extend(service.method.iter().map(|method| of_method(&name, method)));
+            lines.extend(service.method.iter().map(|method| method_line(&name, method)));
         }
     }
     assert!(!lines.is_empty(), "package {package} does not exist");
@@ -35,8 +35,8 @@ pub fn lines(descriptors: &[u8], package: &str) -> Vec<String> {
     lines
 }
 
-fn of_method(service: &str, method: &MethodDescriptorProto) -> String {
-    let stream = |is: bool| if is { "stream " } else { "" };
+fn method_line(service: &str, method: &MethodDescriptorProto) -> String {
+    let stream = |is_streaming: bool| if is_streaming { "stream " } else { "" };
     format!(
         "rpc {service}/{} {}{} -> {}{}",
         method.name(),
@@ -47,26 +47,26 @@ fn of_method(service: &str, method: &MethodDescriptorProto) -> String {
     )
 }
 
-fn of_enum(outer: &str, values: &EnumDescriptorProto, lines: &mut Vec<String>) {
+fn push_enum_lines(outer: &str, values: &EnumDescriptorProto, lines: &mut Vec<String>) {
     let name = format!("{outer}.{}", values.name());
-    let of_value = |value: &prost_types::EnumValueDescriptorProto| {
+    let value_line = |value: &prost_types::EnumValueDescriptorProto| {
         format!("enum {name} {} = {}", value.name(), value.number())
     };
-    lines.extend(values.value.iter().map(of_value));
+    lines.extend(values.value.iter().map(value_line));
 }
 
-fn of_message(outer: &str, message: &DescriptorProto, lines: &mut Vec<String>) {
+fn push_message_lines(outer: &str, message: &DescriptorProto, lines: &mut Vec<String>) {
     let name = format!("{outer}.{}", message.name());
     for nested in &message.nested_type {
-        of_message(&name, nested, lines);
+        push_message_lines(&name, nested, lines);
     }
     for values in &message.enum_type {
-        of_enum(&name, values, lines);
+        push_enum_lines(&name, values, lines);
     }
-    lines.extend(message.field.iter().map(|field| of_field(&name, message, field)));
+    lines.extend(message.field.iter().map(|field| field_line(&name, message, field)));
 }
 
-fn of_field(name: &str, message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
+fn field_line(name: &str, message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
     let kind = field.r#type();
     let kind = if matches!(kind, Type::Message | Type::Enum) {
         field.type_name().to_owned()
@@ -80,22 +80,22 @@ fn of_field(name: &str, message: &DescriptorProto, field: &FieldDescriptorProto)
     } else {
         ""
     };
-    let choice = match field.oneof_index {
+    let oneof = match field.oneof_index {
         Some(index) if !field.proto3_optional() => {
             let index = usize::try_from(index).expect("oneof indexes are not negative");
             format!(" in {}", message.oneof_decl[index].name())
         }
         _ => String::new(),
     };
-    format!("field {name} {} = {}: {label}{kind}{choice}", field.name(), field.number())
+    format!("field {name} {} = {}: {label}{kind}{oneof}", field.name(), field.number())
 }
 
 /// Returns the frozen lines that were removed, and the current lines that are not frozen yet.
 #[must_use]
-pub fn compare(frozen: &[&str], now: &[String]) -> (Vec<String>, Vec<String>) {
-    let gone = frozen.iter().filter(|line| !now.iter().any(|n| n == *line));
-    let new = now.iter().filter(|line| !frozen.contains(&line.as_str()));
-    (gone.map(|line| (*line).to_owned()).collect(), new.cloned().collect())
+pub fn compare(frozen: &[&str], current: &[String]) -> (Vec<String>, Vec<String>) {
+    let removed = frozen.iter().filter(|line| !current.iter().any(|n| n == *line));
+    let added = current.iter().filter(|line| !frozen.contains(&line.as_str()));
+    (removed.map(|line| (*line).to_owned()).collect(), added.cloned().collect())
 }
 
 #[cfg(test)]
@@ -103,11 +103,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_number_is_a_line_that_goes_and_one_that_comes() {
+    fn a_changed_field_number_is_one_removed_and_one_added_line() {
         let frozen = ["field a.B c = 1: bytes"];
-        let now = ["field a.B c = 2: bytes".to_owned()];
-        let (gone, new) = compare(&frozen, &now);
-        assert_eq!(gone, frozen);
-        assert_eq!(new, now);
+        let current = ["field a.B c = 2: bytes".to_owned()];
+        let (removed, added) = compare(&frozen, &current);
+        assert_eq!(removed, frozen);
+        assert_eq!(added, current);
     }
 }

@@ -7,7 +7,7 @@ use crate::repository::Repository;
 use crate::source::Source;
 
 /// The file with the state machines' rejection codes, written as `Self::Name { .. } => 103,`.
-const REFUSALS: &str = "node/state/core/src/rejection/codes.rs";
+const REJECTIONS: &str = "node/state/core/src/rejection/codes.rs";
 /// The file with the rejection codes of exchanges, in the same format.
 const EXCHANGES: &str = "node/state/core/src/rejection/exchanges.rs";
 /// The file with the rejection codes of users, roles and rules, in the same format.
@@ -23,14 +23,19 @@ const PAGE: &str = "docs/errors.md";
 pub fn undocumented(repository: &Repository) -> Vec<Finding> {
     let mut used = BTreeMap::new();
     let mut findings = Vec::new();
-    let refusal = refusal as fn(&str) -> Option<u32>;
-    let places = [(REFUSALS, refusal), (EXCHANGES, refusal), (ACCESS, refusal), (BROKER, constant)];
-    for (path, number_of) in places {
+    let rejection_code = rejection_code as fn(&str) -> Option<u32>;
+    let files = [
+        (REJECTIONS, rejection_code),
+        (EXCHANGES, rejection_code),
+        (ACCESS, rejection_code),
+        (BROKER, constant_code),
+    ];
+    for (path, parse_code) in files {
         let Some(source) = repository.sources.iter().find(|s| s.path.ends_with(path)) else {
             findings.push(Finding::new(path, 1, "file not found: update the path in tests/tidy"));
             continue;
         };
-        collect(source, number_of, &mut used, &mut findings);
+        collect(source, parse_code, &mut used, &mut findings);
     }
     let Some(page) = repository.named("errors.md").find(|text| text.path.ends_with(PAGE)) else {
         return vec![Finding::new(PAGE, 1, "file not found")];
@@ -59,12 +64,12 @@ pub fn undocumented(repository: &Repository) -> Vec<Finding> {
 
 fn collect(
     source: &Source,
-    number_of: fn(&str) -> Option<u32>,
+    parse_code: fn(&str) -> Option<u32>,
     used: &mut BTreeMap<u32, (std::path::PathBuf, usize)>,
     findings: &mut Vec<Finding>,
 ) {
-    for (line_number, line) in source.product_lines() {
-        if let Some(number) = number_of(&line.code)
+    for (line_number, line) in source.non_test_lines() {
+        if let Some(number) = parse_code(&line.code)
             && used.insert(number, (source.path.clone(), line_number)).is_some()
         {
             findings.push(Finding::new(
@@ -76,12 +81,12 @@ fn collect(
     }
 }
 
-fn refusal(code: &str) -> Option<u32> {
+fn rejection_code(code: &str) -> Option<u32> {
     let (variant, number) = code.trim().split_once(" => ")?;
     variant.starts_with("Self::").then(|| number.trim_end_matches(',').parse().ok())?
 }
 
-fn constant(code: &str) -> Option<u32> {
+fn constant_code(code: &str) -> Option<u32> {
     let (_, number) = code.trim().strip_prefix("pub const ")?.split_once(": Self = Self(")?;
     number.strip_suffix(");")?.parse().ok()
 }
@@ -97,17 +102,17 @@ fn row(line: &str) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::repository::Text;
+    use crate::repository::TextFile;
     use std::path::PathBuf;
 
     #[test]
-    fn a_missing_row_and_a_superfluous_one_are_found() {
+    fn missing_and_superfluous_rows_are_reported() {
         let source = |path: &str, text: &str| Source::parse(PathBuf::from(path), text);
         let page = "# x\n| 1 | INVALID | a |\n| 260 | NOT_FOUND | c |\n| 7 | INVALID | b |\n";
         let repository = Repository {
-            texts: vec![Text { path: PathBuf::from(PAGE), text: page.to_owned() }],
+            texts: vec![TextFile { path: PathBuf::from(PAGE), text: page.to_owned() }],
             sources: vec![
-                source(REFUSALS, "Self::A { .. } => 1,\nSelf::B => 2,\n"),
+                source(REJECTIONS, "Self::A { .. } => 1,\nSelf::B => 2,\n"),
                 source(EXCHANGES, "Self::Unknown { .. } => 260,\n"),
                 source(ACCESS, ""),
                 source(BROKER, "    pub const C: Self = Self(1000);\n"),

@@ -6,31 +6,31 @@
 //! |---|---|
 //! | [`repository`] | finds and reads the files |
 //! | [`source`] | splits a Rust file into code, comments and strings, and marks test code |
-//! | [`form`] | file and line length, headers, doc comment wording, forbidden strings |
+//! | [`style`] | file and line length, headers, doc comment wording, forbidden strings |
 //! | [`size`] | size limits for crates and functions |
-//! | [`circles`] | import cycles between the files of a crate |
+//! | [`cycles`] | import cycles between the files of a crate |
 //! | [`code`] | banned code: placeholders, `unwrap`, unbounded channels, real clocks |
 //! | [`options`] | every option is documented |
 //! | [`errors`] | every error code is documented |
 //! | [`links`] | links in the documentation resolve |
 //! | [`contract`] | the public gRPC contract only grows |
 //! | [`client`] | new public types of the Rust client can be extended later |
-//! | [`arrows`] | allowed dependencies between crates |
+//! | [`dependencies`] | allowed dependencies between crates |
 //!
 //! Anything that the compiler or clippy can check is left to them.
 
-pub mod arrows;
-pub mod circles;
 pub mod client;
 pub mod code;
 pub mod contract;
+pub mod cycles;
+pub mod dependencies;
 pub mod errors;
-pub mod form;
 pub mod links;
 pub mod options;
 pub mod repository;
 pub mod size;
 pub mod source;
+pub mod style;
 
 use std::fmt;
 use std::path::PathBuf;

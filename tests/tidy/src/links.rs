@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
 use crate::Finding;
-use crate::repository::{Repository, Text};
+use crate::repository::{Repository, TextFile};
 
 /// Finds links to files or headings that do not exist.
 #[must_use]
 pub fn broken(repository: &Repository) -> Vec<Finding> {
     let texts = repository.texts.iter().map(|text| text.path.as_path());
-    let others = repository.others.iter().map(PathBuf::as_path);
+    let others = repository.binary_files.iter().map(PathBuf::as_path);
     let files: BTreeSet<&Path> = texts.chain(others).collect();
-    let is_page = |text: &&Text| text.path.extension().is_some_and(|e| e == "md");
+    let is_page = |text: &&TextFile| text.path.extension().is_some_and(|e| e == "md");
     let pages = || repository.texts.iter().filter(is_page);
     let anchors: BTreeMap<&Path, BTreeSet<String>> =
         pages().map(|page| (page.path.as_path(), headings(&page.text))).collect();
@@ -21,12 +21,12 @@ pub fn broken(repository: &Repository) -> Vec<Finding> {
         for (index, line) in page.text.lines().enumerate() {
             for link in links(line).filter(|link| !link.contains("://")) {
                 let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-                let target = if file.is_empty() { page.path.clone() } else { beside(page, file) };
-                let is_there = files.contains(target.as_path())
+                let target = if file.is_empty() { page.path.clone() } else { resolve(page, file) };
+                let exists = files.contains(target.as_path())
                     || files.iter().any(|f| f.starts_with(&target));
                 let has_anchor = anchor.is_empty()
                     || anchors.get(target.as_path()).is_some_and(|all| all.contains(anchor));
-                if !is_there || !has_anchor {
+                if !exists || !has_anchor {
                     let message = format!("broken link: {link}");
                     findings.push(Finding::new(&page.path, index + 1, message));
                 }
@@ -41,7 +41,7 @@ fn links(line: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Resolves `link` relative to the directory of `page`.
-fn beside(page: &Text, link: &str) -> PathBuf {
+fn resolve(page: &TextFile, link: &str) -> PathBuf {
     let mut path = page.path.parent().map(Path::to_path_buf).unwrap_or_default();
     for part in Path::new(link).components() {
         match part {
@@ -61,8 +61,8 @@ fn headings(page: &str) -> BTreeSet<String> {
     titles
         .map(|title| {
             let title = title.trim_start_matches('#').trim().to_lowercase();
-            let letters = title.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
-            letters.map(|c| if c == ' ' { '-' } else { c }).collect()
+            let characters = title.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
+            characters.map(|c| if c == ' ' { '-' } else { c }).collect()
         })
         .collect()
 }
@@ -72,8 +72,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_links_that_lead_nowhere_are_found() {
-        let text = |path: &str, text: &str| Text { path: path.into(), text: text.to_owned() };
+    fn only_broken_links_are_reported() {
+        let text = |path: &str, text: &str| TextFile { path: path.into(), text: text.to_owned() };
         let page = "# One page\n[a](../README.md) [b](#one-page) [c](https://x.y/z)\n\
                     [d](two.md) [e](#two) [f](../README.md#what-isnt-there)\n";
         let repository = Repository {

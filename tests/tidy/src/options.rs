@@ -11,7 +11,7 @@ pub fn undocumented(sources: &[Source]) -> Vec<Finding> {
     for source in sources {
         let mut inside: Option<String> = None;
         let mut depth = 0_usize;
-        for (number, line) in source.product_lines() {
+        for (number, line) in source.non_test_lines() {
             if inside.is_none() {
                 inside = struct_name(&line.code).filter(|name| is_options(name));
                 depth = 0;
@@ -72,7 +72,7 @@ mod tests {
     use std::path::PathBuf;
 
     #[test]
-    fn a_field_without_a_word_is_found() {
+    fn undocumented_fields_are_reported() {
         let text = concat!(
             "/// All of it.\npub struct Options {\n",
             "    /// Milliseconds.\n    #[serde(default)]\n    pub wait_ms: u64,\n",

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use crate::source::Source;
 
 /// Names of directories that are skipped at any depth.
-const PASSED_OVER: [&str; 6] = ["target", ".git", "data", "generated", "node_modules", "released"];
+const SKIPPED_DIRECTORIES: [&str; 6] =
+    ["target", ".git", "data", "generated", "node_modules", "released"];
 
 /// A text file.
 #[derive(Debug, Clone)]
-pub struct Text {
+pub struct TextFile {
     /// The path, relative to the repository root.
     pub path: PathBuf,
     /// The file's contents.
@@ -22,11 +23,11 @@ pub struct Text {
 #[derive(Debug, Default)]
 pub struct Repository {
     /// Every text file, Rust or not.
-    pub texts: Vec<Text>,
+    pub texts: Vec<TextFile>,
     /// The parsed Rust files.
     pub sources: Vec<Source>,
     /// The paths of binary files, such as images.
-    pub others: Vec<PathBuf>,
+    pub binary_files: Vec<PathBuf>,
 }
 
 impl Repository {
@@ -49,32 +50,33 @@ impl Repository {
             let bytes = fs::read(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
             let path = path.strip_prefix(&root).expect("the path is below the root").to_path_buf();
             let Ok(text) = String::from_utf8(bytes) else {
-                repository.others.push(path);
+                repository.binary_files.push(path);
                 continue;
             };
             if path.extension().is_some_and(|e| e == "rs") {
                 repository.sources.push(Source::parse(path.clone(), &text));
             }
-            repository.texts.push(Text { path, text });
+            repository.texts.push(TextFile { path, text });
         }
         assert!(repository.sources.len() > 10, "{} contains too few Rust files", root.display());
         repository
     }
 
     /// Returns the text files with this file name, such as `Cargo.toml`.
-    pub fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Text> {
+    pub fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a TextFile> {
         self.texts.iter().filter(move |text| text.path.file_name().is_some_and(|n| n == name))
     }
 }
 
-fn walk(folder: &Path, found: &mut Vec<PathBuf>) {
-    let entries = fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
+fn walk(directory: &Path, found: &mut Vec<PathBuf>) {
+    let entries =
+        fs::read_dir(directory).unwrap_or_else(|e| panic!("{}: {e}", directory.display()));
     for entry in entries {
-        let entry = entry.unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
-        let kind = entry.file_type().unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
+        let entry = entry.unwrap_or_else(|e| panic!("{}: {e}", directory.display()));
+        let kind = entry.file_type().unwrap_or_else(|e| panic!("{}: {e}", directory.display()));
         let name = entry.file_name();
         if kind.is_dir() {
-            if !PASSED_OVER.iter().any(|passed| name == *passed) {
+            if !SKIPPED_DIRECTORIES.iter().any(|skipped| name == *skipped) {
                 walk(&entry.path(), found);
             }
         } else if kind.is_file() {

@@ -1,4 +1,4 @@
-//! Size limits for crates and functions. The limit for files is in [`form`](crate::form).
+//! Size limits for crates and functions. The limit for files is in [`style`](crate::style).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,16 +16,16 @@ pub const FUNCTION_LINES_MAX: usize = 70;
 pub fn large_crates(sources: &[Source]) -> Vec<Finding> {
     let mut crates: BTreeMap<PathBuf, usize> = BTreeMap::new();
     for source in sources {
-        if let Some((folder, _)) = source.place_in_crate() {
-            *crates.entry(folder).or_default() += source.product_lines().count();
+        if let Some((directory, _)) = source.crate_and_module() {
+            *crates.entry(directory).or_default() += source.non_test_lines().count();
         }
     }
     let large = crates.into_iter().filter(|(_, lines)| *lines > CRATE_LINES_MAX);
     large
-        .map(|(folder, lines)| {
+        .map(|(directory, lines)| {
             let message =
                 format!("{lines} lines exceed the limit of {CRATE_LINES_MAX}: split the crate");
-            Finding::new(folder, 1, message)
+            Finding::new(directory, 1, message)
         })
         .collect()
 }
@@ -35,7 +35,7 @@ pub fn large_crates(sources: &[Source]) -> Vec<Finding> {
 pub fn long_functions(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in sources {
-        for (number, line) in source.product_lines() {
+        for (number, line) in source.non_test_lines() {
             let Some(name) = function_in(&line.code) else { continue };
             let lines = source.end_of_item(number) + 1 - number;
             if lines > FUNCTION_LINES_MAX {
@@ -53,7 +53,7 @@ pub fn long_functions(sources: &[Source]) -> Vec<Finding> {
 fn function_in(code: &str) -> Option<&str> {
     let (before, after) = code.split_once("fn ")?;
     let is_word = before.chars().next_back().is_none_or(char::is_whitespace);
-    let end = after.find(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    let end = after.find(|character: char| !character.is_alphanumeric() && character != '_');
     let name = &after[..end.unwrap_or(after.len())];
     (is_word && !name.is_empty()).then_some(name)
 }

@@ -44,14 +44,14 @@ impl Source {
     }
 
     /// Returns the non-test lines with their 1-based line numbers.
-    pub fn product_lines(&self) -> impl Iterator<Item = (usize, &Line)> {
+    pub fn non_test_lines(&self) -> impl Iterator<Item = (usize, &Line)> {
         self.numbered().filter(|(_, line)| !line.is_test)
     }
 
     /// Returns the directory of the file's crate and the file's module path, or `None` if the file
     /// is not under a `src` directory.
     #[must_use]
-    pub fn place_in_crate(&self) -> Option<(PathBuf, Vec<String>)> {
+    pub fn crate_and_module(&self) -> Option<(PathBuf, Vec<String>)> {
         let parts: Vec<String> =
             self.path.iter().map(|part| part.to_string_lossy().into_owned()).collect();
         let src = parts.iter().rposition(|part| part == "src")?;
@@ -104,8 +104,8 @@ fn end_of_item(lines: &[Line], start: usize) -> usize {
     // Depth of parentheses and brackets: the semicolon in `[u8; 4]` does not end an item.
     let mut inner = 0_usize;
     for (index, line) in lines.iter().enumerate().skip(start) {
-        for letter in line.code.chars() {
-            match letter {
+        for character in line.code.chars() {
+            match character {
                 '{' => depth += 1,
                 '}' if depth <= 1 => return index,
                 '}' => depth -= 1,
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_and_comments_are_no_code() {
+    fn strings_and_comments_are_not_code() {
         let source = parse(concat!(
             "let a = \"dbg!(\\\" // no\"; // a comment with \"quotes\"\n",
             "let b = r#\"todo!() \" more\"#; let c = '\"'; let d: &'static str = \"x\";\n",
@@ -146,12 +146,12 @@ mod tests {
     }
 
     #[test]
-    fn tests_are_told_from_the_product() {
+    fn test_code_is_marked() {
         let source = parse(concat!(
             "fn a() {}\n#[cfg(test)]\nmod tests {\n    fn b() { if x {} }\n}\n",
             "#[cfg(test)]\n#[path = \"b_test.rs\"]\nmod more;\nfn c() {}\n",
         ));
-        let product: Vec<usize> = source.product_lines().map(|(number, _)| number).collect();
+        let product: Vec<usize> = source.non_test_lines().map(|(number, _)| number).collect();
         assert_eq!(product, [1, 9]);
         let sibling = Source::parse(PathBuf::from("raft/src/codec_test.rs"), "fn a() {}\n");
         assert!(sibling.lines[0].is_test);

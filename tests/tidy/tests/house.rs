@@ -2,48 +2,48 @@
 
 use kontiki_tidy::repository::Repository;
 use kontiki_tidy::{
-    arrows, circles, client, code, contract, errors, form, links, options, report, size,
+    client, code, contract, cycles, dependencies, errors, links, options, report, size, style,
 };
 
 #[test]
-fn files_have_a_readable_form() {
+fn files_and_lines_are_within_the_length_limits() {
     let repository = Repository::read();
-    report(form::long_files(&repository.sources));
-    report(form::long_lines(&repository.sources));
+    report(style::long_files(&repository.sources));
+    report(style::long_lines(&repository.sources));
 }
 
 #[test]
-fn crates_and_functions_can_be_held_in_mind() {
+fn crates_functions_and_import_cycles_are_within_the_size_limits() {
     let repository = Repository::read();
     report(size::large_crates(&repository.sources));
     report(size::long_functions(&repository.sources));
-    report(circles::large(&repository.sources));
+    report(cycles::large(&repository.sources));
 }
 
 #[test]
-fn modules_say_what_they_are() {
+fn modules_have_a_header_and_a_specific_name() {
     let repository = Repository::read();
-    report(form::missing_headers(&repository.sources));
-    report(form::empty_names(&repository.sources));
+    report(style::missing_headers(&repository.sources));
+    report(style::generic_names(&repository.sources));
 }
 
 #[test]
 fn doc_comments_name_their_subject() {
-    report(form::vague_doc_comments(&Repository::read().sources));
+    report(style::vague_doc_comments(&Repository::read().sources));
 }
 
 #[test]
-fn no_file_holds_a_forbidden_word() {
-    report(form::forbidden_words(&Repository::read().texts));
+fn no_file_contains_a_forbidden_word() {
+    report(style::forbidden_words(&Repository::read().texts));
 }
 
 #[test]
-fn the_product_holds_no_refused_code() {
-    report(code::refused(&Repository::read().sources));
+fn non_test_code_contains_no_banned_fragments() {
+    report(code::banned(&Repository::read().sources));
 }
 
 #[test]
-fn every_unsafe_says_why_it_is_sound() {
+fn every_unsafe_has_a_safety_comment() {
     report(code::unexplained_unsafe(&Repository::read().sources));
 }
 
@@ -53,21 +53,21 @@ fn every_option_is_documented() {
 }
 
 #[test]
-fn every_error_number_is_in_the_manual() {
+fn every_error_code_is_documented() {
     report(errors::undocumented(&Repository::read()));
 }
 
 #[test]
-fn links_of_the_manual_lead_somewhere() {
+fn documentation_links_resolve() {
     report(links::broken(&Repository::read()));
 }
 
 #[test]
-fn crates_know_only_whom_they_may() {
+fn crates_have_only_allowed_dependencies() {
     let repository = Repository::read();
     let manifests: Vec<_> = repository.named("Cargo.toml").collect();
-    report(arrows::wrong_arrows(&manifests));
-    assert_eq!(arrows::stale_arrows(&manifests), Vec::<String>::new());
+    report(dependencies::violations(&manifests));
+    assert_eq!(dependencies::stale_entries(&manifests), Vec::<String>::new());
 }
 
 #[test]
@@ -78,23 +78,23 @@ fn new_types_of_the_client_are_non_exhaustive() {
 
 #[test]
 fn the_contract_only_grows() {
-    let now = contract::lines(kontiki_proto::DESCRIPTORS, "kontiki.v1");
+    let current = contract::lines(kontiki_proto::DESCRIPTORS, "kontiki.v1");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/contract/kontiki.v1.txt");
     if std::env::var_os("KONTIKI_FREEZE_CONTRACT").is_some() {
-        std::fs::write(path, now.join("\n") + "\n").expect("the contract file is writable");
+        std::fs::write(path, current.join("\n") + "\n").expect("the contract file is writable");
     }
     let frozen = std::fs::read_to_string(path).expect("the frozen contract exists");
     let frozen: Vec<&str> = frozen.lines().collect();
-    let (gone, new) = contract::compare(&frozen, &now);
+    let (removed, added) = contract::compare(&frozen, &current);
     assert!(
-        gone.is_empty(),
+        removed.is_empty(),
         "removed or changed lines of {path} that clients depend on:\n{}",
-        gone.join("\n")
+        removed.join("\n")
     );
     assert!(
-        new.is_empty(),
+        added.is_empty(),
         "new contract lines; if they are intended, run this test once with \
          KONTIKI_FREEZE_CONTRACT=1 and commit {path}:\n{}",
-        new.join("\n")
+        added.join("\n")
     );
 }

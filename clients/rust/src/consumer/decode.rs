@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 /// The result of decoding a list of batches.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Decoded {
+pub(crate) struct DecodedRecords {
     pub(crate) records: Vec<ConsumedRecord>,
     /// The next offset to read.
     pub(crate) next: u64,
@@ -15,17 +15,17 @@ pub(crate) struct Decoded {
     pub(crate) gap: bool,
 }
 
-/// Decodes the records of `batches` from offset `wanted` on.
+/// Decodes the records of `batches` from offset `start_offset` on.
 ///
 /// # Errors
 /// Returns INVALID if a batch is corrupt or its decompressed size exceeds the limit.
 pub(crate) fn decode(
     batches: Vec<Bytes>,
-    wanted: u64,
+    start_offset: u64,
     limits: &Limits,
     decompressor: &mut Decompressor,
-) -> Result<Decoded, Error> {
-    let mut decoded = Decoded { records: Vec::new(), next: wanted, gap: false };
+) -> Result<DecodedRecords, Error> {
+    let mut decoded = DecodedRecords { records: Vec::new(), next: start_offset, gap: false };
     for bytes in batches {
         let batch = Batch::parse(bytes, limits)?;
         let header = batch.header();
@@ -75,16 +75,16 @@ mod tests {
         builder.finish(compression, None).unwrap().at(base_offset, 3).into_bytes()
     }
 
-    fn decoded(batches: Vec<Bytes>, wanted: u64) -> Decoded {
-        decode(batches, wanted, &Limits::default(), &mut Decompressor::default()).unwrap()
+    fn decoded(batches: Vec<Bytes>, start_offset: u64) -> DecodedRecords {
+        decode(batches, start_offset, &Limits::default(), &mut Decompressor::default()).unwrap()
     }
 
-    fn offsets(decoded: &Decoded) -> Vec<u64> {
+    fn offsets(decoded: &DecodedRecords) -> Vec<u64> {
         decoded.records.iter().map(|record| record.offset).collect()
     }
 
     #[test]
-    fn records_before_the_wanted_offset_are_left_out() {
+    fn records_before_the_start_offset_are_skipped() {
         let long = "x".repeat(500);
         let first = batch(10, &[&long, &long, &long], Compression::Lz4);
         let second = batch(13, &["d"], Compression::None);
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_of_a_former_position_are_told_apart() {
+    fn batches_of_a_previous_position_are_detected() {
         let before = batch(0, &["a", "b"], Compression::None);
         let out = decoded(vec![before], 5);
         assert_eq!((offsets(&out), out.next, out.gap), (vec![], 5, false));
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_batch_is_an_error() {
+    fn a_corrupt_batch_is_an_error() {
         let mut damaged = batch(0, &["a"], Compression::None).to_vec();
         *damaged.last_mut().unwrap() ^= 1;
         let limits = Limits::default();

@@ -12,8 +12,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use v1::ErrorKind;
 
-use super::reader::{Event, ORDERS_MAX, Order, Reader};
-use super::{ConsumerOptions, Item, Key, OutOfRange, Position, offsets};
+use super::reader::{READER_COMMANDS_MAX, Reader, ReaderCommand, ReaderEvent};
+use super::{ConsumerOptions, OutOfRange, PartitionKey, Position, PrefetchItem, offsets};
 use crate::backoff::Backoff;
 use crate::error::code;
 use crate::{Client, Error};
@@ -25,52 +25,52 @@ const EVENTS_MAX: usize = 256;
 /// Maximum retries after NOT_FOUND. A node that has just started may not know the topic yet.
 const NOT_FOUND_MAX: u32 = 4;
 /// Timeout of a leader or offset lookup, during which the driver serves no other partition.
-const LOOKUP_MAX: Duration = Duration::from_secs(3);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Retry delay when a reader's command channel is full.
-const AGAIN: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Interval between checks that each partition is read from its leader.
-const REVIEW: Duration = Duration::from_secs(1);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum age of the metadata of a partition that is read from its leader.
-const LEADER_AGE: Duration = Duration::from_millis(1_500);
+const LEADER_AGE_MAX: Duration = Duration::from_millis(1_500);
 /// Minimum interval between attempts to move a partition back to a leader that failed.
-const RETURN_INTERVAL: Duration = Duration::from_secs(5);
+const FAILBACK_INTERVAL: Duration = Duration::from_secs(5);
 /// The API's limit on the number of topics in a metadata request.
-const REVIEW_TOPICS_MAX: usize = 10_000;
+const METADATA_TOPICS_MAX: usize = 10_000;
 
 /// A command from the consumer to the driver.
 #[derive(Debug)]
-pub(crate) enum Command {
-    Assign { key: Key, generation: u64, offset: u64 },
-    Unassign { key: Key },
+pub(crate) enum DriverCommand {
+    Assign { key: PartitionKey, generation: u64, offset: u64 },
+    Unassign { key: PartitionKey },
 }
 
 /// The routing state of a partition.
 #[derive(Debug)]
-enum Place {
+enum Route {
     /// Not being fetched; to be routed to a node at this time.
-    Wanted(Instant),
+    Pending(Instant),
     /// Being fetched from the node at this address.
-    At(Arc<str>),
+    Active(Arc<str>),
 }
 
 #[derive(Debug)]
-struct Part {
+struct PartitionState {
     generation: u64,
     offset: u64,
-    place: Place,
+    route: Route,
     backoff: Backoff,
     failing_since: Option<Instant>,
     not_found: u32,
     /// A position to resolve to an offset before fetching resumes, after an out-of-range error.
     reset: Option<Position>,
     /// The node that last failed to serve the partition. Routing avoids it.
-    shunned: Option<Arc<str>>,
+    avoided: Option<Arc<str>>,
 }
 
 #[derive(Debug)]
-struct Handle {
+struct ReaderHandle {
     id: u64,
-    orders: mpsc::Sender<Order>,
+    commands: mpsc::Sender<ReaderCommand>,
 }
 
 /// The background task of a consumer. Owns one reader per node.
@@ -78,22 +78,22 @@ struct Handle {
 pub(crate) struct Driver {
     client: Client,
     options: ConsumerOptions,
-    commands: mpsc::Receiver<Command>,
-    items: mpsc::Sender<Item>,
-    events: (mpsc::Sender<Event>, mpsc::Receiver<Event>),
-    parts: HashMap<Key, Part>,
-    readers: HashMap<Arc<str>, Handle>,
+    commands: mpsc::Receiver<DriverCommand>,
+    items: mpsc::Sender<PrefetchItem>,
+    events: (mpsc::Sender<ReaderEvent>, mpsc::Receiver<ReaderEvent>),
+    partitions: HashMap<PartitionKey, PartitionState>,
+    readers: HashMap<Arc<str>, ReaderHandle>,
     next_reader: u64,
     /// Errors not yet in the prefetch queue, at most one per partition.
-    failures: VecDeque<Item>,
+    failures: VecDeque<PrefetchItem>,
 }
 
 impl Driver {
     pub(crate) fn new(
         client: Client,
         options: ConsumerOptions,
-        commands: mpsc::Receiver<Command>,
-        items: mpsc::Sender<Item>,
+        commands: mpsc::Receiver<DriverCommand>,
+        items: mpsc::Sender<PrefetchItem>,
     ) -> Self {
         Self {
             client,
@@ -101,7 +101,7 @@ impl Driver {
             commands,
             items,
             events: mpsc::channel(EVENTS_MAX),
-            parts: HashMap::new(),
+            partitions: HashMap::new(),
             readers: HashMap::new(),
             next_reader: 0,
             failures: VecDeque::new(),
@@ -110,32 +110,32 @@ impl Driver {
 
     /// Runs until the consumer is dropped.
     pub(crate) async fn run(mut self) {
-        let mut review = tokio::time::interval(REVIEW);
-        let mut returns = tokio::time::interval(RETURN_INTERVAL);
+        let mut leader_check = tokio::time::interval(LEADER_CHECK_INTERVAL);
+        let mut failback = tokio::time::interval(FAILBACK_INTERVAL);
         loop {
-            self.place_wanted().await;
-            let next = self.next_wanted();
+            self.route_due().await;
+            let next = self.next_due();
             let at = next.unwrap_or_else(Instant::now);
             tokio::select! {
                 command = self.commands.recv() => match command {
-                    Some(command) => self.obey(command),
+                    Some(command) => self.handle_command(command),
                     None => return,
                 },
                 event = self.events.1.recv() => {
-                    self.take(event.expect("the driver holds a sender"));
+                    self.handle_event(event.expect("the driver holds a sender"));
                 }
-                room = self.items.clone().reserve_owned(), if !self.failures.is_empty() => {
-                    let Ok(room) = room else { return };
+                permit = self.items.clone().reserve_owned(), if !self.failures.is_empty() => {
+                    let Ok(permit) = permit else { return };
                     if let Some(failure) = self.failures.pop_front() {
-                        room.send(failure);
+                        permit.send(failure);
                     }
                     continue;
                 }
-                _ = review.tick() => self.review(),
-                _ = returns.tick() => {
-                    let placed = self.parts.values_mut();
-                    for part in placed.filter(|part| matches!(part.place, Place::At(_))) {
-                        part.shunned = None;
+                _ = leader_check.tick() => self.check_leaders(),
+                _ = failback.tick() => {
+                    let placed = self.partitions.values_mut();
+                    for part in placed.filter(|part| matches!(part.route, Route::Active(_))) {
+                        part.avoided = None;
                     }
                 }
                 () = tokio::time::sleep_until(at), if next.is_some() => {}
@@ -143,46 +143,48 @@ impl Driver {
         }
     }
 
-    fn obey(&mut self, command: Command) {
+    fn handle_command(&mut self, command: DriverCommand) {
         let (key, assignment) = match command {
-            Command::Assign { key, generation, offset } => (key, Some((generation, offset))),
-            Command::Unassign { key } => (key, None),
+            DriverCommand::Assign { key, generation, offset } => (key, Some((generation, offset))),
+            DriverCommand::Unassign { key } => (key, None),
         };
-        let former = self.parts.remove(&key);
-        if let Some(Part { generation, place: Place::At(address), .. }) = former {
+        let previous = self.partitions.remove(&key);
+        if let Some(PartitionState { generation, route: Route::Active(address), .. }) = previous {
             // If the reader's channel is full, the consumer discards the stale records instead.
-            self.order(&address, Order::Close { key: key.clone(), generation });
+            self.send_to_reader(&address, ReaderCommand::Close { key: key.clone(), generation });
         }
         self.failures.retain(|item| match item {
-            Item::Failed { key: its, .. } => *its != key,
-            Item::Fetched { .. } => true,
+            PrefetchItem::Failed { key: other, .. } => *other != key,
+            PrefetchItem::Fetched { .. } => true,
         });
         if let Some((generation, offset)) = assignment {
-            let part = Part {
+            let part = PartitionState {
                 generation,
                 offset,
-                place: Place::Wanted(Instant::now()),
+                route: Route::Pending(Instant::now()),
                 backoff: Backoff::new(self.client.options()),
                 failing_since: None,
                 not_found: 0,
                 reset: None,
-                shunned: None,
+                avoided: None,
             };
-            self.parts.insert(key, part);
+            self.partitions.insert(key, part);
         }
     }
 
-    fn take(&mut self, event: Event) {
+    fn handle_event(&mut self, event: ReaderEvent) {
         let (key, generation, next, error) = match event {
-            Event::Gone { address, id } => {
+            ReaderEvent::Exited { address, id } => {
                 if self.readers.get(&address).is_some_and(|reader| reader.id == id) {
                     self.readers.remove(&address);
                 }
                 return;
             }
-            Event::Off { key, generation, next, error } => (key, generation, next, error),
+            ReaderEvent::PartitionClosed { key, generation, next, error } => {
+                (key, generation, next, error)
+            }
         };
-        let Some(part) = self.parts.get_mut(&key) else { return };
+        let Some(part) = self.partitions.get_mut(&key) else { return };
         if part.generation != generation {
             return;
         }
@@ -191,26 +193,26 @@ impl Driver {
             part.backoff.reset();
             part.failing_since = None;
             part.not_found = 0;
-            part.shunned = None;
+            part.avoided = None;
         }
         match error {
-            None => part.place = Place::Wanted(Instant::now()),
-            Some(error) => self.failed(key, error),
+            None => part.route = Route::Pending(Instant::now()),
+            Some(error) => self.handle_error(key, error),
         }
     }
 
     /// Handles a fetch error: schedules a retry, or drops the partition if the error is permanent.
-    fn failed(&mut self, key: Key, error: Error) {
-        let Some(part) = self.parts.get_mut(&key) else { return };
-        if let Place::At(address) = &part.place {
+    fn handle_error(&mut self, key: PartitionKey, error: Error) {
+        let Some(part) = self.partitions.get_mut(&key) else { return };
+        if let Route::Active(address) = &part.route {
             let cache = self.client.cache();
             match &error.leader {
                 Some(leader) if error.kind == ErrorKind::NotLeader => {
-                    cache.learn_leader(&key.0, key.1, leader);
+                    cache.update_leader(&key.0, key.1, leader);
                 }
-                _ => cache.forget_leader(&key.0, key.1, address),
+                _ => cache.invalidate_leader(&key.0, key.1, address),
             }
-            part.shunned = Some(address.clone());
+            part.avoided = Some(address.clone());
         }
         part.not_found += u32::from(error.kind == ErrorKind::NotFound);
         let position = match self.options.on_out_of_range {
@@ -219,7 +221,7 @@ impl Driver {
             OutOfRange::Latest => Some(Position::Latest),
         };
         let out_of_range = error.code == code::OFFSET_OUT_OF_RANGE;
-        let may_pass = match error.kind {
+        let retryable = match error.kind {
             ErrorKind::NotFound if out_of_range => position.is_some(),
             ErrorKind::NotFound => part.not_found <= NOT_FOUND_MAX,
             // An internal error is local to one node, so another node may succeed.
@@ -236,84 +238,100 @@ impl Driver {
             | ErrorKind::Unknown => error.is_retriable(),
         };
         let generation = part.generation;
-        if !may_pass {
-            self.parts.remove(&key);
-            self.failures.push_back(Item::Failed { key, generation, error, is_final: true });
+        if !retryable {
+            self.partitions.remove(&key);
+            self.failures.push_back(PrefetchItem::Failed {
+                key,
+                generation,
+                error,
+                is_final: true,
+            });
             return;
         }
         if out_of_range {
             part.reset = position;
         }
         let now = Instant::now();
-        part.place = Place::Wanted(now + part.backoff.next(error.retry_after_ms));
+        part.route = Route::Pending(now + part.backoff.next(error.retry_after_ms));
         let since = *part.failing_since.get_or_insert(now);
-        let patience = Duration::from_millis(self.client.options().retry_timeout_ms);
-        if now.duration_since(since) > patience {
+        let retry_timeout = Duration::from_millis(self.client.options().retry_timeout_ms);
+        if now.duration_since(since) > retry_timeout {
             part.failing_since = None;
-            self.failures.push_back(Item::Failed { key, generation, error, is_final: false });
+            self.failures.push_back(PrefetchItem::Failed {
+                key,
+                generation,
+                error,
+                is_final: false,
+            });
         }
     }
 
-    fn next_wanted(&self) -> Option<Instant> {
-        let wanted = self.parts.values().filter_map(|part| match part.place {
-            Place::Wanted(at) => Some(at),
-            Place::At(_) => None,
+    fn next_due(&self) -> Option<Instant> {
+        let pending = self.partitions.values().filter_map(|part| match part.route {
+            Route::Pending(at) => Some(at),
+            Route::Active(_) => None,
         });
-        wanted.min()
+        pending.min()
     }
 
     /// Routes each pending partition that is due to a node.
-    async fn place_wanted(&mut self) {
+    async fn route_due(&mut self) {
         let now = Instant::now();
-        let is_due = |part: &Part| matches!(part.place, Place::Wanted(at) if at <= now);
-        let due: Vec<Key> = self
-            .parts
+        let is_due = |part: &PartitionState| matches!(part.route, Route::Pending(at) if at <= now);
+        let due: Vec<PartitionKey> = self
+            .partitions
             .iter()
             .filter(|(_, part)| is_due(part))
             .map(|(key, _)| key.clone())
             .collect();
         for key in due {
-            self.learn_about(&key).await;
-            let Some(part) = self.parts.get_mut(&key) else { continue };
+            self.refresh_leader(&key).await;
+            let Some(part) = self.partitions.get_mut(&key) else { continue };
             if let Some(position) = part.reset {
-                let finding = offsets::find(&self.client, &key.0, key.1, position);
-                match tokio::time::timeout(LOOKUP_MAX, finding).await {
+                let lookup = offsets::find(&self.client, &key.0, key.1, position);
+                match tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await {
                     Ok(Ok(offset)) => {
                         part.offset = offset;
                         part.reset = None;
                     }
                     Ok(Err(error)) => {
-                        self.failed(key, error);
+                        self.handle_error(key, error);
                         continue;
                     }
                     Err(_) => {
                         let message = format!("offset lookup for {}/{} timed out", key.0, key.1);
-                        self.failed(key, Error::new(ErrorKind::Unavailable, message));
+                        self.handle_error(key, Error::new(ErrorKind::Unavailable, message));
                         continue;
                     }
                 }
             }
-            let Some(part) = self.parts.get(&key) else { continue };
+            let Some(part) = self.partitions.get(&key) else { continue };
             let (generation, offset) = (part.generation, part.offset);
             let address = self.node_for(&key, part);
-            let told = self.order(&address, Order::Open { key: key.clone(), generation, offset });
-            if let Some(part) = self.parts.get_mut(&key) {
-                part.place =
-                    if told { Place::At(address) } else { Place::Wanted(Instant::now() + AGAIN) };
+            let sent = self.send_to_reader(
+                &address,
+                ReaderCommand::Open { key: key.clone(), generation, offset },
+            );
+            if let Some(part) = self.partitions.get_mut(&key) {
+                part.route = if sent {
+                    Route::Active(address)
+                } else {
+                    Route::Pending(Instant::now() + RETRY_DELAY)
+                };
             }
         }
     }
 
     /// Refreshes the topic's metadata if the partition's leader is unknown or the cache is stale.
-    async fn learn_about(&self, key: &Key) {
+    async fn refresh_leader(&self, key: &PartitionKey) {
         let cache = self.client.cache();
         if cache.leader(&key.0, key.1).is_some() && !cache.is_stale(&key.0)
             || !cache.is_older(&key.0, Duration::from_millis(100))
         {
             return;
         }
-        let asked = tokio::time::timeout(LOOKUP_MAX, self.client.refresh(&key.0)).await;
-        if asked.is_err() {
+        let refreshed = tokio::time::timeout(LOOKUP_TIMEOUT, self.client.refresh(&key.0)).await;
+        if refreshed.is_err() {
             // The lookup timed out on the first candidate, so try other nodes first next time.
             cache.candidates().first().inspect(|first| cache.avoid(first));
         }
@@ -321,22 +339,22 @@ impl Driver {
 
     /// Returns the partition's leader. If the leader is unknown or has just failed, returns another
     /// node, which forwards the fetch.
-    fn node_for(&self, key: &Key, part: &Part) -> Arc<str> {
+    fn node_for(&self, key: &PartitionKey, part: &PartitionState) -> Arc<str> {
         let cache = self.client.cache();
-        let is_shunned = |address: &Arc<str>| part.shunned.as_ref() == Some(address);
-        if let Some(leader) = cache.leader(&key.0, key.1).filter(|its| !is_shunned(its)) {
+        let is_avoided = |address: &Arc<str>| part.avoided.as_ref() == Some(address);
+        if let Some(leader) = cache.leader(&key.0, key.1).filter(|its| !is_avoided(its)) {
             return leader;
         }
         let candidates = cache.candidates();
-        let other = candidates.iter().find(|address| !is_shunned(address));
+        let other = candidates.iter().find(|address| !is_avoided(address));
         other.or(candidates.first()).expect("there is at least one bootstrap address").clone()
     }
 
     /// Sends a command to a node's reader, starting the reader if needed. Returns false if its
     /// channel is full.
-    fn order(&mut self, address: &Arc<str>, order: Order) -> bool {
-        let is_open = matches!(order, Order::Open { .. });
-        let ended = self.readers.get(address).is_none_or(|reader| reader.orders.is_closed());
+    fn send_to_reader(&mut self, address: &Arc<str>, command: ReaderCommand) -> bool {
+        let is_open = matches!(command, ReaderCommand::Open { .. });
+        let ended = self.readers.get(address).is_none_or(|reader| reader.commands.is_closed());
         if ended && !is_open {
             return true;
         }
@@ -345,51 +363,55 @@ impl Driver {
             self.readers.insert(address.clone(), reader);
         }
         let reader = self.readers.get(address).expect("the reader exists or was just inserted");
-        reader.orders.try_send(order).is_ok()
+        reader.commands.try_send(command).is_ok()
     }
 
-    fn start_reader(&mut self, address: &Arc<str>) -> Handle {
+    fn start_reader(&mut self, address: &Arc<str>) -> ReaderHandle {
         let id = self.next_reader;
         self.next_reader += 1;
-        let (orders, receiver) = mpsc::channel(ORDERS_MAX);
+        let (commands, receiver) = mpsc::channel(READER_COMMANDS_MAX);
         let reader = Reader {
             client: self.client.clone(),
             address: address.clone(),
             id,
             options: self.options.clone(),
-            orders: receiver,
+            commands: receiver,
             events: self.events.0.clone(),
             items: self.items.clone(),
         };
         tokio::spawn(reader.run());
-        Handle { id, orders }
+        ReaderHandle { id, commands }
     }
 
     /// Refreshes stale metadata and moves partitions that are read from other nodes to their
     /// leaders.
-    fn review(&mut self) {
+    fn check_leaders(&mut self) {
         let mut moves = Vec::new();
         let mut stale = Vec::new();
-        for (key, part) in &self.parts {
-            let Place::At(address) = &part.place else { continue };
+        for (key, part) in &self.partitions {
+            let Route::Active(address) = &part.route else { continue };
             let cache = self.client.cache();
             let leader = cache.leader(&key.0, key.1);
             // A deposed leader that is cut off from the others keeps the stream open and empty,
             // so the leader is checked even while nothing fails.
-            let age = if leader.as_ref() == Some(address) { LEADER_AGE } else { REVIEW / 2 };
+            let age = if leader.as_ref() == Some(address) {
+                LEADER_AGE_MAX
+            } else {
+                LEADER_CHECK_INTERVAL / 2
+            };
             if cache.is_older(&key.0, age) || cache.is_stale(&key.0) {
                 stale.push(key.0.clone());
             }
-            if leader != part.shunned && leader.is_some_and(|leader| leader != *address) {
+            if leader != part.avoided && leader.is_some_and(|leader| leader != *address) {
                 moves.push((address.clone(), key.clone(), part.generation));
             }
         }
         stale.sort_unstable();
         stale.dedup();
-        stale.truncate(REVIEW_TOPICS_MAX);
+        stale.truncate(METADATA_TOPICS_MAX);
         self.client.refresh_all_soon(&stale);
         for (address, key, generation) in moves {
-            self.order(&address, Order::Close { key, generation });
+            self.send_to_reader(&address, ReaderCommand::Close { key, generation });
         }
     }
 }

@@ -6,7 +6,7 @@ use kontiki_proto::v1;
 use tokio::time::Instant;
 use v1::list_offsets_request::{Query, query::At};
 
-use super::{Key, Position};
+use super::{PartitionKey, Position};
 use crate::backoff::Backoff;
 use crate::{Client, Error};
 
@@ -26,20 +26,20 @@ pub(crate) async fn find(
     // The end offset is the fallback if no record is as new as the timestamp. Reading it after the
     // search would skip the records that arrived in between.
     let end = match at {
-        At::TimestampMs(_) => ask(client, topic, partition, At::Latest(true)).await?,
+        At::TimestampMs(_) => query_offset(client, topic, partition, At::Latest(true)).await?,
         At::Earliest(_) | At::Latest(_) => None,
     };
-    Ok(ask(client, topic, partition, at).await?.or(end).unwrap_or(0))
+    Ok(query_offset(client, topic, partition, at).await?.or(end).unwrap_or(0))
 }
 
 /// Looks up the start or end offsets of up to 1,024 partitions in one request, without retrying
 /// failed partitions.
 pub(crate) async fn find_all(
     client: &Client,
-    partitions: Vec<Key>,
+    partitions: Vec<PartitionKey>,
     at: At,
-) -> Vec<(Key, Result<u64, Error>)> {
-    let query = |(topic, partition): &Key| Query {
+) -> Vec<(PartitionKey, Result<u64, Error>)> {
+    let query = |(topic, partition): &PartitionKey| Query {
         topic: topic.to_string(),
         partition: *partition,
         at: Some(at),
@@ -47,8 +47,8 @@ pub(crate) async fn find_all(
     let queries = partitions.iter().map(query).collect();
     let request = v1::ListOffsetsRequest { queries, routing: v1::Routing::Forward.into() };
     match client.admin().list_offsets(request).await {
-        Ok(answer) => {
-            let found = answer.results.into_iter().map(|result| match result.error {
+        Ok(response) => {
+            let found = response.results.into_iter().map(|result| match result.error {
                 Some(error) => Err(error.into()),
                 None => Ok(result.offset),
             });
@@ -60,7 +60,12 @@ pub(crate) async fn find_all(
 
 /// Looks up one offset, retrying while the partition has no leader. Returns `None` if no record
 /// matches.
-async fn ask(client: &Client, topic: &str, partition: u32, at: At) -> Result<Option<u64>, Error> {
+async fn query_offset(
+    client: &Client,
+    topic: &str,
+    partition: u32,
+    at: At,
+) -> Result<Option<u64>, Error> {
     let options = client.options();
     let end = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
     let mut backoff = Backoff::new(options);
@@ -68,8 +73,8 @@ async fn ask(client: &Client, topic: &str, partition: u32, at: At) -> Result<Opt
         let query = Query { topic: topic.to_owned(), partition, at: Some(at) };
         let routing = v1::Routing::Forward.into();
         let request = v1::ListOffsetsRequest { queries: vec![query], routing };
-        let answer = client.admin().list_offsets(request).await?;
-        let result = answer.results.into_iter().next().ok_or_else(|| {
+        let response = client.admin().list_offsets(request).await?;
+        let result = response.results.into_iter().next().ok_or_else(|| {
             let message = format!("offset response has no result for {topic}/{partition}");
             Error::new(v1::ErrorKind::Internal, message)
         })?;
@@ -77,10 +82,10 @@ async fn ask(client: &Client, topic: &str, partition: u32, at: At) -> Result<Opt
             return Ok(result.found.then_some(result.offset));
         };
         let error = Error::from(error);
-        let pause = backoff.next(error.retry_after_ms);
-        if !error.is_retriable() || Instant::now() + pause >= end {
+        let delay = backoff.next(error.retry_after_ms);
+        if !error.is_retriable() || Instant::now() + delay >= end {
             return Err(error);
         }
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(delay).await;
     }
 }

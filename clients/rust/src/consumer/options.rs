@@ -86,10 +86,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_are_valid_and_the_contracts_limit_is_held() {
+    fn defaults_are_valid_and_the_api_limit_is_enforced() {
         assert!(ConsumerOptions::default().validate().is_ok());
-        let greedy = ConsumerOptions { credit_bytes: 65 << 20, ..ConsumerOptions::default() };
-        let message = greedy.validate().expect_err("exceeds the credit limit of a stream").message;
+        let too_large = ConsumerOptions { credit_bytes: 65 << 20, ..ConsumerOptions::default() };
+        let message =
+            too_large.validate().expect_err("exceeds the credit limit of a stream").message;
         assert_eq!(message, "credit_bytes is 68157440, expected 1024 to 67108864");
     }
 }

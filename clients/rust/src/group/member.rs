@@ -19,30 +19,30 @@ use v1::groups_client::GroupsClient;
 use v1::join_group_response::{Assigned, Assignment, Committed};
 
 use super::GroupOptions;
-use super::commits::Commits;
-use super::shared::{Shared, Told};
+use super::commits::Committer;
+use super::shared::{MemberAssignment, Shared};
 use crate::backoff::Backoff;
-use crate::consumer::Key;
+use crate::consumer::PartitionKey;
 use crate::error::code;
 use crate::{Client, Error};
 
 /// Capacity of the channel of outgoing stream requests.
 const REQUESTS_MAX: usize = 16;
 /// Minimum number of heartbeats per session timeout.
-const SESSION_PART: u32 = 3;
+const BEATS_PER_SESSION: u32 = 3;
 /// Timeout of each step of leaving the group: the final commit, and the end of the stream.
-const LEAVING: Duration = Duration::from_secs(5);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-type Requests = mpsc::Sender<v1::JoinGroupRequest>;
+type RequestSender = mpsc::Sender<v1::JoinGroupRequest>;
 
 /// The recovery action after a stream fails.
-enum Next {
+enum Recovery {
     /// Open a new stream and keep the assigned partitions.
-    GoOn,
+    Reconnect,
     /// Drop all partitions and join the group again.
-    Anew,
+    Rejoin,
     /// Stop: the error is permanent.
-    End,
+    Stop,
 }
 
 /// The task that maintains one group membership.
@@ -50,20 +50,20 @@ pub(crate) struct Member {
     client: Client,
     options: GroupOptions,
     shared: Arc<Shared>,
-    told: watch::Sender<Told>,
+    assignments: watch::Sender<MemberAssignment>,
     /// Reports errors to the application.
     errors: mpsc::Sender<Error>,
     id: String,
     epoch: i32,
     /// The partitions that the member owns, including revoked ones that are not yet released.
-    has: BTreeMap<Key, Option<u64>>,
+    owned: BTreeMap<PartitionKey, Option<u64>>,
     /// The partitions received so far of an assignment that spans several responses.
-    parts: Vec<Assigned>,
-    commits: Commits,
-    heard_at: Instant,
+    partial_assignment: Vec<Assigned>,
+    committer: Committer,
+    last_response_at: Instant,
     /// Whether the current stream has received a response.
-    heard: bool,
-    leaves_at: Option<Instant>,
+    responded: bool,
+    leaving_since: Option<Instant>,
     failing_since: Option<Instant>,
 }
 
@@ -72,24 +72,24 @@ impl Member {
         client: Client,
         options: GroupOptions,
         shared: Arc<Shared>,
-        told: watch::Sender<Told>,
+        assignments: watch::Sender<MemberAssignment>,
         errors: mpsc::Sender<Error>,
     ) -> Self {
-        let commits = Commits::new(Duration::from_millis(options.commit_ms));
+        let committer = Committer::new(Duration::from_millis(options.commit_ms));
         Self {
             client,
             options,
             shared,
-            told,
+            assignments,
             errors,
             id: String::new(),
             epoch: 0,
-            has: BTreeMap::new(),
-            parts: Vec::new(),
-            commits,
-            heard_at: Instant::now(),
-            heard: false,
-            leaves_at: None,
+            owned: BTreeMap::new(),
+            partial_assignment: Vec::new(),
+            committer,
+            last_response_at: Instant::now(),
+            responded: false,
+            leaving_since: None,
             failing_since: None,
         }
     }
@@ -106,59 +106,59 @@ impl Member {
             let candidates = self.client.cache().candidates();
             let mut retry_after_ms = 0;
             for address in candidates {
-                let failure = match self.attend(&address).await {
+                let failure = match self.join_at(&address).await {
                     Ok(()) => return,
                     Err(failure) => failure,
                 };
                 tracing::debug!(%address, error = %failure, "group stream failed");
-                let was_heard = std::mem::take(&mut self.heard);
-                match self.after(&failure) {
-                    Next::GoOn => self.client.cache().avoid(&address),
-                    Next::Anew => self.lose(&failure).await,
-                    Next::End => {
-                        self.commits.fail(&self.shared, &failure);
+                let responded = std::mem::take(&mut self.responded);
+                match self.recovery_for(&failure) {
+                    Recovery::Reconnect => self.client.cache().avoid(&address),
+                    Recovery::Rejoin => self.lose_partitions(&failure).await,
+                    Recovery::Stop => {
+                        self.committer.fail(&self.shared, &failure);
                         // The send fails only if the consumer was dropped.
                         let _ = self.errors.send(failure).await;
                         return;
                     }
                 }
                 retry_after_ms = failure.retry_after_ms;
-                if was_heard {
+                if responded {
                     backoff.reset();
                     break;
                 }
                 self.report(failure);
             }
-            if self.heard_at.elapsed() >= self.session() {
+            if self.last_response_at.elapsed() >= self.session() {
                 let message = "group session expired: no node responded within session_ms";
-                self.lose(&Error::new(ErrorKind::Unavailable, message)).await;
+                self.lose_partitions(&Error::new(ErrorKind::Unavailable, message)).await;
             }
             tokio::select! {
                 () = tokio::time::sleep(backoff.next(retry_after_ms)) => {}
-                () = self.told.closed() => return,
+                () = self.assignments.closed() => return,
             }
-            if self.shared.said().leaves {
+            if self.shared.state().leaving {
                 return;
             }
         }
     }
 
-    fn after(&self, failure: &Error) -> Next {
+    fn recovery_for(&self, failure: &Error) -> Recovery {
         match failure.code {
-            code::GROUP_UNKNOWN_MEMBER | code::GROUP_EPOCH_FENCED => Next::Anew,
-            code::GROUP_INSTANCE_FENCED if self.options.instance.is_empty() => Next::Anew,
+            code::GROUP_UNKNOWN_MEMBER | code::GROUP_EPOCH_FENCED => Recovery::Rejoin,
+            code::GROUP_INSTANCE_FENCED if self.options.instance.is_empty() => Recovery::Rejoin,
             // The member's previous session may briefly still count as alive.
-            code::GROUP_INSTANCE_IN_USE | code::GROUP_EPOCH_STALE => Next::GoOn,
-            _ if failure.is_retriable() => Next::GoOn,
-            _ => Next::End,
+            code::GROUP_INSTANCE_IN_USE | code::GROUP_EPOCH_STALE => Recovery::Reconnect,
+            _ if failure.is_retriable() => Recovery::Reconnect,
+            _ => Recovery::Stop,
         }
     }
 
     /// Reports a failure to the application once failures have lasted for `retry_timeout_ms`.
     fn report(&mut self, failure: Error) {
         let since = *self.failing_since.get_or_insert_with(Instant::now);
-        let patience = Duration::from_millis(self.client.options().retry_timeout_ms);
-        if since.elapsed() >= patience {
+        let timeout = Duration::from_millis(self.client.options().retry_timeout_ms);
+        if since.elapsed() >= timeout {
             self.failing_since = None;
             // If the channel is full, the application already has an error to read.
             let _ = self.errors.try_send(failure);
@@ -167,112 +167,116 @@ impl Member {
 
     /// Drops all partitions, which other members may own by now. Returns once the application has
     /// seen the loss, so that the member can rejoin.
-    async fn lose(&mut self, why: &Error) {
+    async fn lose_partitions(&mut self, cause: &Error) {
         self.epoch = 0;
-        self.commits.fail(&self.shared, why);
-        if self.has.is_empty() {
+        self.committer.fail(&self.shared, cause);
+        if self.owned.is_empty() {
             return;
         }
         let group = &self.options.group;
-        tracing::warn!(group, error = why.to_string(), "group member lost its partitions");
-        self.has.clear();
-        let mut number = 0;
-        self.told.send_modify(|told| {
-            number = told.number + 1;
-            *told = Told { number, life: told.life + 1, partitions: Arc::default() };
+        tracing::warn!(group, error = cause.to_string(), "group member lost its partitions");
+        self.owned.clear();
+        let mut version = 0;
+        self.assignments.send_modify(|assignment| {
+            version = assignment.version + 1;
+            *assignment = MemberAssignment {
+                version,
+                incarnation: assignment.incarnation + 1,
+                partitions: Arc::default(),
+            };
         });
         loop {
             // Fail commits requested during the wait, since nothing else would complete them.
-            self.commits.fail(&self.shared, why);
-            if self.shared.has_settled(number) {
+            self.committer.fail(&self.shared, cause);
+            if self.shared.has_applied(version) {
                 return;
             }
             tokio::select! {
                 () = self.shared.woken() => {}
-                () = self.told.closed() => return,
+                () = self.assignments.closed() => return,
             }
         }
     }
 
     /// Joins the group through one node and serves the stream. Returns `Ok` after leaving the
     /// group.
-    async fn attend(&mut self, address: &Arc<str>) -> Result<(), Error> {
+    async fn join_at(&mut self, address: &Arc<str>) -> Result<(), Error> {
         let options = self.client.options();
-        let patience = Duration::from_millis(options.request_timeout_ms).min(self.session());
+        let timeout = Duration::from_millis(options.request_timeout_ms).min(self.session());
         let bytes_max = options.message_bytes_max;
         let channel = self.client.pool().get(address).await?;
         let (requests, received) = mpsc::channel(REQUESTS_MAX);
-        let joins = v1::JoinGroupRequest { member: Some(self.wanted()), ..Default::default() };
-        requests.try_send(joins).expect("the channel is empty");
+        let join = v1::JoinGroupRequest { member: Some(self.member_info()), ..Default::default() };
+        requests.try_send(join).expect("the channel is empty");
         let mut client = GroupsClient::new(channel).max_decoding_message_size(bytes_max);
-        let broken = |status: tonic::Status| Error::from_status(&status, address);
-        let silent = || {
+        let to_error = |status: tonic::Status| Error::from_status(&status, address);
+        let timed_out = || {
             let message = format!("{address} stopped responding to the group member");
             Error::new(ErrorKind::Unavailable, message)
         };
         let joined = async {
-            let mut answers = client.join(ReceiverStream::new(received)).await?.into_inner();
+            let mut responses = client.join(ReceiverStream::new(received)).await?.into_inner();
             // The first response confirms the membership.
-            let first = answers.message().await?;
-            Ok((answers, first))
+            let first = responses.message().await?;
+            Ok((responses, first))
         };
-        let joined = tokio::time::timeout(patience, joined).await.map_err(|_| silent())?;
-        let (answers, first) = joined.map_err(broken)?;
+        let joined = tokio::time::timeout(timeout, joined).await.map_err(|_| timed_out())?;
+        let (responses, first) = joined.map_err(to_error)?;
         self.client.cache().prefer(address);
         self.failing_since = None;
-        self.take(first.ok_or_else(silent)?);
-        let done = self.serve(&requests, answers, broken, silent).await;
+        self.handle_response(first.ok_or_else(timed_out)?);
+        let done = self.serve(&requests, responses, to_error, timed_out).await;
         // An in-flight commit is retried on the next stream.
-        self.commits.put_back(&self.shared);
+        self.committer.requeue(&self.shared);
         done
     }
 
     async fn serve(
         &mut self,
-        requests: &Requests,
-        mut answers: Streaming<v1::JoinGroupResponse>,
-        broken: impl Fn(tonic::Status) -> Error,
-        silent: impl Fn() -> Error,
+        requests: &RequestSender,
+        mut responses: Streaming<v1::JoinGroupResponse>,
+        to_error: impl Fn(tonic::Status) -> Error,
+        timed_out: impl Fn() -> Error,
     ) -> Result<(), Error> {
         let busy = Duration::from_millis(self.options.busy_ms.into());
-        let every = (self.session() / SESSION_PART).min(busy / 2);
-        let mut beat_at = Instant::now() + every;
+        let interval = (self.session() / BEATS_PER_SESSION).min(busy / 2);
+        let mut heartbeat_at = Instant::now() + interval;
         loop {
-            let leaves = self.shared.said().leaves;
-            let commit_at = self.say(requests, leaves);
-            let is_done = leaves && self.is_done(commit_at);
-            let is_stuck = self.shared.away_for() > busy;
+            let leaving = self.shared.state().leaving;
+            let commit_at = self.send_updates(requests, leaving);
+            let is_done = leaving && self.is_ready_to_leave(commit_at);
+            let is_stuck = self.shared.busy_for() > busy;
             if is_done || is_stuck {
-                self.leave(requests, answers).await;
-                return if is_done { Ok(()) } else { Err(self.stuck()) };
+                self.leave(requests, responses).await;
+                return if is_done { Ok(()) } else { Err(self.busy_timeout_error()) };
             }
-            let silent_at = self.heard_at + self.session() * 2 / SESSION_PART;
+            let deadline = self.last_response_at + self.session() * 2 / BEATS_PER_SESSION;
             tokio::select! {
-                answer = answers.message() => {
-                    self.take(answer.map_err(&broken)?.ok_or_else(&silent)?);
+                response = responses.message() => {
+                    self.handle_response(response.map_err(&to_error)?.ok_or_else(&timed_out)?);
                 }
                 () = self.shared.woken() => {}
-                () = self.told.closed(), if !leaves => self.shared.said().leaves = true,
-                () = tokio::time::sleep_until(beat_at) => {
-                    beat_at = Instant::now() + every;
+                () = self.assignments.closed(), if !leaving => self.shared.state().leaving = true,
+                () = tokio::time::sleep_until(heartbeat_at) => {
+                    heartbeat_at = Instant::now() + interval;
                     // If the channel is full, the queued requests serve as heartbeats.
                     let _ = requests.try_send(v1::JoinGroupRequest::default());
                 }
-                () = tokio::time::sleep_until(silent_at) => return Err(silent()),
-                () = until(commit_at) => {}
+                () = tokio::time::sleep_until(deadline) => return Err(timed_out()),
+                () = sleep_until_or_pending(commit_at) => {}
             }
         }
     }
 
     /// Whether a leaving member can leave now: all offsets are committed, or the wait has timed
     /// out.
-    fn is_done(&mut self, commit_at: Option<Instant>) -> bool {
-        let leaves_at = *self.leaves_at.get_or_insert_with(Instant::now);
-        let all_committed = commit_at.is_none() && !self.commits.are_under_way();
-        all_committed || leaves_at.elapsed() >= LEAVING
+    fn is_ready_to_leave(&mut self, commit_at: Option<Instant>) -> bool {
+        let leaving_since = *self.leaving_since.get_or_insert_with(Instant::now);
+        let all_committed = commit_at.is_none() && !self.committer.is_in_flight();
+        all_committed || leaving_since.elapsed() >= LEAVE_TIMEOUT
     }
 
-    fn stuck(&self) -> Error {
+    fn busy_timeout_error(&self) -> Error {
         let message = format!(
             "record processing took longer than busy_ms = {}: the member has left the group and \
              rejoins when the application next requests records",
@@ -283,20 +287,24 @@ impl Member {
     }
 
     /// Leaves the group, so that the partitions are reassigned immediately.
-    async fn leave(&self, requests: &Requests, mut answers: Streaming<v1::JoinGroupResponse>) {
-        let leaves = v1::JoinGroupRequest { leave: true, ..Default::default() };
+    async fn leave(
+        &self,
+        requests: &RequestSender,
+        mut responses: Streaming<v1::JoinGroupResponse>,
+    ) {
+        let request = v1::JoinGroupRequest { leave: true, ..Default::default() };
         let ended = async {
-            if requests.send(leaves).await.is_ok() {
-                while let Ok(Some(_)) = answers.message().await {}
+            if requests.send(request).await.is_ok() {
+                while let Ok(Some(_)) = responses.message().await {}
             }
         };
         // On timeout, the partitions are reassigned when the session expires.
-        let _ = tokio::time::timeout(LEAVING, ended).await;
+        let _ = tokio::time::timeout(LEAVE_TIMEOUT, ended).await;
     }
 
-    fn wanted(&self) -> v1::join_group_request::Member {
+    fn member_info(&self) -> v1::join_group_request::Member {
         let options = &self.options;
-        let owned = self.has.keys().map(place).collect();
+        let owned = self.owned.keys().map(topic_partition).collect();
         v1::join_group_request::Member {
             group: options.group.clone(),
             topics: options.topics.clone(),
@@ -315,65 +323,75 @@ impl Member {
 
     /// Sends due commits and releases the partitions that the application has finished with.
     /// Returns the time of the next commit.
-    fn say(&mut self, requests: &Requests, leaves: bool) -> Option<Instant> {
-        let Ok(room) = requests.try_reserve() else { return Some(Instant::now() + LEAVING) };
-        let mut said = self.shared.said();
-        let told = self.told.borrow();
-        let mut gone: Vec<Key> = Vec::new();
-        if said.settled == told.number {
-            gone.extend(self.has.keys().filter(|key| !told.partitions.contains_key(*key)).cloned());
+    fn send_updates(&mut self, requests: &RequestSender, leaving: bool) -> Option<Instant> {
+        let Ok(permit) = requests.try_reserve() else {
+            return Some(Instant::now() + LEAVE_TIMEOUT);
+        };
+        let mut state = self.shared.state();
+        let assignment = self.assignments.borrow();
+        let mut revoked: Vec<PartitionKey> = Vec::new();
+        if state.applied_version == assignment.version {
+            revoked.extend(
+                self.owned.keys().filter(|key| !assignment.partitions.contains_key(*key)).cloned(),
+            );
         }
-        drop(told);
+        drop(assignment);
         // Commit a partition's offset before releasing it, since the next owner starts there.
-        let is_due = |key: &Key| said.due.contains_key(key) || self.commits.has(key);
-        let hurries = leaves || !said.askers.is_empty() || gone.iter().any(is_due);
-        gone.retain(|key| !is_due(key));
-        let (request, commit_at) = self.commits.next(&mut said, &self.has, hurries);
-        drop(said);
-        self.has.retain(|key, _| !gone.contains(key));
-        let released: Vec<_> = gone.iter().map(place).collect();
+        let is_due = |key: &PartitionKey| {
+            state.pending.contains_key(key) || self.committer.is_committing(key)
+        };
+        let urgent = leaving || !state.waiters.is_empty() || revoked.iter().any(is_due);
+        revoked.retain(|key| !is_due(key));
+        let (request, commit_at) = self.committer.next(&mut state, &self.owned, urgent);
+        drop(state);
+        self.owned.retain(|key, _| !revoked.contains(key));
+        let released: Vec<_> = revoked.iter().map(topic_partition).collect();
         if request.is_some() || !released.is_empty() {
-            room.send(v1::JoinGroupRequest { released, ..request.unwrap_or_default() });
+            permit.send(v1::JoinGroupRequest { released, ..request.unwrap_or_default() });
         }
         commit_at
     }
 
-    fn take(&mut self, answer: v1::JoinGroupResponse) {
-        (self.heard_at, self.heard) = (Instant::now(), true);
-        if let Some(Committed { commit_id, failures }) = answer.committed {
-            self.commits.done(&self.shared, commit_id, failures);
+    fn handle_response(&mut self, response: v1::JoinGroupResponse) {
+        (self.last_response_at, self.responded) = (Instant::now(), true);
+        if let Some(Committed { commit_id, failures }) = response.committed {
+            self.committer.handle_response(&self.shared, commit_id, failures);
         }
-        let Some(assignment) = answer.assignment else { return };
+        let Some(assignment) = response.assignment else { return };
         let Assignment { member_id, epoch, partitions, more, .. } = assignment;
-        self.parts.extend(partitions);
+        self.partial_assignment.extend(partitions);
         if more {
             return;
         }
         (self.id, self.epoch) = (member_id, epoch);
         let mut all = BTreeMap::new();
-        for Assigned { topic, partition, offset } in std::mem::take(&mut self.parts) {
-            let key: Key = (Arc::from(topic), partition);
+        for Assigned { topic, partition, offset } in std::mem::take(&mut self.partial_assignment) {
+            let key: PartitionKey = (Arc::from(topic), partition);
             // The node sends the committed offset only when the partition is first assigned.
-            let begin = *self.has.entry(key.clone()).or_insert(offset);
+            let begin = *self.owned.entry(key.clone()).or_insert(offset);
             all.insert(key, begin);
         }
-        self.told.send_if_modified(|told| {
-            let is_new = told.number == 0 || *told.partitions != all;
+        self.assignments.send_if_modified(|current| {
+            let is_new = current.version == 0 || *current.partitions != all;
             if is_new {
-                *told = Told { number: told.number + 1, life: told.life, partitions: all.into() };
+                *current = MemberAssignment {
+                    version: current.version + 1,
+                    incarnation: current.incarnation,
+                    partitions: all.into(),
+                };
             }
             is_new
         });
     }
 }
 
-async fn until(at: Option<Instant>) {
+async fn sleep_until_or_pending(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,
     }
 }
 
-fn place((topic, partition): &Key) -> v1::TopicPartition {
+fn topic_partition((topic, partition): &PartitionKey) -> v1::TopicPartition {
     v1::TopicPartition { topic: topic.to_string(), partition: *partition }
 }

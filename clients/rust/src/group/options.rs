@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_needs_a_name_and_something_to_read() {
+    fn a_group_needs_a_name_and_topics_or_a_pattern() {
         assert!(GroupOptions::new("g", &["t"]).validate().is_ok());
         assert!(GroupOptions::new("", &["t"]).validate().is_err());
         assert!(GroupOptions::new("g", &[]).validate().is_err());

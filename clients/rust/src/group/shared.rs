@@ -10,94 +10,94 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::consumer::Key;
+use crate::consumer::PartitionKey;
 
 /// The member's assignment, as the membership task publishes it to the application.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Told {
+pub(crate) struct MemberAssignment {
     /// Incremented on every change.
-    pub(crate) number: u64,
+    pub(crate) version: u64,
     /// Incremented when the member is removed from the group and loses all its partitions.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// The assigned partitions, each with its committed offset at the time of assignment, if any.
-    pub(crate) partitions: Arc<BTreeMap<Key, Option<u64>>>,
+    pub(crate) partitions: Arc<BTreeMap<PartitionKey, Option<u64>>>,
 }
 
 /// An offset that is to be committed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Offset {
+pub(crate) struct CommitOffset {
     pub(crate) offset: u64,
     pub(crate) metadata: String,
 }
 
-impl From<u64> for Offset {
+impl From<u64> for CommitOffset {
     fn from(offset: u64) -> Self {
         Self { offset, metadata: String::new() }
     }
 }
 
 /// Notifies a caller that is waiting for a commit.
-pub(crate) type Asker = oneshot::Sender<Result<(), Error>>;
+pub(crate) type CommitWaiter = oneshot::Sender<Result<(), Error>>;
 
 /// Offsets and requests from the application to the membership task.
 #[derive(Debug, Default)]
-pub(crate) struct Said {
+pub(crate) struct ApplicationState {
     /// Offsets to commit.
-    pub(crate) due: BTreeMap<Key, Offset>,
+    pub(crate) pending: BTreeMap<PartitionKey, CommitOffset>,
     /// Whether to commit immediately instead of at the next interval.
     pub(crate) urgent: bool,
     /// Callers waiting until all pending offsets are committed.
-    pub(crate) askers: Vec<Asker>,
+    pub(crate) waiters: Vec<CommitWaiter>,
     /// The latest assignment version that the application has applied. It no longer uses partitions
     /// outside that assignment.
-    pub(crate) settled: u64,
+    pub(crate) applied_version: u64,
     /// Whether the consumer is leaving the group.
-    pub(crate) leaves: bool,
+    pub(crate) leaving: bool,
 }
 
 /// The application's state, and the means to wake the membership task when it changes.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    said: Mutex<Said>,
+    state: Mutex<ApplicationState>,
     wake: Notify,
-    begun: Instant,
+    started_at: Instant,
     /// The time at which the application started processing, in milliseconds since `started_at`; 0
     /// while it waits for records.
-    away_since: AtomicU64,
+    busy_since: AtomicU64,
 }
 
 impl Shared {
     pub(crate) fn new() -> Arc<Self> {
-        let (said, wake, begun) = (Mutex::default(), Notify::new(), Instant::now());
-        Arc::new(Self { said, wake, begun, away_since: AtomicU64::new(1) })
+        let (state, wake, started_at) = (Mutex::default(), Notify::new(), Instant::now());
+        Arc::new(Self { state, wake, started_at, busy_since: AtomicU64::new(1) })
     }
 
-    pub(crate) fn said(&self) -> MutexGuard<'_, Said> {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn state(&self) -> MutexGuard<'_, ApplicationState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Updates the application's state and wakes the membership task.
-    pub(crate) fn say(&self, say: impl FnOnce(&mut Said)) {
-        say(&mut self.said());
+    pub(crate) fn update(&self, change: impl FnOnce(&mut ApplicationState)) {
+        change(&mut self.state());
         self.wake.notify_one();
     }
 
     /// Stores a processed offset. Only the first pending offset wakes the task, which commits them
     /// together.
-    pub(crate) fn note(&self, key: Key, offset: u64) {
-        let mut said = self.said();
-        let is_first = said.due.is_empty();
-        said.due.insert(key, offset.into());
-        drop(said);
+    pub(crate) fn store_offset(&self, key: PartitionKey, offset: u64) {
+        let mut state = self.state();
+        let is_first = state.pending.is_empty();
+        state.pending.insert(key, offset.into());
+        drop(state);
         if is_first {
             self.wake.notify_one();
         }
     }
 
     /// Whether the application has applied this assignment version or is leaving.
-    pub(crate) fn has_settled(&self, number: u64) -> bool {
-        let said = self.said();
-        said.settled == number || said.leaves
+    pub(crate) fn has_applied(&self, version: u64) -> bool {
+        let state = self.state();
+        state.applied_version == version || state.leaving
     }
 
     pub(crate) async fn woken(&self) {
@@ -105,30 +105,30 @@ impl Shared {
     }
 
     /// Marks the application as waiting for records until the guard is dropped.
-    pub(crate) fn enter(self: &Arc<Self>) -> Inside {
-        self.away_since.store(0, Ordering::Release);
-        Inside(Arc::clone(self))
+    pub(crate) fn begin_poll(self: &Arc<Self>) -> PollGuard {
+        self.busy_since.store(0, Ordering::Release);
+        PollGuard(Arc::clone(self))
     }
 
     /// Restarts the processing timer that is checked against `busy_ms`.
     pub(crate) fn touch(&self) {
-        let ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.away_since.store(ms.max(1), Ordering::Release);
+        let ms = u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.busy_since.store(ms.max(1), Ordering::Release);
     }
 
     /// Returns how long the application has been processing without calling the consumer.
-    pub(crate) fn away_for(&self) -> Duration {
-        match self.away_since.load(Ordering::Acquire) {
+    pub(crate) fn busy_for(&self) -> Duration {
+        match self.busy_since.load(Ordering::Acquire) {
             0 => Duration::ZERO,
-            since => self.begun.elapsed().saturating_sub(Duration::from_millis(since)),
+            since => self.started_at.elapsed().saturating_sub(Duration::from_millis(since)),
         }
     }
 }
 
-/// Starts the processing timer when dropped; see [`Shared::enter`].
-pub(crate) struct Inside(Arc<Shared>);
+/// Starts the processing timer when dropped; see [`Shared::begin_poll`].
+pub(crate) struct PollGuard(Arc<Shared>);
 
-impl Drop for Inside {
+impl Drop for PollGuard {
     fn drop(&mut self) {
         self.0.touch();
     }
@@ -139,15 +139,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_for_records_is_not_stuck() {
+    async fn waiting_for_records_does_not_count_as_busy() {
         let shared = Shared::new();
-        let inside = shared.enter();
+        let guard = shared.begin_poll();
         tokio::time::sleep(Duration::from_secs(100)).await;
-        assert_eq!(shared.away_for(), Duration::ZERO);
-        drop(inside);
+        assert_eq!(shared.busy_for(), Duration::ZERO);
+        drop(guard);
         tokio::time::sleep(Duration::from_secs(5)).await;
-        assert_eq!(shared.away_for(), Duration::from_secs(5));
+        assert_eq!(shared.busy_for(), Duration::from_secs(5));
         shared.touch();
-        assert_eq!(shared.away_for(), Duration::ZERO);
+        assert_eq!(shared.busy_for(), Duration::ZERO);
     }
 }

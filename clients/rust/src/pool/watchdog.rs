@@ -58,7 +58,7 @@ pub(super) async fn run(pool: Weak<Pool>, address: Arc<str>, connection: Weak<Co
                 round_trip = sent_at.elapsed().min(PROBE_TIMEOUT);
                 continue;
             }
-            () = until_silent(&pool, &address, &witnesses, round_trip) => {}
+            () = until_unresponsive(&pool, &address, &witnesses, round_trip) => {}
         }
         tracing::debug!(%address, "node is unresponsive while others respond; closing its \
                                    connection");
@@ -71,14 +71,19 @@ pub(super) async fn run(pool: Weak<Pool>, address: Arc<str>, connection: Weak<Co
 }
 
 /// Returns once the node has failed to respond on a new connection although a witness has.
-async fn until_silent(pool: &Pool, address: &Arc<str>, witnesses: &[Arc<str>], usual: Duration) {
+async fn until_unresponsive(
+    pool: &Pool,
+    address: &Arc<str>,
+    witnesses: &[Arc<str>],
+    usual: Duration,
+) {
     let mut pause = PROBE_TIMEOUT;
     loop {
         sleep(pause).await;
         pause = (pause * 2).min(RECHECK_PAUSE_MAX);
         let overdue = async {
             let began = Instant::now();
-            let probes = witnesses.iter().map(|witness| Box::pin(until_answered(pool, witness)));
+            let probes = witnesses.iter().map(|witness| Box::pin(until_responsive(pool, witness)));
             select_all(probes).await;
             let mut left = PROBE_TIMEOUT.max(began.elapsed().max(usual) * ROUND_TRIPS);
             while !left.is_zero() {
@@ -106,7 +111,7 @@ async fn until_reachable(pool: &Pool, address: &Arc<str>) -> bool {
     }
 }
 
-async fn until_answered(pool: &Pool, address: &Arc<str>) {
+async fn until_responsive(pool: &Pool, address: &Arc<str>) {
     if !until_reachable(pool, address).await {
         pending::<()>().await;
     }

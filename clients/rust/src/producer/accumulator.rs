@@ -11,8 +11,8 @@ use kontiki_records::{BatchBuilder, Header, Limits};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::delivery::{BatchState, Delivery, Ticket};
-use super::refill::Refill;
+use super::adaptive_linger::AdaptiveLinger;
+use super::delivery::{BatchPromise, BatchState, Delivery};
 use crate::Error;
 
 /// Maximum number of batch builders kept to reuse their memory.
@@ -20,15 +20,15 @@ const SPARE_MAX: usize = 2;
 
 /// A batch that has not been sent yet: either sealed or still accepting records.
 #[derive(Debug)]
-pub(crate) struct Gathered {
+pub(crate) struct PendingBatch {
     pub(crate) builder: BatchBuilder,
-    pub(crate) ticket: Ticket,
+    pub(crate) promise: BatchPromise,
     pub(crate) opened_at: Instant,
 }
 
 /// The result of adding a record to a batch.
 #[derive(Debug)]
-pub(crate) struct Pushed {
+pub(crate) struct PushOutcome {
     pub(crate) delivery: Delivery,
     /// Whether to wake the partition's writer, because a batch was started or became due.
     pub(crate) wake: bool,
@@ -36,14 +36,14 @@ pub(crate) struct Pushed {
 
 /// The borrowed fields of a record to encode.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Parts<'a> {
+pub(crate) struct RecordFields<'a> {
     pub(crate) timestamp_ms: i64,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     pub(crate) headers: &'a [Header],
 }
 
-impl Parts<'_> {
+impl RecordFields<'_> {
     /// Returns an upper bound on the record's encoded size.
     pub(crate) fn bytes_max(&self) -> usize {
         BatchBuilder::record_bytes_max(self.key, self.value, self.headers)
@@ -58,12 +58,12 @@ pub(crate) struct Accumulator {
     batch_bytes: usize,
     linger: Duration,
     buffer: Arc<Semaphore>,
-    full: VecDeque<Gathered>,
-    open: Option<Gathered>,
-    refill: Refill,
+    full: VecDeque<PendingBatch>,
+    open: Option<PendingBatch>,
+    adaptive: AdaptiveLinger,
     spare: Vec<BatchBuilder>,
     /// All incomplete batches, oldest first. Completed batches are pruned lazily.
-    unsettled: VecDeque<Arc<BatchState>>,
+    incomplete: VecDeque<Arc<BatchState>>,
     closed: Option<Error>,
 }
 
@@ -83,9 +83,9 @@ impl Accumulator {
             buffer,
             full: VecDeque::new(),
             open: None,
-            refill: Refill::new(),
+            adaptive: AdaptiveLinger::new(),
             spare: Vec::new(),
-            unsettled: VecDeque::new(),
+            incomplete: VecDeque::new(),
             closed: None,
         }
     }
@@ -95,12 +95,16 @@ impl Accumulator {
     ///
     /// # Errors
     /// Returns INVALID if the record cannot be encoded, or the error that closed the accumulator.
-    pub(crate) fn push(&mut self, now: Instant, parts: Parts<'_>) -> Result<Pushed, Error> {
+    pub(crate) fn push(
+        &mut self,
+        now: Instant,
+        fields: RecordFields<'_>,
+    ) -> Result<PushOutcome, Error> {
         if let Some(error) = &self.closed {
             return Err(error.clone());
         }
-        let bytes = parts.bytes_max();
-        let is_full = |open: &Gathered| {
+        let bytes = fields.bytes_max();
+        let is_full = |open: &PendingBatch| {
             let builder = &open.builder;
             builder.bytes() + bytes > self.batch_bytes || builder.len() >= self.limits.records_max
         };
@@ -108,9 +112,9 @@ impl Accumulator {
         if rolled {
             self.seal();
         }
-        let begun = self.open.is_none();
-        let mut open = self.open.take().unwrap_or_else(|| self.begin(now));
-        let Parts { timestamp_ms, key, value, headers } = parts;
+        let is_new = self.open.is_none();
+        let mut open = self.open.take().unwrap_or_else(|| self.open_batch(now));
+        let RecordFields { timestamp_ms, key, value, headers } = fields;
         let index = match open.builder.push(timestamp_ms, key, value, headers) {
             Ok(index) => index,
             Err(error) => {
@@ -122,25 +126,25 @@ impl Accumulator {
                 return Err(error.into());
             }
         };
-        open.ticket.hold(bytes);
-        let delivery = Delivery::new(open.ticket.state().clone(), index);
-        if begun {
-            self.note(open.ticket.state().clone());
+        open.promise.add_reserved(bytes);
+        let delivery = Delivery::new(open.promise.state().clone(), index);
+        if is_new {
+            self.track(open.promise.state().clone());
         }
         let filled = open.builder.bytes() >= self.batch_bytes;
-        let completed = self.refill.completes(count(&open));
+        let completed = self.adaptive.completes(count(&open));
         self.open = Some(open);
         if filled {
             self.seal();
         }
-        Ok(Pushed { delivery, wake: begun || filled || rolled || completed })
+        Ok(PushOutcome { delivery, wake: is_new || filled || rolled || completed })
     }
 
     /// Reports that a batch of `records` records has completed. Call this before resolving their
     /// deliveries.
-    pub(crate) fn answered(&mut self, now: Instant, records: usize) {
-        let waiting = self.open.as_ref().map_or(0, count);
-        self.refill.told(now, records, waiting);
+    pub(crate) fn on_completed(&mut self, now: Instant, records: usize) {
+        let buffered = self.open.as_ref().map_or(0, count);
+        self.adaptive.on_response(now, records, buffered);
     }
 
     /// Makes the open batch due immediately. Returns whether there was one.
@@ -152,23 +156,23 @@ impl Accumulator {
 
     /// Removes and returns the next batch that is due. If the partition is `idle` (no batch in
     /// flight), the open batch lingers only for records that are expected immediately.
-    pub(crate) fn take(&mut self, now: Instant, idle: bool) -> Option<Gathered> {
+    pub(crate) fn take(&mut self, now: Instant, idle: bool) -> Option<PendingBatch> {
         if let Some(full) = self.full.pop_front() {
-            self.refill.forget();
+            self.adaptive.clear();
             return Some(full);
         }
         if self.open.as_ref().is_none_or(|open| self.due(open, idle) > now) {
             return None;
         }
         let open = self.open.take()?;
-        self.refill.sent(count(&open));
+        self.adaptive.on_sent(count(&open));
         Some(open)
     }
 
-    /// Removes and returns the oldest batch if it was opened at or before `moment`.
-    pub(crate) fn take_older(&mut self, moment: Instant) -> Option<Gathered> {
+    /// Removes and returns the oldest batch if it was opened at or before `cutoff`.
+    pub(crate) fn take_older(&mut self, cutoff: Instant) -> Option<PendingBatch> {
         let oldest = self.full.front().or(self.open.as_ref())?;
-        if oldest.opened_at > moment {
+        if oldest.opened_at > cutoff {
             return None;
         }
         self.full.pop_front().or_else(|| self.open.take())
@@ -182,13 +186,13 @@ impl Accumulator {
         self.open.as_ref().map(|open| self.due(open, idle))
     }
 
-    fn due(&self, open: &Gathered, idle: bool) -> Instant {
+    fn due(&self, open: &PendingBatch, idle: bool) -> Instant {
         let lingered = open.opened_at + self.linger;
         if !idle {
             return lingered;
         }
-        let refilled = self.refill.until(count(open));
-        refilled.map_or(open.opened_at, |until| until.min(lingered))
+        let expected_by = self.adaptive.wait_until(count(open));
+        expected_by.map_or(open.opened_at, |until| until.min(lingered))
     }
 
     /// Returns the time at which the oldest unsent batch was opened.
@@ -205,8 +209,8 @@ impl Accumulator {
     }
 
     /// Returns all batches that have no outcome yet.
-    pub(crate) fn unsettled(&self) -> Vec<Arc<BatchState>> {
-        self.unsettled.iter().filter(|state| !state.is_settled()).cloned().collect()
+    pub(crate) fn incomplete(&self) -> Vec<Arc<BatchState>> {
+        self.incomplete.iter().filter(|state| !state.is_complete()).cloned().collect()
     }
 
     /// Rejects all further records with `error`.
@@ -219,22 +223,22 @@ impl Accumulator {
         self.full.is_empty() && self.open.is_none()
     }
 
-    fn begin(&mut self, now: Instant) -> Gathered {
+    fn open_batch(&mut self, now: Instant) -> PendingBatch {
         let builder = self.spare.pop().unwrap_or_else(|| BatchBuilder::new(self.limits));
-        let ticket = Ticket::new(self.partition, self.buffer.clone());
-        Gathered { builder, ticket, opened_at: now }
+        let promise = BatchPromise::new(self.partition, self.buffer.clone());
+        PendingBatch { builder, promise, opened_at: now }
     }
 
-    fn note(&mut self, state: Arc<BatchState>) {
-        while self.unsettled.front().is_some_and(|state| state.is_settled()) {
-            self.unsettled.pop_front();
+    fn track(&mut self, state: Arc<BatchState>) {
+        while self.incomplete.front().is_some_and(|state| state.is_complete()) {
+            self.incomplete.pop_front();
         }
-        self.unsettled.push_back(state);
+        self.incomplete.push_back(state);
     }
 }
 
-fn count(gathered: &Gathered) -> usize {
-    gathered.builder.len() as usize
+fn count(batch: &PendingBatch) -> usize {
+    batch.builder.len() as usize
 }
 
 #[cfg(test)]

@@ -11,11 +11,11 @@ fn accumulator(batch_bytes: usize) -> Accumulator {
     Accumulator::new(0, Limits::default(), batch_bytes, LINGER, buffer)
 }
 
-fn value(bytes: &[u8]) -> Parts<'_> {
-    Parts { timestamp_ms: 0, key: None, value: Some(bytes), headers: &[] }
+fn value(bytes: &[u8]) -> RecordFields<'_> {
+    RecordFields { timestamp_ms: 0, key: None, value: Some(bytes), headers: &[] }
 }
 
-fn records(gathered: &mut Gathered) -> Vec<Vec<u8>> {
+fn records(gathered: &mut PendingBatch) -> Vec<Vec<u8>> {
     let batch = gathered.builder.finish(Compression::None, None).unwrap();
     let records = batch.records(&Limits::default()).unwrap();
     records.map(|record| record.unwrap().value.unwrap().to_vec()).collect()
@@ -35,7 +35,7 @@ async fn a_batch_is_due_when_it_has_lingered() {
 }
 
 #[tokio::test]
-async fn with_nothing_under_way_a_record_goes_at_once() {
+async fn a_record_is_due_immediately_when_nothing_is_in_flight() {
     let mut accumulator = accumulator(10_000);
     let now = Instant::now();
     let _ = accumulator.push(now, value(b"a")).unwrap();
@@ -63,7 +63,7 @@ async fn a_full_batch_is_due_at_once_and_order_is_kept() {
 }
 
 #[tokio::test]
-async fn a_record_larger_than_a_batch_has_one_to_itself() {
+async fn an_oversized_record_gets_its_own_batch() {
     let mut accumulator = accumulator(300);
     let now = Instant::now();
     let _ = accumulator.push(now, value(b"small")).unwrap();
@@ -75,29 +75,29 @@ async fn a_record_larger_than_a_batch_has_one_to_itself() {
 }
 
 #[tokio::test]
-async fn a_refused_record_leaves_the_others_alone() {
+async fn a_rejected_record_does_not_affect_the_batch() {
     let mut accumulator = accumulator(10_000);
     let now = Instant::now();
     let too_many = vec![Header::new("name", "value"); 2_000];
-    let parts = Parts { headers: &too_many, ..value(b"bad") };
-    let error = accumulator.push(now, parts).expect_err("too many headers");
+    let fields = RecordFields { headers: &too_many, ..value(b"bad") };
+    let error = accumulator.push(now, fields).expect_err("too many headers");
     assert!(error.message.contains("headers_max"), "{error}");
     assert!(accumulator.is_empty(), "no empty batch is left behind");
     let _ = accumulator.push(now, value(b"good")).unwrap();
-    assert!(accumulator.push(now, parts).is_err());
+    assert!(accumulator.push(now, fields).is_err());
     assert_eq!(records(&mut accumulator.take(now + LINGER, false).unwrap()), [b"good"]);
 }
 
 #[tokio::test]
-async fn what_was_not_settled_is_listed_and_a_closed_one_refuses() {
+async fn incomplete_batches_are_listed_and_close_rejects_new_records() {
     let mut accumulator = accumulator(300);
     let now = Instant::now();
     for _ in 0..3 {
         let _ = accumulator.push(now, value(&[1; 250])).unwrap();
     }
-    assert_eq!(accumulator.unsettled().len(), 3);
+    assert_eq!(accumulator.incomplete().len(), 3);
     drop(accumulator.take(now, false));
-    assert_eq!(accumulator.unsettled().len(), 2);
+    assert_eq!(accumulator.incomplete().len(), 2);
     assert!(accumulator.take_older(now - LINGER).is_none());
     assert!(accumulator.take_older(now).is_some());
     accumulator.close(Error::closed());
@@ -105,10 +105,10 @@ async fn what_was_not_settled_is_listed_and_a_closed_one_refuses() {
 }
 
 #[tokio::test]
-async fn after_an_answer_those_that_come_at_once_share_a_batch() {
+async fn records_sent_right_after_a_response_share_a_batch() {
     let mut accumulator = accumulator(10_000);
     let now = Instant::now();
-    accumulator.answered(now, 3);
+    accumulator.on_completed(now, 3);
     assert!(accumulator.push(now, value(b"a")).unwrap().wake, "the writer must set its timer");
     assert!(accumulator.take(now, true).is_none());
     assert!(!accumulator.push(now, value(b"b")).unwrap().wake);
@@ -116,7 +116,7 @@ async fn after_an_answer_those_that_come_at_once_share_a_batch() {
     let mut batch = accumulator.take(now, true).unwrap();
     assert_eq!(records(&mut batch), [b"a", b"b", b"c"]);
     // In the next round, one of the expected records does not arrive.
-    accumulator.answered(now, 3);
+    accumulator.on_completed(now, 3);
     let _ = accumulator.push(now, value(b"d")).unwrap();
     let _ = accumulator.push(now, value(b"e")).unwrap();
     let due = accumulator.due_at(true).unwrap();
@@ -124,17 +124,17 @@ async fn after_an_answer_those_that_come_at_once_share_a_batch() {
     assert!(accumulator.take(due - Duration::from_micros(1), true).is_none());
     assert_eq!(records(&mut accumulator.take(due, true).unwrap()), [b"d", b"e"]);
     // After that miss, the next response is not followed by a wait.
-    accumulator.answered(due, 2);
+    accumulator.on_completed(due, 2);
     let _ = accumulator.push(due, value(b"f")).unwrap();
     assert!(accumulator.take(due, true).is_some());
 }
 
 #[tokio::test]
-async fn nothing_is_expected_of_those_who_don_t_linger() {
+async fn zero_linger_disables_adaptive_lingering() {
     let buffer = Arc::new(Semaphore::new(0));
     let mut accumulator = Accumulator::new(0, Limits::default(), 10_000, Duration::ZERO, buffer);
     let now = Instant::now();
-    accumulator.answered(now, 3);
+    accumulator.on_completed(now, 3);
     let _ = accumulator.push(now, value(b"a")).unwrap();
     assert!(accumulator.take(now, true).is_some());
 }

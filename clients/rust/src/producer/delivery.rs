@@ -51,10 +51,10 @@ impl Delivery {
     /// Returns the outcome without waiting, or `None` if the record is still pending.
     #[must_use]
     pub fn now(&self) -> Option<Result<Delivered, Error>> {
-        self.batch.outcome.get().map(|outcome| self.of(outcome))
+        self.batch.outcome.get().map(|outcome| self.record_outcome(outcome))
     }
 
-    fn of(&self, outcome: &Result<Delivered, Error>) -> Result<Delivered, Error> {
+    fn record_outcome(&self, outcome: &Result<Delivered, Error>) -> Result<Delivered, Error> {
         let batch = outcome.as_ref().map_err(Clone::clone)?;
         let offset = batch.offset.map(|base| base.saturating_add(u64::from(self.index)));
         Ok(Delivered { offset, ..*batch })
@@ -102,7 +102,7 @@ pub(crate) struct BatchState {
 }
 
 impl BatchState {
-    pub(crate) fn is_settled(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.outcome.get().is_some()
     }
 
@@ -110,7 +110,7 @@ impl BatchState {
         self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn settle(&self, outcome: Result<Delivered, Error>) {
+    fn complete(&self, outcome: Result<Delivered, Error>) {
         if self.outcome.set(outcome).is_ok() {
             let wakers = std::mem::take(&mut *self.wakers());
             wakers.into_iter().for_each(Waker::wake);
@@ -121,13 +121,13 @@ impl BatchState {
 /// The sending half of a batch's deliveries. Dropping it without an outcome fails them with
 /// UNKNOWN. It also owns the batch's space in the producer's buffer.
 #[derive(Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct BatchPromise {
     state: Arc<BatchState>,
     buffer: Arc<Semaphore>,
     reserved_bytes: usize,
 }
 
-impl Ticket {
+impl BatchPromise {
     pub(crate) fn new(partition: u32, buffer: Arc<Semaphore>) -> Self {
         let (outcome, wakers) = (OnceLock::new(), Mutex::default());
         let state = Arc::new(BatchState { partition, outcome, wakers });
@@ -139,21 +139,21 @@ impl Ticket {
     }
 
     /// Takes ownership of the buffer space that was reserved for one more record.
-    pub(crate) fn hold(&mut self, bytes: usize) {
+    pub(crate) fn add_reserved(&mut self, bytes: usize) {
         self.reserved_bytes += bytes;
     }
 
-    pub(crate) fn settle(self, outcome: Result<Delivered, Error>) {
-        self.state.settle(outcome);
+    pub(crate) fn complete(self, outcome: Result<Delivered, Error>) {
+        self.state.complete(outcome);
     }
 }
 
-impl Drop for Ticket {
+impl Drop for BatchPromise {
     fn drop(&mut self) {
         self.buffer.add_permits(self.reserved_bytes);
-        if !self.state.is_settled() {
+        if !self.state.is_complete() {
             let message = "producer stopped before the record was acknowledged";
-            self.state.settle(Err(Error::new(v1::ErrorKind::Unknown, message)));
+            self.state.complete(Err(Error::new(v1::ErrorKind::Unknown, message)));
         }
     }
 }
@@ -175,14 +175,14 @@ mod tests {
     #[tokio::test]
     async fn every_record_of_a_batch_gets_its_own_offset() {
         let buffer = Arc::new(Semaphore::new(0));
-        let mut ticket = Ticket::new(3, buffer.clone());
-        ticket.hold(10);
-        let first = Delivery::new(ticket.state().clone(), 0);
-        let third = Delivery::new(ticket.state().clone(), 2);
+        let mut promise = BatchPromise::new(3, buffer.clone());
+        promise.add_reserved(10);
+        let first = Delivery::new(promise.state().clone(), 0);
+        let third = Delivery::new(promise.state().clone(), 2);
         assert!(first.now().is_none());
         let waiting = tokio::spawn(async move { tokio::join!(first, third) });
         tokio::task::yield_now().await;
-        ticket.settle(Ok(stored(40)));
+        promise.complete(Ok(stored(40)));
         let (first, third) = waiting.await.expect("the task does not panic");
         assert_eq!(first.expect("stored").offset, Some(40));
         assert_eq!(third.expect("stored").offset, Some(42));
@@ -190,10 +190,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_that_is_dropped_has_an_unknown_fate() {
-        let ticket = Ticket::new(0, Arc::new(Semaphore::new(0)));
-        let delivery = Delivery::new(ticket.state().clone(), 0);
-        drop(ticket);
+    async fn a_dropped_batch_has_an_unknown_outcome() {
+        let promise = BatchPromise::new(0, Arc::new(Semaphore::new(0)));
+        let delivery = Delivery::new(promise.state().clone(), 0);
+        drop(promise);
         let error = delivery.await.expect_err("the batch was dropped");
         assert_eq!(error.kind, v1::ErrorKind::Unknown);
     }

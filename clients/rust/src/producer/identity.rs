@@ -8,16 +8,16 @@ use crate::{Client, Error};
 
 /// The id and latest epoch of an idempotent producer.
 #[derive(Debug)]
-pub(crate) struct Identity {
+pub(crate) struct ProducerIdentity {
     newest: Mutex<(u64, u32)>,
 }
 
-impl Identity {
+impl ProducerIdentity {
     /// Requests a new producer id, with epoch 0.
     pub(crate) async fn new(client: &Client) -> Result<Self, Error> {
         let request = v1::InitProducerRequest { current: None };
-        let answer = client.admin().init_producer(request).await?;
-        Ok(Self { newest: Mutex::new((answer.producer_id, answer.producer_epoch)) })
+        let response = client.admin().init_producer(request).await?;
+        Ok(Self { newest: Mutex::new((response.producer_id, response.producer_epoch)) })
     }
 
     /// Returns the latest id and epoch.
@@ -39,8 +39,8 @@ impl Identity {
         }
         let current = v1::ProducerSequence { producer_id, producer_epoch, base_sequence: 0 };
         let request = v1::InitProducerRequest { current: Some(current) };
-        let answer = client.admin().init_producer(request).await?;
-        *newest = (answer.producer_id, answer.producer_epoch);
+        let response = client.admin().init_producer(request).await?;
+        *newest = (response.producer_id, response.producer_epoch);
         Ok(*newest)
     }
 }

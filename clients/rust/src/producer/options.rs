@@ -21,7 +21,7 @@ pub enum Acks {
 }
 
 impl Acks {
-    pub(crate) fn wire(self) -> v1::Acks {
+    pub(crate) fn to_proto(self) -> v1::Acks {
         match self {
             Self::None => v1::Acks::None,
             Self::Leader => v1::Acks::Leader,
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_are_valid_and_weak_acks_are_not_idempotent() {
+    fn defaults_are_valid_and_idempotence_requires_quorum_acks() {
         assert!(ProducerOptions::default().validate().is_ok());
         let weak = ProducerOptions { acks: Acks::Leader, ..ProducerOptions::default() };
         assert!(

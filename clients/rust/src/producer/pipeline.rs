@@ -21,13 +21,13 @@ const SEQUENCE_MASK: u32 = i32::MAX as u32;
 
 /// The producer id, epoch and base sequence number that identify a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub(crate) struct BatchId {
     pub(crate) producer_id: u64,
     pub(crate) epoch: u32,
     pub(crate) sequence: u32,
 }
 
-impl Stamp {
+impl BatchId {
     fn after(self, records: u32) -> Self {
         Self { sequence: self.sequence.wrapping_add(records) & SEQUENCE_MASK, ..self }
     }
@@ -35,24 +35,24 @@ impl Stamp {
 
 /// The result of one attempt to store a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum AttemptResult {
     /// The batch was stored, by this attempt or an earlier one.
     Stored,
     /// This attempt stored nothing; a retry may succeed.
-    NotDone,
+    NotStored,
     /// The batch may have been stored.
     Unknown,
     /// The batch's sequence number is not the next one that the partition expects.
     Gap,
     /// The batch was rejected permanently.
-    Refused,
+    Rejected,
     /// A newer instance of this producer has taken over.
     Fenced,
 }
 
 /// The final outcome of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum BatchOutcome {
     /// Stored exactly once.
     Stored,
     /// Certainly not stored.
@@ -63,14 +63,14 @@ pub(crate) enum Ending {
 
 /// A batch and its final outcome.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Ended<T> {
+pub(crate) struct FinishedBatch<T> {
     pub(crate) payload: T,
-    pub(crate) ending: Ending,
+    pub(crate) outcome: BatchOutcome,
 }
 
 /// The next action for the partition's writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum PipelineStep {
     /// Send batches.
     Send,
     /// Wait for the in-flight responses.
@@ -84,10 +84,10 @@ pub(crate) enum Step {
 }
 
 #[derive(Debug)]
-enum Place<T> {
-    Waiting(T),
+enum BatchPhase<T> {
+    Pending(T),
     InFlight(T),
-    Over,
+    Finished,
 }
 
 #[derive(Debug)]
@@ -97,7 +97,7 @@ struct Entry<T> {
     deadline: Instant,
     /// Whether an attempt had an unknown outcome.
     maybe_stored: bool,
-    place: Place<T>,
+    phase: BatchPhase<T>,
 }
 
 /// The window of pending and in-flight batches of one partition. `T` is the caller's data for a
@@ -106,11 +106,11 @@ struct Entry<T> {
 pub(crate) struct Pipeline<T> {
     window: usize,
     /// The id of the next new batch; `None` without idempotence.
-    next: Option<Stamp>,
+    next: Option<BatchId>,
     entries: VecDeque<Entry<T>>,
     next_key: u64,
     stalled: bool,
-    hole: bool,
+    has_gap: bool,
     fenced: bool,
 }
 
@@ -119,174 +119,183 @@ impl<T> Pipeline<T> {
     /// epoch) is given.
     pub(crate) fn new(window: usize, producer: Option<(u64, u32)>) -> Self {
         assert!(window > 0, "the window must not be 0");
-        let next = producer.map(|(producer_id, epoch)| Stamp { producer_id, epoch, sequence: 0 });
+        let next = producer.map(|(producer_id, epoch)| BatchId { producer_id, epoch, sequence: 0 });
         Self {
             window,
             next,
             entries: VecDeque::with_capacity(window),
             next_key: 0,
             stalled: false,
-            hole: false,
+            has_gap: false,
             fenced: false,
         }
     }
 
     /// Returns the next action for the writer.
-    pub(crate) fn step(&self) -> Step {
+    pub(crate) fn step(&self) -> PipelineStep {
         if self.fenced {
-            Step::Stop
+            PipelineStep::Stop
         } else if !self.stalled {
-            Step::Send
+            PipelineStep::Send
         } else if self.in_flight() > 0 {
-            Step::Drain
-        } else if self.hole {
-            Step::NewEpoch
+            PipelineStep::Drain
+        } else if self.has_gap {
+            PipelineStep::NewEpoch
         } else {
-            Step::Resume
+            PipelineStep::Resume
         }
     }
 
     /// Whether a new batch may be admitted.
-    pub(crate) fn has_room(&self) -> bool {
-        self.step() == Step::Send && self.entries.len() < self.window
+    pub(crate) fn has_capacity(&self) -> bool {
+        self.step() == PipelineStep::Send && self.entries.len() < self.window
     }
 
     /// Returns the id that the next new batch must carry, or `None` without idempotence.
-    pub(crate) fn stamp(&self) -> Option<Stamp> {
+    pub(crate) fn next_batch_id(&self) -> Option<BatchId> {
         self.next
     }
 
-    /// Adds a batch that was encoded with [`Pipeline::stamp`]. It expires at `deadline`.
+    /// Adds a batch that was encoded with [`Pipeline::next_batch_id`]. It expires at `deadline`.
     pub(crate) fn admit(&mut self, records: u32, deadline: Instant, payload: T) {
-        assert!(self.has_room(), "the caller must check the capacity first");
+        assert!(self.has_capacity(), "the caller must check the capacity first");
         assert!(records > 0, "a batch must not be empty");
-        self.next = self.next.map(|stamp| stamp.after(records));
-        let place = Place::Waiting(payload);
+        self.next = self.next.map(|batch_id| batch_id.after(records));
+        let phase = BatchPhase::Pending(payload);
         let key = self.next_key;
         self.next_key += 1;
-        self.entries.push_back(Entry { key, records, deadline, maybe_stored: false, place });
+        self.entries.push_back(Entry { key, records, deadline, maybe_stored: false, phase });
     }
 
     /// Returns the oldest pending batch and marks it as in flight. The caller must report the
     /// result of the attempt.
     pub(crate) fn send_next(&mut self) -> Option<(u64, &T)> {
-        if self.step() != Step::Send {
+        if self.step() != PipelineStep::Send {
             return None;
         }
         let entry =
-            self.entries.iter_mut().find(|entry| matches!(entry.place, Place::Waiting(_)))?;
-        entry.place = match std::mem::replace(&mut entry.place, Place::Over) {
-            Place::Waiting(payload) => Place::InFlight(payload),
-            Place::InFlight(_) | Place::Over => unreachable!("the entry is pending"),
+            self.entries.iter_mut().find(|entry| matches!(entry.phase, BatchPhase::Pending(_)))?;
+        entry.phase = match std::mem::replace(&mut entry.phase, BatchPhase::Finished) {
+            BatchPhase::Pending(payload) => BatchPhase::InFlight(payload),
+            BatchPhase::InFlight(_) | BatchPhase::Finished => unreachable!("the entry is pending"),
         };
-        match &entry.place {
-            Place::InFlight(payload) => Some((entry.key, payload)),
-            Place::Waiting(_) | Place::Over => None,
+        match &entry.phase {
+            BatchPhase::InFlight(payload) => Some((entry.key, payload)),
+            BatchPhase::Pending(_) | BatchPhase::Finished => None,
         }
     }
 
     /// Returns the caller's data for an in-flight batch.
     pub(crate) fn in_flight_mut(&mut self, key: u64) -> Option<&mut T> {
         let entry = self.entries.iter_mut().find(|entry| entry.key == key)?;
-        match &mut entry.place {
-            Place::InFlight(payload) => Some(payload),
-            Place::Waiting(_) | Place::Over => None,
+        match &mut entry.phase {
+            BatchPhase::InFlight(payload) => Some(payload),
+            BatchPhase::Pending(_) | BatchPhase::Finished => None,
         }
     }
 
     /// Handles the result of an attempt. Returns the batch if it is now finished.
-    pub(crate) fn answer(&mut self, key: u64, answer: Answer) -> Option<Ended<T>> {
+    pub(crate) fn on_result(
+        &mut self,
+        key: u64,
+        result: AttemptResult,
+    ) -> Option<FinishedBatch<T>> {
         let index = self.entries.iter().position(|entry| entry.key == key)?;
         let idempotent = self.next.is_some();
         let entry = &mut self.entries[index];
-        let Place::InFlight(payload) = std::mem::replace(&mut entry.place, Place::Over) else {
+        let BatchPhase::InFlight(payload) =
+            std::mem::replace(&mut entry.phase, BatchPhase::Finished)
+        else {
             unreachable!("result for batch {key}, which is not in flight");
         };
-        entry.maybe_stored |= answer == Answer::Unknown;
-        let failed = if entry.maybe_stored { Ending::Unknown } else { Ending::Failed };
-        let ending = match answer {
-            Answer::Stored => Some(Ending::Stored),
-            Answer::NotDone => None,
-            Answer::Unknown => (!idempotent).then_some(failed),
+        entry.maybe_stored |= result == AttemptResult::Unknown;
+        let failed = if entry.maybe_stored { BatchOutcome::Unknown } else { BatchOutcome::Failed };
+        let outcome = match result {
+            AttemptResult::Stored => Some(BatchOutcome::Stored),
+            AttemptResult::NotStored => None,
+            AttemptResult::Unknown => (!idempotent).then_some(failed),
             // Earlier batches are unfinished, so a retry after them may succeed.
-            Answer::Gap if index > 0 => None,
+            AttemptResult::Gap if index > 0 => None,
             // No earlier batch explains the gap: the partition has lost this producer's state. A
             // batch that was certainly not stored can be resent in a new epoch.
-            Answer::Gap if idempotent && !entry.maybe_stored => {
-                self.hole = true;
+            AttemptResult::Gap if idempotent && !entry.maybe_stored => {
+                self.has_gap = true;
                 None
             }
-            Answer::Gap | Answer::Refused | Answer::Fenced => Some(failed),
+            AttemptResult::Gap | AttemptResult::Rejected | AttemptResult::Fenced => Some(failed),
         };
-        self.stalled |= match answer {
-            Answer::Stored => false,
-            Answer::Refused => idempotent,
-            Answer::NotDone | Answer::Unknown | Answer::Gap | Answer::Fenced => true,
+        self.stalled |= match result {
+            AttemptResult::Stored => false,
+            AttemptResult::Rejected => idempotent,
+            AttemptResult::NotStored
+            | AttemptResult::Unknown
+            | AttemptResult::Gap
+            | AttemptResult::Fenced => true,
         };
-        self.fenced |= answer == Answer::Fenced;
-        let Some(ending) = ending else {
-            entry.place = Place::Waiting(payload);
+        self.fenced |= result == AttemptResult::Fenced;
+        let Some(outcome) = outcome else {
+            entry.phase = BatchPhase::Pending(payload);
             return None;
         };
-        self.hole |= idempotent && ending != Ending::Stored;
-        self.pop_over();
-        Some(Ended { payload, ending })
+        self.has_gap |= idempotent && outcome != BatchOutcome::Stored;
+        self.pop_finished();
+        Some(FinishedBatch { payload, outcome })
     }
 
     /// Removes and returns the pending batches whose deadline has passed.
-    pub(crate) fn expire(&mut self, now: Instant) -> Vec<Ended<T>> {
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<FinishedBatch<T>> {
         let overdue = |entry: &Entry<T>| entry.deadline <= now;
-        self.give_up(overdue)
+        self.fail_pending(overdue)
     }
 
     /// Returns the earliest deadline of the pending batches.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let waits = |entry: &&Entry<T>| matches!(entry.place, Place::Waiting(_));
-        self.entries.iter().filter(waits).map(|entry| entry.deadline).min()
+        let is_pending = |entry: &&Entry<T>| matches!(entry.phase, BatchPhase::Pending(_));
+        self.entries.iter().filter(is_pending).map(|entry| entry.deadline).min()
     }
 
-    /// Continues after [`Step::Resume`]: the remaining batches are resent in order.
+    /// Continues after [`PipelineStep::Resume`]: the remaining batches are resent in order.
     pub(crate) fn resume(&mut self) {
-        assert_eq!(self.step(), Step::Resume, "no batch may be in flight");
+        assert_eq!(self.step(), PipelineStep::Resume, "no batch may be in flight");
         self.stalled = false;
     }
 
-    /// Continues after [`Step::NewEpoch`]: the remaining batches are renumbered from 0 and resent.
+    /// Continues after [`PipelineStep::NewEpoch`]: the remaining batches are renumbered from 0 and resent.
     /// Batches that may already be stored are removed and returned instead.
     pub(crate) fn restart(
         &mut self,
         (producer_id, epoch): (u64, u32),
-        mut restamp: impl FnMut(&mut T, Stamp),
-    ) -> Vec<Ended<T>> {
-        assert_eq!(self.step(), Step::NewEpoch, "no batch may be in flight");
-        let ended = self.give_up(|entry| entry.maybe_stored);
-        let mut stamp = Stamp { producer_id, epoch, sequence: 0 };
+        mut renumber: impl FnMut(&mut T, BatchId),
+    ) -> Vec<FinishedBatch<T>> {
+        assert_eq!(self.step(), PipelineStep::NewEpoch, "no batch may be in flight");
+        let finished = self.fail_pending(|entry| entry.maybe_stored);
+        let mut batch_id = BatchId { producer_id, epoch, sequence: 0 };
         for entry in &mut self.entries {
-            if let Place::Waiting(payload) = &mut entry.place {
-                restamp(payload, stamp);
-                stamp = stamp.after(entry.records);
+            if let BatchPhase::Pending(payload) = &mut entry.phase {
+                renumber(payload, batch_id);
+                batch_id = batch_id.after(entry.records);
             }
         }
-        self.next = Some(stamp);
-        self.hole = false;
+        self.next = Some(batch_id);
+        self.has_gap = false;
         self.stalled = false;
-        ended
+        finished
     }
 
     /// Removes and returns all pending batches after the producer was fenced.
-    pub(crate) fn stop(&mut self) -> Vec<Ended<T>> {
-        self.give_up(|_| true)
+    pub(crate) fn stop(&mut self) -> Vec<FinishedBatch<T>> {
+        self.fail_pending(|_| true)
     }
 
     /// Returns the number of in-flight batches.
     pub(crate) fn in_flight(&self) -> usize {
-        let in_flight = |entry: &&Entry<T>| matches!(entry.place, Place::InFlight(_));
+        let in_flight = |entry: &&Entry<T>| matches!(entry.phase, BatchPhase::InFlight(_));
         self.entries.iter().filter(in_flight).count()
     }
 
     /// Returns the keys of the in-flight batches, in order.
     pub(crate) fn keys_in_flight(&self) -> Vec<u64> {
-        let in_flight = |entry: &&Entry<T>| matches!(entry.place, Place::InFlight(_));
+        let in_flight = |entry: &&Entry<T>| matches!(entry.phase, BatchPhase::InFlight(_));
         self.entries.iter().filter(in_flight).map(|entry| entry.key).collect()
     }
 
@@ -295,27 +304,31 @@ impl<T> Pipeline<T> {
         self.entries.is_empty()
     }
 
-    fn give_up(&mut self, which: impl Fn(&Entry<T>) -> bool) -> Vec<Ended<T>> {
-        let mut ended = Vec::new();
+    fn fail_pending(&mut self, predicate: impl Fn(&Entry<T>) -> bool) -> Vec<FinishedBatch<T>> {
+        let mut finished = Vec::new();
         for entry in &mut self.entries {
-            if !matches!(entry.place, Place::Waiting(_)) || !which(entry) {
+            if !matches!(entry.phase, BatchPhase::Pending(_)) || !predicate(entry) {
                 continue;
             }
-            if let Place::Waiting(payload) = std::mem::replace(&mut entry.place, Place::Over) {
-                let ending = if entry.maybe_stored { Ending::Unknown } else { Ending::Failed };
-                ended.push(Ended { payload, ending });
+            if let BatchPhase::Pending(payload) =
+                std::mem::replace(&mut entry.phase, BatchPhase::Finished)
+            {
+                let outcome =
+                    if entry.maybe_stored { BatchOutcome::Unknown } else { BatchOutcome::Failed };
+                finished.push(FinishedBatch { payload, outcome });
             }
         }
-        if !ended.is_empty() && self.next.is_some() {
-            self.hole = true;
+        if !finished.is_empty() && self.next.is_some() {
+            self.has_gap = true;
             self.stalled = true;
         }
-        self.pop_over();
-        ended
+        self.pop_finished();
+        finished
     }
 
-    fn pop_over(&mut self) {
-        while self.entries.front().is_some_and(|entry| matches!(entry.place, Place::Over)) {
+    fn pop_finished(&mut self) {
+        while self.entries.front().is_some_and(|entry| matches!(entry.phase, BatchPhase::Finished))
+        {
             self.entries.pop_front();
         }
     }

@@ -5,179 +5,203 @@ use std::time::Duration;
 
 use super::*;
 
-fn later() -> Instant {
+fn far_deadline() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
 
-fn idempotent() -> Pipeline<Stamp> {
+fn idempotent() -> Pipeline<BatchId> {
     Pipeline::new(5, Some((7, 0)))
 }
 
-fn admit(pipeline: &mut Pipeline<Stamp>, records: u32) {
-    let stamp = pipeline.stamp().unwrap();
-    pipeline.admit(records, later(), stamp);
+fn admit(pipeline: &mut Pipeline<BatchId>, records: u32) {
+    let batch_id = pipeline.next_batch_id().unwrap();
+    pipeline.admit(records, far_deadline(), batch_id);
 }
 
 /// Sends all pending batches and returns their keys and sequence numbers.
-fn send_all(pipeline: &mut Pipeline<Stamp>) -> Vec<(u64, u32)> {
+fn send_all(pipeline: &mut Pipeline<BatchId>) -> Vec<(u64, u32)> {
     let mut sent = Vec::new();
-    while let Some((key, stamp)) = pipeline.send_next() {
-        sent.push((key, stamp.sequence));
+    while let Some((key, batch_id)) = pipeline.send_next() {
+        sent.push((key, batch_id.sequence));
     }
     sent
 }
 
-fn three() -> Pipeline<Stamp> {
+fn three_in_flight() -> Pipeline<BatchId> {
     let mut pipeline = idempotent();
     (0..3).for_each(|_| admit(&mut pipeline, 10));
     assert_eq!(send_all(&mut pipeline), [(0, 0), (1, 10), (2, 20)]);
     pipeline
 }
 
-fn stored(pipeline: &mut Pipeline<Stamp>, key: u64) {
-    assert_eq!(pipeline.answer(key, Answer::Stored).unwrap().ending, Ending::Stored);
+fn assert_stored(pipeline: &mut Pipeline<BatchId>, key: u64) {
+    assert_eq!(
+        pipeline.on_result(key, AttemptResult::Stored).unwrap().outcome,
+        BatchOutcome::Stored
+    );
 }
 
 #[tokio::test]
-async fn after_a_failure_everything_left_is_sent_again_in_order() {
-    let mut pipeline = three();
-    assert!(pipeline.answer(0, Answer::NotDone).is_none());
-    admit_is_refused(&pipeline);
-    assert_eq!(pipeline.step(), Step::Drain);
-    assert!(pipeline.answer(2, Answer::Gap).is_none());
-    assert_eq!(pipeline.step(), Step::Drain);
-    assert!(pipeline.answer(1, Answer::Unknown).is_none());
-    assert_eq!(pipeline.step(), Step::Resume);
+async fn remaining_batches_are_resent_in_order_after_a_failure() {
+    let mut pipeline = three_in_flight();
+    assert!(pipeline.on_result(0, AttemptResult::NotStored).is_none());
+    assert_no_capacity(&pipeline);
+    assert_eq!(pipeline.step(), PipelineStep::Drain);
+    assert!(pipeline.on_result(2, AttemptResult::Gap).is_none());
+    assert_eq!(pipeline.step(), PipelineStep::Drain);
+    assert!(pipeline.on_result(1, AttemptResult::Unknown).is_none());
+    assert_eq!(pipeline.step(), PipelineStep::Resume);
     assert_eq!(send_all(&mut pipeline), []);
     pipeline.resume();
     assert_eq!(send_all(&mut pipeline), [(0, 0), (1, 10), (2, 20)]);
-    (0..3).for_each(|key| stored(&mut pipeline, key));
-    assert!(pipeline.is_empty() && pipeline.step() == Step::Send);
+    (0..3).for_each(|key| assert_stored(&mut pipeline, key));
+    assert!(pipeline.is_empty() && pipeline.step() == PipelineStep::Send);
 }
 
-fn admit_is_refused(pipeline: &Pipeline<Stamp>) {
-    assert!(!pipeline.has_room());
+fn assert_no_capacity(pipeline: &Pipeline<BatchId>) {
+    assert!(!pipeline.has_capacity());
 }
 
 #[tokio::test]
-async fn what_was_stored_is_not_sent_again() {
-    let mut pipeline = three();
-    stored(&mut pipeline, 1);
-    assert!(pipeline.answer(0, Answer::Unknown).is_none());
-    stored(&mut pipeline, 2);
+async fn stored_batches_are_not_resent() {
+    let mut pipeline = three_in_flight();
+    assert_stored(&mut pipeline, 1);
+    assert!(pipeline.on_result(0, AttemptResult::Unknown).is_none());
+    assert_stored(&mut pipeline, 2);
     pipeline.resume();
     assert_eq!(send_all(&mut pipeline), [(0, 0)]);
-    stored(&mut pipeline, 0);
+    assert_stored(&mut pipeline, 0);
     assert!(pipeline.is_empty());
 }
 
 #[tokio::test]
-async fn the_window_reaches_from_the_oldest_without_an_outcome() {
+async fn the_window_starts_at_the_oldest_unfinished_batch() {
     let mut pipeline = idempotent();
     (0..5).for_each(|_| admit(&mut pipeline, 1));
     send_all(&mut pipeline);
-    (1..5).for_each(|key| stored(&mut pipeline, key));
-    assert!(!pipeline.has_room(), "a node could no longer deduplicate the first batch");
-    stored(&mut pipeline, 0);
-    assert!(pipeline.has_room());
+    (1..5).for_each(|key| assert_stored(&mut pipeline, key));
+    assert!(!pipeline.has_capacity(), "a node could no longer deduplicate the first batch");
+    assert_stored(&mut pipeline, 0);
+    assert!(pipeline.has_capacity());
 }
 
 #[tokio::test]
-async fn a_refused_batch_begins_a_new_epoch_for_those_after_it() {
-    let mut pipeline = three();
-    stored(&mut pipeline, 0);
-    let refused = pipeline.answer(1, Answer::Refused).unwrap();
-    assert_eq!((refused.payload.sequence, refused.ending), (10, Ending::Failed));
-    assert_eq!(pipeline.step(), Step::Drain);
-    assert!(pipeline.answer(2, Answer::Gap).is_none());
-    assert_eq!(pipeline.step(), Step::NewEpoch);
-    let ended = pipeline.restart((7, 1), |payload, stamp| *payload = stamp);
-    assert_eq!(ended, []);
+async fn a_rejected_batch_starts_a_new_epoch_for_later_batches() {
+    let mut pipeline = three_in_flight();
+    assert_stored(&mut pipeline, 0);
+    let rejected = pipeline.on_result(1, AttemptResult::Rejected).unwrap();
+    assert_eq!((rejected.payload.sequence, rejected.outcome), (10, BatchOutcome::Failed));
+    assert_eq!(pipeline.step(), PipelineStep::Drain);
+    assert!(pipeline.on_result(2, AttemptResult::Gap).is_none());
+    assert_eq!(pipeline.step(), PipelineStep::NewEpoch);
+    let finished = pipeline.restart((7, 1), |payload, batch_id| *payload = batch_id);
+    assert_eq!(finished, []);
     assert_eq!(send_all(&mut pipeline), [(2, 0)]);
-    let stamp = Stamp { producer_id: 7, epoch: 1, sequence: 10 };
-    assert_eq!(pipeline.stamp(), Some(stamp));
+    let batch_id = BatchId { producer_id: 7, epoch: 1, sequence: 10 };
+    assert_eq!(pipeline.next_batch_id(), Some(batch_id));
 }
 
 #[tokio::test]
-async fn what_may_be_stored_is_never_numbered_anew() {
-    let mut pipeline = three();
-    (0..3).for_each(|key| assert!(pipeline.answer(key, Answer::Unknown).is_none()));
+async fn possibly_stored_batches_are_never_renumbered() {
+    let mut pipeline = three_in_flight();
+    (0..3).for_each(|key| assert!(pipeline.on_result(key, AttemptResult::Unknown).is_none()));
     pipeline.resume();
     send_all(&mut pipeline);
-    assert_eq!(pipeline.answer(0, Answer::Refused).unwrap().ending, Ending::Unknown);
-    assert!(pipeline.answer(1, Answer::Gap).is_some_and(|e| e.ending == Ending::Unknown));
-    assert!(pipeline.answer(2, Answer::Gap).is_some_and(|e| e.ending == Ending::Unknown));
-    assert_eq!(pipeline.step(), Step::NewEpoch);
+    assert_eq!(
+        pipeline.on_result(0, AttemptResult::Rejected).unwrap().outcome,
+        BatchOutcome::Unknown
+    );
+    assert!(
+        pipeline
+            .on_result(1, AttemptResult::Gap)
+            .is_some_and(|e| e.outcome == BatchOutcome::Unknown)
+    );
+    assert!(
+        pipeline
+            .on_result(2, AttemptResult::Gap)
+            .is_some_and(|e| e.outcome == BatchOutcome::Unknown)
+    );
+    assert_eq!(pipeline.step(), PipelineStep::NewEpoch);
 }
 
 #[tokio::test]
-async fn a_gap_in_front_begins_a_new_epoch() {
+async fn a_gap_at_the_first_batch_starts_a_new_epoch() {
     let mut pipeline = idempotent();
     admit(&mut pipeline, 3);
     send_all(&mut pipeline);
-    stored(&mut pipeline, 0);
+    assert_stored(&mut pipeline, 0);
     admit(&mut pipeline, 3);
     assert_eq!(send_all(&mut pipeline), [(1, 3)]);
-    assert!(pipeline.answer(1, Answer::Gap).is_none(), "the partition lost the producer state");
-    assert_eq!(pipeline.step(), Step::NewEpoch);
-    assert_eq!(pipeline.restart((7, 1), |payload, stamp| *payload = stamp), []);
+    assert!(
+        pipeline.on_result(1, AttemptResult::Gap).is_none(),
+        "the partition lost the producer state"
+    );
+    assert_eq!(pipeline.step(), PipelineStep::NewEpoch);
+    assert_eq!(pipeline.restart((7, 1), |payload, batch_id| *payload = batch_id), []);
     assert_eq!(send_all(&mut pipeline), [(1, 0)]);
 }
 
 #[tokio::test]
-async fn overdue_batches_end_and_what_follows_is_numbered_anew() {
+async fn expired_batches_fail_and_later_batches_are_renumbered() {
     let mut pipeline = idempotent();
     let now = Instant::now();
     for millis in [1_u64, 2, 3_000] {
-        let stamp = pipeline.stamp().unwrap();
-        pipeline.admit(1, now + Duration::from_millis(millis), stamp);
+        let batch_id = pipeline.next_batch_id().unwrap();
+        pipeline.admit(1, now + Duration::from_millis(millis), batch_id);
     }
     send_all(&mut pipeline);
     assert!(
         pipeline.expire(now + Duration::from_millis(10)).is_empty(),
         "all batches are in flight"
     );
-    assert!(pipeline.answer(0, Answer::Unknown).is_none());
-    assert!(pipeline.answer(1, Answer::NotDone).is_none());
-    assert!(pipeline.answer(2, Answer::NotDone).is_none());
+    assert!(pipeline.on_result(0, AttemptResult::Unknown).is_none());
+    assert!(pipeline.on_result(1, AttemptResult::NotStored).is_none());
+    assert!(pipeline.on_result(2, AttemptResult::NotStored).is_none());
     assert_eq!(pipeline.next_deadline(), Some(now + Duration::from_millis(1)));
-    let ended = pipeline.expire(now + Duration::from_millis(10));
-    let endings: Vec<Ending> = ended.iter().map(|ended| ended.ending).collect();
-    assert_eq!(endings, [Ending::Unknown, Ending::Failed]);
-    assert_eq!(pipeline.step(), Step::NewEpoch);
-    assert_eq!(pipeline.restart((7, 1), |payload, stamp| *payload = stamp), []);
+    let finished = pipeline.expire(now + Duration::from_millis(10));
+    let outcomes: Vec<BatchOutcome> = finished.iter().map(|finished| finished.outcome).collect();
+    assert_eq!(outcomes, [BatchOutcome::Unknown, BatchOutcome::Failed]);
+    assert_eq!(pipeline.step(), PipelineStep::NewEpoch);
+    assert_eq!(pipeline.restart((7, 1), |payload, batch_id| *payload = batch_id), []);
     assert_eq!(send_all(&mut pipeline), [(2, 0)]);
 }
 
 #[tokio::test]
 async fn a_fenced_producer_stops() {
-    let mut pipeline = three();
-    assert_eq!(pipeline.answer(0, Answer::Fenced).unwrap().ending, Ending::Failed);
-    assert_eq!(pipeline.step(), Step::Stop);
-    assert_eq!(pipeline.answer(1, Answer::Unknown), None);
-    assert_eq!(pipeline.answer(2, Answer::NotDone), None);
-    let endings: Vec<Ending> = pipeline.stop().iter().map(|ended| ended.ending).collect();
-    assert_eq!(endings, [Ending::Unknown, Ending::Failed]);
+    let mut pipeline = three_in_flight();
+    assert_eq!(pipeline.on_result(0, AttemptResult::Fenced).unwrap().outcome, BatchOutcome::Failed);
+    assert_eq!(pipeline.step(), PipelineStep::Stop);
+    assert_eq!(pipeline.on_result(1, AttemptResult::Unknown), None);
+    assert_eq!(pipeline.on_result(2, AttemptResult::NotStored), None);
+    let outcomes: Vec<BatchOutcome> =
+        pipeline.stop().iter().map(|finished| finished.outcome).collect();
+    assert_eq!(outcomes, [BatchOutcome::Unknown, BatchOutcome::Failed]);
 }
 
 #[tokio::test]
-async fn without_sequences_only_what_was_not_done_is_sent_again() {
+async fn without_idempotence_only_unstored_batches_are_resent() {
     let mut pipeline: Pipeline<u32> = Pipeline::new(5, None);
-    (0..3).for_each(|number| pipeline.admit(1, later(), number));
+    (0..3).for_each(|number| pipeline.admit(1, far_deadline(), number));
     while pipeline.send_next().is_some() {}
-    assert_eq!(pipeline.answer(0, Answer::Unknown).unwrap().ending, Ending::Unknown);
-    assert!(pipeline.answer(1, Answer::NotDone).is_none());
-    assert_eq!(pipeline.answer(2, Answer::Refused).unwrap().ending, Ending::Failed);
-    assert_eq!(pipeline.step(), Step::Resume);
+    assert_eq!(
+        pipeline.on_result(0, AttemptResult::Unknown).unwrap().outcome,
+        BatchOutcome::Unknown
+    );
+    assert!(pipeline.on_result(1, AttemptResult::NotStored).is_none());
+    assert_eq!(
+        pipeline.on_result(2, AttemptResult::Rejected).unwrap().outcome,
+        BatchOutcome::Failed
+    );
+    assert_eq!(pipeline.step(), PipelineStep::Resume);
     pipeline.resume();
     assert_eq!(pipeline.send_next(), Some((1, &1)));
 }
 
 #[tokio::test]
-async fn sequences_go_on_at_zero() {
-    let stamp = Stamp { producer_id: 1, epoch: 0, sequence: SEQUENCE_MASK };
-    assert_eq!(stamp.after(1).sequence, 0);
-    assert_eq!(stamp.after(6).sequence, 5);
+async fn sequence_numbers_wrap_to_zero() {
+    let batch_id = BatchId { producer_id: 1, epoch: 0, sequence: SEQUENCE_MASK };
+    assert_eq!(batch_id.after(1).sequence, 0);
+    assert_eq!(batch_id.after(6).sequence, 5);
 }
 
 /// A model of a partition: one producer's epoch and recent batches, and the log.
@@ -188,37 +212,37 @@ struct Partition {
 }
 
 impl Partition {
-    fn append(&mut self, stamp: Stamp, number: u32) -> Answer {
-        let got = stamp.sequence;
+    fn append(&mut self, batch_id: BatchId, number: u32) -> AttemptResult {
+        let got = batch_id.sequence;
         let (epoch, window) = match &mut self.known {
-            Some((epoch, window)) if *epoch == stamp.epoch => (epoch, window),
-            Some((epoch, _)) if *epoch > stamp.epoch => return Answer::Fenced,
-            _ if got != 0 => return Answer::Gap,
+            Some((epoch, window)) if *epoch == batch_id.epoch => (epoch, window),
+            Some((epoch, _)) if *epoch > batch_id.epoch => return AttemptResult::Fenced,
+            _ if got != 0 => return AttemptResult::Gap,
             known => {
-                let (epoch, window) = known.insert((stamp.epoch, Vec::new()));
+                let (epoch, window) = known.insert((batch_id.epoch, Vec::new()));
                 (epoch, window)
             }
         };
-        assert_eq!(*epoch, stamp.epoch);
+        assert_eq!(*epoch, batch_id.epoch);
         if window.contains(&(got, 1)) {
-            return Answer::Stored;
+            return AttemptResult::Stored;
         }
         if window.last().is_some_and(|(last, records)| last + records != got) {
-            return Answer::Gap;
+            return AttemptResult::Gap;
         }
         window.push((got, 1));
         if window.len() > 5 {
             window.remove(0);
         }
         self.log.push(number);
-        Answer::Stored
+        AttemptResult::Stored
     }
 }
 
 /// A seeded xorshift random number generator.
-struct Chance(u64);
+struct XorShift(u64);
 
-impl Chance {
+impl XorShift {
     fn below(&mut self, limit: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -228,65 +252,66 @@ impl Chance {
 }
 
 /// Produces numbered batches under random faults. Returns the log and each batch's outcome.
-fn run(seed: u64, batches: u32) -> (Vec<u32>, Vec<(u32, Ending)>) {
-    let mut chance = Chance(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-    let mut pipeline: Pipeline<(u32, Option<Stamp>)> = Pipeline::new(5, Some((1, 0)));
+fn run(seed: u64, batches: u32) -> (Vec<u32>, Vec<(u32, BatchOutcome)>) {
+    let mut rng = XorShift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+    let mut pipeline: Pipeline<(u32, Option<BatchId>)> = Pipeline::new(5, Some((1, 0)));
     let (mut partition, mut epoch, mut next) = (Partition::default(), 0, 0);
-    let mut under_way: VecDeque<(u64, u32, Stamp)> = VecDeque::new();
-    let mut ended = Vec::new();
-    while ended.len() < batches as usize {
+    let mut in_flight: VecDeque<(u64, u32, BatchId)> = VecDeque::new();
+    let mut finished = Vec::new();
+    while finished.len() < batches as usize {
         match pipeline.step() {
-            Step::Send => {
-                while pipeline.has_room() && next < batches && chance.below(4) > 0 {
-                    let stamp = pipeline.stamp();
-                    pipeline.admit(1, later(), (next, stamp));
+            PipelineStep::Send => {
+                while pipeline.has_capacity() && next < batches && rng.below(4) > 0 {
+                    let batch_id = pipeline.next_batch_id();
+                    pipeline.admit(1, far_deadline(), (next, batch_id));
                     next += 1;
                 }
-                while let Some((key, (number, stamp))) = pipeline.send_next() {
-                    under_way.push_back((key, *number, stamp.unwrap()));
+                while let Some((key, (number, batch_id))) = pipeline.send_next() {
+                    in_flight.push_back((key, *number, batch_id.unwrap()));
                 }
             }
-            Step::Resume => pipeline.resume(),
-            Step::NewEpoch => {
+            PipelineStep::Resume => pipeline.resume(),
+            PipelineStep::NewEpoch => {
                 epoch += 1;
-                let restamp = |payload: &mut (u32, Option<Stamp>), stamp| payload.1 = Some(stamp);
-                let given_up = pipeline.restart((1, epoch), restamp);
-                ended.extend(given_up.into_iter().map(|e| (e.payload.0, e.ending)));
+                let renumber =
+                    |payload: &mut (u32, Option<BatchId>), batch_id| payload.1 = Some(batch_id);
+                let failed = pipeline.restart((1, epoch), renumber);
+                finished.extend(failed.into_iter().map(|e| (e.payload.0, e.outcome)));
             }
-            Step::Drain => {}
-            Step::Stop => panic!("no other producer can fence this one (seed {seed})"),
+            PipelineStep::Drain => {}
+            PipelineStep::Stop => panic!("no other producer can fence this one (seed {seed})"),
         }
         // Batches arrive in order. The request may be lost or rejected, or the response lost.
-        let Some((key, number, stamp)) = under_way.pop_front() else { continue };
-        let answer = match chance.below(12) {
-            0 => Answer::NotDone,
-            1 => Answer::Unknown,
+        let Some((key, number, batch_id)) = in_flight.pop_front() else { continue };
+        let result = match rng.below(12) {
+            0 => AttemptResult::NotStored,
+            1 => AttemptResult::Unknown,
             2 => {
-                partition.append(stamp, number);
-                Answer::Unknown
+                partition.append(batch_id, number);
+                AttemptResult::Unknown
             }
-            3 if chance.below(8) == 0 => Answer::Refused,
-            _ => partition.append(stamp, number),
+            3 if rng.below(8) == 0 => AttemptResult::Rejected,
+            _ => partition.append(batch_id, number),
         };
-        ended.extend(pipeline.answer(key, answer).map(|e| (e.payload.0, e.ending)));
+        finished.extend(pipeline.on_result(key, result).map(|e| (e.payload.0, e.outcome)));
     }
-    (partition.log, ended)
+    (partition.log, finished)
 }
 
 #[tokio::test]
-async fn whatever_happens_each_batch_is_stored_once_and_in_order() {
+async fn each_batch_is_stored_once_and_in_order_under_random_faults() {
     for seed in 0..2_000 {
-        let (log, ended) = run(seed, 40);
+        let (log, finished) = run(seed, 40);
         assert!(log.is_sorted_by(|a, b| a < b), "seed {seed}: {log:?}");
-        assert_eq!(ended.len(), 40, "seed {seed}");
-        for (number, ending) in ended {
-            let is_there = log.contains(&number);
-            match ending {
-                Ending::Stored => assert!(is_there, "seed {seed}: batch {number} was lost"),
-                Ending::Failed => {
-                    assert!(!is_there, "seed {seed}: failed batch {number} is stored")
+        assert_eq!(finished.len(), 40, "seed {seed}");
+        for (number, outcome) in finished {
+            let in_log = log.contains(&number);
+            match outcome {
+                BatchOutcome::Stored => assert!(in_log, "seed {seed}: batch {number} was lost"),
+                BatchOutcome::Failed => {
+                    assert!(!in_log, "seed {seed}: failed batch {number} is stored")
                 }
-                Ending::Unknown => {}
+                BatchOutcome::Unknown => {}
             }
         }
     }

@@ -13,7 +13,7 @@ use v1::{ErrorKind, Routing};
 use crate::{Client, Error};
 
 /// Time for which a failed node is avoided if another node is available.
-const SHUNNED: Duration = Duration::from_secs(5);
+const AVOID_DURATION: Duration = Duration::from_secs(5);
 /// Maximum age of the metadata while batches are forwarded through a node other than the leader.
 const AGE_WITHOUT_LEADER: Duration = Duration::from_secs(1);
 /// Metadata younger than this is not refreshed after a failure.
@@ -27,12 +27,12 @@ pub(crate) struct Router {
     current: Option<(Arc<str>, Routing)>,
     /// Whether to switch to another node once no batch is in flight.
     switching: bool,
-    shunned: Option<(Arc<str>, Instant)>,
+    avoided: Option<(Arc<str>, Instant)>,
 }
 
 impl Router {
     pub(crate) fn new(topic: Arc<str>, partition: u32) -> Self {
-        Self { topic, partition, current: None, switching: false, shunned: None }
+        Self { topic, partition, current: None, switching: false, avoided: None }
     }
 
     /// Whether a node switch is waiting for in-flight batches to complete.
@@ -41,7 +41,7 @@ impl Router {
     }
 
     /// Returns the selected node, or `None` if it has failed and no other is selected yet.
-    pub(crate) fn asked(&self) -> Option<&Arc<str>> {
+    pub(crate) fn selected_address(&self) -> Option<&Arc<str>> {
         self.current.as_ref().map(|(address, _)| address)
     }
 
@@ -59,16 +59,16 @@ impl Router {
         {
             client.refresh_soon(&self.topic);
         }
-        let wanted = self.wanted(client);
-        self.switching = self.current.as_ref() != Some(&wanted) && in_flight > 0;
+        let route = self.best_route(client);
+        self.switching = self.current.as_ref() != Some(&route) && in_flight > 0;
         if !self.switching {
-            self.current = Some(wanted);
+            self.current = Some(route);
         }
         !self.switching
     }
 
     /// Updates the routing and the metadata cache after the selected node failed to store a batch.
-    pub(crate) fn failed(&mut self, client: &Client, error: &Error) {
+    pub(crate) fn on_failure(&mut self, client: &Client, error: &Error) {
         let Some((address, routing)) = self.current.clone() else { return };
         let cache = client.cache();
         match error.kind {
@@ -78,15 +78,15 @@ impl Router {
                 if hint.is_empty() || hint == &*address {
                     client.pool().redial(&address);
                 }
-                cache.forget_leader(&self.topic, self.partition, &address);
+                cache.invalidate_leader(&self.topic, self.partition, &address);
                 if let Some(leader) = &error.leader {
-                    cache.learn_leader(&self.topic, self.partition, leader);
+                    cache.update_leader(&self.topic, self.partition, leader);
                 }
             }
             ErrorKind::Unavailable | ErrorKind::Unknown | ErrorKind::Internal => {
-                self.shunned = Some((address.clone(), Instant::now() + SHUNNED));
+                self.avoided = Some((address.clone(), Instant::now() + AVOID_DURATION));
                 cache.avoid(&address);
-                cache.forget_leader(&self.topic, self.partition, &address);
+                cache.invalidate_leader(&self.topic, self.partition, &address);
                 if routing == Routing::Forward {
                     self.current = None;
                 }
@@ -103,35 +103,35 @@ impl Router {
     }
 
     /// Whether the cached leader differs from the selected node.
-    pub(crate) fn is_replaced(&self, client: &Client) -> bool {
+    pub(crate) fn has_new_leader(&self, client: &Client) -> bool {
         let leader = client.cache().leader(&self.topic, self.partition);
         let current = self.current.as_ref().map(|(address, _)| address);
         leader.is_some_and(|leader| current.is_some_and(|current| *current != leader))
     }
 
     /// Whether the leader must be looked up before sending resumes.
-    pub(crate) fn wants_metadata(&self, client: &Client) -> bool {
+    pub(crate) fn needs_metadata(&self, client: &Client) -> bool {
         let cache = client.cache();
         let unknown = cache.leader(&self.topic, self.partition).is_none();
         unknown && cache.is_older(&self.topic, AGE_FRESH)
     }
 
-    fn wanted(&self, client: &Client) -> (Arc<str>, Routing) {
+    fn best_route(&self, client: &Client) -> (Arc<str>, Routing) {
         let now = Instant::now();
-        let shunned = self.shunned.as_ref().filter(|(_, until)| *until > now);
-        let is_shunned = |address: &Arc<str>| shunned.is_some_and(|(its, _)| its == address);
+        let avoided = self.avoided.as_ref().filter(|(_, until)| *until > now);
+        let is_avoided = |address: &Arc<str>| avoided.is_some_and(|(node, _)| node == address);
         let leader = client.cache().leader(&self.topic, self.partition);
-        if let Some(leader) = leader.filter(|leader| !is_shunned(leader)) {
+        if let Some(leader) = leader.filter(|leader| !is_avoided(leader)) {
             return (leader, Routing::LeaderOnly);
         }
         // Keep the current forwarding node until it fails.
         if let Some((address, Routing::Forward)) = &self.current
-            && !is_shunned(address)
+            && !is_avoided(address)
         {
             return (address.clone(), Routing::Forward);
         }
         let candidates = client.cache().candidates();
-        let other = candidates.iter().find(|address| !is_shunned(address));
+        let other = candidates.iter().find(|address| !is_avoided(address));
         let any = other.or(candidates.first()).expect("there is at least one bootstrap address");
         (any.clone(), Routing::Forward)
     }

@@ -5,9 +5,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use kontiki_proto::v1;
 
-use super::Core;
-use super::lane::{Lane, LaneShared};
-use super::partitioner::{self, Sticky};
+use super::ProducerCore;
+use super::partitioner::{self, StickyPartitioner};
+use super::writer::{PartitionWriter, WriterShared};
 use crate::{Client, Error, NewRecord};
 
 /// A topic that the producer writes to.
@@ -15,14 +15,14 @@ use crate::{Client, Error, NewRecord};
 pub(crate) struct Topic {
     pub(crate) name: Arc<str>,
     count: AtomicU32,
-    sticky: Sticky,
-    lanes: RwLock<Vec<Option<Arc<LaneShared>>>>,
+    sticky: StickyPartitioner,
+    writers: RwLock<Vec<Option<Arc<WriterShared>>>>,
 }
 
 impl Topic {
     pub(crate) fn new(name: Arc<str>, count: u32, seed: u32) -> Self {
-        let (count, sticky) = (AtomicU32::new(count), Sticky::new(seed));
-        Self { name, count, sticky, lanes: RwLock::default() }
+        let (count, sticky) = (AtomicU32::new(count), StickyPartitioner::new(seed));
+        Self { name, count, sticky, writers: RwLock::default() }
     }
 
     /// Chooses the partition of a record.
@@ -45,9 +45,9 @@ impl Topic {
         let count = client.refresh(&self.name).await?;
         self.count.store(count, Ordering::Relaxed);
         choose(count).ok_or_else(|| {
-            let asked = record.partition.unwrap_or(0);
+            let requested = record.partition.unwrap_or(0);
             let message = format!(
-                "partition {asked} of topic {} does not exist (partition count: {count})",
+                "partition {requested} of topic {} does not exist (partition count: {count})",
                 self.name
             );
             Error::new(v1::ErrorKind::NotFound, message)
@@ -55,47 +55,47 @@ impl Topic {
     }
 
     /// Advances the sticky partitioner after a partition's batch was taken for sending.
-    pub(crate) fn closed_batch(&self, partition: u32, client: &Client) {
+    pub(crate) fn on_batch_closed(&self, partition: u32, client: &Client) {
         if let Some((count, _)) = client.cache().partitions(&self.name) {
             self.count.store(count, Ordering::Relaxed);
         }
-        self.sticky.closed(partition, self.count.load(Ordering::Relaxed));
+        self.sticky.on_batch_closed(partition, self.count.load(Ordering::Relaxed));
     }
 
     /// Returns the writer of a partition, and spawns its task on first use.
     ///
     /// # Errors
     /// Returns THROTTLED if the producer has reached `partitions_max`.
-    pub(crate) fn lane(
+    pub(crate) fn writer(
         self: &Arc<Self>,
         partition: u32,
-        core: &Arc<Core>,
-    ) -> Result<Arc<LaneShared>, Error> {
+        core: &Arc<ProducerCore>,
+    ) -> Result<Arc<WriterShared>, Error> {
         let index = partition as usize;
         {
-            let lanes = self.lanes.read().unwrap_or_else(PoisonError::into_inner);
-            if let Some(Some(lane)) = lanes.get(index) {
-                return Ok(lane.clone());
+            let writers = self.writers.read().unwrap_or_else(PoisonError::into_inner);
+            if let Some(Some(writer)) = writers.get(index) {
+                return Ok(writer.clone());
             }
         }
-        let mut lanes = self.lanes.write().unwrap_or_else(PoisonError::into_inner);
-        if lanes.len() <= index {
-            lanes.resize(index + 1, None);
+        let mut writers = self.writers.write().unwrap_or_else(PoisonError::into_inner);
+        if writers.len() <= index {
+            writers.resize(index + 1, None);
         }
-        if let Some(lane) = &lanes[index] {
-            return Ok(lane.clone());
+        if let Some(writer) = &writers[index] {
+            return Ok(writer.clone());
         }
         core.count_partition()?;
-        let shared = Arc::new(LaneShared::new(partition, core));
-        lanes[index] = Some(shared.clone());
-        let (core, topic, lane) = (core.clone(), self.clone(), shared.clone());
-        tokio::spawn(async move { Lane::new(core, topic, lane).await.run().await });
+        let shared = Arc::new(WriterShared::new(partition, core));
+        writers[index] = Some(shared.clone());
+        let (core, topic, writer) = (core.clone(), self.clone(), shared.clone());
+        tokio::spawn(async move { PartitionWriter::new(core, topic, writer).await.run().await });
         Ok(shared)
     }
 
     /// Returns the writers of all partitions used so far.
-    pub(crate) fn lanes(&self) -> Vec<Arc<LaneShared>> {
-        let lanes = self.lanes.read().unwrap_or_else(PoisonError::into_inner);
-        lanes.iter().flatten().cloned().collect()
+    pub(crate) fn writers(&self) -> Vec<Arc<WriterShared>> {
+        let writers = self.writers.read().unwrap_or_else(PoisonError::into_inner);
+        writers.iter().flatten().cloned().collect()
     }
 }

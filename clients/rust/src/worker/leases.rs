@@ -11,21 +11,21 @@ use tokio::time::Instant;
 #[derive(Debug, Clone)]
 pub(super) struct Leases {
     lease: Duration,
-    ends: Arc<Mutex<HashMap<String, Instant>>>,
+    expiries: Arc<Mutex<HashMap<String, Instant>>>,
 }
 
 impl Leases {
     pub(super) fn new(lease: Duration) -> Self {
-        Self { lease, ends: Arc::default() }
+        Self { lease, expiries: Arc::default() }
     }
 
     /// Returns the lease duration.
-    pub(super) fn length(&self) -> Duration {
+    pub(super) fn duration(&self) -> Duration {
         self.lease
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
-        self.ends.lock().unwrap_or_else(PoisonError::into_inner)
+        self.expiries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records leases that were granted or extended at `since`.
@@ -35,15 +35,15 @@ impl Leases {
     }
 
     /// Removes the leases of expired or settled messages.
-    pub(super) fn end<'a>(&self, receipts: impl Iterator<Item = &'a String>) {
-        let mut ends = self.lock();
+    pub(super) fn remove<'a>(&self, receipts: impl Iterator<Item = &'a String>) {
+        let mut expiries = self.lock();
         for receipt in receipts {
-            ends.remove(receipt);
+            expiries.remove(receipt);
         }
     }
 
     /// Whether a message is still leased to this worker, according to the local clock.
-    pub(super) fn hold(&self, receipt: &str) -> bool {
+    pub(super) fn is_held(&self, receipt: &str) -> bool {
         self.lock().get(receipt).is_some_and(|end| *end > Instant::now())
     }
 }
@@ -53,15 +53,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_message_is_held_until_its_lease_ends_or_is_lost() {
+    async fn a_lease_is_held_until_it_expires_or_is_removed() {
         let leases = Leases::new(Duration::from_secs(30));
         let [a, b] = ["a", "b"].map(str::to_owned);
         leases.renew([&a, &b].into_iter(), Instant::now());
         tokio::time::advance(Duration::from_secs(20)).await;
         leases.renew([&a].into_iter(), Instant::now());
         tokio::time::advance(Duration::from_secs(10)).await;
-        assert!(leases.hold("a") && !leases.hold("b"));
-        leases.end([&a].into_iter());
-        assert!(!leases.hold("a"));
+        assert!(leases.is_held("a") && !leases.is_held("b"));
+        leases.remove([&a].into_iter());
+        assert!(!leases.is_held("a"));
     }
 }

@@ -9,7 +9,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, interval_at};
 
 use super::leases::Leases;
-use super::{Failure, Judged, Settle, VERDICTS_MAX, WorkerSummary};
+use super::{Failure, SettleAction, Settlement, VERDICTS_MAX, WorkerSummary};
 use crate::{Admin, Error};
 
 /// Maximum number of concurrent settle requests.
@@ -21,11 +21,11 @@ pub(super) struct Settler {
     queue: String,
     leases: Leases,
     /// The receipts of unsettled messages, each with the time at which to extend its lease.
-    held: BTreeMap<String, Instant>,
+    extend_at: BTreeMap<String, Instant>,
     /// Batches of receipts that wait to be settled, one request each.
-    waiting: VecDeque<(Settle, Vec<String>)>,
+    pending: VecDeque<(SettleAction, Vec<String>)>,
     /// In-flight requests. They run concurrently so that a slow one cannot delay a lease extension.
-    calls: JoinSet<Called>,
+    calls: JoinSet<CallResult>,
     /// The number of in-flight settle requests.
     settling: usize,
     /// Whether an extend request is in flight.
@@ -34,8 +34,8 @@ pub(super) struct Settler {
 }
 
 /// The result of a settle or extend request.
-enum Called {
-    Settled(Settle, Result<v1::SettleResponse, Error>),
+enum CallResult {
+    Settled(SettleAction, Result<v1::SettleResponse, Error>),
     /// The receipts, the time at which the request was sent, and its result.
     Extended(Vec<String>, Instant, Result<v1::SettleResponse, Error>),
 }
@@ -46,8 +46,8 @@ impl Settler {
             admin,
             queue: queue.to_owned(),
             leases,
-            held: BTreeMap::new(),
-            waiting: VecDeque::new(),
+            extend_at: BTreeMap::new(),
+            pending: VecDeque::new(),
             calls: JoinSet::new(),
             settling: 0,
             extending: false,
@@ -57,59 +57,59 @@ impl Settler {
 
     pub(super) async fn run(
         mut self,
-        mut taken: mpsc::Receiver<String>,
-        mut verdicts: mpsc::Receiver<Judged>,
+        mut leased: mpsc::Receiver<String>,
+        mut verdicts: mpsc::Receiver<Settlement>,
     ) -> WorkerSummary {
-        let half = self.half();
-        let step = half / 4;
+        let half_lease = self.half_lease();
+        let step = half_lease / 4;
         let mut tick = interval_at(Instant::now() + step, step);
-        let mut some = Vec::new();
+        let mut batch = Vec::new();
         let mut ended = false;
         while !ended || self.settling > 0 {
-            let room = !ended && self.waiting.is_empty() && self.settling < SETTLING_MAX;
+            let has_capacity = !ended && self.pending.is_empty() && self.settling < SETTLING_MAX;
             tokio::select! {
-                Some(receipt) = taken.recv() => {
-                    self.held.insert(receipt, Instant::now() + half);
+                Some(receipt) = leased.recv() => {
+                    self.extend_at.insert(receipt, Instant::now() + half_lease);
                 }
-                count = verdicts.recv_many(&mut some, VERDICTS_MAX), if room => {
+                count = verdicts.recv_many(&mut batch, VERDICTS_MAX), if has_capacity => {
                     ended = count == 0;
                     // Register new receipts first, so that none is added after it is settled.
-                    while let Ok(receipt) = taken.try_recv() {
-                        self.held.insert(receipt, Instant::now() + half);
+                    while let Ok(receipt) = leased.try_recv() {
+                        self.extend_at.insert(receipt, Instant::now() + half_lease);
                     }
-                    self.settle(some.split_off(0));
+                    self.settle_batch(batch.split_off(0));
                 }
-                Some(called) = self.calls.join_next() => self.called(called),
+                Some(result) = self.calls.join_next() => self.handle_result(result),
                 _ = tick.tick() => self.extend(),
             }
         }
         self.summary
     }
 
-    fn half(&self) -> Duration {
-        self.leases.length() / 2
+    fn half_lease(&self) -> Duration {
+        self.leases.duration() / 2
     }
 
-    fn settle(&mut self, verdicts: Vec<Judged>) {
-        let mut by_kind: BTreeMap<Settle, Vec<String>> = BTreeMap::new();
-        self.leases.end(verdicts.iter().map(|judged| &judged.receipt));
-        for Judged { receipt, settle, replied } in verdicts {
-            self.held.remove(&receipt);
+    fn settle_batch(&mut self, verdicts: Vec<Settlement>) {
+        let mut by_kind: BTreeMap<SettleAction, Vec<String>> = BTreeMap::new();
+        self.leases.remove(verdicts.iter().map(|settlement| &settlement.receipt));
+        for Settlement { receipt, action, replied } in verdicts {
+            self.extend_at.remove(&receipt);
             self.summary.replied += u64::from(replied);
-            by_kind.entry(settle).or_default().push(receipt);
+            by_kind.entry(action).or_default().push(receipt);
         }
-        self.waiting.extend(by_kind);
-        self.settle_waiting();
+        self.pending.extend(by_kind);
+        self.settle_pending();
     }
 
-    fn settle_waiting(&mut self) {
+    fn settle_pending(&mut self) {
         while self.settling < SETTLING_MAX {
-            let Some((settle, receipts)) = self.waiting.pop_front() else { return };
+            let Some((action, receipts)) = self.pending.pop_front() else { return };
             self.settling += 1;
             let (admin, queue) = (self.admin.clone(), self.queue.clone());
             self.calls.spawn(async move {
-                let done = match settle.clone() {
-                    Settle::Acknowledge => {
+                let result = match action.clone() {
+                    SettleAction::Acknowledge => {
                         admin
                             .acknowledge(v1::AcknowledgeRequest {
                                 queue,
@@ -118,58 +118,59 @@ impl Settler {
                             })
                             .await
                     }
-                    Settle::Retry(failure) => {
+                    SettleAction::Retry(failure) => {
                         admin.release(release(queue, receipts, Some(failure))).await
                     }
-                    Settle::GiveBack => admin.release(release(queue, receipts, None)).await,
-                    Settle::Reject(Failure { class: error_class, error }) => {
+                    SettleAction::Release => admin.release(release(queue, receipts, None)).await,
+                    SettleAction::Reject(Failure { class: error_class, error }) => {
                         let request = v1::RejectRequest { queue, receipts, error, error_class };
                         admin.reject(request).await
                     }
                 };
-                Called::Settled(settle, done)
+                CallResult::Settled(action, result)
             });
         }
     }
 
     /// Handles the result of a settle or extend request.
-    fn called(&mut self, called: Result<Called, JoinError>) {
+    fn handle_result(&mut self, called: Result<CallResult, JoinError>) {
         match called.expect("request tasks neither panic nor are aborted") {
-            Called::Settled(settle, done) => {
+            CallResult::Settled(action, done) => {
                 self.settling -= 1;
-                self.count(&settle, done);
-                self.settle_waiting();
+                self.update_summary(&action, done);
+                self.settle_pending();
             }
-            Called::Extended(_, since, Ok(answer)) => {
+            CallResult::Extended(_, since, Ok(response)) => {
                 self.extending = false;
-                let (ended, last): (Vec<_>, Vec<_>) =
-                    answer.results.into_iter().partition(|result| result.error.is_some());
-                for result in &ended {
-                    self.held.remove(&result.receipt);
+                let (expired, extended): (Vec<_>, Vec<_>) =
+                    response.results.into_iter().partition(|result| result.error.is_some());
+                for result in &expired {
+                    self.extend_at.remove(&result.receipt);
                 }
-                self.leases.end(ended.iter().map(|result| &result.receipt));
+                self.leases.remove(expired.iter().map(|result| &result.receipt));
                 // Skip messages that were settled in the meantime.
-                let held = last.iter().map(|result| &result.receipt);
-                self.leases.renew(held.filter(|receipt| self.held.contains_key(*receipt)), since);
+                let held = extended.iter().map(|result| &result.receipt);
+                self.leases
+                    .renew(held.filter(|receipt| self.extend_at.contains_key(*receipt)), since);
                 // More leases may be due than fit in one request.
                 self.extend();
             }
-            Called::Extended(receipts, _, Err(error)) => {
+            CallResult::Extended(receipts, _, Err(error)) => {
                 self.extending = false;
                 let queue = &self.queue;
                 tracing::warn!(%queue, %error, "failed to extend leases; retrying");
                 let now = Instant::now();
                 for receipt in receipts {
                     // Retry at the next tick, unless the message was settled meanwhile.
-                    self.held.entry(receipt).and_modify(|at| *at = now);
+                    self.extend_at.entry(receipt).and_modify(|at| *at = now);
                 }
             }
         }
     }
 
-    fn count(&mut self, settle: &Settle, done: Result<v1::SettleResponse, Error>) {
+    fn update_summary(&mut self, action: &SettleAction, done: Result<v1::SettleResponse, Error>) {
         let results = match done {
-            Ok(answer) => answer.results,
+            Ok(response) => response.results,
             Err(error) => {
                 let queue = &self.queue;
                 tracing::warn!(%queue, %error, "failed to settle messages; they may be \
@@ -179,13 +180,13 @@ impl Settler {
         };
         let late = results.iter().filter(|result| result.error.is_some()).count() as u64;
         let settled = results.len() as u64 - late;
-        if *settle != Settle::GiveBack {
+        if *action != SettleAction::Release {
             self.summary.too_late += late;
         }
-        match settle {
-            Settle::Acknowledge => self.summary.acknowledged += settled,
-            Settle::Retry(_) | Settle::GiveBack => self.summary.retried += settled,
-            Settle::Reject(_) => self.summary.rejected += settled,
+        match action {
+            SettleAction::Acknowledge => self.summary.acknowledged += settled,
+            SettleAction::Retry(_) | SettleAction::Release => self.summary.retried += settled,
+            SettleAction::Reject(_) => self.summary.rejected += settled,
         }
     }
 
@@ -195,9 +196,9 @@ impl Settler {
         if self.extending {
             return;
         }
-        let half = self.half();
+        let half_lease = self.half_lease();
         let now = Instant::now();
-        let due: Vec<String> = (self.held.iter())
+        let due: Vec<String> = (self.extend_at.iter())
             .filter(|(_, at)| **at <= now)
             .map(|(receipt, _)| receipt.clone())
             .take(VERDICTS_MAX)
@@ -206,17 +207,17 @@ impl Settler {
             return;
         }
         for receipt in &due {
-            self.held.insert(receipt.clone(), now + half);
+            self.extend_at.insert(receipt.clone(), now + half_lease);
         }
         self.extending = true;
         let (admin, queue) = (self.admin.clone(), self.queue.clone());
-        let lease_ms = u64::try_from(self.leases.length().as_millis()).unwrap_or(u64::MAX);
+        let lease_ms = u64::try_from(self.leases.duration().as_millis()).unwrap_or(u64::MAX);
         self.calls.spawn(async move {
             let request = v1::ExtendRequest { queue, receipts: due.clone(), lease_ms };
             // The timeout leaves time for a retry before the leases expire.
-            let extended = tokio::time::timeout(half / 2, admin.extend(request)).await;
-            let late = |_| Error::new(v1::ErrorKind::Unavailable, "lease extension timed out");
-            Called::Extended(due, now, extended.map_err(late).flatten())
+            let extended = tokio::time::timeout(half_lease / 2, admin.extend(request)).await;
+            let timed_out = |_| Error::new(v1::ErrorKind::Unavailable, "lease extension timed out");
+            CallResult::Extended(due, now, extended.map_err(timed_out).flatten())
         });
     }
 }
@@ -235,25 +236,25 @@ mod tests {
     use crate::Client;
 
     #[tokio::test]
-    async fn what_was_not_made_longer_is_due_again_unless_it_is_settled_or_too_late() {
+    async fn failed_extensions_are_retried_unless_settled_or_expired() {
         let client = Client::new(crate::Options::bootstrap(&["127.0.0.1:1"])).unwrap();
         let mut settler = Settler::new(client.admin(), "q", Leases::new(Duration::from_secs(30)));
         let now = Instant::now();
-        let later = now + settler.half();
-        settler.held = BTreeMap::from(["a", "b"].map(|receipt| (receipt.to_owned(), later)));
+        let later = now + settler.half_lease();
+        settler.extend_at = BTreeMap::from(["a", "b"].map(|receipt| (receipt.to_owned(), later)));
         let both = vec!["b".to_owned(), "settled".to_owned()];
         let failed = Error::new(v1::ErrorKind::Unavailable, "no node responds");
-        settler.called(Ok(Called::Extended(both, now, Err(failed))));
-        assert_eq!(settler.held.keys().collect::<Vec<_>>(), ["a", "b"]);
-        assert!(settler.held["a"] == later && settler.held["b"] < later);
+        settler.handle_result(Ok(CallResult::Extended(both, now, Err(failed))));
+        assert_eq!(settler.extend_at.keys().collect::<Vec<_>>(), ["a", "b"]);
+        assert!(settler.extend_at["a"] == later && settler.extend_at["b"] < later);
         let ended = v1::settle_response::Result {
             receipt: "a".to_owned(),
             error: Some(v1::Error::default()),
             ..Default::default()
         };
-        let answer = v1::SettleResponse { results: vec![ended] };
-        settler.called(Ok(Called::Extended(vec!["a".to_owned()], now, Ok(answer))));
-        assert_eq!(settler.held.keys().collect::<Vec<_>>(), ["b"]);
+        let response = v1::SettleResponse { results: vec![ended] };
+        settler.handle_result(Ok(CallResult::Extended(vec!["a".to_owned()], now, Ok(response))));
+        assert_eq!(settler.extend_at.keys().collect::<Vec<_>>(), ["b"]);
         assert!(settler.extending, "b is due");
     }
 }

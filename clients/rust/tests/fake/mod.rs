@@ -27,7 +27,7 @@ pub enum Fault {
     /// The stream breaks before the batch is stored.
     BreakBefore,
     /// The batch is rejected with this error kind and code.
-    Refuse(ErrorKind, u32),
+    Reject(ErrorKind, u32),
     /// The other node becomes the leader, and this one returns NOT_LEADER with a leader hint.
     LeaderMoves,
     /// The other node becomes the leader, and this one returns NOT_LEADER without a hint.
@@ -37,16 +37,16 @@ pub enum Fault {
 }
 
 /// A producer's epoch and its last five batches, each as (sequence, record count, offset).
-type Known = (i16, VecDeque<(i32, u32, u64)>);
+type ProducerState = (i16, VecDeque<(i32, u32, u64)>);
 
 /// State shared by all fake nodes.
 #[derive(Debug, Default)]
-pub struct World {
+pub struct ClusterState {
     /// Encoded batches with their offsets.
     pub log: Vec<Bytes>,
     pub end: u64,
     pub log_start: u64,
-    known: HashMap<i64, Known>,
+    producers: HashMap<i64, ProducerState>,
     /// Faults of the next produce requests.
     pub script: VecDeque<Fault>,
     /// For each upcoming fetch stream, the number of responses after which it breaks.
@@ -60,39 +60,42 @@ pub struct World {
     pub end_before_search: Option<u64>,
 }
 
-impl World {
+impl ClusterState {
     fn append(&mut self, bytes: &Bytes) -> Result<(u64, bool), (ErrorKind, u32)> {
         let limits = Limits::default();
         let batch = Batch::parse(bytes.clone(), &limits).expect("the client sends valid batches");
         let count = batch.header().record_count;
         if let Some(producer) = batch.header().producer {
-            let got = producer.base_sequence;
-            let known = self.known.get(&producer.id);
+            let sequence = producer.base_sequence;
+            let known = self.producers.get(&producer.id);
             match known {
                 Some((epoch, _)) if *epoch > producer.epoch => {
                     return Err((ErrorKind::Fenced, 105));
                 }
                 Some((epoch, window)) if *epoch == producer.epoch => {
-                    let same = window.iter().find(|its| its.0 == got && its.1 == count);
+                    let same = window.iter().find(|entry| entry.0 == sequence && entry.1 == count);
                     if let Some((_, _, offset)) = same {
                         self.duplicates += 1;
                         return Ok((*offset, true));
                     }
                     let last = window.back().expect("the window is never empty");
-                    if last.0 + last.1 as i32 != got {
+                    if last.0 + last.1 as i32 != sequence {
                         return Err((ErrorKind::Conflict, 106));
                     }
                 }
-                Some(_) if got != 0 => return Err((ErrorKind::Conflict, 106)),
-                None if got != 0 => return Err((ErrorKind::Conflict, 107)),
+                Some(_) if sequence != 0 => return Err((ErrorKind::Conflict, 106)),
+                None if sequence != 0 => return Err((ErrorKind::Conflict, 107)),
                 Some(_) | None => {
                     let fresh = (producer.epoch, VecDeque::new());
-                    self.known.insert(producer.id, fresh);
+                    self.producers.insert(producer.id, fresh);
                 }
             }
-            let window =
-                &mut self.known.get_mut(&producer.id).expect("the producer was inserted above").1;
-            window.push_back((got, count, self.end));
+            let window = &mut self
+                .producers
+                .get_mut(&producer.id)
+                .expect("the producer was inserted above")
+                .1;
+            window.push_back((sequence, count, self.end));
             if window.len() > 5 {
                 window.pop_front();
             }
@@ -121,36 +124,36 @@ impl World {
 
 /// A running two-node cluster with one single-partition topic, `t`. Node 1 starts as the leader.
 pub struct Cluster {
-    pub world: Arc<Mutex<World>>,
+    pub state: Arc<Mutex<ClusterState>>,
     pub changed: watch::Sender<()>,
     servers: Vec<tokio::task::JoinHandle<()>>,
 }
 
 impl Cluster {
     pub async fn start() -> Self {
-        let world = Arc::new(Mutex::new(World { leader: 1, ..World::default() }));
+        let state = Arc::new(Mutex::new(ClusterState { leader: 1, ..ClusterState::default() }));
         let (changed, _) = watch::channel(());
         let mut servers = Vec::new();
         for node_id in 1..=2 {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = listener.local_addr().unwrap().to_string();
-            world.lock().unwrap().addresses.push(address);
-            let node = Node { node_id, world: world.clone(), changed: changed.clone() };
+            state.lock().unwrap().addresses.push(address);
+            let node = Node { node_id, state: state.clone(), changed: changed.clone() };
             let incoming = TcpListenerStream::new(listener);
             let server = tonic::transport::Server::builder()
                 .add_service(LogServer::new(node))
                 .serve_with_incoming(incoming);
             servers.push(tokio::spawn(async move { server.await.unwrap() }));
         }
-        Self { world, changed, servers }
+        Self { state, changed, servers }
     }
 
     pub fn bootstrap(&self) -> Vec<String> {
-        self.world.lock().unwrap().addresses.clone()
+        self.state.lock().unwrap().addresses.clone()
     }
 
     pub fn script(&self, faults: &[Fault]) {
-        self.world.lock().unwrap().script.extend(faults);
+        self.state.lock().unwrap().script.extend(faults);
     }
 }
 
@@ -162,7 +165,7 @@ impl Drop for Cluster {
 
 struct Node {
     node_id: u32,
-    world: Arc<Mutex<World>>,
+    state: Arc<Mutex<ClusterState>>,
     changed: watch::Sender<()>,
 }
 
@@ -173,47 +176,50 @@ fn error(kind: ErrorKind, code: u32, leader: Option<v1::LeaderHint>) -> v1::Erro
 
 impl Node {
     /// Handles a produce request. Returns `None` to hang, or an error to break the stream.
-    fn answer(&self, request: &v1::ProduceRequest) -> Result<Option<v1::ProduceResponse>, Status> {
-        let mut world = self.world.lock().unwrap();
+    fn handle_produce(
+        &self,
+        request: &v1::ProduceRequest,
+    ) -> Result<Option<v1::ProduceResponse>, Status> {
+        let mut state = self.state.lock().unwrap();
         let part = &request.partitions[0];
         let Some(v1::partition_records::Data::Batch(bytes)) = &part.data else {
             panic!("the client sends batches");
         };
-        let mut refused = None;
-        if world.leader != self.node_id {
+        let mut rejection = None;
+        if state.leader != self.node_id {
             if request.routing() == v1::Routing::LeaderOnly {
-                refused = Some(error(ErrorKind::NotLeader, 1030, Some(world.hint())));
+                rejection = Some(error(ErrorKind::NotLeader, 1030, Some(state.hint())));
             }
-            world.forwarded += 1;
+            state.forwarded += 1;
         }
-        if refused.is_none() {
-            match world.script.pop_front().unwrap_or(Fault::None) {
+        if rejection.is_none() {
+            match state.script.pop_front().unwrap_or(Fault::None) {
                 Fault::None => {}
                 Fault::Hang => {
-                    world.leader = 3 - world.leader;
+                    state.leader = 3 - state.leader;
                     return Ok(None);
                 }
                 Fault::BreakAfterStoring => {
-                    let _ = world.append(bytes);
+                    let _ = state.append(bytes);
                     return Err(Status::unavailable("the node was killed"));
                 }
                 Fault::BreakBefore => return Err(Status::unavailable("the node was killed")),
-                Fault::Refuse(kind, code) => refused = Some(error(kind, code, None)),
+                Fault::Reject(kind, code) => rejection = Some(error(kind, code, None)),
                 moved @ (Fault::LeaderMoves | Fault::LeaderMovesSilently) => {
-                    world.leader = 3 - world.leader;
-                    let hint = (moved == Fault::LeaderMoves).then(|| world.hint());
-                    refused = Some(error(ErrorKind::NotLeader, 1030, hint));
+                    state.leader = 3 - state.leader;
+                    let hint = (moved == Fault::LeaderMoves).then(|| state.hint());
+                    rejection = Some(error(ErrorKind::NotLeader, 1030, hint));
                 }
             }
         }
         let mut result = v1::ProduceResult {
             topic: part.topic.clone(),
             partition: part.partition,
-            error: refused,
+            error: rejection,
             ..v1::ProduceResult::default()
         };
         if result.error.is_none() {
-            match world.append(bytes) {
+            match state.append(bytes) {
                 Ok((offset, duplicate)) => {
                     result.base_offset = offset;
                     result.offset_known = true;
@@ -230,20 +236,20 @@ impl Node {
 
     /// Returns the next fetch response for a reader at `offset`, if there is one.
     fn read(&self, offset: u64) -> Option<v1::FetchStreamResponse> {
-        let world = self.world.lock().unwrap();
+        let state = self.state.lock().unwrap();
         let mut part = v1::FetchedPartition {
             topic: "t".to_owned(),
-            high_watermark: world.end,
-            log_start_offset: world.log_start,
+            high_watermark: state.end,
+            log_start_offset: state.log_start,
             ..v1::FetchedPartition::default()
         };
-        if offset < world.log_start || offset > world.end {
+        if offset < state.log_start || offset > state.end {
             part.error = Some(error(ErrorKind::NotFound, 1012, None));
             return Some(v1::FetchStreamResponse { partition: Some(part), credit_used: 0 });
         }
         let limits = Limits::default();
         let mut batches =
-            world.log.iter().map(|bytes| Batch::parse(bytes.clone(), &limits).unwrap());
+            state.log.iter().map(|bytes| Batch::parse(bytes.clone(), &limits).unwrap());
         let batch = batches.find(|batch| batch.header().next_offset() as u64 > offset)?;
         part.next_offset = batch.header().next_offset() as u64;
         let credit_used = batch.header().batch_bytes;
@@ -252,7 +258,7 @@ impl Node {
     }
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 fn not_scripted<T>() -> Result<Response<T>, Status> {
     Err(Status::unimplemented("not part of this fake"))
@@ -264,14 +270,14 @@ impl Log for Node {
         &self,
         request: Request<v1::MetadataRequest>,
     ) -> Result<Response<v1::MetadataResponse>, Status> {
-        let world = self.world.lock().unwrap();
+        let state = self.state.lock().unwrap();
         let node = |(index, address): (usize, &String)| v1::NodeInfo {
             node_id: index as u32 + 1,
             address: address.clone(),
         };
         let topics = request.into_inner().topics.into_iter().map(|topic| {
             let known = topic == "t";
-            let partition = v1::PartitionInfo { leader: world.leader, ..Default::default() };
+            let partition = v1::PartitionInfo { leader: state.leader, ..Default::default() };
             v1::TopicMetadata {
                 error: (!known).then(|| error(ErrorKind::NotFound, 1010, None)),
                 topic,
@@ -281,7 +287,7 @@ impl Log for Node {
         });
         Ok(Response::new(v1::MetadataResponse {
             cluster_id: "fake".to_owned(),
-            nodes: world.addresses.iter().enumerate().map(node).collect(),
+            nodes: state.addresses.iter().enumerate().map(node).collect(),
             topics: topics.collect(),
             version: 1,
             more: false,
@@ -296,29 +302,29 @@ impl Log for Node {
             Some(current) => current.producer_epoch + 1,
             None => 0,
         };
-        self.world.lock().unwrap().epoch = producer_epoch;
+        self.state.lock().unwrap().epoch = producer_epoch;
         Ok(Response::new(v1::InitProducerResponse { producer_id: 7, producer_epoch }))
     }
 
-    type ProduceStreamStream = Answers<v1::ProduceResponse>;
+    type ProduceStreamStream = ResponseStream<v1::ProduceResponse>;
 
     async fn produce_stream(
         &self,
         request: Request<Streaming<v1::ProduceRequest>>,
     ) -> Result<Response<Self::ProduceStreamStream>, Status> {
         let mut requests = request.into_inner();
-        let (answers, out) = mpsc::channel(64);
-        let (world, changed) = (self.world.clone(), self.changed.clone());
-        let node = Node { node_id: self.node_id, world, changed };
+        let (responses, out) = mpsc::channel(64);
+        let (state, changed) = (self.state.clone(), self.changed.clone());
+        let node = Node { node_id: self.node_id, state, changed };
         tokio::spawn(async move {
             while let Ok(Some(request)) = requests.message().await {
-                let Some(answer) = node.answer(&request).transpose() else {
+                let Some(response) = node.handle_produce(&request).transpose() else {
                     // Hang until the client closes the stream.
-                    answers.closed().await;
+                    responses.closed().await;
                     return;
                 };
-                let over = answer.is_err();
-                if answers.send(answer).await.is_err() || over {
+                let failed = response.is_err();
+                if responses.send(response).await.is_err() || failed {
                     return;
                 }
             }
@@ -326,33 +332,33 @@ impl Log for Node {
         Ok(Response::new(Box::pin(ReceiverStream::new(out))))
     }
 
-    type FetchStreamStream = Answers<v1::FetchStreamResponse>;
+    type FetchStreamStream = ResponseStream<v1::FetchStreamResponse>;
 
     async fn fetch_stream(
         &self,
         request: Request<Streaming<v1::FetchStreamRequest>>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
         let mut requests = request.into_inner();
-        let (answers, out) = mpsc::channel(1);
-        let (world, changed) = (self.world.clone(), self.changed.clone());
+        let (responses, out) = mpsc::channel(1);
+        let (state, changed) = (self.state.clone(), self.changed.clone());
         let mut wake = changed.subscribe();
-        let node = Node { node_id: self.node_id, world, changed };
-        let breaks = node.world.lock().unwrap().fetch_breaks.pop_front();
-        let mut left = breaks.unwrap_or(usize::MAX);
+        let node = Node { node_id: self.node_id, state, changed };
+        let breaks = node.state.lock().unwrap().fetch_breaks.pop_front();
+        let mut remaining = breaks.unwrap_or(usize::MAX);
         tokio::spawn(async move {
             let (mut position, mut credit) = (None, 0_i64);
             loop {
                 let next = position.filter(|_| credit > 0).and_then(|at| node.read(at));
                 if let Some(next) = next {
-                    if left == 0 {
-                        let _ = answers.send(Err(Status::unavailable("killed"))).await;
+                    if remaining == 0 {
+                        let _ = responses.send(Err(Status::unavailable("killed"))).await;
                         return;
                     }
-                    left -= 1;
+                    remaining -= 1;
                     credit -= i64::from(next.credit_used);
                     let part = next.partition.as_ref().unwrap();
                     position = part.error.is_none().then_some(part.next_offset);
-                    if answers.send(Ok(next)).await.is_err() {
+                    if responses.send(Ok(next)).await.is_err() {
                         return;
                     }
                     continue;
@@ -382,13 +388,13 @@ impl Log for Node {
         request: Request<v1::ListOffsetsRequest>,
     ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
         use v1::list_offsets_request::query::At;
-        let mut world = self.world.lock().unwrap();
+        let mut state = self.state.lock().unwrap();
         let results = request.into_inner().queries.into_iter().map(|query| {
             let (found, offset) = match query.at.unwrap() {
-                At::Earliest(_) => (true, world.log_start),
-                At::Latest(_) => (true, world.end_before_search.unwrap_or(world.end)),
+                At::Earliest(_) => (true, state.log_start),
+                At::Latest(_) => (true, state.end_before_search.unwrap_or(state.end)),
                 At::TimestampMs(_) => {
-                    world.end_before_search = None;
+                    state.end_before_search = None;
                     (false, 0)
                 }
             };

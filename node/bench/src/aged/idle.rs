@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use tonic::transport::Endpoint;
 
 use super::operations::{QUEUE, concurrently, create_queue, send, settle};
-use super::{Row, Scale, TURNS, Target, counts};
+use super::{ROUNDS, Row, Scale, Target, counts};
 use crate::stats::Latencies;
 
 /// Number of empty queues that the idle consumers share.
@@ -31,33 +31,37 @@ struct Sample {
 
 pub async fn measure(cluster: &Target, scale: Scale, body: &Bytes) -> anyhow::Result<[Row; 3]> {
     let admin = &cluster.client.admin();
-    concurrently(QUEUES, 16, |number| async move { create_queue(admin, &queue(number)).await })
-        .await?;
-    let mut turns = Vec::new();
-    for _ in 0..TURNS {
+    concurrently(
+        QUEUES,
+        16,
+        |number| async move { create_queue(admin, &queue_name(number)).await },
+    )
+    .await?;
+    let mut rounds = Vec::new();
+    for _ in 0..ROUNDS {
         let without = sample(cluster, scale, body).await?;
-        let mut consumers = start(cluster, scale.idle_consumers).await?;
+        let mut consumers = start_consumers(cluster, scale.idle_consumers).await?;
         let with = sample(cluster, scale, body).await?;
         if let Some(ended) = consumers.try_join_next() {
             ended??;
         }
         consumers.shutdown().await;
-        turns.push([without, with]);
+        rounds.push([without, with]);
     }
     let name = format!("{} idle consumers", scale.idle_consumers);
     let latency = |label: &str, quantile: f64| {
-        let of = |sample: &Sample| sample.latencies.ms(quantile).unwrap_or(f64::NAN);
-        let turns: Vec<[f64; 2]> = turns.iter().map(|turn| turn.each_ref().map(of)).collect();
-        Row::measured(format!("{name}: {label} ms of another client"), 2, &turns).with_target(1.2)
+        let of = |sample: &Sample| sample.latencies.quantile_ms(quantile).unwrap_or(f64::NAN);
+        let rounds: Vec<[f64; 2]> = rounds.iter().map(|round| round.each_ref().map(of)).collect();
+        Row::measured(format!("{name}: {label} ms of another client"), 2, &rounds).with_target(1.2)
     };
-    let entries = [0, 1].map(|side| turns.iter().map(|turn| turn[side].log_entries).sum());
+    let entries = [0, 1].map(|side| rounds.iter().map(|round| round[side].log_entries).sum());
     // One periodic command per queue, let alone per consumer, would exceed this limit.
-    let entries_max = entries[0] + QUEUES * TURNS as u64 / 2;
+    let entries_max = entries[0] + QUEUES * ROUNDS as u64 / 2;
     let entries = Row::counted(format!("{name}: log entries"), entries, entries_max);
     Ok([latency("p50", 0.5), latency("p99", 0.99), entries])
 }
 
-fn queue(number: u64) -> String {
+fn queue_name(number: u64) -> String {
     format!("idle-{}", number % QUEUES)
 }
 
@@ -73,14 +77,17 @@ async fn sample(cluster: &Target, scale: Scale, body: &Bytes) -> anyhow::Result<
         let started = Instant::now();
         send(&admin, QUEUE, 1, body).await?;
         settle(&admin, QUEUE, 1).await?;
-        latencies.note(started.elapsed());
+        latencies.record(started.elapsed());
     }
     Ok(Sample { latencies, log_entries })
 }
 
 /// Starts `count` idle consumers, spread over all nodes regardless of which node leads their queue.
 /// Their tasks finish only on error.
-async fn start(cluster: &Target, count: u64) -> anyhow::Result<JoinSet<anyhow::Result<()>>> {
+async fn start_consumers(
+    cluster: &Target,
+    count: u64,
+) -> anyhow::Result<JoinSet<anyhow::Result<()>>> {
     let mut consumers = JoinSet::new();
     let firsts =
         (0..count.div_ceil(CONSUMERS_PER_CONNECTION)).map(|n| n * CONSUMERS_PER_CONNECTION);
@@ -88,7 +95,7 @@ async fn start(cluster: &Target, count: u64) -> anyhow::Result<JoinSet<anyhow::R
         let channel = Endpoint::from_shared(format!("http://{address}"))?.connect().await?;
         let mut client = QueueClient::new(channel);
         for number in first..count.min(first + CONSUMERS_PER_CONNECTION) {
-            let queue = queue(number);
+            let queue = queue_name(number);
             let request = v1::StreamingReceiveRequest { queue, credit: 1, ..Default::default() };
             let requests = stream::iter([request]).chain(stream::pending());
             let opened = client.streaming_receive(requests).await;

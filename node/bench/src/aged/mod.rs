@@ -19,13 +19,13 @@ use self::counts::Counts;
 use self::operations::Operation;
 use self::report::{Row, check, table};
 use crate::cluster::Cluster;
-use crate::connections::Connections;
-use crate::produce::noise;
-use crate::stats::Cost;
+use crate::produce::random_bytes;
+use crate::security::SecurityMode;
+use crate::stats::ResourceUsage;
 use crate::{BenchArgs, Environment, progress};
 
 /// Number of rounds of each measurement. The median is reported.
-const TURNS: usize = 5;
+const ROUNDS: usize = 5;
 
 /// Options of `bench aged`.
 #[derive(Debug, Clone, Args)]
@@ -48,11 +48,15 @@ pub struct AgedArgs {
 }
 
 /// Starts both clusters, runs the workload and prints the results.
-pub async fn run(args: &BenchArgs, own: &AgedArgs, environment: Environment) -> anyhow::Result<()> {
+pub async fn run(
+    args: &BenchArgs,
+    params: &AgedArgs,
+    environment: Environment,
+) -> anyhow::Result<()> {
     anyhow::ensure!(
         args.compare.is_empty()
             && args.repetitions.is_none()
-            && args.connections == Connections::Plain,
+            && args.connections == SecurityMode::Plain,
         "bench aged does not support --compare, --repetitions, --tls or --users; use --binary to \
          measure another binary"
     );
@@ -62,8 +66,9 @@ pub async fn run(args: &BenchArgs, own: &AgedArgs, environment: Environment) -> 
         anyhow::Ok(Target { client, addresses, http_address, pids: cluster.pids() })
     };
     let (fresh, aged) = (args.cluster().await?, args.cluster().await?);
-    let body = noise(args.record_bytes).into();
-    let rows = own.run([&target(&fresh)?, &target(&aged)?], args.short, &body, &progress).await?;
+    let body = random_bytes(args.record_bytes).into();
+    let rows =
+        params.run([&target(&fresh)?, &target(&aged)?], args.short, &body, &progress).await?;
     environment.print_rows(&rows, table)?;
     check(&rows)
 }
@@ -82,8 +87,8 @@ pub struct Target {
 }
 
 impl Target {
-    fn cost(&self) -> Cost {
-        Cost::of_trees(&self.pids)
+    fn cost(&self) -> ResourceUsage {
+        ResourceUsage::of_trees(&self.pids)
     }
 }
 
@@ -144,20 +149,20 @@ impl AgedArgs {
 async fn compare(clusters: [&Target; 2], scale: Scale, body: &Bytes) -> anyhow::Result<Vec<Row>> {
     let mut cpu = Operation::ALL.map(|_| Vec::new());
     let mut memory = Vec::new();
-    for _ in 0..TURNS {
-        for (operation, turns) in Operation::ALL.into_iter().zip(&mut cpu) {
-            let mut turn = [0.0; 2];
-            for (cluster, cpu_ms) in clusters.into_iter().zip(&mut turn) {
+    for _ in 0..ROUNDS {
+        for (operation, rounds) in Operation::ALL.into_iter().zip(&mut cpu) {
+            let mut round = [0.0; 2];
+            for (cluster, cpu_ms) in clusters.into_iter().zip(&mut round) {
                 let before = cluster.cost();
                 operation.repeat(cluster, scale.calls, body).await?;
                 *cpu_ms = cluster.cost().since(before).cpu_s * 1e3 / scale.calls as f64;
             }
-            turns.push(turn);
+            rounds.push(round);
         }
         memory.push(clusters.map(|cluster| cluster.cost().rss_bytes as f64 / f64::from(1 << 20)));
     }
-    let row = |(operation, turns): (Operation, Vec<[f64; 2]>)| {
-        Row::measured(format!("{}: CPU ms", operation.name()), 2, &turns).with_target(1.2)
+    let row = |(operation, rounds): (Operation, Vec<[f64; 2]>)| {
+        Row::measured(format!("{}: CPU ms", operation.name()), 2, &rounds).with_target(1.2)
     };
     let mut rows: Vec<Row> = Operation::ALL.into_iter().zip(cpu).map(row).collect();
     rows.push(Row::measured("memory: MiB", 0, &memory).with_target(1.3));

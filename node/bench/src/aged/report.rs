@@ -24,9 +24,9 @@ pub struct Row {
 }
 
 impl Row {
-    pub(crate) fn measured(figure: impl Into<String>, digits: usize, turns: &[[f64; 2]]) -> Self {
-        let side = |side: usize| Spread::of(turns.iter().map(|turn| turn[side]));
-        let ratios = turns.iter().map(|[baseline, compared]| compared / baseline);
+    pub(crate) fn measured(figure: impl Into<String>, digits: usize, rounds: &[[f64; 2]]) -> Self {
+        let side = |side: usize| Spread::of(rounds.iter().map(|round| round[side]));
+        let ratios = rounds.iter().map(|[baseline, compared]| compared / baseline);
         Self {
             figure: figure.into(),
             baseline: side(0),
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_count_above_its_limit_fails_and_a_missed_time_is_only_shown() {
+    fn exceeded_count_limit_fails_but_missed_time_target_is_only_reported() {
         let slow = Row::measured("send", 1, &[[1.0, 2.0], [2.0, 4.0]]).with_target(1.2);
         let rows = [slow, Row::counted("rows", [5, 10], 10)];
         assert!(check(&rows).is_ok());

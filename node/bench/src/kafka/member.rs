@@ -18,7 +18,7 @@ use super::Bench;
 use crate::produce::TOPIC;
 
 /// Poll timeout: the longest time between two checks of a member's flags.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 /// The first librdkafka release with complete support for KIP-848: 2.12.
 const KIP_848_SINCE: i32 = 0x020c_0000;
 
@@ -49,7 +49,7 @@ impl Protocol {
 
 /// Counters and flags shared between a member and the benchmark.
 #[derive(Default)]
-pub(super) struct Counts {
+pub(super) struct MemberState {
     pub(super) records: AtomicUsize,
     pub(super) partitions: AtomicUsize,
     pub(super) revoked: AtomicUsize,
@@ -58,7 +58,7 @@ pub(super) struct Counts {
     must_leave: AtomicBool,
 }
 
-impl Counts {
+impl MemberState {
     fn assign(&self, partitions: usize) {
         self.partitions.fetch_add(partitions, Relaxed);
     }
@@ -71,17 +71,17 @@ impl Counts {
 
 /// A group member that runs in a background task.
 pub(super) struct Member {
-    pub(super) counts: Arc<Counts>,
+    pub(super) state: Arc<MemberState>,
     task: JoinHandle<anyhow::Result<()>>,
 }
 
 impl Member {
     pub(super) fn join(bench: &Bench<'_>, protocol: Protocol) -> anyhow::Result<Self> {
-        let counts = Arc::new(Counts::default());
-        let shared = Arc::clone(&counts);
+        let state = Arc::new(MemberState::default());
+        let shared = Arc::clone(&state);
         if protocol == Protocol::Grpc {
-            let task = tokio::spawn(over_grpc(bench.cluster.client()?, shared));
-            return Ok(Self { counts, task });
+            let task = tokio::spawn(run_grpc_member(bench.cluster.client()?, shared));
+            return Ok(Self { state, task });
         }
         let mut config = bench.consumer_config(protocol.name());
         if protocol == Protocol::Kip848 {
@@ -89,7 +89,10 @@ impl Member {
             config.remove("heartbeat.interval.ms").remove("session.timeout.ms");
             config.remove("partition.assignment.strategy").set("group.protocol", "consumer");
         }
-        Ok(Self { counts, task: tokio::task::spawn_blocking(move || over_kafka(&config, &shared)) })
+        Ok(Self {
+            state,
+            task: tokio::task::spawn_blocking(move || run_kafka_member(&config, &shared)),
+        })
     }
 
     pub(super) fn has_failed(&self) -> bool {
@@ -98,46 +101,48 @@ impl Member {
 
     /// Leaves the group. Returns the member's error if it has failed.
     pub(super) async fn leave(mut self) -> anyhow::Result<()> {
-        self.counts.must_leave.store(true, Relaxed);
+        self.state.must_leave.store(true, Relaxed);
         (&mut self.task).await?
     }
 }
 
 impl Drop for Member {
     fn drop(&mut self) {
-        self.counts.must_leave.store(true, Relaxed);
+        self.state.must_leave.store(true, Relaxed);
     }
 }
 
-async fn over_grpc(client: Client, counts: Arc<Counts>) -> anyhow::Result<()> {
+async fn run_grpc_member(client: Client, state: Arc<MemberState>) -> anyhow::Result<()> {
     let mut consumer =
         client.join_group(GroupOptions::new(Protocol::Grpc.name(), &[TOPIC])).await?;
-    while !counts.must_leave.load(Relaxed) {
-        match tokio::time::timeout(POLL, consumer.next_event()).await.ok().transpose()? {
+    while !state.must_leave.load(Relaxed) {
+        match tokio::time::timeout(POLL_TIMEOUT, consumer.next_event()).await.ok().transpose()? {
             Some(GroupEvent::Records(fetched)) => {
-                counts.records.fetch_add(fetched.records.len(), Relaxed);
+                state.records.fetch_add(fetched.records.len(), Relaxed);
             }
-            Some(GroupEvent::Assigned(some)) => counts.assign(some.len()),
-            Some(GroupEvent::Revoked(some) | GroupEvent::Lost(some)) => counts.revoke(some.len()),
+            Some(GroupEvent::Assigned(partitions)) => state.assign(partitions.len()),
+            Some(GroupEvent::Revoked(partitions) | GroupEvent::Lost(partitions)) => {
+                state.revoke(partitions.len())
+            }
             Some(_) | None => {}
         }
-        if counts.must_commit.load(Relaxed) {
+        if state.must_commit.load(Relaxed) {
             let offsets = consumer.assignment().map(|(topic, partition, _)| v1::GroupOffset {
                 topic: topic.to_owned(),
                 partition,
                 ..Default::default()
             });
             let offsets = offsets.collect();
-            counts.must_commit.store(consumer.commit_offsets(offsets).await.is_err(), Relaxed);
+            state.must_commit.store(consumer.commit_offsets(offsets).await.is_err(), Relaxed);
         }
     }
     Ok(consumer.close().await?)
 }
 
-struct Rebalances(Arc<Counts>);
+struct RebalanceListener(Arc<MemberState>);
 
 /// Suppresses the logging of connection failures, which the failover workload causes on purpose.
-impl ClientContext for Rebalances {
+impl ClientContext for RebalanceListener {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         if facility != "FAIL" {
             DefaultClientContext.log(level, facility, message);
@@ -149,27 +154,28 @@ impl ClientContext for Rebalances {
     }
 }
 
-impl ConsumerContext for Rebalances {
+impl ConsumerContext for RebalanceListener {
     fn post_rebalance(&self, rebalance: &Rebalance<'_>) {
         match rebalance {
-            Rebalance::Assign(some) => self.0.assign(some.count()),
-            Rebalance::Revoke(some) => self.0.revoke(some.count()),
+            Rebalance::Assign(partitions) => self.0.assign(partitions.count()),
+            Rebalance::Revoke(partitions) => self.0.revoke(partitions.count()),
             Rebalance::Error(_) => {}
         }
     }
 }
 
-fn over_kafka(config: &ClientConfig, counts: &Arc<Counts>) -> anyhow::Result<()> {
-    let consumer: BaseConsumer<_> = config.create_with_context(Rebalances(Arc::clone(counts)))?;
+fn run_kafka_member(config: &ClientConfig, state: &Arc<MemberState>) -> anyhow::Result<()> {
+    let consumer: BaseConsumer<_> =
+        config.create_with_context(RebalanceListener(Arc::clone(state)))?;
     consumer.subscribe(&[TOPIC])?;
-    while !counts.must_leave.load(Relaxed) {
-        if consumer.poll(POLL).transpose()?.is_some() {
-            counts.records.fetch_add(1, Relaxed);
+    while !state.must_leave.load(Relaxed) {
+        if consumer.poll(POLL_TIMEOUT).transpose()?.is_some() {
+            state.records.fetch_add(1, Relaxed);
         }
-        if counts.must_commit.load(Relaxed) {
+        if state.must_commit.load(Relaxed) {
             let mut offsets = consumer.assignment()?;
             offsets.set_all_offsets(Offset::Offset(0))?;
-            counts.must_commit.store(consumer.commit(&offsets, CommitMode::Sync).is_err(), Relaxed);
+            state.must_commit.store(consumer.commit(&offsets, CommitMode::Sync).is_err(), Relaxed);
         }
     }
     Ok(())

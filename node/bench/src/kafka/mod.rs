@@ -20,18 +20,18 @@ use rdkafka::ClientConfig;
 
 use super::BenchArgs;
 use super::cluster::Cluster;
-use super::connections::Connections;
 use super::report::Report;
-use crate::stats::Cost;
+use super::security::SecurityMode;
+use crate::stats::ResourceUsage;
 
 /// Timeout for each step of a workload.
-const PATIENCE: Duration = Duration::from_secs(120);
+const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Options of `bench kafka`.
 #[derive(Debug, Clone, Args)]
 pub struct KafkaArgs {
     /// Workloads to run. Default: all.
-    parts: Vec<Part>,
+    parts: Vec<KafkaWorkload>,
     /// Number of records per run.
     #[arg(long)]
     records: Option<u64>,
@@ -51,7 +51,7 @@ pub struct KafkaArgs {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Part {
+enum KafkaWorkload {
     /// Produce with one idempotent producer.
     Produce,
     /// Read a backlog with one consumer.
@@ -70,27 +70,28 @@ enum Part {
 }
 
 /// Runs each selected workload on a new cluster.
-pub async fn run(args: &BenchArgs, own: &KafkaArgs) -> anyhow::Result<Vec<Report>> {
+pub async fn run(args: &BenchArgs, params: &KafkaArgs) -> anyhow::Result<Vec<Report>> {
     anyhow::ensure!(
-        args.connections == Connections::Plain,
+        args.connections == SecurityMode::Plain,
         "bench kafka does not support --tls or --users"
     );
-    let parts = if own.parts.is_empty() { Part::value_variants() } else { &own.parts };
+    let parts =
+        if params.parts.is_empty() { KafkaWorkload::value_variants() } else { &params.parts };
     anyhow::ensure!(
-        args.nodes >= 3 || !parts.contains(&Part::Failover),
+        args.nodes >= 3 || !parts.contains(&KafkaWorkload::Failover),
         "failover requires at least 3 nodes: raise --nodes or select other workloads"
     );
     let mut reports = Vec::new();
     for part in parts {
-        let mut bench = Bench::start(args, own).await?;
+        let mut bench = Bench::start(args, params).await?;
         reports.extend(match part {
-            Part::Produce => records::produce(&bench).await?,
-            Part::Consume => records::consume(&bench).await?,
-            Part::Group => groups::read(&bench).await?,
-            Part::Rebalance => groups::rebalance(&bench).await?,
-            Part::Failover => groups::failover(&mut bench).await?,
-            Part::IdleGroups => idle::groups(&bench).await?,
-            Part::IdleConnections => vec![idle::connections(&bench).await?],
+            KafkaWorkload::Produce => records::produce(&bench).await?,
+            KafkaWorkload::Consume => records::consume(&bench).await?,
+            KafkaWorkload::Group => groups::read(&bench).await?,
+            KafkaWorkload::Rebalance => groups::rebalance(&bench).await?,
+            KafkaWorkload::Failover => groups::failover(&mut bench).await?,
+            KafkaWorkload::IdleGroups => idle::groups(&bench).await?,
+            KafkaWorkload::IdleConnections => vec![idle::connections(&bench).await?],
         });
     }
     Ok(reports)
@@ -99,30 +100,30 @@ pub async fn run(args: &BenchArgs, own: &KafkaArgs) -> anyhow::Result<Vec<Report
 /// The arguments, cluster and librdkafka configuration that a workload runs with.
 struct Bench<'a> {
     args: &'a BenchArgs,
-    own: &'a KafkaArgs,
+    params: &'a KafkaArgs,
     cluster: Cluster,
     config: ClientConfig,
 }
 
 /// Elapsed time and resource usage, summed over several rounds of a workload.
 #[derive(Default)]
-struct Spent {
+struct Usage {
     seconds: f64,
-    cluster: Cost,
-    client: Cost,
+    cluster: ResourceUsage,
+    client: ResourceUsage,
 }
 
 impl<'a> Bench<'a> {
-    async fn start(args: &'a BenchArgs, own: &'a KafkaArgs) -> anyhow::Result<Self> {
+    async fn start(args: &'a BenchArgs, params: &'a KafkaArgs) -> anyhow::Result<Self> {
         let mut config = ClientConfig::new();
-        for property in &own.property {
-            let wrong = || format!("invalid --property {property}: expected NAME=VALUE");
-            let (name, value) = property.split_once('=').with_context(wrong)?;
+        for property in &params.property {
+            let invalid = || format!("invalid --property {property}: expected NAME=VALUE");
+            let (name, value) = property.split_once('=').with_context(invalid)?;
             config.set(name, value);
         }
         let cluster = args.cluster().await?;
         config.set("bootstrap.servers", cluster.kafka_addresses().join(","));
-        Ok(Self { args, own, cluster, config })
+        Ok(Self { args, params, cluster, config })
     }
 
     /// Returns a client configuration with `defaults`. Properties from the command line take
@@ -146,34 +147,35 @@ impl<'a> Bench<'a> {
     }
 
     fn records(&self) -> u64 {
-        self.args.records(self.own.records, 200_000, 1_000_000)
+        self.args.records(self.params.records, 200_000, 1_000_000)
     }
 
     /// Runs `work` and adds its elapsed time and resource usage to the totals.
     async fn measure<T>(
         &self,
-        spent: &mut Spent,
+        usage: &mut Usage,
         work: impl Future<Output = anyhow::Result<T>>,
     ) -> anyhow::Result<T> {
-        let (cluster, client, begun) = (self.cluster.cost(), Cost::own(), Instant::now());
-        let done = work.await?;
-        spent.seconds += begun.elapsed().as_secs_f64();
-        spent.client.cpu_s += Cost::own().since(client).cpu_s;
+        let (cluster, client, started) =
+            (self.cluster.cost(), ResourceUsage::of_this_process(), Instant::now());
+        let output = work.await?;
+        usage.seconds += started.elapsed().as_secs_f64();
+        usage.client.cpu_s += ResourceUsage::of_this_process().since(client).cpu_s;
         let cluster = self.cluster.cost().since(cluster);
-        spent.cluster = Cost { cpu_s: spent.cluster.cpu_s + cluster.cpu_s, ..cluster };
-        Ok(done)
+        usage.cluster = ResourceUsage { cpu_s: usage.cluster.cpu_s + cluster.cpu_s, ..cluster };
+        Ok(output)
     }
 
-    fn report(&self, workload: impl Into<String>, records: u64, spent: &Spent) -> Report {
+    fn report(&self, workload: impl Into<String>, records: u64, usage: &Usage) -> Report {
         let mut report = Report::new(workload, self.args.nodes, self.args.record_bytes);
-        report.rate(records, spent.seconds);
-        report.costs(records, spent.cluster, spent.client);
+        report.set_throughput(records, usage.seconds);
+        report.set_costs(records, usage.cluster, usage.client);
         report
     }
 }
 
 /// Sets each report's CPU ratio relative to the first report, which is the gRPC baseline.
-fn compared(mut reports: Vec<Report>) -> Vec<Report> {
+fn with_cpu_ratios(mut reports: Vec<Report>) -> Vec<Report> {
     if let [grpc, others @ ..] = reports.as_mut_slice() {
         let base = grpc.cluster_cpu_s_per_million.filter(|cpu| *cpu > 0.0);
         for other in others {

@@ -8,24 +8,24 @@ use rdkafka::error::KafkaResult;
 use rdkafka::producer::{BaseRecord, DeliveryResult, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext};
 
-use super::PATIENCE;
-use crate::produce::{TOPIC, noise};
+use super::STEP_TIMEOUT;
+use crate::produce::{TOPIC, random_bytes};
 use crate::stats::Latencies;
 
 /// A load generator: a librdkafka producer and the value that it sends.
 pub(super) struct KafkaLoad {
     /// Delivery results, each with the time at which the record was sent.
     delivered: Receiver<KafkaResult<Instant>>,
-    producer: ThreadedProducer<Deliveries>,
+    producer: ThreadedProducer<DeliveryListener>,
     window: usize,
     value: Vec<u8>,
 }
 
-struct Deliveries(SyncSender<KafkaResult<Instant>>);
+struct DeliveryListener(SyncSender<KafkaResult<Instant>>);
 
-impl ClientContext for Deliveries {}
+impl ClientContext for DeliveryListener {}
 
-impl ProducerContext for Deliveries {
+impl ProducerContext for DeliveryListener {
     type DeliveryOpaque = Box<Instant>;
 
     fn delivery(&self, result: &DeliveryResult<'_>, sent: Self::DeliveryOpaque) {
@@ -37,8 +37,8 @@ impl ProducerContext for Deliveries {
 impl KafkaLoad {
     pub(super) fn start(config: &ClientConfig, window: usize, bytes: usize) -> KafkaResult<Self> {
         let (deliveries, delivered) = mpsc::sync_channel(window);
-        let producer = config.create_with_context(Deliveries(deliveries))?;
-        Ok(Self { delivered, producer, window, value: noise(bytes) })
+        let producer = config.create_with_context(DeliveryListener(deliveries))?;
+        Ok(Self { delivered, producer, window, value: random_bytes(bytes) })
     }
 
     /// Sends records, and blocks until all of them are acknowledged.
@@ -54,9 +54,9 @@ impl KafkaLoad {
             } else {
                 let sent = self
                     .delivered
-                    .recv_timeout(PATIENCE)
+                    .recv_timeout(STEP_TIMEOUT)
                     .context("timed out waiting for an acknowledgement")??;
-                latencies.note(sent.elapsed());
+                latencies.record(sent.elapsed());
                 in_flight -= 1;
             }
         }

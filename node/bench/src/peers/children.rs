@@ -13,13 +13,13 @@ use rustix::process::{Pid, Signal, kill_process_group};
 /// Used to make the kernel kill a child when its parent exits for any reason.
 const SETPRIV: &str = "/usr/bin/setpriv";
 /// Number of bytes shown from the end of a failed process's log.
-const LOG_SHOWN_BYTES: usize = 4_000;
+const LOG_TAIL_BYTES: usize = 4_000;
 
 /// Running processes by name, and their directory. Dropping this value kills the processes and,
 /// unless `KONTIKI_BENCH_KEEP` is set, removes the directory.
 #[derive(Debug)]
 pub struct Children {
-    folder: PathBuf,
+    directory: PathBuf,
     running: BTreeMap<String, Child>,
 }
 
@@ -28,18 +28,18 @@ impl Children {
     ///
     /// # Errors
     /// Fails if the directory cannot be created.
-    pub fn in_folder(dir: &Path, name: &str) -> anyhow::Result<Self> {
-        let folder = dir.join(format!(".kontiki-peers-{}-{name}", std::process::id()));
-        fs::create_dir_all(&folder)
-            .with_context(|| format!("failed to create {}", folder.display()))?;
-        let folder = fs::canonicalize(&folder)?;
-        Ok(Self { folder, running: BTreeMap::new() })
+    pub fn new_in(dir: &Path, name: &str) -> anyhow::Result<Self> {
+        let directory = dir.join(format!(".kontiki-peers-{}-{name}", std::process::id()));
+        fs::create_dir_all(&directory)
+            .with_context(|| format!("failed to create {}", directory.display()))?;
+        let directory = fs::canonicalize(&directory)?;
+        Ok(Self { directory, running: BTreeMap::new() })
     }
 
     /// Returns the directory for the processes' data and logs.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// Starts a program with its output redirected to `{name}.log`. The program gets its own
@@ -80,21 +80,21 @@ impl Children {
     /// # Errors
     /// Fails with the end of its log if a process has exited.
     pub fn check(&mut self) -> anyhow::Result<()> {
-        let mut ended = None;
+        let mut exited = None;
         for (name, child) in &mut self.running {
             if let Some(status) = child.try_wait()? {
-                ended = Some((name.clone(), status));
+                exited = Some((name.clone(), status));
             }
         }
-        let Some((name, status)) = ended else { return Ok(()) };
-        bail!("{name} exited with {status}:\n{}", self.last_words(&name));
+        let Some((name, status)) = exited else { return Ok(()) };
+        bail!("{name} exited with {status}:\n{}", self.log_tail(&name));
     }
 
     /// Returns the end of a process's log.
     #[must_use]
-    pub fn last_words(&self, name: &str) -> String {
+    pub fn log_tail(&self, name: &str) -> String {
         let text = fs::read(self.log_path(name)).unwrap_or_default();
-        let from = text.len().saturating_sub(LOG_SHOWN_BYTES);
+        let from = text.len().saturating_sub(LOG_TAIL_BYTES);
         String::from_utf8_lossy(&text[from..]).into_owned()
     }
 
@@ -105,16 +105,16 @@ impl Children {
     pub fn kill(&mut self, name: &str) -> anyhow::Result<()> {
         let child = self.running.remove(name);
         let child = child.with_context(|| format!("process {name} does not exist"))?;
-        end(child).with_context(|| format!("failed to kill {name}"))
+        kill_and_wait(child).with_context(|| format!("failed to kill {name}"))
     }
 
     fn log_path(&self, name: &str) -> PathBuf {
-        self.folder.join(format!("{name}.log"))
+        self.directory.join(format!("{name}.log"))
     }
 }
 
 /// Kills a child with its process group, and waits for it.
-fn end(mut child: Child) -> io::Result<()> {
+fn kill_and_wait(mut child: Child) -> io::Result<()> {
     if let Some(group) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
         // The group may be empty if the process has exited already.
         let _ = kill_process_group(group, Signal::KILL);
@@ -127,10 +127,10 @@ impl Drop for Children {
     fn drop(&mut self) {
         for child in std::mem::take(&mut self.running).into_values() {
             // The process may have exited already.
-            let _ = end(child);
+            let _ = kill_and_wait(child);
         }
         if std::env::var_os("KONTIKI_BENCH_KEEP").is_none() {
-            let _ = fs::remove_dir_all(&self.folder);
+            let _ = fs::remove_dir_all(&self.directory);
         }
     }
 }
@@ -138,9 +138,9 @@ impl Drop for Children {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stats::Cost;
+    use crate::stats::ResourceUsage;
 
-    fn sleeper(children: &mut Children) {
+    fn start_sleeper(children: &mut Children) {
         let shell = Path::new("/bin/sh");
         let start = children.start("one", shell, |command| {
             command.args(["-c", "echo hello; sleep 600; sleep 601"]);
@@ -149,26 +149,26 @@ mod tests {
     }
 
     #[test]
-    fn processes_and_their_folder_go_together() {
-        let mut children = Children::in_folder(&std::env::temp_dir(), "go")
-            .expect("temporary directory is writable");
-        sleeper(&mut children);
+    fn drop_kills_processes_and_removes_directory() {
+        let mut children =
+            Children::new_in(&std::env::temp_dir(), "go").expect("temporary directory is writable");
+        start_sleeper(&mut children);
         // Wait for output: a process that is still in exec may show no resident memory.
-        while !children.last_words("one").contains("hello") {
+        while !children.log_tail("one").contains("hello") {
             children.check().expect("process is running");
             std::thread::yield_now();
         }
-        let (folder, pids) = (children.folder().to_owned(), children.pids());
-        assert!(Cost::of_trees(&pids).rss_bytes > 0);
+        let (directory, pids) = (children.directory().to_owned(), children.pids());
+        assert!(ResourceUsage::of_trees(&pids).rss_bytes > 0);
         children.check().expect("process is running");
         drop(children);
-        assert!(!folder.exists());
-        assert_eq!(Cost::of_trees(&pids), Cost::default());
+        assert!(!directory.exists());
+        assert_eq!(ResourceUsage::of_trees(&pids), ResourceUsage::default());
     }
 
     #[test]
-    fn one_that_has_ended_is_told_with_its_last_words() {
-        let mut children = Children::in_folder(&std::env::temp_dir(), "words")
+    fn exited_process_is_reported_with_its_log() {
+        let mut children = Children::new_in(&std::env::temp_dir(), "words")
             .expect("temporary directory is writable");
         let shell = Path::new("/bin/sh");
         let start = children.start("two", shell, |command| {
@@ -185,10 +185,10 @@ mod tests {
     }
 
     #[test]
-    fn who_is_killed_is_no_longer_there() {
-        let mut children = Children::in_folder(&std::env::temp_dir(), "kill")
+    fn killed_process_is_removed() {
+        let mut children = Children::new_in(&std::env::temp_dir(), "kill")
             .expect("temporary directory is writable");
-        sleeper(&mut children);
+        start_sleeper(&mut children);
         children.kill("one").expect("process is running");
         assert!(children.pids().is_empty());
         assert!(children.kill("one").is_err());

@@ -40,20 +40,20 @@ pub fn rabbitmq(ports: Ports, cluster: u32, nodes: usize) -> String {
 /// `epmd_port` is the port of the Erlang port mapper.
 #[must_use]
 pub fn rabbitmq_env(
-    folder: &Path,
+    directory: &Path,
     node: &str,
     ports: Ports,
-    mapper: u16,
+    epmd_port: u16,
 ) -> Vec<(&'static str, String)> {
-    let file = |name: &str| folder.join(name).display().to_string();
+    let file = |name: &str| directory.join(name).display().to_string();
     // The benchmark starts epmd itself: an epmd started by a node would keep running after the node
     // exits.
     let loopback = "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false";
     vec![
         // The parent directory contains the Erlang cookie that the nodes share.
-        ("HOME", folder.parent().unwrap_or(folder).display().to_string()),
+        ("HOME", directory.parent().unwrap_or(directory).display().to_string()),
         ("ERL_EPMD_ADDRESS", "127.0.0.1".to_owned()),
-        ("ERL_EPMD_PORT", mapper.to_string()),
+        ("ERL_EPMD_PORT", epmd_port.to_string()),
         ("RABBITMQ_NODENAME", node.to_owned()),
         ("RABBITMQ_DIST_PORT", ports.peer.to_string()),
         ("RABBITMQ_CONFIG_FILE", file("rabbitmq.conf")),
@@ -73,7 +73,7 @@ pub fn rabbitmq_env(
 /// With `sync_always`, NATS syncs before each acknowledgement; by default it syncs every two
 /// minutes.
 #[must_use]
-pub fn nats(folder: &Path, all: &[Ports], index: usize, sync_always: bool) -> String {
+pub fn nats(directory: &Path, all: &[Ports], index: usize, sync_always: bool) -> String {
     let routes: Vec<String> =
         all.iter().map(|ports| format!("\"nats://127.0.0.1:{}\"", ports.peer)).collect();
     let sync = if sync_always { "  sync_interval: always\n" } else { "" };
@@ -85,7 +85,7 @@ pub fn nats(folder: &Path, all: &[Ports], index: usize, sync_always: bool) -> St
         number = index + 1,
         client = all[index].client,
         peer = all[index].peer,
-        folder = folder.display(),
+        folder = directory.display(),
         routes = routes.join(", "),
     )
 }
@@ -97,7 +97,7 @@ mod tests {
     const ALL: [Ports; 2] = [Ports { client: 1, peer: 2 }, Ports { client: 3, peer: 4 }];
 
     #[test]
-    fn a_node_of_rabbitmq_knows_all_of_its_cluster() {
+    fn rabbitmq_config_lists_all_cluster_nodes() {
         let text = rabbitmq(ALL[0], 7, 2);
         assert!(text.contains("listeners.tcp.local = 127.0.0.1:1\n"), "{text}");
         assert!(text.contains(".nodes.1 = kontikipeer7n1@localhost\n"), "{text}");
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_rabbitmq_is_outside_of_its_folder_and_of_loopback() {
+    fn rabbitmq_uses_only_its_directory_and_loopback() {
         let env = rabbitmq_env(Path::new("/x/n1"), "a@localhost", ALL[1], 9);
         let get = |key| env.iter().find(|(name, _)| *name == key).map(|(_, value)| value.as_str());
         assert_eq!(get("HOME"), Some("/x"));
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn nats_syncs_always_only_where_it_is_told_to() {
+    fn nats_syncs_every_write_only_if_requested() {
         let text = nats(Path::new("/x/n2"), &ALL, 1, true);
         assert_eq!(
             text,

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
-use crate::stats::Cost;
+use crate::stats::ResourceUsage;
 
 /// The sampling interval of [`PeakMemory`].
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The peak total resident memory of a set of processes and their descendants, sampled twice a
 /// second.
 #[derive(Debug)]
 pub struct PeakMemory {
     bytes: Arc<AtomicU64>,
-    looking: JoinHandle<()>,
+    sampler: JoinHandle<()>,
 }
 
 impl PeakMemory {
@@ -25,13 +25,13 @@ impl PeakMemory {
     pub fn watch(roots: Vec<u32>) -> Self {
         let bytes = Arc::new(AtomicU64::new(0));
         let peak = Arc::clone(&bytes);
-        let looking = tokio::spawn(async move {
+        let sampler = tokio::spawn(async move {
             loop {
-                peak.fetch_max(Cost::of_trees(&roots).rss_bytes, Ordering::Relaxed);
-                tokio::time::sleep(LOOK_EVERY).await;
+                peak.fetch_max(ResourceUsage::of_trees(&roots).rss_bytes, Ordering::Relaxed);
+                tokio::time::sleep(SAMPLE_INTERVAL).await;
             }
         });
-        Self { bytes, looking }
+        Self { bytes, sampler }
     }
 
     /// Returns the peak so far.
@@ -43,6 +43,6 @@ impl PeakMemory {
 
 impl Drop for PeakMemory {
     fn drop(&mut self) {
-        self.looking.abort();
+        self.sampler.abort();
     }
 }

@@ -4,7 +4,7 @@
 //! - `run` is the entry point; [`PeersArgs`] has the command-line options.
 //! - `system` starts the clusters (Kontiki, RabbitMQ, NATS) and implements their producers and
 //!   consumers; `workload` has the workloads, which use the same code for every system.
-//! - [`figures`] computes the results of runs; [`table`] formats them; [`memory`] samples the
+//! - [`metrics`] computes the results of runs; [`table`] formats them; [`memory`] samples the
 //!   nodes' memory use.
 //! - [`config`] configures the other brokers; [`children`] starts and kills processes.
 //!
@@ -12,8 +12,8 @@
 
 pub mod children;
 pub mod config;
-pub mod figures;
 pub mod memory;
+pub mod metrics;
 pub mod table;
 
 #[cfg(feature = "peers")]
@@ -26,6 +26,6 @@ mod system;
 mod workload;
 
 #[cfg(feature = "peers")]
-pub use self::args::{Ground, PeersArgs};
+pub use self::args::{PeersArgs, RunSettings};
 #[cfg(feature = "peers")]
 pub(crate) use self::run::run;

@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 
-use crate::peers::args::{Ground, PeersArgs, Who};
-use crate::peers::figures::Figures;
-use crate::peers::system::{Amqp, Nats, Ours, RabbitMq, System};
-use crate::peers::table::{Found, Row, rows, table};
+use crate::peers::args::{Peer, PeersArgs, RunSettings};
+use crate::peers::metrics::Metrics;
+use crate::peers::system::{Amqp, Kontiki, Nats, RabbitMq, System};
+use crate::peers::table::{Row, SystemResults, rows, table};
 use crate::peers::workload::Task;
 use crate::{BenchArgs, Environment, progress};
 
 /// Timeout for one repetition of one workload.
-const TASK_MAX: Duration = Duration::from_secs(900);
+const TASK_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// An installed system that can be measured.
 #[derive(Debug)]
-enum Side {
-    Ours,
+enum Broker {
+    Kontiki,
     RabbitMq(PathBuf),
     Nats { server: PathBuf, sync_always: bool },
 }
@@ -26,10 +26,10 @@ enum Side {
 /// Prints the comparison: a table, or a JSON object for each of its rows.
 pub async fn run(
     args: &BenchArgs,
-    own: &PeersArgs,
+    params: &PeersArgs,
     environment: Environment,
 ) -> anyhow::Result<()> {
-    let ground = Ground {
+    let settings = RunSettings {
         kontiki: args.binary()?,
         config: args.config.clone(),
         dir: args.dir.clone(),
@@ -38,7 +38,7 @@ pub async fn run(
         short: args.short,
         repetitions: args.repetitions(),
     };
-    let rows = compare(&ground, own, &progress).await?;
+    let rows = compare(&settings, params, &progress).await?;
     environment.print_rows(&rows, table)
 }
 
@@ -49,16 +49,16 @@ pub async fn run(
 /// # Errors
 /// Fails if interrupted, or if no Kontiki run succeeded.
 async fn compare(
-    ground: &Ground,
+    settings: &RunSettings,
     args: &PeersArgs,
-    tell: &dyn Fn(&str),
+    log: &dyn Fn(&str),
 ) -> anyhow::Result<Vec<Row>> {
     anyhow::ensure!(
-        ground.record_bytes >= 8,
+        settings.record_bytes >= 8,
         "--record-bytes must be at least 8: each record contains a timestamp"
     );
     tokio::select! {
-        rows = all(ground, args, tell) => rows,
+        rows = run_all(settings, args, log) => rows,
         interrupted = tokio::signal::ctrl_c() => {
             interrupted?;
             anyhow::bail!("interrupted")
@@ -66,107 +66,116 @@ async fn compare(
     }
 }
 
-async fn all(ground: &Ground, args: &PeersArgs, tell: &dyn Fn(&str)) -> anyhow::Result<Vec<Row>> {
-    let (sides, mut found) = sides(args, tell).await.into_iter().unzip::<_, _, Vec<_>, Vec<_>>();
+async fn run_all(
+    settings: &RunSettings,
+    args: &PeersArgs,
+    log: &dyn Fn(&str),
+) -> anyhow::Result<Vec<Row>> {
+    let (brokers, mut results) =
+        installed_brokers(args, log).await.into_iter().unzip::<_, _, Vec<_>, Vec<_>>();
     let tasks = Task::all(args);
-    for repetition in 0..ground.repetitions.max(1) {
-        for (side, found) in sides.iter().zip(&mut found) {
-            let whose = format!("{}, {}", found.peer, found.durability);
-            let whose = format!("{} of {}: {whose}", repetition + 1, ground.repetitions);
-            let told = |what: &str| tell(&format!("{whose}: {what}"));
-            let mut note = |task: Task, figures: Figures| {
-                let runs = found.runs.entry(task.name(args)).or_default();
-                runs.insert(repetition, figures);
+    for repetition in 0..settings.repetitions.max(1) {
+        for (broker, results) in brokers.iter().zip(&mut results) {
+            let prefix = format!("{}, {}", results.peer, results.durability);
+            let prefix = format!("{} of {}: {prefix}", repetition + 1, settings.repetitions);
+            let log_step = |step: &str| log(&format!("{prefix}: {step}"));
+            let mut record = |task: Task, metrics: Metrics| {
+                let runs = results.runs.entry(task.name(args)).or_default();
+                runs.insert(repetition, metrics);
             };
             // Continuing after a failure is safe: the next system starts its own cluster.
-            if let Err(error) = side.run(ground, args, &tasks, &told, &mut note).await {
-                told(&format!("failed: {error:#}"));
+            if let Err(error) = broker.run(settings, args, &tasks, &log_step, &mut record).await {
+                log_step(&format!("failed: {error:#}"));
             }
         }
     }
-    anyhow::ensure!(!found[0].runs.is_empty(), "nothing to compare: all Kontiki runs failed");
+    anyhow::ensure!(!results[0].runs.is_empty(), "nothing to compare: all Kontiki runs failed");
     let names: Vec<String> = tasks.iter().map(|task| task.name(args)).collect();
-    Ok(rows(&names, &found))
+    Ok(rows(&names, &results))
 }
 
 /// Returns Kontiki and the selected peers that are installed, each with empty results.
-async fn sides(args: &PeersArgs, tell: &dyn Fn(&str)) -> Vec<(Side, Found)> {
+async fn installed_brokers(args: &PeersArgs, log: &dyn Fn(&str)) -> Vec<(Broker, SystemResults)> {
     let name = if args.amqp { "kontiki, AMQP" } else { "kontiki" };
-    let ours = Found { peer: name.to_owned(), durability: "quorum, fsync", ..Found::default() };
-    let mut sides = vec![(Side::Ours, ours)];
-    for who in &args.peers {
-        match peer(args, *who).await {
-            Ok(side) => sides.push(side),
-            Err(error) => tell(&format!("skipped: {error:#}")),
+    let kontiki = SystemResults {
+        peer: name.to_owned(),
+        durability: "quorum, fsync",
+        ..SystemResults::default()
+    };
+    let mut brokers = vec![(Broker::Kontiki, kontiki)];
+    for kind in &args.peers {
+        match locate_peer(args, *kind).await {
+            Ok(broker) => brokers.push(broker),
+            Err(error) => log(&format!("skipped: {error:#}")),
         }
     }
-    sides
+    brokers
 }
 
-async fn peer(args: &PeersArgs, who: Who) -> anyhow::Result<(Side, Found)> {
-    let (side, peer, durability) = match who {
-        Who::Rabbitmq => {
+async fn locate_peer(args: &PeersArgs, kind: Peer) -> anyhow::Result<(Broker, SystemResults)> {
+    let (broker, peer, durability) = match kind {
+        Peer::Rabbitmq => {
             let server = args.rabbitmq()?;
             let peer = format!("RabbitMQ{}", rabbitmq_version(&server));
-            (Side::RabbitMq(server), peer, "quorum, fsync")
+            (Broker::RabbitMq(server), peer, "quorum, fsync")
         }
-        Who::NatsSync | Who::Nats => {
-            let (server, sync_always) = (args.nats()?, who == Who::NatsSync);
+        Peer::NatsSync | Peer::Nats => {
+            let (server, sync_always) = (args.nats()?, kind == Peer::NatsSync);
             let peer = format!("NATS {}", nats_version(&server).await?);
             let durability =
                 if sync_always { "quorum, fsync" } else { "quorum, fsync every 2 min" };
-            (Side::Nats { server, sync_always }, peer, durability)
+            (Broker::Nats { server, sync_always }, peer, durability)
         }
     };
-    Ok((side, Found { peer, durability, ..Found::default() }))
+    Ok((broker, SystemResults { peer, durability, ..SystemResults::default() }))
 }
 
-impl Side {
+impl Broker {
     async fn run(
         &self,
-        ground: &Ground,
+        settings: &RunSettings,
         args: &PeersArgs,
         tasks: &[Task],
-        told: &dyn Fn(&str),
-        note: &mut impl FnMut(Task, Figures),
+        log_step: &dyn Fn(&str),
+        record: &mut impl FnMut(Task, Metrics),
     ) -> anyhow::Result<()> {
-        told("starting");
+        log_step("starting");
         match self {
-            Self::Ours if args.amqp => {
-                let mut system = Amqp::over(Ours::start(ground).await?).await?;
-                work(&mut system, ground, args, tasks, told, note).await
+            Self::Kontiki if args.amqp => {
+                let mut system = Amqp::new(Kontiki::start(settings).await?).await?;
+                run_tasks(&mut system, settings, args, tasks, log_step, record).await
             }
-            Self::Ours => {
-                let mut system = Ours::start(ground).await?;
-                work(&mut system, ground, args, tasks, told, note).await
+            Self::Kontiki => {
+                let mut system = Kontiki::start(settings).await?;
+                run_tasks(&mut system, settings, args, tasks, log_step, record).await
             }
             Self::RabbitMq(server) => {
-                let mut system = Amqp::over(RabbitMq::start(ground, server).await?).await?;
-                work(&mut system, ground, args, tasks, told, note).await
+                let mut system = Amqp::new(RabbitMq::start(settings, server).await?).await?;
+                run_tasks(&mut system, settings, args, tasks, log_step, record).await
             }
             Self::Nats { server, sync_always } => {
-                let mut system = Nats::start(ground, server, *sync_always).await?;
-                work(&mut system, ground, args, tasks, told, note).await
+                let mut system = Nats::start(settings, server, *sync_always).await?;
+                run_tasks(&mut system, settings, args, tasks, log_step, record).await
             }
         }
     }
 }
 
-async fn work<S: System>(
+async fn run_tasks<S: System>(
     system: &mut S,
-    ground: &Ground,
+    settings: &RunSettings,
     args: &PeersArgs,
     tasks: &[Task],
-    told: &dyn Fn(&str),
-    note: &mut impl FnMut(Task, Figures),
+    log_step: &dyn Fn(&str),
+    record: &mut impl FnMut(Task, Metrics),
 ) -> anyhow::Result<()> {
     for task in tasks {
         let name = task.name(args);
-        told(&name);
-        let figures = tokio::time::timeout(TASK_MAX, task.run(system, ground, args)).await;
-        let figures = figures.map_err(|_| anyhow::anyhow!("timed out after {TASK_MAX:?}"));
-        let figures = figures.flatten().with_context(|| name.clone())?;
-        note(*task, figures);
+        log_step(&name);
+        let metrics = tokio::time::timeout(TASK_TIMEOUT, task.run(system, settings, args)).await;
+        let metrics = metrics.map_err(|_| anyhow::anyhow!("timed out after {TASK_TIMEOUT:?}"));
+        let metrics = metrics.flatten().with_context(|| name.clone())?;
+        record(*task, metrics);
     }
     Ok(())
 }
@@ -175,8 +184,8 @@ async fn work<S: System>(
 /// daemon running.
 fn rabbitmq_version(server: &Path) -> String {
     let real = server.canonicalize().unwrap_or_default();
-    let mut folders = real.components().filter_map(|folder| folder.as_os_str().to_str());
-    let version = folders.find_map(|folder| folder.strip_prefix("rabbitmq_server-"));
+    let mut components = real.components().filter_map(|component| component.as_os_str().to_str());
+    let version = components.find_map(|component| component.strip_prefix("rabbitmq_server-"));
     version.map_or_else(String::new, |version| format!(" {version}"))
 }
 

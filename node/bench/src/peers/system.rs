@@ -1,8 +1,8 @@
 //! The client-side interface that Kontiki and every peer implement for the workloads.
 
 mod amqp;
+mod kontiki;
 mod nats;
-mod ours;
 mod rabbitmq;
 
 use std::time::Duration;
@@ -11,13 +11,13 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 
 pub use self::amqp::Amqp;
+pub use self::kontiki::Kontiki;
 pub use self::nats::Nats;
-pub use self::ours::Ours;
 pub use self::rabbitmq::RabbitMq;
 use crate::peers::children::Children;
 
 /// Timeout for a cluster to become ready.
-const PATIENCE: Duration = Duration::from_secs(120);
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Maximum time that a receive waits for the first message.
 const RECEIVE_WAIT: Duration = Duration::from_secs(2);
 
@@ -83,7 +83,7 @@ pub trait Producer: Send + Sync + 'static {
     type Confirm: Send + 'static;
     /// Time to wait for an acknowledgement during failover before resending the record. For clients
     /// that retry internally, it must exceed their retry time.
-    const ATTEMPT: Duration;
+    const ATTEMPT_TIMEOUT: Duration;
 
     /// Sends a record.
     fn send(&self, body: Bytes) -> impl Future<Output = anyhow::Result<Self::Confirm>> + Send;
@@ -99,7 +99,7 @@ pub trait Sender: Send + 'static {
 
 /// Receives messages from a queue.
 pub trait Worker: Send + 'static {
-    /// Waits for messages and returns their timestamps (see [`stamp`]). Returns an empty list if
+    /// Waits for messages and returns their timestamps (see [`timestamp`]). Returns an empty list if
     /// none arrives within [`RECEIVE_WAIT`].
     fn receive(&mut self) -> impl Future<Output = anyhow::Result<Vec<Duration>>> + Send;
     /// Acknowledges all received messages.
@@ -128,14 +128,14 @@ impl<P: Producer> Sender for P {
 
 /// Returns the timestamp at the start of a body: its scheduled send time, relative to the start of
 /// the workload.
-fn stamp(body: &[u8]) -> Duration {
+fn timestamp(body: &[u8]) -> Duration {
     body.first_chunk::<8>()
         .map_or(Duration::ZERO, |at| Duration::from_nanos(u64::from_be_bytes(*at)))
 }
 
 /// Waits up to `wait` for the first item of a stream, then adds the items that are already
 /// available, up to `max` in total.
-async fn gather<S: Stream + Unpin>(
+async fn next_batch<S: Stream + Unpin>(
     stream: &mut S,
     max: usize,
     wait: Duration,

@@ -9,9 +9,9 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 
 /// A keep-alive HTTP connection that sends unsigned SQS requests.
-pub struct Sqs(SendRequest<Full<Bytes>>);
+pub struct SqsClient(SendRequest<Full<Bytes>>);
 
-impl Sqs {
+impl SqsClient {
     pub async fn connect(address: &str) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;

@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::client::Sqs;
+use super::client::SqsClient;
 use super::{QUEUE, addresses};
 use crate::BenchArgs;
 use crate::cluster::Cluster;
@@ -46,7 +46,7 @@ pub async fn run(args: &BenchArgs, cluster: &Cluster, polls: u32) -> anyhow::Res
 /// Polls forever, starting after the delay `after`. Returns only on error.
 async fn poll(address: String, after: Duration) -> anyhow::Result<()> {
     sleep(after).await;
-    let mut sqs = Sqs::connect(&address).await?;
+    let mut sqs = SqsClient::connect(&address).await?;
     loop {
         let parameters = json!({"QueueUrl": QUEUE, "WaitTimeSeconds": WAIT.as_secs()});
         sqs.call("ReceiveMessage", parameters).await?;

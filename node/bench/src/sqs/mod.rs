@@ -9,11 +9,11 @@ use anyhow::Context as _;
 use clap::Args;
 use serde_json::json;
 
-use self::client::Sqs;
+use self::client::SqsClient;
 use super::BenchArgs;
 use super::cluster::Cluster;
-use super::connections::Connections;
 use super::report::Report;
+use super::security::SecurityMode;
 
 const QUEUE: &str = "bench";
 
@@ -28,23 +28,23 @@ pub struct SqsArgs {
     polls: u32,
 }
 
-pub async fn run(args: &BenchArgs, own: &SqsArgs) -> anyhow::Result<Vec<Report>> {
+pub async fn run(args: &BenchArgs, params: &SqsArgs) -> anyhow::Result<Vec<Report>> {
     anyhow::ensure!(
-        args.connections == Connections::Plain,
+        args.connections == SecurityMode::Plain,
         "bench sqs does not support --tls or --users"
     );
     let cluster = args.cluster().await?;
-    let mut sqs = Sqs::connect(&cluster.sqs_addresses(1)[0]).await?;
+    let mut sqs = SqsClient::connect(&cluster.sqs_addresses(1)[0]).await?;
     sqs.call("CreateQueue", json!({"QueueName": QUEUE})).await?;
     let mut reports = Vec::new();
-    let rounds = args.records(own.rounds, 1_000, 5_000);
+    let rounds = args.records(params.rounds, 1_000, 5_000);
     if rounds > 0 {
         for batch in [1, 10] {
             reports.extend(rounds::run(args, &cluster, rounds, batch).await?);
         }
     }
-    if own.polls > 0 {
-        reports.extend(idle::run(args, &cluster, own.polls).await?);
+    if params.polls > 0 {
+        reports.extend(idle::run(args, &cluster, params.polls).await?);
     }
     Ok(reports)
 }

@@ -7,11 +7,11 @@ use anyhow::{Context as _, ensure};
 use kontiki_client::{Client, v1};
 use serde_json::{Value, json};
 
-use super::client::Sqs;
+use super::client::SqsClient;
 use super::{QUEUE, addresses};
 use crate::BenchArgs;
 use crate::cluster::Cluster;
-use crate::produce::noise;
+use crate::produce::random_bytes;
 use crate::report::Report;
 use crate::stats::Latencies;
 
@@ -21,11 +21,11 @@ const TURNS: u64 = 10;
 
 enum Protocol {
     Grpc(Client),
-    Sqs(Sqs),
+    Sqs(SqsClient),
 }
 
 #[derive(Default)]
-struct Measured {
+struct Measurement {
     latencies: Latencies,
     elapsed: Duration,
     cpu_s: f64,
@@ -38,44 +38,48 @@ pub async fn run(
     batch: u32,
 ) -> anyhow::Result<Vec<Report>> {
     let letter = |byte: &u8| char::from(b'a' + byte % 26);
-    let body: String = noise(args.record_bytes).iter().map(letter).collect();
-    let mut sides = vec![("gRPC", Protocol::Grpc(cluster.client()?), Measured::default())];
+    let body: String = random_bytes(args.record_bytes).iter().map(letter).collect();
+    let mut clients = vec![("gRPC", Protocol::Grpc(cluster.client()?), Measurement::default())];
     for (address, name) in addresses(cluster).await?.iter().zip(["SQS", "SQS, forwarded"]) {
-        sides.push((name, Protocol::Sqs(Sqs::connect(address).await?), Measured::default()));
+        clients.push((
+            name,
+            Protocol::Sqs(SqsClient::connect(address).await?),
+            Measurement::default(),
+        ));
     }
     let per_turn = rounds.div_ceil(TURNS);
     for _ in 0..TURNS {
-        for (_, protocol, measured) in &mut sides {
+        for (_, protocol, measurement) in &mut clients {
             let before = cluster.cost();
             for _ in 0..per_turn {
-                let begun = Instant::now();
+                let started = Instant::now();
                 match protocol {
-                    Protocol::Grpc(client) => over_grpc(client, &body, batch).await?,
-                    Protocol::Sqs(sqs) if batch == 1 => one_over_sqs(sqs, &body).await?,
-                    Protocol::Sqs(sqs) => many_over_sqs(sqs, &body, batch).await?,
+                    Protocol::Grpc(client) => grpc_round(client, &body, batch).await?,
+                    Protocol::Sqs(sqs) if batch == 1 => sqs_round(sqs, &body).await?,
+                    Protocol::Sqs(sqs) => sqs_batch_round(sqs, &body, batch).await?,
                 }
-                measured.latencies.note(begun.elapsed());
-                measured.elapsed += begun.elapsed();
+                measurement.latencies.record(started.elapsed());
+                measurement.elapsed += started.elapsed();
             }
-            measured.cpu_s += cluster.cost().since(before).cpu_s;
+            measurement.cpu_s += cluster.cost().since(before).cpu_s;
         }
     }
     let messages = TURNS * per_turn * u64::from(batch);
-    let grpc_cpu_s = sides[0].2.cpu_s;
-    let report = |(name, _, measured): (&str, Protocol, Measured)| {
+    let grpc_cpu_s = clients[0].2.cpu_s;
+    let report = |(name, _, measurement): (&str, Protocol, Measurement)| {
         let name = format!("{name}: send, receive, delete");
         let mut report = Report::new(name, args.nodes, args.record_bytes);
         report.in_flight = Some(batch as usize);
-        report.rate(messages, measured.elapsed.as_secs_f64());
-        report.latencies(&measured.latencies);
-        report.cluster_cpu_s_per_million = Some(measured.cpu_s * 1e6 / messages as f64);
-        report.cpu_of_grpc = (grpc_cpu_s > 0.0).then(|| measured.cpu_s / grpc_cpu_s);
+        report.set_throughput(messages, measurement.elapsed.as_secs_f64());
+        report.set_latencies(&measurement.latencies);
+        report.cluster_cpu_s_per_million = Some(measurement.cpu_s * 1e6 / messages as f64);
+        report.cpu_of_grpc = (grpc_cpu_s > 0.0).then(|| measurement.cpu_s / grpc_cpu_s);
         report
     };
-    Ok(sides.into_iter().map(report).collect())
+    Ok(clients.into_iter().map(report).collect())
 }
 
-async fn over_grpc(client: &Client, body: &str, batch: u32) -> anyhow::Result<()> {
+async fn grpc_round(client: &Client, body: &str, batch: u32) -> anyhow::Result<()> {
     let (admin, queue) = (client.admin(), || QUEUE.to_owned());
     let message = v1::OutgoingMessage { body: body.to_owned().into(), ..Default::default() };
     let messages = vec![message; batch as usize];
@@ -93,7 +97,7 @@ async fn over_grpc(client: &Client, body: &str, batch: u32) -> anyhow::Result<()
     Ok(())
 }
 
-async fn one_over_sqs(sqs: &mut Sqs, body: &str) -> anyhow::Result<()> {
+async fn sqs_round(sqs: &mut SqsClient, body: &str) -> anyhow::Result<()> {
     sqs.call("SendMessage", json!({"QueueUrl": QUEUE, "MessageBody": body})).await?;
     let received = sqs.call("ReceiveMessage", json!({"QueueUrl": QUEUE})).await?;
     let handle =
@@ -102,7 +106,7 @@ async fn one_over_sqs(sqs: &mut Sqs, body: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn many_over_sqs(sqs: &mut Sqs, body: &str, batch: u32) -> anyhow::Result<()> {
+async fn sqs_batch_round(sqs: &mut SqsClient, body: &str, batch: u32) -> anyhow::Result<()> {
     let entries = |entry: &dyn Fn(usize) -> Value| {
         let all: Value = (0..batch as usize).map(entry).collect();
         json!({"QueueUrl": QUEUE, "Entries": all})

@@ -8,7 +8,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// The cumulative resource usage of a set of processes.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Cost {
+pub struct ResourceUsage {
     /// User and system CPU seconds, including those of descendants that have exited.
     pub cpu_s: f64,
     /// Bytes that the processes caused to be written to storage.
@@ -17,7 +17,7 @@ pub struct Cost {
     pub rss_bytes: u64,
 }
 
-impl Cost {
+impl ResourceUsage {
     /// Returns the usage of the processes `roots` and all their descendants. Roots that no longer
     /// exist are ignored.
     #[must_use]
@@ -27,21 +27,23 @@ impl Cost {
         descendants(roots, &parents).iter().fold(Self::default(), |mut sum, pid| {
             let ticks = found.get(pid).map_or(0, |stat| stat.ticks);
             sum.cpu_s += ticks as f64 / TICKS_PER_SECOND;
-            sum.written_bytes += read(*pid, "io").as_deref().and_then(written).unwrap_or(0);
-            sum.rss_bytes += read(*pid, "status").as_deref().and_then(resident).unwrap_or(0);
+            sum.written_bytes +=
+                read(*pid, "io").as_deref().and_then(parse_written_bytes).unwrap_or(0);
+            sum.rss_bytes +=
+                read(*pid, "status").as_deref().and_then(parse_resident_bytes).unwrap_or(0);
             sum
         })
     }
 
     /// Returns the usage of this process, excluding its children.
     #[must_use]
-    pub fn own() -> Self {
+    pub fn of_this_process() -> Self {
         let pid = std::process::id();
         let ticks = read(pid, "stat").as_deref().and_then(own_ticks).unwrap_or(0);
         Self {
             cpu_s: ticks as f64 / TICKS_PER_SECOND,
-            written_bytes: read(pid, "io").as_deref().and_then(written).unwrap_or(0),
-            rss_bytes: read(pid, "status").as_deref().and_then(resident).unwrap_or(0),
+            written_bytes: read(pid, "io").as_deref().and_then(parse_written_bytes).unwrap_or(0),
+            rss_bytes: read(pid, "status").as_deref().and_then(parse_resident_bytes).unwrap_or(0),
         }
     }
 
@@ -95,11 +97,11 @@ fn own_ticks(text: &str) -> Option<u64> {
     Some(number(11)? + number(12)?)
 }
 
-fn written(io: &str) -> Option<u64> {
+fn parse_written_bytes(io: &str) -> Option<u64> {
     io.lines().find_map(|line| line.strip_prefix("write_bytes: "))?.parse().ok()
 }
 
-fn resident(status: &str) -> Option<u64> {
+fn parse_resident_bytes(status: &str) -> Option<u64> {
     let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     Some(kib.trim().strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
 }
@@ -128,7 +130,7 @@ mod tests {
                         150 50 7 3 20 0 24 0 99 1000 200 18446744073709551615";
 
     #[test]
-    fn a_stat_line_counts_children_that_have_ended() {
+    fn stat_ticks_include_exited_children() {
         assert_eq!(stat(LINE), Some(Stat { parent: 17, ticks: 210 }));
         assert_eq!(own_ticks(LINE), Some(200));
         assert_eq!(stat("4711 (short) S 17"), None);
@@ -136,32 +138,35 @@ mod tests {
     }
 
     #[test]
-    fn bytes_written_are_those_that_reach_storage() {
+    fn written_bytes_count_only_storage_writes() {
         let io = "rchar: 1\nwchar: 2\nsyscr: 3\nsyscw: 4\nread_bytes: 5\nwrite_bytes: 4096\n\
                   cancelled_write_bytes: 7\n";
-        assert_eq!(written(io), Some(4_096));
-        assert_eq!(written("rchar: 1\n"), None);
+        assert_eq!(parse_written_bytes(io), Some(4_096));
+        assert_eq!(parse_written_bytes("rchar: 1\n"), None);
     }
 
     #[test]
-    fn memory_is_in_kib() {
-        assert_eq!(resident("Name:\tx\nVmHWM:\t  9 kB\nVmRSS:\t   12 kB\n"), Some(12_288));
-        assert_eq!(resident("Name:\tkthread\n"), None);
+    fn resident_memory_is_converted_from_kib() {
+        assert_eq!(
+            parse_resident_bytes("Name:\tx\nVmHWM:\t  9 kB\nVmRSS:\t   12 kB\n"),
+            Some(12_288)
+        );
+        assert_eq!(parse_resident_bytes("Name:\tkthread\n"), None);
     }
 
     #[test]
-    fn descendants_are_found_whatever_their_numbers() {
+    fn descendants_are_found_regardless_of_pid_order() {
         let parents = [(1, 0), (10, 1), (5, 10), (6, 5), (20, 1), (21, 20)].into();
         assert_eq!(descendants(&[10], &parents), [5, 6, 10].into());
         assert_eq!(descendants(&[20, 99], &parents), [20, 21].into());
     }
 
     #[test]
-    fn this_process_has_cost_something() {
-        let own = Cost::own();
+    fn usage_of_this_process_is_nonzero() {
+        let own = ResourceUsage::of_this_process();
         assert!(own.rss_bytes > 0, "{own:?}");
-        assert!(Cost::of_trees(&[std::process::id()]).rss_bytes > 0);
-        let later = Cost { cpu_s: own.cpu_s + 1.0, ..own };
+        assert!(ResourceUsage::of_trees(&[std::process::id()]).rss_bytes > 0);
+        let later = ResourceUsage { cpu_s: own.cpu_s + 1.0, ..own };
         assert!((later.since(own).cpu_s - 1.0).abs() < 1e-9);
     }
 }

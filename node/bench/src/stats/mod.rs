@@ -1,7 +1,7 @@
 //! Statistics shared by the benchmarks of Kontiki (`kontiki bench`) and of other brokers (`kontiki
 //! bench peers`).
 //!
-//! - [`Cost`]: the resource usage of processes, from `/proc`
+//! - [`ResourceUsage`]: the resource usage of processes, from `/proc`
 //! - [`Latencies`]: a latency histogram
 //! - [`Spread`]: the median and range of a metric over several runs
 //! - [`markdown`]: table formatting
@@ -11,7 +11,7 @@ mod latencies;
 mod spread;
 mod table;
 
-pub use self::cost::Cost;
+pub use self::cost::ResourceUsage;
 pub use self::latencies::Latencies;
 pub use self::spread::Spread;
 pub use self::table::markdown;

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_in_the_middle() {
+    fn spread_has_median_and_range() {
         assert_eq!(Spread::of([]), None);
         let spread = Spread::of([9.0, 1.0, 4.0]).expect("the input is not empty");
         assert_eq!(spread, Spread { median: 4.0, min: 1.0, max: 9.0 });

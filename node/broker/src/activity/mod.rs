@@ -6,28 +6,28 @@
 //!
 //! Memory: about 300 bytes per topic, queue and subscription while sampling runs.
 
-mod here;
+mod local;
 mod sample;
-mod watch;
+mod sampler;
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use kontiki_queues::BreakerState;
-use kontiki_shards::Seen;
+use kontiki_shards::NameFilter;
 use kontiki_state::catalog::{Catalog, Topic};
 
-pub(crate) use self::here::tell;
+pub(crate) use self::local::stream_report;
 use self::sample::Sample;
-pub(crate) use self::watch::Watch;
-use crate::rooms::Rooms;
+pub(crate) use self::sampler::Sampler;
+use crate::services::Services;
 
 /// Topics read per catalog access, so that catalog updates are not blocked for the whole scan.
-const STEP: usize = 1_000;
+const SCAN_TOPICS: usize = 1_000;
 
 /// Throughput per second.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Flow {
+pub struct Throughput {
     /// Records produced, or messages sent.
     pub records_in: f64,
     /// Bytes produced or sent.
@@ -48,7 +48,7 @@ pub struct TopicActivity {
     /// Stored records and bytes; `None` unless the leaders of all partitions reported.
     pub stored: Option<(u64, u64)>,
     /// Throughput; `None` until there are two samples.
-    pub flow: Option<Flow>,
+    pub flow: Option<Throughput>,
 }
 
 /// Statistics of a queue.
@@ -57,16 +57,16 @@ pub struct QueueActivity {
     /// Queue name.
     pub queue: String,
     /// Whether this is the dead-letter queue of another queue.
-    pub has_dead_letters: bool,
+    pub is_dead_letter: bool,
     /// Message and consumer counts; `None` unless the queue's leader reported.
-    pub content: Option<Content>,
+    pub stats: Option<QueueStats>,
     /// Throughput; `None` until there are two samples.
-    pub flow: Option<Flow>,
+    pub flow: Option<Throughput>,
 }
 
 /// Message and consumer counts of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Content {
+pub struct QueueStats {
     /// Messages that can be received now.
     pub available: u64,
     /// Messages leased to consumers.
@@ -94,7 +94,7 @@ pub struct SubscriptionActivity {
     pub pattern: String,
     /// Lag: the number of unacknowledged records, and when the oldest was stored (milliseconds
     /// since 1970). `None` if no leader reported.
-    pub behind: Option<(u64, Option<i64>)>,
+    pub lag: Option<(u64, Option<i64>)>,
     /// The node that the subscription's consumer is connected to.
     pub attached: Option<u32>,
 }
@@ -109,41 +109,41 @@ pub struct Activity {
     /// Durable subscriptions sorted by name.
     pub subscriptions: Vec<SubscriptionActivity>,
     /// Nodes that did not report. If there are any, some statistics are missing or too low.
-    pub silent: Vec<u32>,
+    pub unresponsive: Vec<u32>,
     /// Cluster time of the statistics, in milliseconds since 1970.
     pub time_ms: i64,
 }
 
 /// An [`Activity`] filtered to the objects that a client may describe.
 #[derive(Debug, Clone)]
-pub struct SeenActivity {
+pub struct VisibleActivity {
     pub(crate) all: Arc<Activity>,
-    pub(crate) topics: Seen,
-    pub(crate) queues: Seen,
-    pub(crate) subscriptions: Seen,
+    pub(crate) topics: NameFilter,
+    pub(crate) queues: NameFilter,
+    pub(crate) subscriptions: NameFilter,
 }
 
-impl SeenActivity {
+impl VisibleActivity {
     /// Returns the visible topics sorted by name, excluding queues.
     pub fn topics(&self) -> impl Iterator<Item = &TopicActivity> {
-        self.all.topics.iter().filter(|topic| self.topics.has(&topic.topic))
+        self.all.topics.iter().filter(|topic| self.topics.allows(&topic.topic))
     }
 
     /// Returns the visible queues sorted by name.
     pub fn queues(&self) -> impl Iterator<Item = &QueueActivity> {
-        self.all.queues.iter().filter(|queue| self.queues.has(&queue.queue))
+        self.all.queues.iter().filter(|queue| self.queues.allows(&queue.queue))
     }
 
     /// Returns the visible durable subscriptions sorted by name.
     pub fn subscriptions(&self) -> impl Iterator<Item = &SubscriptionActivity> {
         let all = self.all.subscriptions.iter();
-        all.filter(|subscription| self.subscriptions.has(&subscription.subscription))
+        all.filter(|subscription| self.subscriptions.allows(&subscription.subscription))
     }
 
-    /// Returns the nodes that did not report: see [`Activity::silent`].
+    /// Returns the nodes that did not report: see [`Activity::unresponsive`].
     #[must_use]
-    pub fn silent(&self) -> &[u32] {
-        &self.all.silent
+    pub fn unresponsive(&self) -> &[u32] {
+        &self.all.unresponsive
     }
 
     /// Returns the cluster time of the statistics, in milliseconds since 1970.
@@ -155,9 +155,9 @@ impl SeenActivity {
 
 impl Activity {
     /// Joins a sample with the names in the catalog. Rates are computed against `before`.
-    fn of(rooms: &Rooms, now: &Sample, before: Option<&Sample>) -> Self {
-        let (time_ms, silent) = (rooms.node.time_ms(), now.silent.clone());
-        let mut activity = Self { time_ms, silent, ..Self::default() };
+    fn from_sample(services: &Services, now: &Sample, before: Option<&Sample>) -> Self {
+        let (time_ms, unresponsive) = (services.node.time_ms(), now.unresponsive.clone());
+        let mut activity = Self { time_ms, unresponsive, ..Self::default() };
         let flows = now.flows(before);
         let mut dead_letters: HashSet<String> = HashSet::new();
         let mut add = |topic: &Topic| {
@@ -170,27 +170,27 @@ impl Activity {
                 return;
             };
             dead_letters.extend(settings.dead_letter.clone());
-            let (content, has_dead_letters) = (now.content(topic.topic.0), false);
-            let flow = flow.filter(|_| content.is_some());
-            activity.queues.push(QueueActivity { queue: name, has_dead_letters, content, flow });
+            let (stats, is_dead_letter) = (now.queue_stats(topic.topic.0), false);
+            let flow = flow.filter(|_| stats.is_some());
+            activity.queues.push(QueueActivity { queue: name, is_dead_letter, stats, flow });
         };
         let mut after = String::new();
         loop {
-            let last = rooms.node.catalog.look(|catalog: &Catalog| {
-                let some = catalog.active_topics_after(&after).take(STEP);
-                some.inspect(|topic| add(topic)).last().map(|topic| topic.name.clone())
+            let last = services.node.catalog.read(|catalog: &Catalog| {
+                let page = catalog.active_topics_after(&after).take(SCAN_TOPICS);
+                page.inspect(|topic| add(topic)).last().map(|topic| topic.name.clone())
             });
             let Some(last) = last else { break };
             after = last;
         }
         for queue in &mut activity.queues {
-            queue.has_dead_letters = dead_letters.contains(&queue.queue);
+            queue.is_dead_letter = dead_letters.contains(&queue.queue);
         }
-        activity.subscriptions = rooms.node.catalog.look(|catalog| {
+        activity.subscriptions = services.node.catalog.read(|catalog| {
             let all = catalog.subscriptions_after("").map(|row| SubscriptionActivity {
                 subscription: row.name.clone(),
                 pattern: row.pattern.clone(),
-                behind: now.behind(row.id.0),
+                lag: now.lag(row.id.0),
                 attached: now.attached(&row.name),
             });
             all.collect()

@@ -12,17 +12,17 @@ use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
-use super::{Content, Flow, tell};
-use crate::rooms::Rooms;
+use super::{QueueStats, Throughput, stream_report};
+use crate::services::Services;
 
 /// Timeout for a peer's whole report. With many queues, a report takes a few hundred ms.
-const ASK: Duration = Duration::from_secs(5);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for each message of a peer's report.
-const SILENCE: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One node's activity report.
 #[derive(Debug, Default)]
-struct Word {
+struct NodeReport {
     /// Records and bytes in, records and bytes out, by topic.
     traffic: HashMap<u64, [u64; 4]>,
     /// Partition count, records and bytes, by topic.
@@ -30,7 +30,7 @@ struct Word {
     /// Counters and stored bytes, by queue.
     queues: HashMap<u64, (Queue, u64)>,
     /// Lag in records and the timestamp of the oldest unacknowledged record, by subscription.
-    behind: HashMap<u64, (u64, i64)>,
+    lag: HashMap<u64, (u64, i64)>,
     attached: Vec<String>,
     busy: Duration,
 }
@@ -39,14 +39,14 @@ struct Word {
 #[derive(Debug)]
 pub(super) struct Sample {
     at: Instant,
-    words: BTreeMap<u32, Word>,
+    reports: BTreeMap<u32, NodeReport>,
     /// Nodes that did not respond.
-    pub(super) silent: Vec<u32>,
+    pub(super) unresponsive: Vec<u32>,
     /// The longest time that any node spent building its report.
     pub(super) busy: Duration,
 }
 
-impl Word {
+impl NodeReport {
     fn add(&mut self, part: ActivityPart) {
         for one in part.traffic {
             let counts = [one.records_in, one.bytes_in, one.records_out, one.bytes_out];
@@ -60,8 +60,8 @@ impl Word {
             let stored = self.stored.entry(topic).or_default();
             *stored = (stored.0 + 1, stored.1 + records, stored.2 + bytes);
         }
-        let behind = part.subscriptions.into_iter();
-        self.behind.extend(behind.map(|one| (one.subscription, (one.records, one.oldest_ms))));
+        let lag = part.subscriptions.into_iter();
+        self.lag.extend(lag.map(|one| (one.subscription, (one.records, one.oldest_ms))));
         self.attached.extend(part.attached);
         self.busy += Duration::from_micros(part.busy_us.into());
     }
@@ -69,48 +69,52 @@ impl Word {
 
 impl Sample {
     /// Returns a sample without reports.
-    pub(super) fn nothing() -> Self {
-        let (words, silent) = (BTreeMap::new(), Vec::new());
-        Self { at: Instant::now(), words, silent, busy: Duration::ZERO }
+    pub(super) fn empty() -> Self {
+        let (reports, unresponsive) = (BTreeMap::new(), Vec::new());
+        Self { at: Instant::now(), reports, unresponsive, busy: Duration::ZERO }
     }
 
     /// Collects the reports of all nodes.
-    pub(super) async fn take(rooms: &Arc<Rooms>) -> Self {
+    pub(super) async fn collect(services: &Arc<Services>) -> Self {
         let at = Instant::now();
-        let nodes: Vec<NodeId> = rooms.node.catalog.look(|catalog| {
+        let nodes: Vec<NodeId> = services.node.catalog.read(|catalog| {
             let members = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             members.map(|node| node.spec.node).collect()
         });
-        let asked = nodes.into_iter().map(|node| async move {
-            let word = match node == rooms.node.id {
-                true => Some(own(rooms).await),
-                false => tokio::time::timeout(ASK, ask(rooms, node)).await.ok().flatten(),
+        let pending = nodes.into_iter().map(|node| async move {
+            let report = match node == services.node.id {
+                true => Some(local_report(services).await),
+                false => tokio::time::timeout(REPORT_TIMEOUT, fetch_report(services, node))
+                    .await
+                    .ok()
+                    .flatten(),
             };
-            (node.0, word)
+            (node.0, report)
         });
-        let (mut words, mut silent) = (BTreeMap::new(), Vec::new());
-        for (node, word) in join_all(asked).await {
-            match word {
-                Some(word) => drop(words.insert(node, word)),
-                None => silent.push(node),
+        let (mut reports, mut unresponsive) = (BTreeMap::new(), Vec::new());
+        for (node, report) in join_all(pending).await {
+            match report {
+                Some(report) => drop(reports.insert(node, report)),
+                None => unresponsive.push(node),
             }
         }
-        let busy = words.values().map(|word: &Word| word.busy).max().unwrap_or_default();
-        Self { at, words, silent, busy }
+        let busy =
+            reports.values().map(|report: &NodeReport| report.busy).max().unwrap_or_default();
+        Self { at, reports, unresponsive, busy }
     }
 
     /// Returns the throughput since the sample `before`, by topic.
-    pub(super) fn flows(&self, before: Option<&Self>) -> HashMap<u64, Flow> {
-        let mut flows: HashMap<u64, Flow> = HashMap::new();
+    pub(super) fn flows(&self, before: Option<&Self>) -> HashMap<u64, Throughput> {
+        let mut flows: HashMap<u64, Throughput> = HashMap::new();
         let Some(before) = before else { return flows };
         let seconds = self.at.saturating_duration_since(before.at).as_secs_f64().max(0.001);
-        for (node, word) in &self.words {
+        for (node, report) in &self.reports {
             // A node that is missing from the earlier sample has no baseline for its counters.
-            let Some(then) = before.words.get(node) else { continue };
-            for (topic, now) in &word.traffic {
-                let then = then.traffic.get(topic).copied().unwrap_or_default();
+            let Some(earlier) = before.reports.get(node) else { continue };
+            for (topic, now) in &report.traffic {
+                let earlier = earlier.traffic.get(topic).copied().unwrap_or_default();
                 // Counters start from 0 again after a node restarts.
-                let since = |at: usize| now[at].checked_sub(then[at]).unwrap_or(now[at]) as f64;
+                let since = |at: usize| now[at].checked_sub(earlier[at]).unwrap_or(now[at]) as f64;
                 let flow = flows.entry(*topic).or_default();
                 flow.records_in += since(0) / seconds;
                 flow.bytes_in += since(1) / seconds;
@@ -118,13 +122,13 @@ impl Sample {
                 flow.bytes_out += since(3) / seconds;
             }
         }
-        for word in self.words.values() {
-            for (queue, (now, _)) in &word.queues {
-                let Some((then, _)) = before.queue(*queue) else { continue };
+        for report in self.reports.values() {
+            for (queue, (now, _)) in &report.queues {
+                let Some((earlier, _)) = before.queue(*queue) else { continue };
                 let flow = flows.entry(*queue).or_default();
-                flow.records_in = now.stored.saturating_sub(then.stored) as f64 / seconds;
+                flow.records_in = now.stored.saturating_sub(earlier.stored) as f64 / seconds;
                 // The counter can decrease: messages that reached no consumer are subtracted.
-                flow.records_out = now.delivered.saturating_sub(then.delivered) as f64 / seconds;
+                flow.records_out = now.delivered.saturating_sub(earlier.delivered) as f64 / seconds;
             }
         }
         flows
@@ -132,21 +136,21 @@ impl Sample {
 
     /// Returns a topic's stored records and bytes, if all of its `partitions` were reported.
     pub(super) fn stored(&self, topic: u64, partitions: u32) -> Option<(u64, u64)> {
-        let all = self.words.values().filter_map(|word| word.stored.get(&topic));
+        let all = self.reports.values().filter_map(|report| report.stored.get(&topic));
         let sum = all.fold((0, 0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1, sum.2 + one.2));
         (sum.0 >= partitions).then_some((sum.1, sum.2))
     }
 
     /// Returns a queue's most recent report: old and new leader may both have sent one.
     fn queue(&self, queue: u64) -> Option<&(Queue, u64)> {
-        let all = self.words.values().filter_map(|word| word.queues.get(&queue));
+        let all = self.reports.values().filter_map(|report| report.queues.get(&queue));
         all.max_by_key(|(queue, _)| queue.stored + queue.delivered)
     }
 
     /// Returns a queue's message and consumer counts.
-    pub(super) fn content(&self, queue: u64) -> Option<Content> {
+    pub(super) fn queue_stats(&self, queue: u64) -> Option<QueueStats> {
         let (queue, bytes) = self.queue(queue)?;
-        Some(Content {
+        Some(QueueStats {
             available: queue.available,
             leased: queue.leased,
             scheduled: queue.scheduled,
@@ -159,8 +163,8 @@ impl Sample {
     }
 
     /// Returns a subscription's lag in records, and the timestamp of the oldest of them.
-    pub(super) fn behind(&self, subscription: u64) -> Option<(u64, Option<i64>)> {
-        let all = self.words.values().filter_map(|word| word.behind.get(&subscription));
+    pub(super) fn lag(&self, subscription: u64) -> Option<(u64, Option<i64>)> {
+        let all = self.reports.values().filter_map(|report| report.lag.get(&subscription));
         all.fold(None, |sum, (records, oldest_ms)| {
             let (before, oldest) = sum.unwrap_or((0, None));
             let here = Some(*oldest_ms).filter(|oldest| *oldest > 0);
@@ -170,31 +174,33 @@ impl Sample {
 
     /// The node that the consumer of a subscription is connected to.
     pub(super) fn attached(&self, subscription: &str) -> Option<u32> {
-        let is_here = |word: &Word| word.attached.iter().any(|name| name == subscription);
-        self.words.iter().find(|(_, word)| is_here(word)).map(|(node, _)| *node)
+        let is_attached =
+            |report: &NodeReport| report.attached.iter().any(|name| name == subscription);
+        self.reports.iter().find(|(_, report)| is_attached(report)).map(|(node, _)| *node)
     }
 }
 
-async fn own(rooms: &Arc<Rooms>) -> Word {
-    let (mut word, mut parts) = (Word::default(), tell(rooms));
+async fn local_report(services: &Arc<Services>) -> NodeReport {
+    let (mut report, mut parts) = (NodeReport::default(), stream_report(services));
     while let Some(part) = parts.recv().await {
-        word.add(part);
+        report.add(part);
     }
-    word
+    report
 }
 
 /// Fetches a peer's report. `None` if the peer is unreachable or too old to support the request.
-async fn ask(rooms: &Rooms, node: NodeId) -> Option<Word> {
-    if !rooms.node.raft.reachable(node) {
+async fn fetch_report(services: &Services, node: NodeId) -> Option<NodeReport> {
+    if !services.node.raft.reachable(node) {
         return None;
     }
-    let mut client = rooms.node.router.peer(node)?;
-    let asked = tokio::time::timeout(SILENCE, client.activity(ActivityRequest {})).await.ok()?;
-    let (mut parts, mut word) = (asked.ok()?.into_inner(), Word::default());
-    while let Some(part) = tokio::time::timeout(SILENCE, parts.message()).await.ok()?.ok()? {
-        word.add(part);
+    let mut client = services.node.router.peer(node)?;
+    let pending =
+        tokio::time::timeout(IDLE_TIMEOUT, client.activity(ActivityRequest {})).await.ok()?;
+    let (mut parts, mut report) = (pending.ok()?.into_inner(), NodeReport::default());
+    while let Some(part) = tokio::time::timeout(IDLE_TIMEOUT, parts.message()).await.ok()?.ok()? {
+        report.add(part);
     }
-    Some(word)
+    Some(report)
 }
 
 #[cfg(test)]

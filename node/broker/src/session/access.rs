@@ -6,7 +6,7 @@ use kontiki_access::{NewUser, QuotaChange, Role, Rule, RuleRow, User, UserChange
 use kontiki_shards::Error;
 use kontiki_shards::options::bounds;
 
-use crate::counts::Verb;
+use crate::counters::Verb;
 use crate::session::Session;
 use crate::session::audit::Call;
 
@@ -16,8 +16,8 @@ impl Session {
     /// # Errors
     /// The client exceeds its request rate limit.
     pub fn who_am_i(&self) -> Result<(), Error> {
-        let call = self.caller.may(Verb::WhoAmI, "")?;
-        call.done(Ok(()))
+        let call = self.caller.start(Verb::WhoAmI, "")?;
+        call.finish(Ok(()))
     }
 
     /// Creates a user.
@@ -26,12 +26,12 @@ impl Session {
     /// The name, a role or the password is invalid, the user exists, or the catalog is unavailable.
     pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
         let detail = || format!("roles={:?} quota={:?}", new.roles, new.quota);
-        let mut call = self.caller.may_with(Verb::CreateUser, &new.name, detail)?;
+        let mut call = self.caller.start_with(Verb::CreateUser, &new.name, detail)?;
         if !new.password.is_empty() {
-            call = call.admit(self.caller.client.may_create_credentials(&new.name))?;
+            call = call.ensure(self.caller.client.may_create_credentials(&new.name))?;
         }
-        let done = self.caller.door.create_user(new).await;
-        call.done(done)
+        let result = self.caller.auth.create_user(new).await;
+        call.finish(result)
     }
 
     /// Changes a user. A user who authenticated with a password may change their own password.
@@ -45,14 +45,14 @@ impl Session {
             *name == client.principal().name() && client.used_password() && client.is_current();
         let mut call = Call::new(&self.caller, Verb::AlterUser, name, || user_change(&change));
         if !(is_own && roles.is_none() && disabled.is_none() && quota.is_none()) {
-            call = call.admit(self.caller.check(Verb::AlterUser, name))?;
+            call = call.ensure(self.caller.check(Verb::AlterUser, name))?;
         }
         if change.password.is_some() {
-            call = call.admit(client.require_current_rights())?;
-            call = call.admit(client.may_create_credentials(name))?;
+            call = call.ensure(client.require_current_rights())?;
+            call = call.ensure(client.may_create_credentials(name))?;
         }
-        let done = self.caller.door.alter_user(change).await;
-        call.done(done)
+        let result = self.caller.auth.alter_user(change).await;
+        call.finish(result)
     }
 
     /// Changes some limits of a user, and keeps the others.
@@ -60,9 +60,10 @@ impl Session {
     /// # Errors
     /// The user does not exist, a limit is out of range, or the catalog is unavailable.
     pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
-        let call = self.caller.may_with(Verb::AlterUser, &name, || format!("quota={change:?}"))?;
-        let done = self.caller.door.alter_user_limits(name, change).await;
-        call.done(done)
+        let call =
+            self.caller.start_with(Verb::AlterUser, &name, || format!("quota={change:?}"))?;
+        let result = self.caller.auth.alter_user_limits(name, change).await;
+        call.finish(result)
     }
 
     /// Sets a user's password from a RabbitMQ password hash.
@@ -71,11 +72,11 @@ impl Session {
     /// The user does not exist, the hash is invalid, or the catalog is unavailable.
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
         let detail = || "password=imported".to_owned();
-        let call = self.caller.may_with(Verb::AlterUser, &name, detail)?;
-        let call = call.admit(self.caller.client.may_create_credentials(&name))?;
-        let call = call.admit(self.rooms.queues.check_amqp_level("an imported password"))?;
-        let done = self.caller.door.import_password(name, hash).await;
-        call.done(done)
+        let call = self.caller.start_with(Verb::AlterUser, &name, detail)?;
+        let call = call.ensure(self.caller.client.may_create_credentials(&name))?;
+        let call = call.ensure(self.services.queues.check_amqp_level("an imported password"))?;
+        let result = self.caller.auth.import_password(name, hash).await;
+        call.finish(result)
     }
 
     /// Deletes a user.
@@ -83,9 +84,9 @@ impl Session {
     /// # Errors
     /// The user does not exist, or the catalog is unavailable.
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
-        let call = self.caller.may(Verb::DeleteUser, &name)?;
-        let done = self.caller.door.delete_user(name).await;
-        call.done(done)
+        let call = self.caller.start(Verb::DeleteUser, &name)?;
+        let result = self.caller.auth.delete_user(name).await;
+        call.finish(result)
     }
 
     /// Returns a page of users sorted by name, and whether more follow.
@@ -93,10 +94,10 @@ impl Session {
     /// # Errors
     /// `limit` is out of range.
     pub fn list_users(&self, after: &str, limit: u32) -> Result<(Vec<Arc<User>>, bool), Error> {
-        let call = self.caller.may(Verb::ListUsers, "")?;
+        let call = self.caller.start(Verb::ListUsers, "")?;
         let limit = bounds::LIST.size(limit);
-        let done = limit.map(|limit| self.caller.door.users(after, limit as usize));
-        call.done(done)
+        let result = limit.map(|limit| self.caller.auth.users(after, limit as usize));
+        call.finish(result)
     }
 
     /// Creates an access key for a user. Returns its id and secret.
@@ -104,13 +105,13 @@ impl Session {
     /// # Errors
     /// The user does not exist or has the maximum number of keys, or the catalog is unavailable.
     pub async fn create_access_key(&self, user: String) -> Result<(String, String), Error> {
-        let call = self.caller.may(Verb::CreateAccessKey, &user)?;
-        let mut call = call.admit(self.caller.client.may_create_credentials(&user))?;
-        let done = self.caller.door.create_key(user).await;
-        if let Ok((id, _)) = &done {
-            call.describe(&format!("key={id:?}"));
+        let call = self.caller.start(Verb::CreateAccessKey, &user)?;
+        let mut call = call.ensure(self.caller.client.may_create_credentials(&user))?;
+        let result = self.caller.auth.create_key(user).await;
+        if let Ok((id, _)) = &result {
+            call.set_detail(&format!("key={id:?}"));
         }
-        call.done(done)
+        call.finish(result)
     }
 
     /// Deletes an access key.
@@ -119,9 +120,9 @@ impl Session {
     /// The user or key does not exist, or the catalog is unavailable.
     pub async fn delete_access_key(&self, user: String, id: String) -> Result<(), Error> {
         let detail = || format!("key={id:?}");
-        let call = self.caller.may_with(Verb::DeleteAccessKey, &user, detail)?;
-        let done = self.caller.door.delete_key(user, id).await;
-        call.done(done)
+        let call = self.caller.start_with(Verb::DeleteAccessKey, &user, detail)?;
+        let result = self.caller.auth.delete_key(user, id).await;
+        call.finish(result)
     }
 
     /// Creates a role.
@@ -129,9 +130,9 @@ impl Session {
     /// # Errors
     /// The name is invalid, the role exists, or the catalog is unavailable.
     pub async fn create_role(&self, name: String) -> Result<(), Error> {
-        let call = self.caller.may(Verb::CreateRole, &name)?;
-        let done = self.caller.door.create_role(name).await;
-        call.done(done)
+        let call = self.caller.start(Verb::CreateRole, &name)?;
+        let result = self.caller.auth.create_role(name).await;
+        call.finish(result)
     }
 
     /// Deletes a role that is not assigned to any user.
@@ -139,9 +140,9 @@ impl Session {
     /// # Errors
     /// The role does not exist or is still assigned, or the catalog is unavailable.
     pub async fn delete_role(&self, name: String) -> Result<(), Error> {
-        let call = self.caller.may(Verb::DeleteRole, &name)?;
-        let done = self.caller.door.delete_role(name).await;
-        call.done(done)
+        let call = self.caller.start(Verb::DeleteRole, &name)?;
+        let result = self.caller.auth.delete_role(name).await;
+        call.finish(result)
     }
 
     /// Returns the user-defined roles, sorted by name.
@@ -149,8 +150,8 @@ impl Session {
     /// # Errors
     /// The client lacks permission to list roles.
     pub fn list_roles(&self) -> Result<Vec<Role>, Error> {
-        let call = self.caller.may(Verb::ListRoles, "")?;
-        call.done(Ok(self.caller.door.roles()))
+        let call = self.caller.start(Verb::ListRoles, "")?;
+        call.finish(Ok(self.caller.auth.roles()))
     }
 
     /// Adds an access rule. Returns its number, and whether it already existed.
@@ -159,12 +160,12 @@ impl Session {
     /// The role does not exist, a name is invalid, or the catalog is unavailable.
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
         let detail = || format_rule(&rule);
-        let mut call = self.caller.may_with(Verb::AddRule, "", detail)?;
-        let done = self.caller.door.add_rule(rule).await;
-        if let Ok((number, _)) = &done {
-            call.name(number);
+        let mut call = self.caller.start_with(Verb::AddRule, "", detail)?;
+        let result = self.caller.auth.add_rule(rule).await;
+        if let Ok((number, _)) = &result {
+            call.set_name(number);
         }
-        call.done(done)
+        call.finish(result)
     }
 
     /// Deletes an access rule.
@@ -173,12 +174,12 @@ impl Session {
     /// The rule does not exist, or the catalog is unavailable.
     pub async fn delete_rule(&self, number: u64) -> Result<(), Error> {
         let detail = || {
-            let found = self.caller.door.rules().into_iter().find(|row| row.number == number);
+            let found = self.caller.auth.rules().into_iter().find(|row| row.number == number);
             found.map(|row| format_rule(&row.rule)).unwrap_or_default()
         };
-        let call = self.caller.may_with(Verb::DeleteRule, &number.to_string(), detail)?;
-        let done = self.caller.door.delete_rule(number).await;
-        call.done(done)
+        let call = self.caller.start_with(Verb::DeleteRule, &number.to_string(), detail)?;
+        let result = self.caller.auth.delete_rule(number).await;
+        call.finish(result)
     }
 
     /// Returns all access rules, sorted by number.
@@ -186,8 +187,8 @@ impl Session {
     /// # Errors
     /// The client lacks permission to list rules.
     pub fn list_rules(&self) -> Result<Vec<Arc<RuleRow>>, Error> {
-        let call = self.caller.may(Verb::ListRules, "")?;
-        call.done(Ok(self.caller.door.rules()))
+        let call = self.caller.start(Verb::ListRules, "")?;
+        call.finish(Ok(self.caller.auth.rules()))
     }
 }
 

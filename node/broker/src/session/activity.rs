@@ -7,8 +7,8 @@ use kontiki_access::{Kind, Right, Scope};
 use kontiki_cluster::ClusterDescription;
 use kontiki_shards::Error;
 
-use crate::activity::SeenActivity;
-use crate::counts::Verb;
+use crate::activity::VisibleActivity;
+use crate::counters::Verb;
 use crate::session::Session;
 
 impl Session {
@@ -18,8 +18,8 @@ impl Session {
     /// # Errors
     /// The client exceeds its request rate limit.
     pub fn overview(&self) -> Result<Option<Arc<ClusterDescription>>, Error> {
-        let begun = self.caller.begin();
-        self.caller.done(Verb::Overview, begun)?;
+        let admitted = self.caller.admit();
+        self.caller.finish(Verb::Overview, admitted)?;
         let allowed = self.caller.client.allowed_on(Right::Describe, Scope::Cluster);
         Ok(allowed.then(|| self.cluster.latest()))
     }
@@ -29,12 +29,12 @@ impl Session {
     ///
     /// # Errors
     /// The client exceeds its request rate limit.
-    pub async fn activity(&self) -> Result<SeenActivity, Error> {
-        let begun = self.caller.begin();
-        self.caller.done(Verb::Activity, begun)?;
-        let seen = |kinds| self.caller.seen(Right::Describe, kinds);
-        let (topics, queues) = (seen(&[Kind::Topic]), seen(&[Kind::Queue]));
-        let subscriptions = seen(&[Kind::Subscription]);
-        Ok(SeenActivity { all: self.rooms.activity().await, topics, queues, subscriptions })
+    pub async fn activity(&self) -> Result<VisibleActivity, Error> {
+        let admitted = self.caller.admit();
+        self.caller.finish(Verb::Activity, admitted)?;
+        let visible = |kinds| self.caller.visible(Right::Describe, kinds);
+        let (topics, queues) = (visible(&[Kind::Topic]), visible(&[Kind::Queue]));
+        let subscriptions = visible(&[Kind::Subscription]);
+        Ok(VisibleActivity { all: self.services.activity().await, topics, queues, subscriptions })
     }
 }

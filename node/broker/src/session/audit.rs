@@ -6,17 +6,17 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_access::{Event, Kind, Right};
+use kontiki_access::{AuditEvent, Kind, Right};
 use kontiki_shards::{Error, Kind as ErrorKind};
 
 use super::Session;
-use super::caller::{Caller, Many, first_failure};
-use crate::counts::Verb;
+use super::caller::{Caller, ItemResults, first_failure};
+use crate::counters::Verb;
 
 impl Verb {
     /// Returns the kind of object that the verb changes; `None` for reads and message traffic.
     #[rustfmt::skip]
-    pub(crate) fn changes(self) -> Option<&'static str> {
+    pub(crate) fn changed_kind(self) -> Option<&'static str> {
         match self {
             Self::CreateTopic
             | Self::AddPartitions
@@ -71,16 +71,16 @@ impl Verb {
     }
 }
 
-/// A request in progress. [`done`](Self::done) counts it, and writes its audit entries.
+/// A request in progress. [`finish`](Self::finish) counts it, and writes its audit entries.
 #[must_use = "the outcome of a call is counted and audited"]
 pub(super) struct Call<'a> {
     caller: &'a Caller,
     verb: Verb,
     /// Entries that are not written yet.
-    entries: Vec<Entry>,
+    entries: Vec<AuditEntry>,
 }
 
-struct Entry {
+struct AuditEntry {
     kind: &'static str,
     name: String,
     detail: String,
@@ -95,72 +95,72 @@ impl<'a> Call<'a> {
         detail: impl FnOnce() -> String,
     ) -> Self {
         let mut call = Self { caller, verb, entries: Vec::new() };
-        if let Some(kind) = verb.changes() {
+        if let Some(kind) = verb.changed_kind() {
             call.add(kind, name, detail);
         }
         call
     }
 
     /// Starts a call that changes several objects, with one entry per (name, detail) pair.
-    pub(super) fn of_each<'n>(
+    pub(super) fn for_objects<'n>(
         caller: &'a Caller,
         verb: Verb,
         objects: impl Iterator<Item = (&'n str, String)>,
     ) -> Self {
         let mut call = Self { caller, verb, entries: Vec::new() };
-        let kind = verb.changes().expect("only verbs that make changes use this");
+        let kind = verb.changed_kind().expect("only verbs that make changes use this");
         objects.for_each(|(name, detail)| call.add(kind, name, || detail));
         call
     }
 
     /// Adds an entry, for a verb that changes something only with certain arguments.
     pub(super) fn add(&mut self, kind: &'static str, name: &str, detail: impl FnOnce() -> String) {
-        if self.caller.door.is_audited() {
-            self.entries.push(Entry { kind, name: name.to_owned(), detail: detail() });
+        if self.caller.auth.is_audited() {
+            self.entries.push(AuditEntry { kind, name: name.to_owned(), detail: detail() });
         }
     }
 
     /// Sets the object name in the entries, for a name that the cluster generated.
-    pub(super) fn name(&mut self, name: impl ToString) {
+    pub(super) fn set_name(&mut self, name: impl ToString) {
         self.entries.iter_mut().for_each(|entry| entry.name = name.to_string());
     }
 
     /// Sets the detail of the entries, for information that is only in the result.
-    pub(super) fn describe(&mut self, detail: &str) {
+    pub(super) fn set_detail(&mut self, detail: &str) {
         self.entries.iter_mut().for_each(|entry| detail.clone_into(&mut entry.detail));
     }
 
     /// Returns the call if `checked` is `Ok`; otherwise counts and audits it as rejected.
-    pub(super) fn admit(mut self, checked: Result<(), Error>) -> Result<Self, Error> {
+    pub(super) fn ensure(mut self, checked: Result<(), Error>) -> Result<Self, Error> {
         let Err(error) = checked else { return Ok(self) };
         self.write(|_| (false, Some(&error)));
-        self.caller.add_to_counts(self.verb, Some(&error));
+        self.caller.record_outcome(self.verb, Some(&error));
         Err(error)
     }
 
     /// Counts and audits the call, and returns `result` unchanged.
-    pub(super) fn done<T>(mut self, result: Result<T, Error>) -> Result<T, Error> {
+    pub(super) fn finish<T>(mut self, result: Result<T, Error>) -> Result<T, Error> {
         let failure = result.as_ref().err();
-        self.write(|_| judged(failure));
-        self.caller.add_to_counts(self.verb, failure);
+        self.write(|_| audit_outcome(failure));
+        self.caller.record_outcome(self.verb, failure);
         result
     }
 
-    /// Like [`done`](Self::done), with a result for each item of the request.
-    pub(super) fn all_done<T>(mut self, results: Many<T>) -> Many<T> {
+    /// Like [`finish`](Self::finish), with a result for each item of the request.
+    pub(super) fn finish_all<T>(mut self, results: ItemResults<T>) -> ItemResults<T> {
         let (failure, count) = (first_failure(&results), self.entries.len());
-        self.write(|at| match &results {
-            Ok(each) if each.len() == count => judged(each[at].as_ref().err()),
-            Ok(_) | Err(_) => judged(failure),
+        self.write(|index| match &results {
+            Ok(each) if each.len() == count => audit_outcome(each[index].as_ref().err()),
+            Ok(_) | Err(_) => audit_outcome(failure),
         });
-        self.caller.add_to_counts(self.verb, failure);
+        self.caller.record_outcome(self.verb, failure);
         results
     }
 
     /// Writes the entries. `outcome` maps an entry's index to (allowed, error).
     fn write<'e>(&mut self, outcome: impl Fn(usize) -> (bool, Option<&'e Error>)) {
-        for (at, mut entry) in self.entries.drain(..).enumerate() {
-            let (allowed, failure) = outcome(at);
+        for (index, mut entry) in self.entries.drain(..).enumerate() {
+            let (allowed, failure) = outcome(index);
             // The error names the missing permission, which may be on a different object.
             if let Some(error) = failure.filter(|error| error.kind == ErrorKind::Denied) {
                 let separator = if entry.detail.is_empty() { "" } else { "; " };
@@ -173,14 +173,14 @@ impl<'a> Call<'a> {
     }
 }
 
-fn judged(failure: Option<&Error>) -> (bool, Option<&Error>) {
+fn audit_outcome(failure: Option<&Error>) -> (bool, Option<&Error>) {
     (failure.is_none_or(|error| error.kind != ErrorKind::Denied), failure)
 }
 
 impl Drop for Call<'_> {
     /// Logs an unknown outcome: the client canceled, but its proposal may still be applied.
     fn drop(&mut self) {
-        for Entry { kind, name, detail } in &self.entries {
+        for AuditEntry { kind, name, detail } in &self.entries {
             let outcome = ErrorKind::Unknown.name();
             self.caller.audit(self.verb.name(), (kind, name), true, outcome, detail);
         }
@@ -189,7 +189,7 @@ impl Drop for Call<'_> {
 
 impl Caller {
     /// Audits a denial that is not covered by a [`Call`].
-    pub(super) fn audit_refusal(&self, verb: &str, kind: &str, name: &str) {
+    pub(super) fn audit_denial(&self, verb: &str, kind: &str, name: &str) {
         self.audit(verb, (kind, name), false, ErrorKind::Denied.name(), "");
     }
 
@@ -198,9 +198,18 @@ impl Caller {
             (kind @ ("cluster" | "access"), _) => (kind, kind),
             named => named,
         };
-        let (who, from) = (self.client.principal(), self.client.from());
+        let (principal, from) = (self.client.principal(), self.client.from());
         let protocol = self.protocol.name();
-        self.door.audit(&Event { who, from, protocol, verb, thing, allowed, outcome, detail });
+        self.auth.audit(&AuditEvent {
+            who: principal,
+            from,
+            protocol,
+            verb,
+            resource: thing,
+            allowed,
+            outcome,
+            detail,
+        });
     }
 }
 
@@ -215,13 +224,13 @@ impl Session {
     }
 
     /// Audits a denial whose reason is not a missing permission.
-    pub fn audit_refusal(&self, verb: &str, kind: &str, name: &str) {
-        self.caller.audit_refusal(verb, kind, name);
+    pub fn audit_denial(&self, verb: &str, kind: &str, name: &str) {
+        self.caller.audit_denial(verb, kind, name);
     }
 
     /// Audits a completed change of the gateway's own state.
     pub fn audit_change(&self, verb: &str, kind: &str, name: &str) {
-        if self.caller.door.is_audited() {
+        if self.caller.auth.is_audited() {
             self.caller.audit(verb, (kind, name), true, "ok", "");
         }
     }

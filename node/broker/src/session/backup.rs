@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_access::{Kind, Right};
-use kontiki_backup::{BackupId, Begun, Contents, Parts, Restored, Row};
+use kontiki_backup::{BackupContents, BackupId, BackupInfo, BackupPartStream, RestoreStatus, Row};
 use kontiki_shards::Error;
-use kontiki_state::catalog::backup::is_about_access;
+use kontiki_state::catalog::backup::is_access_row;
 use kontiki_storage::id::{NodeId, ShardId};
 
-use crate::counts::Verb;
+use crate::counters::Verb;
 use crate::session::Session;
 
 impl Session {
@@ -17,10 +17,10 @@ impl Session {
     ///
     /// # Errors
     /// The copies could not be taken before the deadline.
-    pub async fn begin_backup(&self) -> Result<Begun, Error> {
-        let call = self.caller.may(Verb::BeginBackup, "")?;
-        let done = Box::pin(self.rooms.backups.begin()).await;
-        call.done(done)
+    pub async fn begin_backup(&self) -> Result<BackupInfo, Error> {
+        let call = self.caller.start(Verb::BeginBackup, "")?;
+        let result = Box::pin(self.services.backups.begin()).await;
+        call.finish(result)
     }
 
     /// Keeps the shard copies of a backup from expiring.
@@ -28,9 +28,9 @@ impl Session {
     /// # Errors
     /// A node no longer has its copies.
     pub async fn keep_backup(&self, backup: BackupId, nodes: Vec<NodeId>) -> Result<(), Error> {
-        let call = self.caller.may(Verb::KeepBackup, "")?;
-        let done = self.rooms.backups.keep(backup, nodes).await;
-        call.done(done)
+        let call = self.caller.start(Verb::KeepBackup, "")?;
+        let result = self.services.backups.keep(backup, nodes).await;
+        call.finish(result)
     }
 
     /// Reads a node's copy of a shard, starting after the key `after`.
@@ -40,12 +40,12 @@ impl Session {
     pub async fn read_backup(
         &self,
         backup: BackupId,
-        of: (ShardId, NodeId),
+        replica: (ShardId, NodeId),
         after: Bytes,
-    ) -> Result<Parts, Error> {
-        let call = self.caller.may(Verb::ReadBackup, "")?;
-        let done = self.rooms.backups.read(backup, of, after).await;
-        call.done(done)
+    ) -> Result<BackupPartStream, Error> {
+        let call = self.caller.start(Verb::ReadBackup, "")?;
+        let result = self.services.backups.read(backup, replica, after).await;
+        call.finish(result)
     }
 
     /// Releases the shard copies of a backup.
@@ -53,9 +53,9 @@ impl Session {
     /// # Errors
     /// The client lacks permission to take backups.
     pub async fn end_backup(&self, backup: BackupId, nodes: Vec<NodeId>) -> Result<(), Error> {
-        let call = self.caller.may(Verb::EndBackup, "")?;
-        self.rooms.backups.end(backup, nodes).await;
-        call.done(Ok(()))
+        let call = self.caller.start(Verb::EndBackup, "")?;
+        self.services.backups.end(backup, nodes).await;
+        call.finish(Ok(()))
     }
 
     /// Prepares this cluster for a restore. Returns the restore progress of each shard.
@@ -64,12 +64,12 @@ impl Session {
     /// The cluster was already used or is incompatible with the backup, or a shard is unavailable.
     pub async fn begin_restore(
         &self,
-        contents: Contents,
-    ) -> Result<BTreeMap<ShardId, Restored>, Error> {
+        contents: BackupContents,
+    ) -> Result<BTreeMap<ShardId, RestoreStatus>, Error> {
         let detail = || format!("backup={}", contents.backup);
-        let call = self.caller.may_with(Verb::BeginRestore, "", detail)?;
-        let done = Box::pin(self.rooms.backups.begin_restore(contents)).await;
-        call.done(done)
+        let call = self.caller.start_with(Verb::BeginRestore, "", detail)?;
+        let result = Box::pin(self.services.backups.begin_restore(contents)).await;
+        call.finish(result)
     }
 
     /// Writes one part of a backup to a shard. Returns the shard's restore progress.
@@ -82,17 +82,17 @@ impl Session {
         part: (ShardId, u64),
         rows: Vec<Row>,
         crc: u32,
-    ) -> Result<Restored, Error> {
+    ) -> Result<RestoreStatus, Error> {
         let detail = || format!("backup={backup} shard={} part={}", part.0.0, part.1);
-        let mut call = self.caller.may_with(Verb::RestorePart, "", detail)?;
+        let mut call = self.caller.start_with(Verb::RestorePart, "", detail)?;
         // Without this check, a client could gain permissions by restoring a forged backup.
-        if part.0 == ShardId::CATALOG && rows.iter().any(|row| is_about_access(&row.key)) {
+        if part.0 == ShardId::CATALOG && rows.iter().any(|row| is_access_row(&row.key)) {
             let (verb, kind) = (Verb::RestorePart, Kind::Access);
-            let permitted = self.caller.permit_to(verb, Right::Alter, kind, "");
-            call = call.admit(permitted)?;
+            let permitted = self.caller.authorize_for(verb, Right::Alter, kind, "");
+            call = call.ensure(permitted)?;
         }
-        let done = Box::pin(self.rooms.backups.restore_part(backup, part, rows, crc)).await;
-        call.done(done)
+        let result = Box::pin(self.services.backups.restore_part(backup, part, rows, crc)).await;
+        call.finish(result)
     }
 
     /// Completes a restore: the restored parts become the state of the cluster.
@@ -105,8 +105,8 @@ impl Session {
         parts: BTreeMap<ShardId, u64>,
     ) -> Result<(), Error> {
         let detail = || format!("backup={backup}");
-        let call = self.caller.may_with(Verb::FinishRestore, "", detail)?;
-        let done = Box::pin(self.rooms.backups.finish_restore(backup, parts)).await;
-        call.done(done)
+        let call = self.caller.start_with(Verb::FinishRestore, "", detail)?;
+        let result = Box::pin(self.services.backups.finish_restore(backup, parts)).await;
+        call.finish(result)
     }
 }

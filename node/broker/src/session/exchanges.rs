@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use kontiki_access::{Kind, Right};
 use kontiki_queues::exchanges::{
-    self, AlterExchange, Bound, CreateExchange, Description, Ends, Exchange, Listed, Publish,
-    Published, To,
+    self, AlterExchange, BindingInfo, BindingQuery, BindingSpec, BindingTarget, CreateExchange,
+    Description, Exchange, Publish, PublishOutcome,
 };
 use kontiki_shards::{Error, Node};
 use kontiki_state::catalog::host;
 
-use crate::counts::Verb;
+use crate::counters::Verb;
 use crate::headers;
 use crate::session::audit::Call;
-use crate::session::caller::{Caller, Many};
+use crate::session::caller::{Caller, ItemResults};
 use crate::session::{Destination, Session};
 
 impl Session {
@@ -38,12 +38,12 @@ impl Session {
     ) -> Result<bool, Error> {
         let (verb, source) = (Verb::CreateExchange, (Kind::Exchange, create.name.as_str()));
         let detail = || format!("kind={} {}", create.kind, alternate(create.alternate.as_deref()));
-        let call = self.caller.may_with(verb, &create.name, detail)?;
+        let call = self.caller.start_with(verb, &create.name, detail)?;
         let call =
-            call.admit(self.may_route(verb, source, requested.map(Destination::exchange)))?;
-        let call = call.admit(self.may_label(create.labels.keys().map(String::as_str)))?;
-        let done = Box::pin(self.rooms.queues.create_exchange(create)).await;
-        call.done(done)
+            call.ensure(self.check_route(verb, source, requested.map(Destination::exchange)))?;
+        let call = call.ensure(self.check_labels(create.labels.keys().map(String::as_str)))?;
+        let result = Box::pin(self.services.queues.create_exchange(create)).await;
+        call.finish(result)
     }
 
     /// Replaces the alternate exchange and the labels of an exchange.
@@ -52,11 +52,11 @@ impl Session {
     /// The exchange does not exist, a value is invalid, or the catalog is unavailable.
     pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
         let (verb, named) = (Verb::AlterExchange, alter.alternate.as_deref());
-        let call = self.caller.may_with(verb, &alter.name, || alternate(named))?;
+        let call = self.caller.start_with(verb, &alter.name, || alternate(named))?;
         let source = (Kind::Exchange, alter.name.as_str());
-        let call = call.admit(self.may_route(verb, source, named.map(Destination::exchange)))?;
-        let done = self.rooms.queues.alter_exchange(alter).await;
-        call.done(done)
+        let call = call.ensure(self.check_route(verb, source, named.map(Destination::exchange)))?;
+        let result = self.services.queues.alter_exchange(alter).await;
+        call.finish(result)
     }
 
     /// Looks up an exchange in this node's copy of the catalog. Not counted as a request.
@@ -64,8 +64,8 @@ impl Session {
     /// # Errors
     /// The exchange does not exist, or the client lacks permission to describe it.
     pub fn exchange_info(&self, name: &str) -> Result<Arc<Exchange>, Error> {
-        self.caller.permit(Verb::DescribeExchange, name)?;
-        self.rooms.queues.exchange_info(name)
+        self.caller.authorize_verb(Verb::DescribeExchange, name)?;
+        self.services.queues.exchange_info(name)
     }
 
     /// Deletes an exchange. Returns the number of bindings deleted with it.
@@ -73,9 +73,9 @@ impl Session {
     /// # Errors
     /// The exchange does not exist or is in use, or the catalog is unavailable.
     pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<u64, Error> {
-        let call = self.caller.may(Verb::DeleteExchange, name)?;
-        let done = self.rooms.queues.delete_exchange(name, if_unused).await;
-        call.done(done)
+        let call = self.caller.start(Verb::DeleteExchange, name)?;
+        let result = self.services.queues.delete_exchange(name, if_unused).await;
+        call.finish(result)
     }
 
     /// Returns an exchange and its number of bindings.
@@ -83,9 +83,9 @@ impl Session {
     /// # Errors
     /// The exchange does not exist, or the catalog is unavailable.
     pub async fn describe_exchange(&self, name: &str) -> Result<Description, Error> {
-        let call = self.caller.may(Verb::DescribeExchange, name)?;
-        let done = self.rooms.queues.describe_exchange(name).await;
-        call.done(done)
+        let call = self.caller.start(Verb::DescribeExchange, name)?;
+        let result = self.services.queues.describe_exchange(name).await;
+        call.finish(result)
     }
 
     /// Returns a page of exchanges sorted by name, and whether more follow.
@@ -98,71 +98,74 @@ impl Session {
         after: &str,
         limit: u32,
     ) -> Result<(Vec<Arc<Exchange>>, bool), Error> {
-        let call = self.caller.may(Verb::ListExchanges, "")?;
-        let seen = self.caller.seen(Right::Describe, &[Kind::Exchange]);
-        let done = self.rooms.queues.list_exchanges(prefix, after, limit, &seen);
-        call.done(done)
+        let call = self.caller.start(Verb::ListExchanges, "")?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Exchange]);
+        let result = self.services.queues.list_exchanges(prefix, after, limit, &visible);
+        call.finish(result)
     }
 
     /// Creates a binding, in effect on every node on return. Returns false if it already existed.
     ///
     /// # Errors
     /// An unknown exchange or queue, invalid arguments, a limit, or an unavailable catalog.
-    pub async fn bind(&self, bound: Bound) -> Result<bool, Error> {
-        let call = self.may_bind(Verb::Bind, &bound)?;
-        call.done(self.rooms.queues.bind(bound).await)
+    pub async fn bind(&self, binding: BindingSpec) -> Result<bool, Error> {
+        let call = self.start_bind(Verb::Bind, &binding)?;
+        call.finish(self.services.queues.bind(binding).await)
     }
 
     /// Deletes a binding. Returns false if it did not exist.
     ///
     /// # Errors
     /// The exchange or queue does not exist, or the catalog is unavailable.
-    pub async fn unbind(&self, bound: Bound) -> Result<bool, Error> {
-        let call = self.may_bind(Verb::Unbind, &bound)?;
-        call.done(self.rooms.queues.unbind(bound).await)
+    pub async fn unbind(&self, binding: BindingSpec) -> Result<bool, Error> {
+        let call = self.start_bind(Verb::Unbind, &binding)?;
+        call.finish(self.services.queues.unbind(binding).await)
     }
 
     /// Returns a page of bindings sorted by number, and whether more follow.
     ///
     /// # Errors
     /// The exchange or queue does not exist, the limit is out of range, or there is no catalog yet.
-    pub fn list_bindings(&self, ends: &Ends) -> Result<(Vec<Listed>, bool), Error> {
-        let call = self.caller.may(Verb::ListBindings, "")?;
-        let seen = self.caller.seen(Right::Describe, &[Kind::Exchange]);
-        let done = self.rooms.queues.list_bindings(ends, &seen);
-        call.done(done)
+    pub fn list_bindings(&self, filter: &BindingQuery) -> Result<(Vec<BindingInfo>, bool), Error> {
+        let call = self.caller.start(Verb::ListBindings, "")?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Exchange]);
+        let result = self.services.queues.list_bindings(filter, &visible);
+        call.finish(result)
     }
 
     /// Publishes messages. Returns a result for each once all its target queues have it on disk.
     ///
     /// # Errors
     /// An unknown exchange, a reserved header or an exceeded limit. No message is stored then.
-    pub async fn publish(&self, publish: Publish) -> Result<Vec<Result<Published, Error>>, Error> {
-        let published = match may_publish(&self.rooms.node, &self.caller, &publish) {
-            Ok(()) => self.rooms.queues.publish(publish).await,
+    pub async fn publish(
+        &self,
+        publish: Publish,
+    ) -> Result<Vec<Result<PublishOutcome, Error>>, Error> {
+        let published = match check_publish(&self.services.node, &self.caller, &publish) {
+            Ok(()) => self.services.queues.publish(publish).await,
             Err(error) => Err(error),
         };
-        self.caller.all_done(Verb::Publish, published)
+        self.caller.finish_all(Verb::Publish, published)
     }
 
     /// Starts a bind or unbind call, which requires reading the source and writing the destination.
-    pub(super) fn may_bind(&self, verb: Verb, bound: &Bound) -> Result<Call<'_>, Error> {
-        let (kind, name, destination) = match &bound.to {
-            To::Queue(name) => (Kind::Queue, name, Destination::Queue(name)),
-            To::Topic(name) => (Kind::Topic, name, Destination::Topic(name)),
-            To::Exchange(name) => (Kind::Exchange, name, Destination::exchange(name)),
+    pub(super) fn start_bind(&self, verb: Verb, binding: &BindingSpec) -> Result<Call<'_>, Error> {
+        let (kind, name, destination) = match &binding.to {
+            BindingTarget::Queue(name) => (Kind::Queue, name, Destination::Queue(name)),
+            BindingTarget::Topic(name) => (Kind::Topic, name, Destination::Topic(name)),
+            BindingTarget::Exchange(name) => (Kind::Exchange, name, Destination::exchange(name)),
         };
-        let detail = || format!("{kind}={name:?} key={:?}", bound.key);
-        let call = self.caller.may_with(verb, &bound.source, detail)?;
-        call.admit(self.may_route(verb, (Kind::Exchange, &bound.source), Some(destination)))
+        let detail = || format!("{kind}={name:?} key={:?}", binding.key);
+        let call = self.caller.start_with(verb, &binding.source, detail)?;
+        call.ensure(self.check_route(verb, (Kind::Exchange, &binding.source), Some(destination)))
     }
 
     /// Returns a publisher that preserves call order with many calls in flight.
     pub fn publisher(&self) -> Publisher {
         Publisher {
-            publisher: self.rooms.queues.publisher(),
+            publisher: self.services.queues.publisher(),
             caller: self.caller.clone(),
-            node: Arc::clone(&self.rooms.node),
+            node: Arc::clone(&self.services.node),
         }
     }
 }
@@ -184,33 +187,33 @@ impl Publisher {
     pub fn publish(
         &self,
         publish: Publish,
-    ) -> impl Future<Output = Many<Published>> + Send + use<> {
-        let checked = may_publish(&self.node, &self.caller, &publish);
-        let begun = checked.map(|()| self.publisher.publish(publish));
+    ) -> impl Future<Output = ItemResults<PublishOutcome>> + Send + use<> {
+        let checked = check_publish(&self.node, &self.caller, &publish);
+        let pending = checked.map(|()| self.publisher.publish(publish));
         let caller = self.caller.clone();
         async move {
-            let published = match begun {
-                Ok(begun) => begun.await,
+            let published = match pending {
+                Ok(pending) => pending.await,
                 Err(error) => Err(error),
             };
-            caller.all_done(Verb::Publish, published)
+            caller.finish_all(Verb::Publish, published)
         }
     }
 }
 
 /// Checks a publish. Publishing to a default exchange is authorized like sending to each queue.
-fn may_publish(node: &Node, caller: &Caller, publish: &Publish) -> Result<(), Error> {
-    caller.begin()?;
+fn check_publish(node: &Node, caller: &Caller, publish: &Publish) -> Result<(), Error> {
+    caller.admit()?;
     caller.client.require_current_rights()?;
     let host = host::of_default_exchange(&publish.exchange);
     if host.is_none() && !publish.exchange.is_empty() {
-        caller.permit(Verb::Publish, &publish.exchange)?;
+        caller.authorize_verb(Verb::Publish, &publish.exchange)?;
     } else if !caller.client.may_do_everything()
         && !host.as_ref().is_some_and(|host| caller.client.may_use_default_exchange(host))
     {
         for one in &publish.messages {
             let mut keys = one.cc.iter().chain(&one.bcc).chain([&one.routing_key]);
-            keys.try_for_each(|key| caller.may_publish_by_key(node, host.as_deref(), key))?;
+            keys.try_for_each(|key| caller.check_routing_key(node, host.as_deref(), key))?;
         }
     }
     headers::check_all(

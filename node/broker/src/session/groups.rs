@@ -3,9 +3,10 @@
 use std::pin::pin;
 
 use kontiki_access::{Client, Kind, Right};
-use kontiki_groups::admin::Listed;
+use kontiki_groups::admin::GroupPage;
 use kontiki_groups::coordinator::{
-    Answer, Ask, Committer, Described, Description, Heartbeat, Reader, Subscription,
+    Committer, CoordinatorRequest, CoordinatorResponse, GroupDescription, Heartbeat,
+    MemberDescription, PatternUser, Subscription,
 };
 use kontiki_groups::membership::{Join, Membership};
 use kontiki_groups::offsets::{Lag, Offset, Position};
@@ -13,7 +14,7 @@ use kontiki_shards::{Error, Kind as ErrorKind, Routing};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::NodeId;
 
-use crate::counts::Verb;
+use crate::counters::Verb;
 use crate::session::Session;
 
 impl Session {
@@ -22,15 +23,15 @@ impl Session {
     /// # Errors
     /// The name is invalid, or the client lacks permission to describe the group.
     pub fn group_coordinator(&self, group: &str) -> Result<Option<NodeId>, Error> {
-        let call = self.caller.may(Verb::DescribeGroup, group)?;
-        let done = self.rooms.groups.coordinator(group);
-        call.done(done)
+        let call = self.caller.start(Verb::DescribeGroup, group)?;
+        let result = self.services.groups.coordinator(group);
+        call.finish(result)
     }
 
     /// Whether this node coordinates a group, according to its local state.
     #[must_use]
     pub fn coordinates(&self, group: &str) -> bool {
-        self.rooms.groups.coordinator(group).is_ok_and(|node| node == Some(self.node()))
+        self.services.groups.coordinator(group).is_ok_and(|node| node == Some(self.node()))
     }
 
     /// Sends a member's request (such as join, heartbeat or leave) to the group's coordinator. The
@@ -38,44 +39,47 @@ impl Session {
     ///
     /// # Errors
     /// The coordinator rejects the request or is unavailable, or a subscribed topic is denied.
-    pub async fn ask_group(
+    pub async fn group_request(
         &self,
         group: &str,
-        mut ask: Ask,
+        mut request: CoordinatorRequest,
         routing: Routing,
-    ) -> Result<Answer, Error> {
-        let mut call = self.caller.may(Verb::JoinGroup, group)?;
-        if let Ask::Heartbeat(Heartbeat { subscription: Some(subscription), .. }) = &mut ask {
-            call = call.admit(self.may_read(subscription))?;
+    ) -> Result<CoordinatorResponse, Error> {
+        let mut call = self.caller.start(Verb::JoinGroup, group)?;
+        if let CoordinatorRequest::Heartbeat(Heartbeat {
+            subscription: Some(subscription), ..
+        }) = &mut request
+        {
+            call = call.ensure(self.check_subscription(subscription))?;
         }
         let permits = |client: &Client| client.allowed(Right::Read, Kind::Group, group);
-        let done =
-            self.while_permitted(permits, pin!(self.rooms.groups.ask(group, ask, routing))).await;
-        call.done(done)
+        let result = self
+            .while_permitted(
+                permits,
+                pin!(self.services.groups.call_coordinator(group, request, routing)),
+            )
+            .await;
+        call.finish(result)
     }
 
     /// Checks the named topics, and limits a pattern to the topics that the client may read.
-    fn may_read(&self, subscription: &mut Subscription) -> Result<(), Error> {
+    fn check_subscription(&self, subscription: &mut Subscription) -> Result<(), Error> {
         for topic in &subscription.topics {
-            self.caller.permit_to(Verb::JoinGroup, Right::Read, Kind::Topic, topic)?;
+            self.caller.authorize_for(Verb::JoinGroup, Right::Read, Kind::Topic, topic)?;
         }
         let client = &self.caller.client;
         let pattern = subscription.pattern.as_mut().filter(|_| !client.may_do_everything());
         let Some(pattern) = pattern else { return Ok(()) };
-        if self.is_at(FeatureLevel::PATTERN_READER) {
+        if self.has_feature_level(FeatureLevel::PATTERN_READER) {
             let (user, roles) = (client.principal().name().to_owned(), client.roles().to_vec());
-            pattern.reader = Some(Box::new(Reader { user, roles }));
+            pattern.reader = Some(Box::new(PatternUser { user, roles }));
             return Ok(());
         }
         // A coordinator of an older release would assign all matching topics, even unreadable ones.
         let may_read = |topic: &str| client.allowed(Right::Read, Kind::Topic, topic);
-        self.rooms.groups.check_pattern(pattern, may_read).inspect_err(|error| {
+        self.services.groups.check_pattern(pattern, may_read).inspect_err(|error| {
             if error.kind == ErrorKind::Denied {
-                self.caller.audit_refusal(
-                    Verb::JoinGroup.name(),
-                    Kind::Topic.name(),
-                    &pattern.text,
-                );
+                self.caller.audit_denial(Verb::JoinGroup.name(), Kind::Topic.name(), &pattern.text);
             }
         })
     }
@@ -85,9 +89,9 @@ impl Session {
     /// # Errors
     /// The name is invalid, or the client lacks permission to join the group or read a topic.
     pub fn join_group(&self, mut join: Join) -> Result<Membership, Error> {
-        let call = self.caller.may(Verb::JoinGroup, &join.group)?;
-        let call = call.admit(self.may_read(&mut join.subscription))?;
-        call.done(self.rooms.groups.attend(join))
+        let call = self.caller.start(Verb::JoinGroup, &join.group)?;
+        let call = call.ensure(self.check_subscription(&mut join.subscription))?;
+        call.finish(self.services.groups.membership(join))
     }
 
     /// Commits a group's offsets. Returns a result for each offset.
@@ -97,18 +101,18 @@ impl Session {
     pub async fn commit_offsets(
         &self,
         group: &str,
-        by: Committer,
+        committer: Committer,
         mut offsets: Vec<Offset>,
         routing: Routing,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        let call = self.caller.may(Verb::CommitOffsets, group)?;
-        let sifted = self.caller.sift(Verb::Fetch, &mut offsets, |one| &one.topic);
-        let done = match sifted.is_all() {
+        let call = self.caller.start(Verb::CommitOffsets, group)?;
+        let denied = self.caller.take_denied(Verb::Fetch, &mut offsets, |one| &one.topic);
+        let result = match denied.covers_all() {
             true => Ok(Vec::new()),
-            false => self.rooms.groups.commit(group, by, offsets, routing).await,
+            false => self.services.groups.commit(group, committer, offsets, routing).await,
         };
-        let done = done.map(|done| sifted.merge(done, |_, error| Err(error)));
-        call.all_done(done)
+        let result = result.map(|result| denied.merge(result, |_, error| Err(error)));
+        call.finish_all(result)
     }
 
     /// Returns a group's committed offsets for `partitions`, or for all partitions if `None`.
@@ -121,17 +125,17 @@ impl Session {
         partitions: Option<Vec<(String, u32)>>,
         routing: Routing,
     ) -> Result<Vec<Position>, Error> {
-        let call = self.caller.may(Verb::FetchOffsets, group)?;
-        let done = self.rooms.groups.committed(group, partitions, routing).await;
-        let seen = self.caller.seen(Right::Describe, &[Kind::Topic]);
-        let done = done.map(|mut found| {
+        let call = self.caller.start(Verb::FetchOffsets, group)?;
+        let result = self.services.groups.committed(group, partitions, routing).await;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
+        let result = result.map(|mut found| {
             found
                 .iter_mut()
-                .filter(|one| !seen.has(&one.topic))
+                .filter(|one| !visible.allows(&one.topic))
                 .for_each(|one| one.committed = None);
             found
         });
-        call.done(done)
+        call.finish(result)
     }
 
     /// Sets the committed offsets of a group that has no members.
@@ -148,26 +152,26 @@ impl Session {
                 offsets.iter().map(|it| format!("{:?}/{}={}", it.topic, it.partition, it.offset));
             each.collect::<Vec<_>>().join(" ")
         };
-        let call = self.caller.may_with(Verb::ResetOffsets, group, detail)?;
-        let by = Committer::default();
-        let done = self.rooms.groups.commit(group, by, offsets, Routing::Forward).await;
-        call.all_done(done)
+        let call = self.caller.start_with(Verb::ResetOffsets, group, detail)?;
+        let committer = Committer::default();
+        let result = self.services.groups.commit(group, committer, offsets, Routing::Forward).await;
+        call.finish_all(result)
     }
 
     /// Deletes the committed offsets of some partitions from a group that has no members.
     ///
     /// # Errors
     /// The group has members or does not exist, or the coordinator is unavailable.
-    pub async fn forget_offsets(
+    pub async fn delete_offsets(
         &self,
         group: &str,
         partitions: Vec<(String, u32)>,
         routing: Routing,
     ) -> Result<Vec<Result<(), Error>>, Error> {
         let detail = || format!("delete={partitions:?}");
-        let call = self.caller.may_with(Verb::ResetOffsets, group, detail)?;
-        let done = self.rooms.groups.forget(group, partitions, routing).await;
-        call.all_done(done)
+        let call = self.caller.start_with(Verb::ResetOffsets, group, detail)?;
+        let result = self.services.groups.delete_offsets(group, partitions, routing).await;
+        call.finish_all(result)
     }
 
     /// Returns a page of a group's lag in the partitions after `after`, and whether more follow.
@@ -180,13 +184,13 @@ impl Session {
         group: &str,
         after: Option<(String, u32)>,
     ) -> Result<(Vec<Lag>, bool), Error> {
-        let call = self.caller.may(Verb::FetchOffsets, group)?;
-        let seen = self.caller.seen(Right::Describe, &[Kind::Topic]);
-        let done = self.rooms.groups.lag(group, after).await.map(|(mut lags, more)| {
-            lags.retain(|lag| seen.has(&lag.position.topic));
+        let call = self.caller.start(Verb::FetchOffsets, group)?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
+        let result = self.services.groups.lag(group, after).await.map(|(mut lags, more)| {
+            lags.retain(|lag| visible.allows(&lag.position.topic));
             (lags, more)
         });
-        call.done(done)
+        call.finish(result)
     }
 
     /// Returns the state and members of a group.
@@ -197,18 +201,18 @@ impl Session {
         &self,
         group: &str,
         routing: Routing,
-    ) -> Result<Description, Error> {
-        let call = self.caller.may(Verb::DescribeGroup, group)?;
-        let done = self.rooms.groups.describe(group, routing).await;
-        call.done(done)
+    ) -> Result<GroupDescription, Error> {
+        let call = self.caller.start(Verb::DescribeGroup, group)?;
+        let result = self.services.groups.describe(group, routing).await;
+        call.finish(result)
     }
 
     /// Returns the partitions assigned to a member, limited to topics that the client may see.
     #[must_use]
-    pub fn partitions_of(&self, member: &Described) -> Vec<(String, u32)> {
-        let seen = self.caller.seen(Right::Describe, &[Kind::Topic]);
-        let mut partitions = self.rooms.groups.partitions_of(member);
-        partitions.retain(|(topic, _)| seen.has(topic));
+    pub fn partitions_of(&self, member: &MemberDescription) -> Vec<(String, u32)> {
+        let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
+        let mut partitions = self.services.groups.partitions_of(member);
+        partitions.retain(|(topic, _)| visible.allows(topic));
         partitions
     }
 
@@ -216,11 +220,11 @@ impl Session {
     ///
     /// # Errors
     /// `limit` is out of range, or the node has no catalog yet.
-    pub async fn list_groups(&self, after: &str, limit: u32) -> Result<Listed, Error> {
-        let call = self.caller.may(Verb::ListGroups, "")?;
-        let seen = self.caller.seen(Right::Describe, &[Kind::Group]);
-        let done = self.rooms.groups.list(after, limit, &seen).await;
-        call.done(done)
+    pub async fn list_groups(&self, after: &str, limit: u32) -> Result<GroupPage, Error> {
+        let call = self.caller.start(Verb::ListGroups, "")?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Group]);
+        let result = self.services.groups.list(after, limit, &visible).await;
+        call.finish(result)
     }
 
     /// Deletes a group with its offsets, if it has no members.
@@ -228,8 +232,8 @@ impl Session {
     /// # Errors
     /// The group has members or does not exist, or the coordinator is unavailable.
     pub async fn delete_group(&self, group: &str, routing: Routing) -> Result<(), Error> {
-        let call = self.caller.may(Verb::DeleteGroup, group)?;
-        let done = self.rooms.groups.delete(group, routing).await;
-        call.done(done)
+        let call = self.caller.start(Verb::DeleteGroup, group)?;
+        let result = self.services.groups.delete(group, routing).await;
+        call.finish(result)
     }
 }

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Permission, Right, Scope};
-use kontiki_shards::{Error, Repeat};
+use kontiki_shards::{Error, RetryPolicy};
 use kontiki_state::catalog::{
     CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host,
 };
 use kontiki_storage::id::TopicId;
 
-use crate::counts::Verb;
+use crate::counters::Verb;
 use crate::session::Session;
 use crate::session::audit::Call;
 
@@ -22,7 +22,7 @@ impl Session {
     /// # Errors
     /// The copy may be stale.
     pub fn require_current_catalog(&self) -> Result<(), Error> {
-        self.rooms.node.catalog.require_current()
+        self.services.node.catalog.require_current()
     }
 
     /// Whether a virtual host exists.
@@ -30,24 +30,24 @@ impl Session {
     /// # Errors
     /// The node is not ready, or the cluster's feature level is too low.
     pub fn has_host(&self, name: &str) -> Result<bool, Error> {
-        let catalog = &self.rooms.node.catalog;
-        self.rooms.queues.check_amqp_level("a virtual host")?;
-        let found = catalog.look(|catalog| catalog.parameters().has_host(name));
+        let catalog = &self.services.node.catalog;
+        self.services.queues.check_amqp_level("a virtual host")?;
+        let found = catalog.read(|catalog| catalog.parameters().has_host(name));
         if found {
             return Ok(true);
         }
         catalog.require_current()?;
-        Ok(catalog.look(|catalog| catalog.parameters().has_host(name)))
+        Ok(catalog.read(|catalog| catalog.parameters().has_host(name)))
     }
 
     /// Returns a component's parameters that the client may see, in one virtual host or in all.
     #[must_use]
     pub fn parameters(&self, component: Component, host: Option<&str>) -> Vec<Arc<Parameter>> {
         let mut all: Vec<_> = self
-            .rooms
+            .services
             .node
             .catalog
-            .look(|catalog| catalog.parameters().of(component, host).cloned().collect());
+            .read(|catalog| catalog.parameters().of(component, host).cloned().collect());
         all.retain(|row| self.may_see(&row.key));
         all
     }
@@ -55,7 +55,8 @@ impl Session {
     /// Returns a parameter, if it exists and the client may see it.
     #[must_use]
     pub fn parameter(&self, key: &ParameterKey) -> Option<Arc<Parameter>> {
-        let found = self.rooms.node.catalog.look(|catalog| catalog.parameters().get(key).cloned());
+        let found =
+            self.services.node.catalog.read(|catalog| catalog.parameters().get(key).cloned());
         found.filter(|_| self.may_see(key))
     }
 
@@ -67,17 +68,17 @@ impl Session {
         let (verb, component) = (Verb::SetParameter, parameter.key.component);
         // Global parameters may contain credentials, so their values are not audited.
         let value = if component == Component::Global { "" } else { parameter.value.as_str() };
-        let mut call = self.begin_change(verb, &parameter.key, value)?;
+        let mut call = self.start_change(verb, &parameter.key, value)?;
         if matches!(component, Component::Policy | Component::OperatorPolicy) {
-            call = call.admit(self.may_route_by_policy(verb, &parameter))?;
+            call = call.ensure(self.check_policy_routes(verb, &parameter))?;
         }
-        let done = async {
+        let result = async {
             if parameter.key.component == Component::Permission {
                 Permission::parse(&parameter.value)?;
             }
             self.change_parameters(Command::SetParameter(parameter)).await
         };
-        call.done(done.await)
+        call.finish(result.await)
     }
 
     /// Deletes a parameter, if it exists. A virtual host is deleted with everything in it.
@@ -85,8 +86,8 @@ impl Session {
     /// # Errors
     /// The key is the virtual host `/`, which cannot be deleted, or the catalog is unavailable.
     pub async fn clear_parameter(&self, key: ParameterKey) -> Result<(), Error> {
-        let call = self.begin_change(Verb::ClearParameter, &key, "")?;
-        call.done(self.change_parameters(Command::ClearParameter(key)).await)
+        let call = self.start_change(Verb::ClearParameter, &key, "")?;
+        call.finish(self.change_parameters(Command::ClearParameter(key)).await)
     }
 
     /// Returns the number of queues and declared streams in a virtual host, for its queue limit.
@@ -95,9 +96,9 @@ impl Session {
     /// # Errors
     /// The node's catalog is not current.
     pub fn queue_count(&self, host: &str) -> Result<usize, Error> {
-        let catalog = &self.rooms.node.catalog;
+        let catalog = &self.services.node.catalog;
         catalog.require_current()?;
-        Ok(catalog.look(|catalog| {
+        Ok(catalog.read(|catalog| {
             let declared = catalog.parameters().of(Component::Stream, Some(host));
             let topics =
                 declared.filter_map(|row| catalog.topic_named(&host::native(host, &row.key.name)));
@@ -108,7 +109,7 @@ impl Session {
     /// Returns the id of a topic that is not a queue, if it exists and the client may see it.
     #[must_use]
     pub fn stream_id(&self, name: &str) -> Option<u64> {
-        let id = self.rooms.node.catalog.look(|catalog| {
+        let id = self.services.node.catalog.read(|catalog| {
             catalog.topic_named(name).filter(|it| it.queue.is_none()).map(|it| it.topic.0)
         });
         id.filter(|_| self.client().allowed(Right::Describe, Kind::Topic, name))
@@ -119,32 +120,33 @@ impl Session {
     /// # Errors
     /// The client lacks permission to delete it, or the catalog is unavailable.
     pub async fn delete_by_id(&self, id: u64) -> Result<(), Error> {
-        let (node, id) = (&self.rooms.node, TopicId(id));
+        let (node, id) = (&self.services.node, TopicId(id));
         let found = node
             .catalog
-            .look(|catalog| catalog.topic(id).map(|it| (it.name.clone(), it.queue.is_some())));
+            .read(|catalog| catalog.topic(id).map(|it| (it.name.clone(), it.queue.is_some())));
         let Some((name, is_queue)) = found else { return Ok(()) };
         let verb = if is_queue { Verb::DeleteQueue } else { Verb::DeleteTopic };
-        let call = self.caller.may(verb, &name)?;
-        let done = self.rooms.topics.delete_of(id, &name, node.default_deadline()).await;
-        call.done(done)
+        let call = self.caller.start(verb, &name)?;
+        let result = self.services.topics.delete_by_id(id, &name, node.default_deadline()).await;
+        call.finish(result)
     }
 
     /// Returns the version of this node's copy of the catalog, which grows with each change.
     #[must_use]
     pub fn catalog_version(&self) -> u64 {
-        self.rooms.node.catalog.look(|catalog| catalog.version().0)
+        self.services.node.catalog.read(|catalog| catalog.version().0)
     }
 
     /// The ids of the topics and queues that changed after a catalog version, each with its name
     /// unless it is deleted or hidden from the client. `None` if the changes are not known.
     #[must_use]
     pub fn topics_changed_since(&self, version: u64) -> Option<Vec<(u64, Option<String>)>> {
-        let seen = self.caller.seen(Right::Describe, &[Kind::Queue, Kind::Topic]);
-        self.rooms.node.catalog.look(|catalog| {
+        let visible = self.caller.visible(Right::Describe, &[Kind::Queue, Kind::Topic]);
+        self.services.node.catalog.read(|catalog| {
             let ids = catalog.topic_ids_changed_since(CatalogVersion(version))?;
             let named = ids.into_iter().map(|id| {
-                let topic = catalog.topic(id).filter(|it| it.is_active() && seen.has(&it.name));
+                let topic =
+                    catalog.topic(id).filter(|it| it.is_active() && visible.allows(&it.name));
                 (id.0, topic.map(|it| it.name.clone()))
             });
             Some(named.collect())
@@ -156,34 +158,34 @@ impl Session {
     /// # Errors
     /// The catalog's leader does not respond in time.
     pub async fn catalog_barrier(&self) -> Result<(), Error> {
-        self.rooms.node.catalog_barrier(self.rooms.node.default_deadline()).await
+        self.services.node.catalog_barrier(self.services.node.default_deadline()).await
     }
 
     /// Waits until every serving node has this node's catalog version. Call it before confirming a
     /// declaration of an existing object, whose creation may not have reached all nodes yet.
-    pub async fn catalog_everywhere(&self) {
-        Box::pin(self.rooms.node.catalog_everywhere()).await;
+    pub async fn await_catalog_sync(&self) {
+        Box::pin(self.services.node.sync_catalog_all()).await;
     }
 
     /// Whether the cluster has reached a feature level.
     #[must_use]
-    pub fn is_at(&self, level: FeatureLevel) -> bool {
-        self.rooms.node.is_at(level)
+    pub fn has_feature_level(&self, level: FeatureLevel) -> bool {
+        self.services.node.supports(level)
     }
 
     /// Returns a unique name that cannot be guessed.
     #[must_use]
     pub fn unique_name(&self) -> String {
-        self.rooms.node.random_name()
+        self.services.node.random_name()
     }
 
     async fn change_parameters(&self, command: Command) -> Result<(), Error> {
-        self.rooms.queues.check_amqp_level("a virtual host")?;
-        let node = &self.rooms.node;
-        node.propose_to_catalog(command, Repeat::IfNotDone, node.default_deadline())
+        self.services.queues.check_amqp_level("a virtual host")?;
+        let node = &self.services.node;
+        node.propose_to_catalog(command, RetryPolicy::IfNotApplied, node.default_deadline())
             .await
-            .done()?;
-        node.catalog_everywhere().await;
+            .into_result()?;
+        node.sync_catalog_all().await;
         Ok(())
     }
 
@@ -196,12 +198,12 @@ impl Session {
                 client.allowed(Right::Describe, Kind::Topic, &host::native(&key.host, &key.name))
             }
             Component::Host | Component::Policy | Component::OperatorPolicy | Component::Limit => {
-                client.may_enter(&key.host)
+                client.may_access_host(&key.host)
             }
         }
     }
 
-    fn begin_change(&self, verb: Verb, key: &ParameterKey, value: &str) -> Result<Call<'_>, Error> {
+    fn start_change(&self, verb: Verb, key: &ParameterKey, value: &str) -> Result<Call<'_>, Error> {
         let (component, name) = match key.component {
             Component::Host => ("vhost", &key.host),
             Component::Permission => ("permission", &key.name),
@@ -212,27 +214,29 @@ impl Session {
             Component::Global => ("global", &key.name),
         };
         let detail = || format!("component={component} vhost={:?} value={value}", key.host);
-        Call::new(&self.caller, verb, name, detail).admit(self.may_change(verb, key))
+        Call::new(&self.caller, verb, name, detail).ensure(self.check_change(verb, key))
     }
 
-    fn may_change(&self, verb: Verb, key: &ParameterKey) -> Result<(), Error> {
-        self.caller.begin()?;
+    fn check_change(&self, verb: Verb, key: &ParameterKey) -> Result<(), Error> {
+        self.caller.admit()?;
         let client = self.client();
         let is_policymaker = client.roles().iter().any(|role| role == POLICYMAKER);
         match key.component {
-            Component::Permission => self.caller.permit_to(verb, Right::Alter, Kind::Access, ""),
+            Component::Permission => {
+                self.caller.authorize_for(verb, Right::Alter, Kind::Access, "")
+            }
             Component::Stream => {
                 let topic = host::native(&key.host, &key.name);
-                self.caller.permit_to(verb, Right::Create, Kind::Topic, &topic)
+                self.caller.authorize_for(verb, Right::Create, Kind::Topic, &topic)
             }
-            Component::Policy if is_policymaker && client.may_enter(&key.host) => {
+            Component::Policy if is_policymaker && client.may_access_host(&key.host) => {
                 client.require_current_rights()
             }
             Component::Host
             | Component::Policy
             | Component::OperatorPolicy
             | Component::Limit
-            | Component::Global => self.caller.permit_to(verb, Right::Alter, Kind::Cluster, ""),
+            | Component::Global => self.caller.authorize_for(verb, Right::Alter, Kind::Cluster, ""),
         }
     }
 }

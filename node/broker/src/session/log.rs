@@ -3,15 +3,17 @@
 use std::pin::pin;
 
 use kontiki_access::{Kind, Right};
-use kontiki_log::RememberedProducer;
+use kontiki_log::ProducerInfo;
 use kontiki_log::fetch::{self, FetchPartition, FetchedPartition, ReaderControl, ReaderOutput};
-use kontiki_log::offsets::{Found, Query};
-use kontiki_log::produce::{self, Produced};
-use kontiki_log::records::Target;
-use kontiki_log::subscriptions::{Create, Listed, Subscribe, Subscribed};
+use kontiki_log::offsets::{FoundOffset, Query};
+use kontiki_log::produce::{self, ProduceAck};
+use kontiki_log::records::DeleteTarget;
+use kontiki_log::subscriptions::{
+    NewSubscription, SubscribeParams, SubscriptionPage, SubscriptionStream,
+};
 use kontiki_shards::{Error, Routing};
 
-use crate::counts::Verb;
+use crate::counters::Verb;
 use crate::session::Session;
 use crate::session::audit::Call;
 
@@ -24,20 +26,21 @@ impl Session {
     pub fn produce(
         &self,
         mut request: produce::Request,
-    ) -> Result<impl Future<Output = Vec<Result<Produced, Error>>> + Send + use<>, Error> {
-        let sifted = self.caller.sift(Verb::Produce, &mut request.partitions, |one| &one.topic);
-        let begun = self.caller.begin().and_then(|()| match sifted.is_all() {
+    ) -> Result<impl Future<Output = Vec<Result<ProduceAck, Error>>> + Send + use<>, Error> {
+        let denied =
+            self.caller.take_denied(Verb::Produce, &mut request.partitions, |one| &one.topic);
+        let pending = self.caller.admit().and_then(|()| match denied.covers_all() {
             true => Ok(None),
-            false => self.rooms.log.produce(request).map(Some),
+            false => self.services.log.produce(request).map(Some),
         });
-        let begun = begun.inspect_err(|error| self.caller.count(Verb::Produce, Some(error)))?;
+        let pending = pending.inspect_err(|error| self.caller.count(Verb::Produce, Some(error)))?;
         let caller = self.caller.clone();
         Ok(async move {
-            let results = match begun {
-                Some(begun) => begun.await,
+            let results = match pending {
+                Some(pending) => pending.await,
                 None => Vec::new(),
             };
-            let results = sifted.merge(results, |_, error| Err(error));
+            let results = denied.merge(results, |_, error| Err(error));
             let failure = results.iter().find_map(|one| one.as_ref().err());
             caller.count(Verb::Produce, failure);
             results
@@ -49,19 +52,20 @@ impl Session {
     /// # Errors
     /// A field is out of range, or a limit of the node is reached.
     pub async fn fetch(&self, mut request: fetch::Request) -> Result<Vec<FetchedPartition>, Error> {
-        let sifted = self.caller.sift(Verb::Fetch, &mut request.partitions, |one| &one.topic);
-        let fetched = match self.caller.begin() {
-            Ok(()) if sifted.is_all() => Ok(Vec::new()),
+        let denied =
+            self.caller.take_denied(Verb::Fetch, &mut request.partitions, |one| &one.topic);
+        let fetched = match self.caller.admit() {
+            Ok(()) if denied.covers_all() => Ok(Vec::new()),
             // Any permission change ends the wait: retrying a fetch is harmless.
-            Ok(()) => self.while_permitted(|_| false, pin!(self.rooms.log.fetch(request))).await,
+            Ok(()) => self.while_permitted(|_| false, pin!(self.services.log.fetch(request))).await,
             Err(error) => Err(error),
         };
-        let refused = |one: FetchPartition, error| FetchedPartition {
+        let on_denied = |one: FetchPartition, error| FetchedPartition {
             topic: one.topic,
             partition: one.partition,
             outcome: Err(error),
         };
-        let fetched = fetched.map(|fetched| sifted.merge(fetched, refused));
+        let fetched = fetched.map(|fetched| denied.merge(fetched, on_denied));
         let failure = match &fetched {
             Ok(all) => all.iter().find_map(|one| one.outcome.as_ref().err()),
             Err(error) => Some(error),
@@ -74,7 +78,7 @@ impl Session {
     pub fn reader(&self) -> (ReaderControl, ReaderOutput) {
         self.caller.count(Verb::OpenReader, None);
         let caller = self.caller.clone();
-        self.rooms.log.reader(Box::new(move |topic| caller.permit(Verb::Fetch, topic)))
+        self.services.log.reader(Box::new(move |topic| caller.authorize_verb(Verb::Fetch, topic)))
     }
 
     /// Looks up offsets: earliest, latest, or by timestamp.
@@ -85,15 +89,15 @@ impl Session {
         &self,
         mut queries: Vec<Query>,
         routing: Routing,
-    ) -> Result<Vec<Result<Found, Error>>, Error> {
-        let sifted = self.caller.sift(Verb::ListOffsets, &mut queries, |one| &one.topic);
-        let done = match self.caller.begin() {
-            Ok(()) if sifted.is_all() => Ok(Vec::new()),
-            Ok(()) => self.rooms.log.list_offsets(queries, routing).await,
+    ) -> Result<Vec<Result<FoundOffset, Error>>, Error> {
+        let denied = self.caller.take_denied(Verb::ListOffsets, &mut queries, |one| &one.topic);
+        let result = match self.caller.admit() {
+            Ok(()) if denied.covers_all() => Ok(Vec::new()),
+            Ok(()) => self.services.log.list_offsets(queries, routing).await,
             Err(error) => Err(error),
         };
-        let done = done.map(|done| sifted.merge(done, |_, error| Err(error)));
-        self.caller.all_done(Verb::ListOffsets, done)
+        let result = result.map(|result| denied.merge(result, |_, error| Err(error)));
+        self.caller.finish_all(Verb::ListOffsets, result)
     }
 
     /// Deletes the records before an offset. Returns the new start offset of each partition.
@@ -102,21 +106,21 @@ impl Session {
     /// The number of partitions is out of range.
     pub async fn delete_records(
         &self,
-        mut targets: Vec<Target>,
+        mut targets: Vec<DeleteTarget>,
     ) -> Result<Vec<Result<u64, Error>>, Error> {
         let objects = targets.iter().map(|one| {
             let before = one.before.map_or_else(|| "end".to_owned(), |offset| offset.to_string());
             (one.topic.as_str(), format!("partition={} before={before}", one.partition))
         });
-        let call = Call::of_each(&self.caller, Verb::DeleteRecords, objects);
-        let call = call.admit(self.caller.begin())?;
-        let sifted = self.caller.sift(Verb::DeleteRecords, &mut targets, |one| &one.topic);
-        let done = match sifted.is_all() {
+        let call = Call::for_objects(&self.caller, Verb::DeleteRecords, objects);
+        let call = call.ensure(self.caller.admit())?;
+        let denied = self.caller.take_denied(Verb::DeleteRecords, &mut targets, |one| &one.topic);
+        let result = match denied.covers_all() {
             true => Ok(Vec::new()),
-            false => self.rooms.log.delete_records(targets).await,
+            false => self.services.log.delete_records(targets).await,
         };
-        let done = done.map(|done| sifted.merge(done, |_, error| Err(error)));
-        call.all_done(done)
+        let result = result.map(|result| denied.merge(result, |_, error| Err(error)));
+        call.finish_all(result)
     }
 
     /// Assigns a producer id and epoch.
@@ -124,9 +128,9 @@ impl Session {
     /// # Errors
     /// The producer was fenced by a newer one, or the catalog is unavailable.
     pub async fn init_producer(&self, current: Option<(u64, u32)>) -> Result<(u64, u32), Error> {
-        let call = self.caller.may(Verb::InitProducer, "")?;
-        let done = self.rooms.log.init_producer(current).await;
-        call.done(done)
+        let call = self.caller.start(Verb::InitProducer, "")?;
+        let result = self.services.log.init_producer(current).await;
+        call.finish(result)
     }
 
     /// Returns the idempotent producers that a partition tracks. This node must be its leader.
@@ -137,42 +141,42 @@ impl Session {
         &self,
         topic: &str,
         partition: u32,
-    ) -> Result<Vec<RememberedProducer>, Error> {
-        let call = self.caller.may(Verb::DescribeProducers, topic)?;
-        let done = self.rooms.log.remembered_producers(topic, partition).await;
-        call.done(done)
+    ) -> Result<Vec<ProducerInfo>, Error> {
+        let call = self.caller.start(Verb::DescribeProducers, topic)?;
+        let result = self.services.log.describe_producers(topic, partition).await;
+        call.finish(result)
     }
 
     /// Subscribes to the matching topics that the client may read.
     ///
     /// # Errors
     /// The pattern or filter is invalid, a limit is exceeded, or the catalog is unavailable.
-    pub async fn subscribe(&self, subscribe: Subscribe) -> Result<Subscribed, Error> {
-        let Subscribe { name, reset, takeover, .. } = &subscribe;
+    pub async fn subscribe(&self, subscribe: SubscribeParams) -> Result<SubscriptionStream, Error> {
+        let SubscribeParams { name, reset, takeover, .. } = &subscribe;
         let mut call = match name.is_empty() {
             true => Call::new(&self.caller, Verb::Subscribe, name, String::new)
-                .admit(self.caller.begin())?,
-            false => self.caller.may(Verb::Subscribe, name)?,
+                .ensure(self.caller.admit())?,
+            false => self.caller.start(Verb::Subscribe, name)?,
         };
         if *reset || *takeover {
             call.add(Kind::Subscription.name(), name, || {
                 format!("reset={reset} takeover={takeover}")
             });
         }
-        let readable = self.caller.seen(Right::Read, &[Kind::Topic]);
-        let done = self.rooms.log.subscribe(subscribe, readable).await;
-        call.done(done)
+        let readable = self.caller.visible(Right::Read, &[Kind::Topic]);
+        let result = self.services.log.subscribe(subscribe, readable).await;
+        call.finish(result)
     }
 
     /// Creates a durable subscription.
     ///
     /// # Errors
     /// Invalid arguments, a name in use, an exceeded limit, or an unavailable catalog.
-    pub async fn create_subscription(&self, create: Create) -> Result<(), Error> {
+    pub async fn create_subscription(&self, create: NewSubscription) -> Result<(), Error> {
         let detail = || format!("pattern={:?}", create.pattern);
-        let call = self.caller.may_with(Verb::CreateSubscription, &create.name, detail)?;
-        let done = self.rooms.log.create_subscription(create).await;
-        call.done(done)
+        let call = self.caller.start_with(Verb::CreateSubscription, &create.name, detail)?;
+        let result = self.services.log.create_subscription(create).await;
+        call.finish(result)
     }
 
     /// Deletes a durable subscription with its positions.
@@ -180,9 +184,9 @@ impl Session {
     /// # Errors
     /// The subscription does not exist, or the catalog is unavailable.
     pub async fn delete_subscription(&self, name: &str) -> Result<(), Error> {
-        let call = self.caller.may(Verb::DeleteSubscription, name)?;
-        let done = self.rooms.log.delete_subscription(name).await;
-        call.done(done)
+        let call = self.caller.start(Verb::DeleteSubscription, name)?;
+        let result = self.services.log.delete_subscription(name).await;
+        call.finish(result)
     }
 
     /// Returns a page of durable subscriptions sorted by name, and the open subscriptions.
@@ -195,11 +199,11 @@ impl Session {
         after: &str,
         limit: u32,
         with_lag: bool,
-    ) -> Result<Listed, Error> {
-        let call = self.caller.may(Verb::ListSubscriptions, "")?;
-        let seen = self.caller.seen(Right::Describe, &[Kind::Subscription]);
-        let listed = self.rooms.log.list_subscriptions(prefix, after, limit, with_lag, &seen);
-        let done = listed.await;
-        call.done(done)
+    ) -> Result<SubscriptionPage, Error> {
+        let call = self.caller.start(Verb::ListSubscriptions, "")?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Subscription]);
+        let listed = self.services.log.list_subscriptions(prefix, after, limit, with_lag, &visible);
+        let result = listed.await;
+        call.finish(result)
     }
 }

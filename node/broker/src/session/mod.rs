@@ -41,13 +41,13 @@ use std::time::Duration;
 use kontiki_access::Client;
 use kontiki_cluster::Cluster;
 use kontiki_shards::memory::Memory;
-use kontiki_shards::{Error, Open};
+use kontiki_shards::{Error, ShutdownGuard};
 use kontiki_state::catalog::NodeSpec;
 use kontiki_storage::id::NodeId;
 
 use crate::broker::Broker;
-use crate::counts::Counts;
-use crate::rooms::Rooms;
+use crate::counters::RequestCounters;
+use crate::services::Services;
 
 use self::caller::Caller;
 pub use self::exchanges::Publisher;
@@ -97,7 +97,7 @@ pub struct Listener {
 impl Listener {
     /// Returns the node's default listener for a protocol.
     #[must_use]
-    pub fn own(protocol: Protocol) -> Self {
+    pub fn unnamed(protocol: Protocol) -> Self {
         Self { protocol, name: None }
     }
 
@@ -117,7 +117,7 @@ impl Listener {
 /// The API of a node for one client. Cheap to clone, so background tasks can own a copy.
 #[derive(Clone)]
 pub struct Session {
-    rooms: Arc<Rooms>,
+    services: Arc<Services>,
     cluster: Cluster,
     listener: Listener,
     caller: Caller,
@@ -126,39 +126,44 @@ pub struct Session {
 impl Session {
     pub(crate) fn new(
         broker: &Broker,
-        counts: Arc<Counts>,
+        counters: Arc<RequestCounters>,
         listener: Listener,
         client: Client,
     ) -> Self {
         let protocol = listener.protocol;
-        let caller = Caller { counts, protocol, client, door: broker.door.clone() };
-        Self { rooms: Arc::clone(&broker.rooms), cluster: broker.cluster.clone(), listener, caller }
+        let caller = Caller { counters, protocol, client, auth: broker.auth.clone() };
+        Self {
+            services: Arc::clone(&broker.services),
+            cluster: broker.cluster.clone(),
+            listener,
+            caller,
+        }
     }
 
     /// Returns the address at which this client can reach `node`, if known.
     #[must_use]
     pub fn client_address(&self, node: NodeId) -> Option<String> {
-        self.rooms.topics.client_address(node, |node| self.listener.address(node))
+        self.services.topics.client_address(node, |node| self.listener.address(node))
     }
 
     /// Returns the id of this node.
     #[must_use]
     pub fn node(&self) -> NodeId {
-        self.rooms.node.id
+        self.services.node.id
     }
 
     /// Returns the memory budget for data buffered for clients.
     #[must_use]
     pub fn memory(&self) -> Arc<Memory> {
-        Arc::clone(&self.rooms.node.memory)
+        Arc::clone(&self.services.node.memory)
     }
 
     /// Charges one request to the client's rate limit, and returns how long the client must pause.
     /// For protocols that throttle clients instead of rejecting their requests.
     #[must_use]
-    pub fn pace(&self) -> Duration {
+    pub fn throttle_delay(&self) -> Duration {
         let usage = self.caller.client.usage();
-        usage.map_or(Duration::ZERO, |usage| usage.request_in_advance())
+        usage.map_or(Duration::ZERO, |usage| usage.charge_request())
     }
 
     /// Returns the client's identity and permissions.
@@ -171,66 +176,66 @@ impl Session {
     /// client's login has expired, or its permissions have changed.
     pub async fn ended(&self) -> Error {
         tokio::select! {
-            () = self.rooms.node.stopped() => Error::stopping(),
-            error = self.rights_ended() => error,
+            () = self.services.node.stopped() => Error::stopping(),
+            error = self.permissions_changed() => error,
         }
     }
 
     /// Resolves when the client's permissions change, or this node may have missed such a change.
-    pub async fn rights_ended(&self) -> Error {
+    pub async fn permissions_changed(&self) -> Error {
         tokio::select! {
-            () = self.caller.client.changed() => Error::rights_changed(),
+            () = self.caller.client.changed() => Error::permissions_changed(),
             () = self.caller.client.rights_unknown() => Error::not_caught_up(),
         }
     }
 
     /// Resolves when the node begins to shut down.
     pub async fn stopped(&self) {
-        self.rooms.node.stopped().await;
+        self.services.node.stopped().await;
     }
 
     /// Returns a guard that briefly delays the node's shutdown, so that its holder can clean up.
     #[must_use]
-    pub fn open(&self) -> Open {
-        self.rooms.node.open()
+    pub fn shutdown_guard(&self) -> ShutdownGuard {
+        self.services.node.shutdown_guard()
     }
 
     /// Returns the cluster time in milliseconds since 1970. This node's own clock may be wrong.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
-        self.rooms.node.time_ms()
+        self.services.node.time_ms()
     }
 
     /// Returns the wall-clock time of a majority of nodes, for absolute times that clients send or
     /// receive. It can jump, so durations use [`time_ms`](Self::time_ms).
     #[must_use]
     pub fn wall_ms(&self) -> i64 {
-        self.rooms.node.wall_ms()
+        self.services.node.wall_ms()
     }
 
     /// Returns [`wall_ms`](Self::wall_ms) minus [`time_ms`](Self::time_ms); normally 0.
     #[must_use]
     pub fn clock_skew_ms(&self) -> i64 {
-        self.rooms.node.raft.clock_skew_ms()
+        self.services.node.raft.clock_skew_ms()
     }
 }
 
 /// Compile-time check that the futures of session calls are `Send`.
 #[cfg(test)]
 #[allow(dead_code, reason = "compile-time check only")]
-fn calls_can_move_between_threads(
+fn session_futures_are_send(
     session: &Session,
-    create: kontiki_topics::Create,
+    create: kontiki_topics::NewTopic,
     receive: kontiki_queues::Receive,
     publish: kontiki_queues::exchanges::Publish,
     request: kontiki_queues::requests::Request,
 ) {
-    fn can_move<T: Send>(_: T) {}
-    can_move(session.describe_cluster());
-    can_move(session.create_topic(create));
-    can_move(session.receive(receive));
-    can_move(session.publish(publish.clone()));
-    can_move(session.publisher().publish(publish));
-    can_move(session.delete_exchange("a", true));
-    can_move(session.request(request));
+    fn assert_send<T: Send>(_: T) {}
+    assert_send(session.describe_cluster());
+    assert_send(session.create_topic(create));
+    assert_send(session.receive(receive));
+    assert_send(session.publish(publish.clone()));
+    assert_send(session.publisher().publish(publish));
+    assert_send(session.delete_exchange("a", true));
+    assert_send(session.request(request));
 }

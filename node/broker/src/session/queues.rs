@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kontiki_access::{Kind, Right};
-use kontiki_queues::requests::{Answer, Reply, Request};
+use kontiki_queues::requests::{Reply, ReplyMessage, Request};
 use kontiki_queues::{
-    Create, Description, List, Listed, Message, Peeked, QueueInfo, QueueSettings, Receive, Redrive,
-    Redriving, Send, Sent, Settle, Settled, Status, Task,
+    Create, Description, List, Message, PeekPage, QueueInfo, QueueListing, QueueSettings, Receive,
+    Redrive, RedriveHandle, Send, SendOutcome, Settle, SettlementResult, Status, Task,
 };
 use kontiki_shards::Error;
 
-use crate::counts::Verb;
+use crate::counters::Verb;
 use crate::headers;
 use crate::session::audit::{self, Call};
 use crate::session::{Destination, Protocol, Session};
 
 /// Setting values as strings, by name.
-type Texts = BTreeMap<String, String>;
+type SettingMap = BTreeMap<String, String>;
 
-fn labels(settings: &Texts) -> impl Iterator<Item = &str> {
+fn labels(settings: &SettingMap) -> impl Iterator<Item = &str> {
     settings.keys().filter_map(|name| name.strip_prefix("label."))
 }
 
@@ -30,7 +30,7 @@ impl Session {
     /// The name or a setting is invalid, the queue exists, or the catalog is unavailable.
     pub async fn create_queue(&self, create: Create) -> Result<(u64, String), Error> {
         self.create_queue_if(create, |queue, settings| {
-            self.may_route(Verb::CreateQueue, queue, Destination::of_dead_letters(settings))
+            self.check_route(Verb::CreateQueue, queue, Destination::dead_letter(settings))
         })
         .await
     }
@@ -45,8 +45,10 @@ impl Session {
         create: Create,
         requested: Option<Destination<'_>>,
     ) -> Result<(u64, String), Error> {
-        self.create_queue_if(create, |queue, _| self.may_route(Verb::CreateQueue, queue, requested))
-            .await
+        self.create_queue_if(create, |queue, _| {
+            self.check_route(Verb::CreateQueue, queue, requested)
+        })
+        .await
     }
 
     async fn create_queue_if(
@@ -60,10 +62,10 @@ impl Session {
         }
         let name = create.queue.clone();
         let detail = || audit::settings(&create.settings, &[], create.validate_only);
-        let call = self.caller.may_with(Verb::CreateQueue, &name, detail)?;
-        let call = call.admit(self.may_label(labels(&create.settings)))?;
+        let call = self.caller.start_with(Verb::CreateQueue, &name, detail)?;
+        let call = call.ensure(self.check_labels(labels(&create.settings)))?;
         let permit = |settings: &QueueSettings| permit((Kind::Queue, &name), settings);
-        call.done(Box::pin(self.rooms.queues.create_queue(create, permit)).await)
+        call.finish(Box::pin(self.services.queues.create_queue(create, permit)).await)
     }
 
     /// Changes settings of a queue. Returns all of its settings after the change.
@@ -73,19 +75,19 @@ impl Session {
     pub async fn alter_queue(
         &self,
         name: &str,
-        set: Texts,
+        set: SettingMap,
         reset: Vec<String>,
         validate_only: bool,
-    ) -> Result<Texts, Error> {
+    ) -> Result<SettingMap, Error> {
         let detail = || audit::settings(&set, &reset, validate_only);
-        let call = self.caller.may_with(Verb::AlterQueue, name, detail)?;
-        let call = call.admit(self.may_label(labels(&set)))?;
+        let call = self.caller.start_with(Verb::AlterQueue, name, detail)?;
+        let call = call.ensure(self.check_labels(labels(&set)))?;
         let permit = |old: &QueueSettings, new: &QueueSettings| {
-            let [old, new] = [old, new].map(Destination::of_dead_letters);
-            self.may_route(Verb::AlterQueue, (Kind::Queue, name), new.filter(|_| new != old))
+            let [old, new] = [old, new].map(Destination::dead_letter);
+            self.check_route(Verb::AlterQueue, (Kind::Queue, name), new.filter(|_| new != old))
         };
-        let altered = self.rooms.queues.alter_queue(name, set, reset, validate_only, permit);
-        call.done(Box::pin(altered).await)
+        let altered = self.services.queues.alter_queue(name, set, reset, validate_only, permit);
+        call.finish(Box::pin(altered).await)
     }
 
     /// Returns a queue's settings and message counts.
@@ -93,9 +95,9 @@ impl Session {
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
     pub async fn describe_queue(&self, name: &str) -> Result<Description, Error> {
-        let call = self.caller.may(Verb::DescribeQueue, name)?;
-        let done = self.rooms.queues.describe_queue(name).await;
-        call.done(done)
+        let call = self.caller.start(Verb::DescribeQueue, name)?;
+        let result = self.services.queues.describe_queue(name).await;
+        call.finish(result)
     }
 
     /// Looks up a queue in this node's copy of the catalog; any permission on the queue is enough.
@@ -104,8 +106,8 @@ impl Session {
     /// # Errors
     /// The queue does not exist, or the client has no permission on it.
     pub fn queue_info(&self, name: &str) -> Result<QueueInfo, Error> {
-        self.caller.permit(Verb::DescribeQueue, name)?;
-        self.rooms.queues.queue_info(name)
+        self.caller.authorize_verb(Verb::DescribeQueue, name)?;
+        self.services.queues.queue_info(name)
     }
 
     /// Looks up at most `max` visible queues whose names start with `prefix` and follow `after`.
@@ -118,8 +120,8 @@ impl Session {
         after: &str,
         max: u32,
     ) -> Result<Vec<QueueInfo>, Error> {
-        let seen = self.caller.seen(Right::Describe, &[Kind::Queue]);
-        self.rooms.queues.queue_infos(prefix, after, max, &seen)
+        let visible = self.caller.visible(Right::Describe, &[Kind::Queue]);
+        self.services.queues.queue_infos(prefix, after, max, &visible)
     }
 
     /// Marks a queue as in use, which restarts its `expires_ms` timer.
@@ -127,8 +129,8 @@ impl Session {
     /// # Errors
     /// The client has no permission on the queue.
     pub async fn renew_queue(&self, name: &str) -> Result<(), Error> {
-        self.caller.permit(Verb::DescribeQueue, name)?;
-        self.rooms.queues.declared(name).await;
+        self.caller.authorize_verb(Verb::DescribeQueue, name)?;
+        self.services.queues.redeclare(name).await;
         Ok(())
     }
 
@@ -137,9 +139,9 @@ impl Session {
     /// # Errors
     /// The queue does not exist, or the catalog is unavailable.
     pub async fn delete_queue(&self, name: &str) -> Result<(), Error> {
-        let call = self.caller.may(Verb::DeleteQueue, name)?;
-        let done = self.rooms.queues.delete_queue(name).await;
-        call.done(done)
+        let call = self.caller.start(Verb::DeleteQueue, name)?;
+        let result = self.services.queues.delete_queue(name).await;
+        call.finish(result)
     }
 
     /// Deletes the messages awaiting delivery in a queue. Returns their number.
@@ -147,20 +149,20 @@ impl Session {
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
     pub async fn purge_queue(&self, name: &str) -> Result<u64, Error> {
-        let call = self.caller.may_purge(name)?;
-        let done = self.rooms.queues.purge_queue(name).await;
-        call.done(done)
+        let call = self.caller.start_purge(name)?;
+        let result = self.services.queues.purge_queue(name).await;
+        call.finish(result)
     }
 
     /// Returns a page of queues sorted by name, and whether more follow.
     ///
     /// # Errors
     /// The limit is out of range, or the node has no catalog yet.
-    pub async fn list_queues(&self, list: List) -> Result<(Vec<Listed>, bool), Error> {
-        let call = self.caller.may(Verb::ListQueues, "")?;
-        let seen = self.caller.seen(Right::Describe, &[Kind::Queue]);
-        let done = self.rooms.queues.list_queues(list, &seen).await;
-        call.done(done)
+    pub async fn list_queues(&self, list: List) -> Result<(Vec<QueueListing>, bool), Error> {
+        let call = self.caller.start(Verb::ListQueues, "")?;
+        let visible = self.caller.visible(Right::Describe, &[Kind::Queue]);
+        let result = self.services.queues.list_queues(list, &visible).await;
+        call.finish(result)
     }
 
     /// Sends messages. Their order in the queue is fixed as soon as this returns; the future
@@ -171,18 +173,18 @@ impl Session {
     pub fn send(
         &self,
         send: Send,
-    ) -> impl Future<Output = Result<Vec<Sent>, Error>> + std::marker::Send + use<> {
+    ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + std::marker::Send + use<> {
         let permitted = self.caller.check(Verb::Send, &send.queue);
         let checked =
             permitted.and_then(|()| headers::check_all(self.caller.protocol, &send.messages));
-        let begun = checked.map(|()| self.rooms.queues.send(send));
+        let pending = checked.map(|()| self.services.queues.send(send));
         let caller = self.caller.clone();
         async move {
-            let sent = match begun {
-                Ok(begun) => begun.await,
+            let sent = match pending {
+                Ok(pending) => pending.await,
                 Err(error) => Err(error),
             };
-            caller.done(Verb::Send, sent)
+            caller.finish(Verb::Send, sent)
         }
     }
 
@@ -191,13 +193,13 @@ impl Session {
     /// # Errors
     /// The queue does not exist, the request is invalid, or the leader does not respond in time.
     pub async fn receive(&self, mut receive: Receive) -> Result<Vec<Message>, Error> {
-        let call = self.caller.may(Verb::Receive, &receive.queue)?;
+        let call = self.caller.start(Verb::Receive, &receive.queue)?;
         if self.caller.protocol == Protocol::Amqp {
             // AMQP consumers have ids and are served round-robin; `basic.get` is not a consumer.
-            (receive.passing, receive.evenly) = (receive.consumer.is_empty(), true);
+            (receive.unregistered, receive.evenly) = (receive.consumer.is_empty(), true);
         }
-        let done = self.receive_while_permitted(receive).await;
-        call.done(done)
+        let result = self.receive_while_permitted(receive).await;
+        call.finish(result)
     }
 
     /// Settles leased messages. Returns a result for each receipt.
@@ -208,48 +210,48 @@ impl Session {
         &self,
         queue: &str,
         settlements: Vec<Settle>,
-    ) -> Result<Vec<Result<Settled, Error>>, Error> {
-        let call = self.caller.may(Verb::Settle, queue)?;
-        let done = self.rooms.queues.settle(queue, settlements).await;
-        call.all_done(done)
+    ) -> Result<Vec<Result<SettlementResult, Error>>, Error> {
+        let call = self.caller.start(Verb::Settle, queue)?;
+        let result = self.services.queues.settle(queue, settlements).await;
+        call.finish_all(result)
     }
 
     /// Returns messages without leasing or changing them.
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
-    pub async fn peek(&self, queue: &str, from: u64, max: u32) -> Result<Peeked, Error> {
-        let call = self.caller.may(Verb::Peek, queue)?;
-        let done = self.rooms.queues.peek(queue, from, max).await;
-        call.done(done)
+    pub async fn peek(&self, queue: &str, from: u64, max: u32) -> Result<PeekPage, Error> {
+        let call = self.caller.start(Verb::Peek, queue)?;
+        let result = self.services.queues.peek(queue, from, max).await;
+        call.finish(result)
     }
 
     /// Generates an id for a consumer that has none.
     pub fn consumer_id(&self) -> String {
-        self.rooms.queues.consumer_id()
+        self.services.queues.consumer_id()
     }
 
     /// Returns the interval at which a consumer that is not receiving must send heartbeats.
-    pub fn attend_every(&self, queue: &str) -> Duration {
-        self.rooms.queues.attend_every(queue)
+    pub fn heartbeat_interval(&self, queue: &str) -> Duration {
+        self.services.queues.heartbeat_interval(queue)
     }
 
     /// Records a consumer's heartbeat. Not counted as a request: its stream already was.
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
-    pub async fn attend(&self, queue: &str, consumer: &str) -> Result<(), Error> {
-        self.caller.permit(Verb::Receive, queue)?;
-        self.rooms.queues.attend(queue, consumer).await
+    pub async fn consumer_heartbeat(&self, queue: &str, consumer: &str) -> Result<(), Error> {
+        self.caller.authorize_verb(Verb::Receive, queue)?;
+        self.services.queues.heartbeat(queue, consumer).await
     }
 
-    /// Registers a consumer until it detaches or times out. `sole` excludes all other consumers.
+    /// Registers a consumer until it detaches or times out. `exclusive` excludes all other consumers.
     ///
     /// # Errors
     /// The queue does not exist, another consumer conflicts, or the leader times out.
-    pub async fn attach(&self, queue: &str, consumer: &str, sole: bool) -> Result<(), Error> {
-        self.caller.permit(Verb::Receive, queue)?;
-        self.rooms.queues.attach(queue, consumer, sole).await
+    pub async fn attach(&self, queue: &str, consumer: &str, exclusive: bool) -> Result<(), Error> {
+        self.caller.authorize_verb(Verb::Receive, queue)?;
+        self.services.queues.attach(queue, consumer, exclusive).await
     }
 
     /// Unregisters a consumer, so that another one can take over immediately.
@@ -258,8 +260,8 @@ impl Session {
     /// The queue does not exist, or its leader does not respond in time.
     pub async fn detach(&self, queue: &str, consumer: &str) -> Result<(), Error> {
         // Consumers of other protocols may reconnect with the same id.
-        let for_good = self.caller.protocol == Protocol::Amqp;
-        self.rooms.queues.detach(queue, consumer, for_good).await
+        let permanent = self.caller.protocol == Protocol::Amqp;
+        self.services.queues.detach(queue, consumer, permanent).await
     }
 
     /// Starts a redrive, which moves messages to another queue. Returns the redrive's number.
@@ -267,19 +269,19 @@ impl Session {
     /// # Errors
     /// The queue does not exist, the request is invalid, or the leader does not respond in time.
     pub async fn start_redrive(&self, redrive: Redrive) -> Result<u64, Error> {
-        let call = self.begin_redrive(&redrive).await?;
-        let done = self.rooms.queues.start_redrive(redrive).await;
-        call.done(done)
+        let call = self.authorize_redrive(&redrive).await?;
+        let result = self.services.queues.start_redrive(redrive).await;
+        call.finish(result)
     }
 
     /// Starts a redrive, and returns a handle for following its progress.
     ///
     /// # Errors
     /// The queue does not exist, the request is invalid, or the leader does not respond in time.
-    pub async fn redrive(&self, redrive: Redrive) -> Result<Redriving, Error> {
-        let call = self.begin_redrive(&redrive).await?;
-        let done = self.rooms.queues.redrive(redrive).await;
-        call.done(done)
+    pub async fn redrive(&self, redrive: Redrive) -> Result<RedriveHandle, Error> {
+        let call = self.authorize_redrive(&redrive).await?;
+        let result = self.services.queues.redrive(redrive).await;
+        call.finish(result)
     }
 
     /// Returns the running and the most recently finished redrives of a queue.
@@ -287,9 +289,9 @@ impl Session {
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
     pub async fn redrives(&self, queue: &str) -> Result<Vec<Task>, Error> {
-        let call = self.caller.may(Verb::ListRedrives, queue)?;
-        let done = self.rooms.queues.redrives(queue).await;
-        call.done(done)
+        let call = self.caller.start(Verb::ListRedrives, queue)?;
+        let result = self.services.queues.redrives(queue).await;
+        call.finish(result)
     }
 
     /// Returns the current state of a redrive.
@@ -297,9 +299,9 @@ impl Session {
     /// # Errors
     /// The queue or redrive does not exist, or the queue's leader does not respond in time.
     pub async fn describe_redrive(&self, queue: &str, number: u64) -> Result<Task, Error> {
-        let call = self.caller.may(Verb::ListRedrives, queue)?;
-        let done = self.rooms.queues.describe_redrive(queue, number).await;
-        call.done(done)
+        let call = self.caller.start(Verb::ListRedrives, queue)?;
+        let result = self.services.queues.describe_redrive(queue, number).await;
+        call.finish(result)
     }
 
     /// Cancels a redrive. Messages that were already moved are not moved back.
@@ -308,24 +310,24 @@ impl Session {
     /// The queue or redrive does not exist, or the queue's leader does not respond in time.
     pub async fn cancel_redrive(&self, queue: &str, number: u64) -> Result<Status, Error> {
         let detail = || format!("redrive={number}");
-        let call = self.caller.may_with(Verb::CancelRedrive, queue, detail)?;
-        let done = self.rooms.queues.cancel_redrive(queue, number).await;
-        call.done(done)
+        let call = self.caller.start_with(Verb::CancelRedrive, queue, detail)?;
+        let result = self.services.queues.cancel_redrive(queue, number).await;
+        call.finish(result)
     }
 
     /// Sends a request to a queue, and waits for its reply.
     ///
     /// # Errors
     /// As [`Session::send`]; also too many pending requests on this node, or no reply in time.
-    pub async fn request(&self, request: Request) -> Result<Answer, Error> {
+    pub async fn request(&self, request: Request) -> Result<ReplyMessage, Error> {
         let permitted = self.caller.check(Verb::Request, &request.queue);
-        let answer = match permitted
+        let result = match permitted
             .and_then(|()| headers::check(self.caller.protocol, &request.message.headers))
         {
             Ok(()) => self.request_while_permitted(request).await,
             Err(error) => Err(error),
         };
-        self.caller.done(Verb::Request, answer)
+        self.caller.finish(Verb::Request, result)
     }
 
     /// Delivers a reply to its `reply_to` address.
@@ -333,26 +335,26 @@ impl Session {
     /// # Errors
     /// The address is invalid, the requester no longer waits, or its node is unreachable.
     pub async fn reply(&self, reply: Reply) -> Result<(), Error> {
-        let permitted = self.may_reply(&reply.reply_to);
-        let taken =
+        let permitted = self.check_reply(&reply.reply_to);
+        let result =
             match permitted.and_then(|()| headers::check(self.caller.protocol, &reply.headers)) {
-                Ok(()) => self.rooms.queues.reply(reply).await,
+                Ok(()) => self.services.queues.reply(reply).await,
                 Err(error) => Err(error),
             };
-        self.caller.done(Verb::Reply, taken)
+        self.caller.finish(Verb::Reply, result)
     }
 
-    async fn begin_redrive(&self, redrive: &Redrive) -> Result<Call<'_>, Error> {
+    async fn authorize_redrive(&self, redrive: &Redrive) -> Result<Call<'_>, Error> {
         let detail = || format!("target={:?} dry_run={}", redrive.target, redrive.dry_run);
-        let call = self.caller.may_with(Verb::Redrive, &redrive.queue, detail)?;
-        call.admit(self.may_redrive(redrive).await)
+        let call = self.caller.start_with(Verb::Redrive, &redrive.queue, detail)?;
+        call.ensure(self.check_redrive(redrive).await)
     }
 
     /// Authorizes a reply. Addresses that a node generated are unguessable, so need no permission.
-    fn may_reply(&self, reply_to: &str) -> Result<(), Error> {
-        self.caller.begin()?;
+    fn check_reply(&self, reply_to: &str) -> Result<(), Error> {
+        self.caller.admit()?;
         match reply_to.strip_prefix("queue:") {
-            Some(queue) => self.caller.permit_to(Verb::Reply, Right::Write, Kind::Queue, queue),
+            Some(queue) => self.caller.authorize_for(Verb::Reply, Right::Write, Kind::Queue, queue),
             None => Ok(()),
         }
     }

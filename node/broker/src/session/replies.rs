@@ -8,11 +8,11 @@ impl Session {
     /// Opens a reply address that receives the replies sent with [`Session::reply`].
     #[must_use]
     pub fn mailbox(&self) -> Mailbox {
-        self.rooms.queues.mailbox()
+        self.services.queues.mailbox()
     }
 
     /// Whether a client is waiting for replies at this address.
     pub async fn is_awaited(&self, reply_to: &str) -> bool {
-        self.rooms.queues.is_awaited(reply_to).await
+        self.services.queues.is_awaited(reply_to).await
     }
 }

@@ -3,11 +3,11 @@
 use std::pin::{Pin, pin};
 
 use kontiki_access::{Client, Kind, Right};
-use kontiki_queues::requests::{Answer, Request};
-use kontiki_queues::{Action, Message, Receive, Settle, Settled};
+use kontiki_queues::requests::{ReplyMessage, Request};
+use kontiki_queues::{Action, Message, Receive, Settle, SettlementResult};
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
 
-use crate::counts::Verb;
+use crate::counters::Verb;
 use crate::session::{Protocol, Session};
 
 impl Session {
@@ -17,13 +17,13 @@ impl Session {
     ///
     /// # Errors
     /// The queue does not exist, or the number of receipts is out of range.
-    pub async fn give_back(
+    pub async fn release_held(
         &self,
         queue: &str,
         settlements: Vec<Settle>,
-    ) -> Result<Vec<Result<Settled, Error>>, Error> {
-        let done = self.rooms.queues.settle(queue, settlements).await;
-        self.caller.all_done(Verb::Settle, done)
+    ) -> Result<Vec<Result<SettlementResult, Error>>, Error> {
+        let result = self.services.queues.settle(queue, settlements).await;
+        self.caller.finish_all(Verb::Settle, result)
     }
 
     /// Releases messages that were leased but never delivered, without counting an attempt.
@@ -32,9 +32,9 @@ impl Session {
             return;
         }
         let returned =
-            |it: Message| Settle { receipt: it.receipt, action: Action::Return, said: None };
+            |it: Message| Settle { receipt: it.receipt, action: Action::Return, cause: None };
         let settlements = messages.into_iter().map(returned).collect();
-        if let Err(error) = self.give_back(queue, settlements).await {
+        if let Err(error) = self.release_held(queue, settlements).await {
             tracing::debug!(%error, "release failed; undelivered messages return on lease expiry");
         }
     }
@@ -48,30 +48,33 @@ impl Session {
         let permits = |client: &Client| client.allowed(Right::Read, Kind::Queue, &queue);
         let messages = tokio::select! {
             biased;
-            received = self.rooms.queues.receive(receive) => received?,
-            () = self.access_lost(&permits) => return Err(Error::rights_changed()),
+            received = self.services.queues.receive(receive) => received?,
+            () = self.access_lost(&permits) => return Err(Error::permissions_changed()),
         };
-        let refusal = match self.caller.client.require_current_rights() {
+        let denial = match self.caller.client.require_current_rights() {
             Ok(()) if self.has_access(&permits) => return Ok(messages),
-            Ok(()) => Error::rights_changed(),
+            Ok(()) => Error::permissions_changed(),
             Err(error) => error,
         };
         Box::pin(self.return_undelivered(&queue, messages)).await;
-        Err(refusal)
+        Err(denial)
     }
 
     /// Sends a request and waits for its reply, unless the client loses access first.
-    pub(super) async fn request_while_permitted(&self, request: Request) -> Result<Answer, Error> {
+    pub(super) async fn request_while_permitted(
+        &self,
+        request: Request,
+    ) -> Result<ReplyMessage, Error> {
         let queue = request.queue.clone();
         let permits = |client: &Client| client.allowed(Right::Write, Kind::Queue, &queue);
-        let answered = pin!(self.rooms.queues.request(request));
-        self.while_permitted(permits, answered).await.map_err(|error| {
-            if error.code != Code::RIGHTS_CHANGED {
+        let pending = pin!(self.services.queues.request(request));
+        self.while_permitted(permits, pending).await.map_err(|error| {
+            if error.code != Code::PERMISSIONS_CHANGED {
                 return error;
             }
             // Not retryable: the request may have been stored.
             let detail = format!("access to queue {queue:?} ended before the reply arrived");
-            Error::new(ErrorKind::Unknown, Code::RIGHTS_CHANGED, detail)
+            Error::new(ErrorKind::Unknown, Code::PERMISSIONS_CHANGED, detail)
         })
     }
 
@@ -84,11 +87,11 @@ impl Session {
     ) -> Result<T, Error> {
         tokio::select! {
             biased;
-            done = work => match self.has_access(&permits) {
-                true => done,
-                false => Err(Error::rights_changed()),
+            result = work => match self.has_access(&permits) {
+                true => result,
+                false => Err(Error::permissions_changed()),
             },
-            () = self.access_lost(&permits) => Err(Error::rights_changed()),
+            () = self.access_lost(&permits) => Err(Error::permissions_changed()),
         }
     }
 

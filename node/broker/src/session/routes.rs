@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::caller::Caller;
 use super::{Protocol, Session};
-use crate::counts::Verb;
+use crate::counters::Verb;
 
 /// Maximum number of messages scanned for their original queues before a redrive.
 const ORIGINS_MESSAGES_MAX: usize = 100_000;
@@ -42,7 +42,7 @@ impl<'a> Destination<'a> {
         Self::Exchange { name, key: None }
     }
 
-    pub(super) fn of_dead_letters(settings: &'a QueueSettings) -> Option<Self> {
+    pub(super) fn dead_letter(settings: &'a QueueSettings) -> Option<Self> {
         let key = settings.dead_letter_routing_key.as_deref();
         let exchange = settings.dead_letter_exchange.as_deref();
         let queue = settings.dead_letter.as_deref().map(Self::Queue);
@@ -52,7 +52,7 @@ impl<'a> Destination<'a> {
 
 /// The condition under which a permission check passes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Need {
+enum Requirement {
     /// An access rule or a virtual host permission must grant it.
     Granted,
     /// Another permission implies it, so it is enough that no rule denies it.
@@ -63,18 +63,18 @@ impl Caller {
     fn require(
         &self,
         verb: Verb,
-        need: Need,
+        need: Requirement,
         right: Right,
         (kind, name): (Kind, &str),
     ) -> Result<(), Error> {
-        if need == Need::NotDenied && !self.client.is_denied(right, kind, name) {
+        if need == Requirement::NotDenied && !self.client.is_denied(right, kind, name) {
             return Ok(());
         }
-        self.permit_to(verb, right, kind, name)
+        self.authorize_for(verb, right, kind, name)
     }
 
     /// Authorizes a routing key for the default exchange of `host`, or the native one if `None`.
-    pub(super) fn may_publish_by_key(
+    pub(super) fn check_routing_key(
         &self,
         node: &Node,
         host: Option<&str>,
@@ -82,32 +82,32 @@ impl Caller {
     ) -> Result<(), Error> {
         let name = host.map_or(key.into(), |host| host::native(host, key));
         let kind = host.and_then(|_| kind_of(node, &name)).unwrap_or(Kind::Queue);
-        self.permit_to(Verb::Publish, Right::Write, kind, &name)
+        self.authorize_for(Verb::Publish, Right::Write, kind, &name)
     }
 }
 
 /// Returns whether `name` is a queue or a topic; `None` if it does not exist.
 fn kind_of(node: &Node, name: &str) -> Option<Kind> {
-    let is_queue = node.catalog.look(|it| it.topic_named(name).map(|topic| topic.queue.is_some()));
+    let is_queue = node.catalog.read(|it| it.topic_named(name).map(|topic| topic.queue.is_some()));
     is_queue.map(|is_queue| if is_queue { Kind::Queue } else { Kind::Topic })
 }
 
 impl Session {
     /// Authorizes a route from a queue or exchange. Without a destination, nothing is checked.
-    pub(super) fn may_route(
+    pub(super) fn check_route(
         &self,
         verb: Verb,
         source: (Kind, &str),
         destination: Option<Destination<'_>>,
     ) -> Result<(), Error> {
         let Some(destination) = destination else { return Ok(()) };
-        self.caller.require(verb, Need::NotDenied, Right::Read, source)?;
-        self.may_write(verb, Need::Granted, destination)
+        self.caller.require(verb, Requirement::NotDenied, Right::Read, source)?;
+        self.check_write(verb, Requirement::Granted, destination)
     }
 
     /// Checks label names. The cluster derives routes from the label of an AMQP declaration, so
     /// only a declaration, whose routes are authorized, may set that label.
-    pub(super) fn may_label<'a>(
+    pub(super) fn check_labels<'a>(
         &self,
         mut labels: impl Iterator<Item = &'a str>,
     ) -> Result<(), Error> {
@@ -120,33 +120,33 @@ impl Session {
     }
 
     /// Authorizes a policy's routes. As in RabbitMQ, permission to set policies implies them.
-    pub(super) fn may_route_by_policy(&self, verb: Verb, policy: &Parameter) -> Result<(), Error> {
+    pub(super) fn check_policy_routes(&self, verb: Verb, policy: &Parameter) -> Result<(), Error> {
         if self.client().may_do_everything() {
             return Ok(());
         }
         let host = policy.key.host.as_str();
         let document: Value = serde_json::from_str(&policy.value).unwrap_or_default();
-        let word = |key: &str| document["definition"][key].as_str();
-        let key = word("dead-letter-routing-key").filter(|key| !key.is_empty());
+        let field = |key: &str| document["definition"][key].as_str();
+        let key = field("dead-letter-routing-key").filter(|key| !key.is_empty());
         let routes = [
-            (Kind::Queue, word("dead-letter-exchange"), key),
+            (Kind::Queue, field("dead-letter-exchange"), key),
             // A queue's own exchange overrides the policy's, and may be the default one.
             (Kind::Queue, key.map(|_| ""), key),
-            (Kind::Exchange, word("alternate-exchange"), None),
+            (Kind::Exchange, field("alternate-exchange"), None),
         ];
         for (kind, exchange, key) in routes {
             let Some(exchange) = exchange else { continue };
             let name = &*host::native(host, exchange);
-            self.may_write(verb, Need::NotDenied, Destination::Exchange { name, key })?;
+            self.check_write(verb, Requirement::NotDenied, Destination::Exchange { name, key })?;
             let pattern = Pattern::new(document["pattern"].as_str().unwrap_or_default())?;
             let is_exposed = |name: &str| {
-                let (of_host, local) = host::split(name);
-                of_host == host
+                let (its_host, local) = host::split(name);
+                its_host == host
                     && self.client().is_denied(Right::Read, kind, name)
                     && pattern.matches(local)
             };
-            if let Some(source) = self.rooms.node.catalog.look(|it| find(it, kind, is_exposed)) {
-                self.caller.permit_to(verb, Right::Read, kind, &source)?;
+            if let Some(source) = self.services.node.catalog.read(|it| find(it, kind, is_exposed)) {
+                self.caller.authorize_for(verb, Right::Read, kind, &source)?;
             }
         }
         Ok(())
@@ -154,26 +154,36 @@ impl Session {
 
     /// Authorizes the destinations of a redrive. Without a target, each message returns to its
     /// original queue, which `read` on the source allows unless a rule denies it.
-    pub(super) async fn may_redrive(&self, redrive: &Redrive) -> Result<(), Error> {
+    pub(super) async fn check_redrive(&self, redrive: &Redrive) -> Result<(), Error> {
         let verb = Verb::Redrive;
         if !redrive.target.is_empty() {
-            return self.may_write(verb, Need::Granted, Destination::Queue(&redrive.target));
+            return self.check_write(
+                verb,
+                Requirement::Granted,
+                Destination::Queue(&redrive.target),
+            );
         }
         if redrive.dry_run || !self.client().is_denied_any(Right::Write, Kind::Queue, None) {
             return Ok(());
         }
-        let origins = self.rooms.queues.origins(&redrive.queue, ORIGINS_MESSAGES_MAX);
+        let origins = self.services.queues.origins(&redrive.queue, ORIGINS_MESSAGES_MAX);
         let Some(origins) = Box::pin(origins).await? else {
             return Err(self.denied(format_args!(
                 "redrive more than {ORIGINS_MESSAGES_MAX} messages to their original queues, \
                  because a rule denies writing to some queues: name a target"
             )));
         };
-        let may_return = |origin| self.may_write(verb, Need::NotDenied, Destination::Queue(origin));
-        origins.iter().map(String::as_str).try_for_each(may_return)
+        let check_origin =
+            |origin| self.check_write(verb, Requirement::NotDenied, Destination::Queue(origin));
+        origins.iter().map(String::as_str).try_for_each(check_origin)
     }
 
-    fn may_write(&self, verb: Verb, need: Need, destination: Destination<'_>) -> Result<(), Error> {
+    fn check_write(
+        &self,
+        verb: Verb,
+        need: Requirement,
+        destination: Destination<'_>,
+    ) -> Result<(), Error> {
         let require = |need, to: (Kind, &str)| self.caller.require(verb, need, Right::Write, to);
         let (host, key) = match destination {
             Destination::Queue(name) => return require(need, (Kind::Queue, name)),
@@ -188,17 +198,17 @@ impl Session {
         }
         if let Some(key) = key {
             let name = &*host::native(&host, key);
-            return match kind_of(&self.rooms.node, name) {
+            return match kind_of(&self.services.node, name) {
                 Some(kind) => require(need, (kind, name)),
                 // The name does not exist yet, and may be created as a queue or as a stream.
                 None => require(need, (Kind::Queue, name))
-                    .and_then(|()| require(Need::NotDenied, (Kind::Topic, name))),
+                    .and_then(|()| require(Requirement::NotDenied, (Kind::Topic, name))),
             };
         }
         // Publishers choose the keys, so messages can reach any queue or stream of the host.
         let reaches_all = |kind| {
             !self.client().is_denied_any(Right::Write, kind, Some(&host))
-                && (need == Need::NotDenied
+                && (need == Requirement::NotDenied
                     || self.client().is_granted_all(Right::Write, kind, &host))
         };
         if reaches_all(Kind::Queue) && reaches_all(Kind::Topic) {

@@ -4,26 +4,26 @@ use std::collections::BTreeMap;
 
 use kontiki_access::{Kind, Right};
 use kontiki_shards::{Error, Kind as ErrorKind, Routing};
-use kontiki_topics::metadata::{Metadata, Which};
+use kontiki_topics::metadata::{Metadata, TopicSelector};
 use kontiki_topics::settings::Setting;
-use kontiki_topics::{Create, Description, Listed, Visible};
+use kontiki_topics::{NewTopic, TopicDescription, TopicSummary, TopicVisibility};
 
-use crate::counts::Verb;
+use crate::counters::Verb;
 use crate::session::{Session, audit};
 
 /// Setting values as strings, by name.
-type Texts = BTreeMap<String, String>;
+type SettingMap = BTreeMap<String, String>;
 
 impl Session {
     /// Creates a topic. Returns its id and partition count.
     ///
     /// # Errors
     /// An invalid name, partition count or setting, an existing topic, or an unavailable catalog.
-    pub async fn create_topic(&self, create: Create) -> Result<(u64, u32), Error> {
+    pub async fn create_topic(&self, create: NewTopic) -> Result<(u64, u32), Error> {
         let detail = || audit::settings(&create.settings, &[], create.validate_only);
-        let call = self.caller.may_with(Verb::CreateTopic, &create.topic, detail)?;
-        let done = self.rooms.topics.create_topic(create).await;
-        call.done(done)
+        let call = self.caller.start_with(Verb::CreateTopic, &create.topic, detail)?;
+        let result = self.services.topics.create_topic(create).await;
+        call.finish(result)
     }
 
     /// Raises a topic's partition count to `total`, or only validates that. Returns the new count.
@@ -37,9 +37,9 @@ impl Session {
         validate_only: bool,
     ) -> Result<u32, Error> {
         let detail = || format!("partitions={total} validate_only={validate_only}");
-        let call = self.caller.may_with(Verb::AddPartitions, topic, detail)?;
-        let done = self.rooms.topics.add_partitions(topic, total, validate_only).await;
-        call.done(done)
+        let call = self.caller.start_with(Verb::AddPartitions, topic, detail)?;
+        let result = self.services.topics.add_partitions(topic, total, validate_only).await;
+        call.finish(result)
     }
 
     /// Changes settings of a topic. Returns all of its settings after the change.
@@ -49,14 +49,14 @@ impl Session {
     pub async fn alter_topic(
         &self,
         topic: &str,
-        set: Texts,
+        set: SettingMap,
         reset: Vec<String>,
         validate_only: bool,
-    ) -> Result<Texts, Error> {
+    ) -> Result<SettingMap, Error> {
         let detail = || audit::settings(&set, &reset, validate_only);
-        let call = self.caller.may_with(Verb::AlterTopic, topic, detail)?;
-        let done = self.rooms.topics.alter_topic(topic, set, reset, validate_only).await;
-        call.done(done)
+        let call = self.caller.start_with(Verb::AlterTopic, topic, detail)?;
+        let result = self.services.topics.alter_topic(topic, set, reset, validate_only).await;
+        call.finish(result)
     }
 
     /// Deletes a topic with its records. The name can be reused as soon as this returns.
@@ -64,19 +64,19 @@ impl Session {
     /// # Errors
     /// The topic does not exist, or the catalog is unavailable.
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
-        let call = self.caller.may(Verb::DeleteTopic, topic)?;
-        let done = self.rooms.topics.delete_topic(topic).await;
-        call.done(done)
+        let call = self.caller.start(Verb::DeleteTopic, topic)?;
+        let result = self.services.topics.delete_topic(topic).await;
+        call.finish(result)
     }
 
     /// Returns a topic's settings, and the placement and size of each partition.
     ///
     /// # Errors
     /// The topic does not exist, or the catalog is unavailable.
-    pub async fn describe_topic(&self, topic: &str) -> Result<Description, Error> {
-        let call = self.caller.may(Verb::DescribeTopic, topic)?;
-        let done = self.rooms.topics.describe_topic(topic).await;
-        call.done(done)
+    pub async fn describe_topic(&self, topic: &str) -> Result<TopicDescription, Error> {
+        let call = self.caller.start(Verb::DescribeTopic, topic)?;
+        let result = self.services.topics.describe_topic(topic).await;
+        call.finish(result)
     }
 
     /// Returns the settings of a topic, marking those that were set explicitly.
@@ -84,9 +84,9 @@ impl Session {
     /// # Errors
     /// The topic does not exist, or is a queue.
     pub async fn topic_settings(&self, topic: &str) -> Result<Vec<Setting>, Error> {
-        let call = self.caller.may(Verb::DescribeTopic, topic)?;
-        let done = self.rooms.topics.topic_settings(topic).await;
-        call.done(done)
+        let call = self.caller.start(Verb::DescribeTopic, topic)?;
+        let result = self.services.topics.topic_settings(topic).await;
+        call.finish(result)
     }
 
     /// Returns a page of topics sorted by name, and whether more follow.
@@ -98,35 +98,35 @@ impl Session {
         prefix: &str,
         after: &str,
         limit: u32,
-    ) -> Result<(Vec<Listed>, bool), Error> {
-        let call = self.caller.may(Verb::ListTopics, "")?;
-        let seen = self.visible();
-        let done = self.rooms.topics.list_topics(prefix, after, limit, &seen);
-        call.done(done)
+    ) -> Result<(Vec<TopicSummary>, bool), Error> {
+        let call = self.caller.start(Verb::ListTopics, "")?;
+        let visible = self.visible_names();
+        let result = self.services.topics.list_topics(prefix, after, limit, &visible);
+        call.finish(result)
     }
 
-    fn visible(&self) -> Visible {
-        let seen = |kinds| self.caller.seen(Right::Describe, kinds);
-        Visible { topics: seen(&[Kind::Topic]), queues: seen(&[Kind::Queue]) }
+    fn visible_names(&self) -> TopicVisibility {
+        let visible = |kinds| self.caller.visible(Right::Describe, kinds);
+        TopicVisibility { topics: visible(&[Kind::Topic]), queues: visible(&[Kind::Queue]) }
     }
 
     /// Returns the cluster id; `None` until the cluster is bootstrapped.
     #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
-        self.rooms.topics.cluster_id()
+        self.services.topics.cluster_id()
     }
 
     /// Returns the cluster id or, after a restore, the id of the cluster where the data originated.
     #[must_use]
     pub fn origin_id(&self) -> Option<String> {
-        self.rooms.node.catalog.look(|catalog| Some(catalog.cluster()?.origin_id().to_owned()))
+        self.services.node.catalog.read(|catalog| Some(catalog.cluster()?.origin_id().to_owned()))
     }
 
     /// Returns the routing mode for a client that follows leader redirects. Requests are forwarded
     /// instead if the client does not have a distinct address for each node.
     #[must_use]
     pub fn routing(&self) -> Routing {
-        match self.rooms.topics.are_apart(|node| self.listener.address(node)) {
+        match self.services.topics.has_distinct_addresses(|node| self.listener.address(node)) {
             true => Routing::LeaderOnly,
             false => Routing::Forward,
         }
@@ -135,25 +135,26 @@ impl Session {
     /// Returns the name of the topic with this id, without checking permissions.
     #[must_use]
     pub fn topic_name(&self, id: u64) -> Option<String> {
-        self.rooms.topics.name_of(id)
+        self.services.topics.name_of(id)
     }
 
     /// Returns nodes, topics and partition leaders.
     ///
     /// # Errors
     /// The node has no catalog yet.
-    pub fn metadata(&self, which: Which) -> Result<Metadata, Error> {
-        let call = self.caller.may(Verb::Metadata, "")?;
-        let seen = self.visible();
-        let done = self.rooms.topics.metadata(which, |node| self.listener.address(node), &seen);
-        if let Ok(metadata) = &done {
+    pub fn metadata(&self, selection: TopicSelector) -> Result<Metadata, Error> {
+        let call = self.caller.start(Verb::Metadata, "")?;
+        let visible = self.visible_names();
+        let result =
+            self.services.topics.metadata(selection, |node| self.listener.address(node), &visible);
+        if let Ok(metadata) = &result {
             let is_denied = |error: &Error| error.kind == ErrorKind::Denied;
             for topic in
                 metadata.topics.iter().filter(|it| it.outcome.as_ref().is_err_and(is_denied))
             {
-                self.caller.audit_refusal(Verb::Metadata.name(), Kind::Topic.name(), &topic.topic);
+                self.caller.audit_denial(Verb::Metadata.name(), Kind::Topic.name(), &topic.topic);
             }
         }
-        call.done(done)
+        call.finish(result)
     }
 }

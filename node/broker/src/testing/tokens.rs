@@ -19,13 +19,13 @@ pub const SECOND: &str = "eyJhbGciOiJFZERTQSJ9.\
     eyJzdWIiOiJhbm4iLCJhdWQiOiJrb250aWtpIiwiZXhwIjo0MTAyNDQ4NDAwfQ.\
     tHqneEtGQiy3GlkwlNHaKrsKeEF-RNAP4qdbWFpfGkIdNe6hCC0H6XsmjD5v-J1dn1SHpqPzvK2LkkemuVFvDg";
 
-/// Returns the options of a node that accepts the tokens. Writes the file `jwks` to `folder`.
+/// Returns the options of a node that accepts the tokens. Writes the file `jwks` to `directory`.
 ///
 /// # Panics
 /// The file cannot be written.
 #[must_use]
-pub fn options(folder: &Path) -> access::Options {
-    let file = folder.join("jwks");
+pub fn options(directory: &Path) -> access::Options {
+    let file = directory.join("jwks");
     std::fs::write(&file, JWKS).expect("the directory is writable");
     access::Options {
         enabled: true,

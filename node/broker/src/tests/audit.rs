@@ -11,17 +11,17 @@ use kontiki_storage::id::{NodeId, ShardId};
 use super::exchanges::{bound, publication};
 use super::node::at;
 use super::routes::{create, rule};
-use crate::backup::{BackupId, Contents};
-use crate::counts::Verb;
+use crate::backup::{BackupContents, BackupId};
+use crate::counters::Verb;
 use crate::exchanges::{AlterExchange, CreateExchange, ExchangeKind, Publish};
-use crate::groups::coordinator::{Ask, Committer, Heartbeat};
+use crate::groups::coordinator::{Committer, CoordinatorRequest, Heartbeat};
 use crate::produce::{Acks, Data, PartitionRecords, RecordSet};
 use crate::queues::{Receive, Redrive, Send};
 use crate::requests::{Reply, Request};
 use crate::testing::{self, AuditFile, Disk};
 use crate::{
-    Broker, Client, Component, Listener, Parameter, ParameterKey, Protocol, Routing, Session,
-    Start, fetch, offsets, produce, records, subscriptions, topics,
+    Broker, BrokerConfig, Client, Component, Listener, Parameter, ParameterKey, Protocol, Routing,
+    Session, fetch, offsets, produce, records, subscriptions, topics,
 };
 
 const ROUTING: Routing = Routing::Forward;
@@ -35,7 +35,8 @@ macro_rules! call {
 
 async fn start() -> (Broker, AuditFile) {
     let file = AuditFile::default();
-    let start = Start { access: file.options(), ..testing::start(&Disk::new(), 1_700_000_000_000) };
+    let start =
+        BrokerConfig { access: file.options(), ..testing::start(&Disk::new(), 1_700_000_000_000) };
     (testing::run(start).await, file)
 }
 
@@ -45,7 +46,7 @@ fn x() -> String {
 
 async fn change_data(session: &Session) {
     let (validate_only, if_not_exists, settings) = (false, false, BTreeMap::new());
-    let topic = topics::Create {
+    let topic = topics::NewTopic {
         topic: x(),
         partitions: 1,
         settings,
@@ -53,8 +54,8 @@ async fn change_data(session: &Session) {
         if_not_exists,
         queue: None,
     };
-    let subscribe = subscriptions::Subscribe::default();
-    let subscription = subscriptions::Create {
+    let subscribe = subscriptions::SubscribeParams::default();
+    let subscription = subscriptions::NewSubscription {
         name: x(),
         pattern: x(),
         syntax: subscribe.syntax,
@@ -68,7 +69,7 @@ async fn change_data(session: &Session) {
         session.create_topic(topic);
         session.add_partitions("x", 2, false);
         session.alter_topic("x", BTreeMap::new(), Vec::new(), false);
-        session.delete_records(vec![records::Target { topic: x(), partition: 0, before: None }]);
+        session.delete_records(vec![records::DeleteTarget { topic: x(), partition: 0, before: None }]);
         session.delete_topic("x");
         session.create_subscription(subscription);
         session.delete_subscription("x");
@@ -100,7 +101,7 @@ async fn change_cluster(session: &Session) {
         session.rebalance(true);
         session.raise_feature_level(None);
         session.begin_backup();
-        session.begin_restore(Contents { backup: BACKUP, shard_count: 0, feature_level: 0 });
+        session.begin_restore(BackupContents { backup: BACKUP, shard_count: 0, feature_level: 0 });
         session.restore_part(BACKUP, (ShardId::CATALOG, 0), Vec::new(), 0);
         session.finish_restore(BACKUP, BTreeMap::new());
         session.create_user(NewUser { name: x(), ..NewUser::default() });
@@ -124,7 +125,7 @@ async fn read_and_write(session: &Session) {
     let partitions = vec![at("x", 0, 0)];
     let fetch =
         fetch::Request { partitions, min_bytes: 1, max_bytes: 0, max_wait: timeout, routing };
-    let query = offsets::Query { topic: x(), partition: 0, at: offsets::At::Latest };
+    let query = offsets::Query { topic: x(), partition: 0, at: offsets::OffsetSpec::Latest };
     if let Ok(produced) = session.produce(produce) {
         produced.await;
     }
@@ -134,8 +135,8 @@ async fn read_and_write(session: &Session) {
         session.fetch(fetch);
         session.list_offsets(vec![query], routing);
         session.describe_producers("x", 0);
-        session.subscribe(subscriptions::Subscribe { name: x(), ..Default::default() });
-        session.ask_group("x", Ask::Heartbeat(Heartbeat::default()), routing);
+        session.subscribe(subscriptions::SubscribeParams { name: x(), ..Default::default() });
+        session.group_request("x", CoordinatorRequest::Heartbeat(Heartbeat::default()), routing);
         session.commit_offsets("x", Committer::default(), Vec::new(), routing);
         session.committed_offsets("x", None, routing);
         session.describe_group("x", routing);
@@ -168,19 +169,25 @@ fn names(is_wanted: impl Fn(Verb) -> bool) -> BTreeSet<&'static str> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_refusal_is_written_once_in_every_protocol() {
+async fn every_denial_is_logged_once_in_every_protocol() {
     let (broker, mut file) = start().await;
-    let eve = broker.door().enter(Credentials::Certificate("eve"), None).await.unwrap().client;
+    let eve = broker
+        .authenticator()
+        .authenticate(Credentials::Certificate("eve"), None)
+        .await
+        .unwrap()
+        .client;
     for protocol in Protocol::ALL {
-        let session = broker.session(Listener::own(protocol), eve.clone());
+        let session = broker.session(Listener::unnamed(protocol), eve.clone());
         Box::pin(change_data(&session)).await;
         Box::pin(change_cluster(&session)).await;
         Box::pin(read_and_write(&session)).await;
         assert!(session.add_node(NodeId(9), "").await.is_err());
         let entries = file.take(&broker);
-        let needs_right =
-            |verb: Verb| verb.needs().is_some() || verb.changes().is_some() || verb == Verb::Reply;
-        assert_eq!(verbs(&entries), names(needs_right));
+        let is_checked = |verb: Verb| {
+            verb.permission().is_some() || verb.changed_kind().is_some() || verb == Verb::Reply
+        };
+        assert_eq!(verbs(&entries), names(is_checked));
         let actor = format!("eve {} ", protocol.name());
         for entry in entries {
             assert!(entry.starts_with(&actor) && entry.contains(" denied: "), "{entry}");
@@ -191,15 +198,15 @@ async fn every_refusal_is_written_once_in_every_protocol() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_change_is_written_once_in_every_protocol_and_nothing_else() {
+async fn every_change_and_nothing_else_is_logged_once_in_every_protocol() {
     for protocol in Protocol::ALL {
         let (broker, mut file) = start().await;
-        let session = broker.session(Listener::own(protocol), Client::anonymous());
+        let session = broker.session(Listener::unnamed(protocol), Client::anonymous());
         Box::pin(change_data(&session)).await;
         Box::pin(read_and_write(&session)).await;
         Box::pin(change_cluster(&session)).await;
         // There is no other node to add.
-        let expected = names(|verb| verb.changes().is_some() && verb != Verb::AddNode);
+        let expected = names(|verb| verb.changed_kind().is_some() && verb != Verb::AddNode);
         assert_eq!(verbs(&file.take(&broker)), expected);
     }
 }
@@ -207,7 +214,7 @@ async fn every_change_is_written_once_in_every_protocol_and_nothing_else() {
 #[tokio::test(start_paused = true)]
 async fn an_entry_has_the_object_and_the_outcome_but_no_secret() {
     let (broker, mut file) = start().await;
-    let session = broker.session(Listener::own(Protocol::Grpc), Client::anonymous());
+    let session = broker.session(Listener::unnamed(Protocol::Grpc), Client::anonymous());
     let (name, password) = ("ann".to_owned(), PASSWORD.to_owned());
     let new = NewUser { name: name.clone(), password: password.clone(), ..NewUser::default() };
     session.create_user(new).await.unwrap();

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use kontiki_state::catalog;
 use kontiki_state::settings::Overrides;
-use kontiki_storage::memory::{Disk, Keep};
+use kontiki_storage::memory::{CrashRetention, Disk};
 
 use super::node::{BEGIN_MS, eventually, node, node_at, record};
 use crate::produce::Record;
 use crate::{Code, Error};
 
 #[tokio::test(start_paused = true)]
-async fn old_records_leave_when_their_time_has_come() {
+async fn retention_deletes_expired_records() {
     let node = node().await;
     let retention_ms = Some(3_600_000);
     node.create("t", 1, Overrides { retention_ms, ..Overrides::default() }).await;
@@ -22,29 +22,29 @@ async fn old_records_leave_when_their_time_has_come() {
     node.produce("t", 0, vec![record(b"new")]).await.expect("write succeeds");
     // Retention also checks the wall clock, which does not advance by itself in these tests.
     node.time_ms.fetch_add(2_000, Ordering::SeqCst);
-    let gone = || node.state("t", 0).is_some_and(|state| state.log_start_offset.0 == 1);
-    eventually("the old record is deleted", gone).await;
+    let is_deleted = || node.state("t", 0).is_some_and(|state| state.log_start_offset.0 == 1);
+    eventually("the old record is deleted", is_deleted).await;
     assert_eq!(node.state("t", 0).expect("t exists").batches, 1);
-    eventually("counter rises", || node.figure("broker_retained_batches_total") == 1).await;
+    eventually("counter rises", || node.metric("broker_retained_batches_total") == 1).await;
 }
 
 /// An older release could leave a shard's time ahead, after a leader with a fast clock.
 #[tokio::test(start_paused = true)]
-async fn new_records_stay_where_the_time_of_the_shard_is_ahead() {
+async fn retention_keeps_new_records_when_the_shard_time_is_ahead() {
     let (hour_ms, ahead_ms) = (3_600_000, 30 * 24 * 3_600_000);
     let before = node_at(Disk::new(), BEGIN_MS + ahead_ms).await;
-    let kept = Overrides { retention_ms: Some(hour_ms), ..Overrides::default() };
-    before.create("t", 2, kept).await;
+    let overrides = Overrides { retention_ms: Some(hour_ms), ..Overrides::default() };
+    before.create("t", 2, overrides).await;
     let disk = before.disk.clone();
-    disk.faults().crash(Keep::ALL);
+    disk.faults().crash(CrashRetention::ALL);
     let node = node_at(disk, BEGIN_MS).await;
     for (partition, timestamp_ms) in [(0, 0), (0, 0), (1, BEGIN_MS - 2 * hour_ms), (1, 0)] {
         let written = Record { timestamp_ms, ..record(b"x") };
-        let done = node.produce("t", partition, vec![written]).await.expect("write succeeds");
-        assert!(done.append_time_ms >= BEGIN_MS + ahead_ms, "the shard's time went back");
+        let produced = node.produce("t", partition, vec![written]).await.expect("write succeeds");
+        assert!(produced.append_time_ms >= BEGIN_MS + ahead_ms, "the shard's time went back");
     }
-    let gone = || node.state("t", 1).is_some_and(|state| state.log_start_offset.0 == 1);
-    eventually("the expired record is deleted", gone).await;
+    let is_deleted = || node.state("t", 1).is_some_and(|state| state.log_start_offset.0 == 1);
+    eventually("the expired record is deleted", is_deleted).await;
     assert_eq!(node.state("t", 1).expect("t exists").batches, 1);
     assert_eq!(node.state("t", 0).expect("t exists").batches, 2);
 }
@@ -53,8 +53,8 @@ async fn new_records_stay_where_the_time_of_the_shard_is_ahead() {
 async fn changed_settings_reach_the_partitions() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
-    let core = node.server.node();
-    let topic = core.catalog.place("t", 0).expect("t exists").topic;
+    let core = node.broker.node();
+    let topic = core.catalog.locate("t", 0).expect("t exists").topic;
     let set = Overrides { retention_bytes: Some(1 << 30), ..Overrides::default() };
     let command = catalog::Command::AlterTopic(catalog::AlterTopic {
         queue: None,
@@ -64,27 +64,27 @@ async fn changed_settings_reach_the_partitions() {
         settings_version: None,
         validate_only: false,
     });
-    core.ask_catalog(command, core.default_deadline()).await.expect("alter succeeds");
+    core.call_catalog(command, core.default_deadline()).await.expect("alter succeeds");
     for number in [0, 1] {
-        let told = || {
+        let is_updated = || {
             let state = node.state("t", number);
             state.is_some_and(|state| state.settings.retention_bytes == 1 << 30)
         };
-        eventually("the partition has the new settings", told).await;
+        eventually("the partition has the new settings", is_updated).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_topic_is_purged_and_forgotten() {
+async fn a_deleted_topic_is_purged_and_removed_from_the_catalog() {
     let node = node().await;
     node.create("t", 3, Overrides::default()).await;
     node.produce("t", 1, vec![record(b"x")]).await.expect("write succeeds");
-    let core = node.server.node();
-    let place = core.catalog.place("t", 1).expect("t exists");
-    let command = catalog::Command::DeleteTopic { topic: place.topic };
-    core.ask_catalog(command, core.default_deadline()).await.expect("delete succeeds");
+    let core = node.broker.node();
+    let location = core.catalog.locate("t", 1).expect("t exists");
+    let command = catalog::Command::DeleteTopic { topic: location.topic };
+    core.call_catalog(command, core.default_deadline()).await.expect("delete succeeds");
     let fetched: Result<_, Error> = node.fetch("t", &[(1, 0)], Duration::ZERO).await.remove(0);
     assert_eq!(fetched.expect_err("the topic is deleted").code, Code::UNKNOWN_TOPIC);
-    let forgotten = || core.catalog.look(|catalog| catalog.topic(place.topic).is_none());
-    eventually("the catalog drops the topic", forgotten).await;
+    let is_removed = || core.catalog.read(|catalog| catalog.topic(location.topic).is_none());
+    eventually("the catalog drops the topic", is_removed).await;
 }

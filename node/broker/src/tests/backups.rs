@@ -7,34 +7,34 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_access::{Credentials, NewUser};
-use kontiki_state::catalog::access::{self, Names, Rights, Rule, Who};
+use kontiki_state::catalog::access::{self, ResourceNames, Rights, Rule, RuleSubject};
 use kontiki_state::settings::Overrides;
 use kontiki_storage::id::ShardId;
 
-use super::cluster::{TestCluster, three};
-use super::logins::door;
+use super::cluster::{TestCluster, three_nodes};
+use super::logins::authenticator;
 use super::node::{TestNode, eventually, node, record, records};
-use crate::backup::{Begun, Contents, Part};
+use crate::backup::{BackupContents, BackupInfo, BackupPart};
 use crate::groups::coordinator::Committer;
 use crate::groups::offsets::Offset;
-use crate::queues::{Outgoing, Redrive};
+use crate::queues::{NewMessage, Redrive};
 use crate::{Code, Kind, Listener, Options, Protocol, Routing, Session};
 
 /// A complete backup, as a client would store it.
-pub(super) struct Stored {
-    begun: Begun,
-    parts: BTreeMap<ShardId, Vec<Part>>,
+pub(super) struct StoredBackup {
+    begun: BackupInfo,
+    parts: BTreeMap<ShardId, Vec<BackupPart>>,
 }
 
-pub(super) async fn store(session: &Session) -> Stored {
+pub(super) async fn back_up(session: &Session) -> StoredBackup {
     let begun = session.begin_backup().await.expect("all shards have leaders");
     let nodes: Vec<_> = begun.shards.values().copied().collect();
     session.keep_backup(begun.backup, nodes.clone()).await.expect("the backup just began");
     let mut parts = BTreeMap::new();
     for (shard, node) in &begun.shards {
-        let of = (*shard, *node);
-        let mut read = session.read_backup(begun.backup, of, Bytes::new()).await.expect("opens");
-        let mut all: Vec<Part> = Vec::new();
+        let key = (*shard, *node);
+        let mut read = session.read_backup(begun.backup, key, Bytes::new()).await.expect("opens");
+        let mut all: Vec<BackupPart> = Vec::new();
         loop {
             let part = read.recv().await.expect("a last part comes").expect("readable");
             if part.last {
@@ -43,26 +43,26 @@ pub(super) async fn store(session: &Session) -> Stored {
             all.push(part);
         }
         if let Some(row) = all.first().and_then(|part| part.rows.first()) {
-            let after = session.read_backup(begun.backup, of, row.key.clone()).await;
+            let after = session.read_backup(begun.backup, key, row.key.clone()).await;
             let next = after.expect("opens").recv().await.expect("a part").expect("readable");
             assert_eq!(next.rows.first(), all[0].rows.get(1), "reading resumes after the key");
         }
         parts.insert(*shard, all);
     }
     session.end_backup(begun.backup, nodes).await.expect("the session is permitted");
-    let of = begun.shards.first_key_value().expect("the catalog");
-    let gone = session.read_backup(begun.backup, (*of.0, *of.1), Bytes::new()).await;
-    let gone = match gone {
+    let key = begun.shards.first_key_value().expect("the catalog");
+    let ended = session.read_backup(begun.backup, (*key.0, *key.1), Bytes::new()).await;
+    let ended = match ended {
         Ok(mut read) => read.recv().await.expect("an error").expect_err("the backup has ended"),
         Err(error) => error,
     };
-    assert_eq!((gone.kind, gone.code), (Kind::NotFound, Code::UNKNOWN_BACKUP));
-    Stored { begun, parts }
+    assert_eq!((ended.kind, ended.code), (Kind::NotFound, Code::UNKNOWN_BACKUP));
+    StoredBackup { begun, parts }
 }
 
-impl Stored {
-    fn contents(&self) -> Contents {
-        Contents {
+impl StoredBackup {
+    fn contents(&self) -> BackupContents {
+        BackupContents {
             backup: self.begun.backup,
             shard_count: u32::try_from(self.parts.len() - 1).expect("few shards"),
             feature_level: self.begun.feature_level.0,
@@ -71,15 +71,18 @@ impl Stored {
 
     pub(super) async fn restore(&self, session: &Session) {
         let begun = session.begin_restore(self.contents()).await.expect("the cluster is new");
-        assert!(begun.values().all(|done| done.parts == 0 && !done.finished), "{begun:?}");
+        assert!(
+            begun.values().all(|progress| progress.parts == 0 && !progress.finished),
+            "{begun:?}"
+        );
         let backup = self.begun.backup;
         for (shard, parts) in &self.parts {
             for (number, part) in (0..).zip(parts) {
-                let (of, rows) = ((*shard, number), part.rows.clone());
-                let damaged = session.restore_part(backup, of, rows.clone(), part.crc ^ 1).await;
-                assert_eq!(damaged.expect_err("the checksum is wrong").code, Code::INVALID_FIELD);
-                let done = session.restore_part(backup, of, rows, part.crc).await;
-                assert_eq!(done.expect("the part is in order").parts, number + 1);
+                let (key, rows) = ((*shard, number), part.rows.clone());
+                let corrupt = session.restore_part(backup, key, rows.clone(), part.crc ^ 1).await;
+                assert_eq!(corrupt.expect_err("the checksum is wrong").code, Code::INVALID_FIELD);
+                let progress = session.restore_part(backup, key, rows, part.crc).await;
+                assert_eq!(progress.expect("the part is in order").parts, number + 1);
             }
         }
         let mut parts: BTreeMap<ShardId, u64> =
@@ -107,8 +110,8 @@ async fn bodies(node: &TestNode, queue: &str, count: usize) -> Vec<Bytes> {
 }
 
 #[tokio::test]
-async fn a_cluster_becomes_what_another_one_was() {
-    let old = three(Options::default()).await;
+async fn a_restore_recovers_records_offsets_and_leases() {
+    let old = three_nodes(Options::default()).await;
     let node = &old.nodes[&1];
     node.create("letters", 3, Overrides::default()).await;
     node.create_queue("jobs", &[]).await;
@@ -120,15 +123,18 @@ async fn a_cluster_becomes_what_another_one_was() {
     let leased = node.receive_one("jobs").await;
     let (topic, metadata) = ("letters".to_owned(), String::new());
     let read = vec![Offset { topic, partition: 0, offset: 1, leader_epoch: Some(9), metadata }];
-    let by = Committer::default();
-    node.broker.commit_offsets("billing", by, read, Routing::Forward).await.expect("stored");
-    let stored = store(&old.nodes[&2].broker).await;
+    let committer = Committer::default();
+    node.session
+        .commit_offsets("billing", committer, read, Routing::Forward)
+        .await
+        .expect("stored");
+    let stored = back_up(&old.nodes[&2].session).await;
     node.produce("letters", 0, vec![record(b"later")]).await.expect("written");
 
-    let used = old.nodes[&1].broker.begin_restore(stored.contents()).await;
+    let used = old.nodes[&1].session.begin_restore(stored.contents()).await;
     assert_eq!(used.expect_err("the cluster is in use").code, Code(291));
-    let new = three(Options::default()).await;
-    stored.restore(&new.nodes[&3].broker).await;
+    let new = three_nodes(Options::default()).await;
+    stored.restore(&new.nodes[&3].session).await;
     for node in new.nodes.values() {
         let read = node.fetch("letters", &[(0, 0)], Duration::ZERO).await.remove(0).expect("read");
         let sizes: Vec<_> =
@@ -138,7 +144,7 @@ async fn a_cluster_becomes_what_another_one_was() {
     let node = &new.nodes[&1];
     let written = node.produce("letters", 0, vec![record(b"new")]).await.expect("produce succeeds");
     assert_eq!(written.base_offset, Some(2));
-    let (lag, _) = node.broker.group_lag("billing", None).await.expect("the group exists");
+    let (lag, _) = node.session.group_lag("billing", None).await.expect("the group exists");
     assert_eq!(lag[0].records(), Some(2), "the group has read one of three records");
     let epoch = lag[0].position.committed.as_ref().map(|committed| committed.leader_epoch);
     assert_eq!(epoch, Some(None), "a restore resets leader epochs");
@@ -148,9 +154,9 @@ async fn a_cluster_becomes_what_another_one_was() {
     node.until("jobs", |jobs| jobs.totals.dropped == 1).await;
 }
 
-fn rule(who: Who, kind: access::Kind) -> Rule {
-    let names = Names::Prefix(String::new());
-    Rule { who, allow: true, rights: Rights::ALL, kind: Some(kind), names }
+fn rule(subject: RuleSubject, kind: access::Kind) -> Rule {
+    let names = ResourceNames::Prefix(String::new());
+    Rule { subject, allow: true, rights: Rights::ALL, kind: Some(kind), names }
 }
 
 fn user(name: &str, role: &str) -> NewUser {
@@ -159,25 +165,25 @@ fn user(name: &str, role: &str) -> NewUser {
 }
 
 #[tokio::test(start_paused = true)]
-async fn users_roles_and_rules_come_back_without_secrets() {
+async fn users_roles_and_rules_are_restored_without_secrets() {
     let (old, new) = (node().await, node().await);
-    let shared = rule(Who::Everybody, access::Kind::Group);
+    let shared = rule(RuleSubject::AllUsers, access::Kind::Group);
     for (node, role) in [(&old, "reader"), (&new, "administrator")] {
         // Enough rules that both clusters use some of the same rule numbers.
         for number in 0..10 {
-            let who = Who::User(format!("{role} {number}"));
-            node.broker.add_rule(rule(who, access::Kind::Topic)).await.unwrap();
+            let subject = RuleSubject::User(format!("{role} {number}"));
+            node.session.add_rule(rule(subject, access::Kind::Topic)).await.unwrap();
         }
-        node.broker.add_rule(shared.clone()).await.unwrap();
-        node.broker.create_user(user("bob", role)).await.unwrap();
+        node.session.add_rule(shared.clone()).await.unwrap();
+        node.session.create_user(user("bob", role)).await.unwrap();
     }
-    old.broker.create_role("crew".to_owned()).await.unwrap();
-    old.broker.create_user(user("ann", "crew")).await.unwrap();
-    let (_, secret) = old.broker.create_access_key("ann".to_owned()).await.unwrap();
-    let users = |node: &TestNode| node.broker.list_users("", 10).unwrap().0;
+    old.session.create_role("crew".to_owned()).await.unwrap();
+    old.session.create_user(user("ann", "crew")).await.unwrap();
+    let (_, secret) = old.session.create_access_key("ann".to_owned()).await.unwrap();
+    let users = |node: &TestNode| node.session.list_users("", 10).unwrap().0;
     let (password, bob) = (users(&old)[0].password.clone().unwrap(), users(&new).remove(0));
 
-    let stored = store(&old.broker).await;
+    let stored = back_up(&old.session).await;
     let has = |bytes: &[u8]| {
         let mut rows = stored.parts.values().flatten().flat_map(|part| &part.rows);
         rows.any(|row| row.value.windows(bytes.len()).any(|some| some == bytes))
@@ -185,33 +191,40 @@ async fn users_roles_and_rules_come_back_without_secrets() {
     assert!(has(b"ann") && !has(secret.as_bytes()));
     assert!(!has(&password.sha256.stored_key) && !has(&password.sha512.server_key));
 
-    let theirs = old.broker.list_rules().unwrap();
-    stored.restore(&new.broker).await;
-    for ours in new.broker.list_rules().unwrap() {
-        let same_number = theirs.iter().find(|row| row.number == ours.number);
+    let old_rules = old.session.list_rules().unwrap();
+    stored.restore(&new.session).await;
+    for ours in new.session.list_rules().unwrap() {
+        let same_number = old_rules.iter().find(|row| row.number == ours.number);
         assert!(same_number.is_none_or(|row| row.rule == ours.rule), "{ours:?}");
     }
     let ann = access::User { password: None, keys: Vec::new(), ..(*users(&old)[0]).clone() };
     assert_eq!(users(&new), [Arc::new(ann), bob]);
-    assert_eq!(new.broker.list_roles(), old.broker.list_roles());
-    let later = rule(Who::Role("crew".to_owned()), access::Kind::Topic);
-    new.broker.add_rule(later).await.unwrap();
-    let rules = new.broker.list_rules().unwrap();
+    assert_eq!(new.session.list_roles(), old.session.list_roles());
+    let later = rule(RuleSubject::Role("crew".to_owned()), access::Kind::Topic);
+    new.session.add_rule(later).await.unwrap();
+    let rules = new.session.list_rules().unwrap();
     assert_eq!(rules.len(), 10 + 10 + 1 + 1, "no rule is overwritten or duplicated");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restore_is_no_way_to_more_rights() {
+async fn a_restore_cannot_escalate_permissions() {
     let (old, new) = (node().await, node().await);
-    old.broker.create_user(user("ann", "administrator")).await.unwrap();
-    let stored = store(&old.broker).await;
-    new.broker.add_rule(rule(Who::User("ann".to_owned()), access::Kind::Cluster)).await.unwrap();
-    let ann = door(&new).enter(Credentials::Certificate("ann"), None).await.unwrap().client;
-    let ann = new.server.session(Listener::own(Protocol::Grpc), ann);
+    old.session.create_user(user("ann", "administrator")).await.unwrap();
+    let stored = back_up(&old.session).await;
+    new.session
+        .add_rule(rule(RuleSubject::User("ann".to_owned()), access::Kind::Cluster))
+        .await
+        .unwrap();
+    let ann = authenticator(&new)
+        .authenticate(Credentials::Certificate("ann"), None)
+        .await
+        .unwrap()
+        .client;
+    let ann = new.broker.session(Listener::unnamed(Protocol::Grpc), ann);
     ann.begin_restore(stored.contents()).await.expect("ann may alter the cluster");
-    let Part { rows, crc, .. } = stored.parts[&ShardId::CATALOG][0].clone();
-    let refused = ann.restore_part(stored.begun.backup, (ShardId::CATALOG, 0), rows, crc).await;
-    assert_eq!(refused.unwrap_err().code, Code::NOT_PERMITTED);
+    let BackupPart { rows, crc, .. } = stored.parts[&ShardId::CATALOG][0].clone();
+    let denied = ann.restore_part(stored.begun.backup, (ShardId::CATALOG, 0), rows, crc).await;
+    assert_eq!(denied.unwrap_err().code, Code::NOT_PERMITTED);
 }
 
 /// Moves messages back and forth between two queues until `stop` is set.
@@ -222,42 +235,42 @@ async fn churn(cluster: Arc<TestCluster>, stop: Arc<AtomicBool>) {
             node.reject("jobs", message.receipt, "again").await;
         }
         let (queue, target) = ("dead".to_owned(), "jobs".to_owned());
-        node.run(Redrive { queue, target, ..Redrive::default() }).await;
+        node.run_redrive(Redrive { queue, target, ..Redrive::default() }).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_on_their_way_between_shards_are_there_once() {
+async fn messages_in_transfer_between_shards_are_restored_exactly_once() {
     const MESSAGES: usize = 120;
-    let old = Arc::new(three(Options::default()).await);
+    let old = Arc::new(three_nodes(Options::default()).await);
     let node = &old.nodes[&1];
     node.create_queue("dead", &[]).await;
     node.create_queue("jobs", &[("dead_letter", "dead")]).await;
-    let core = node.server.node();
-    let shard = |queue| core.catalog.place(queue, 0).expect("the queue exists").shard;
+    let core = node.broker.node();
+    let shard = |queue| core.catalog.locate(queue, 0).expect("the queue exists").shard;
     assert_ne!(shard("dead"), shard("jobs"));
     let body = |number: usize| Bytes::from(number.to_string());
     let messages =
-        (0..MESSAGES).map(|number| Outgoing { body: body(number), ..Outgoing::default() });
+        (0..MESSAGES).map(|number| NewMessage { body: body(number), ..NewMessage::default() });
     node.send("jobs", messages.collect()).await;
     let stop = Arc::new(AtomicBool::new(false));
     let churning = tokio::spawn(churn(Arc::clone(&old), Arc::clone(&stop)));
     node.until("dead", |dead| dead.totals.sent > 40).await;
-    let stored = store(&old.nodes[&3].broker).await;
+    let stored = back_up(&old.nodes[&3].session).await;
     stop.store(true, Ordering::Relaxed);
     churning.await.expect("the task does not panic");
 
-    let new = three(Options::default()).await;
-    stored.restore(&new.nodes[&1].broker).await;
+    let new = three_nodes(Options::default()).await;
+    stored.restore(&new.nodes[&1].session).await;
     let node = &new.nodes[&1];
     let counts = async || {
         let mut all = 0;
         for queue in ["jobs", "dead"] {
-            let told = node.broker.describe_queue(queue).await.expect("the queue exists");
-            if told.moving > 0 {
+            let stats = node.session.describe_queue(queue).await.expect("the queue exists");
+            if stats.moving > 0 {
                 return None;
             }
-            all += told.available + told.leased + told.scheduled;
+            all += stats.available + stats.leased + stats.scheduled;
         }
         Some(all)
     };
@@ -270,5 +283,5 @@ async fn messages_on_their_way_between_shards_are_there_once() {
         settled = counts().await;
     }
     assert_eq!(settled, Some(MESSAGES as u64));
-    eventually("the cluster is ready", || node.server.is_ready().is_ok()).await;
+    eventually("the cluster is ready", || node.broker.is_ready().is_ok()).await;
 }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::node::{BEGIN_MS, node, record, records};
 use crate::produce::Record;
 use crate::testing::{self, Disk, tokens};
-use crate::{Code, Listener, Protocol, Start};
+use crate::{BrokerConfig, Code, Listener, Protocol};
 
 const HOUR: i64 = 3_600_000;
 
@@ -39,7 +39,7 @@ async fn timestamps_follow_a_step_ahead_and_retention_does_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_back_refuses_no_current_timestamp_and_ages_no_new_record() {
+async fn a_step_back_rejects_no_current_timestamp_and_ages_no_new_record() {
     let node = node().await;
     let limits = Overrides { timestamp_behind_ms_max: Some(HOUR), ..Overrides::default() };
     node.create("t", 1, limits).await;
@@ -67,28 +67,28 @@ async fn readers_get_the_append_time_that_the_producer_got_after_a_step_ahead() 
 
 #[tokio::test(start_paused = true)]
 async fn tokens_and_open_logins_follow_a_step() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let start = testing::start(&Disk::new(), tokens::FIRST_EXPIRES_MS - HOUR);
     let step_ms = Arc::new(AtomicI64::new(0));
     let (steady, stepped_ms) = (Arc::clone(&start.clock), Arc::clone(&step_ms));
     let clock = Arc::new(move || steady() + stepped_ms.load(Ordering::SeqCst));
-    let access = tokens::options(folder.path());
-    let broker = testing::run(Start { clock, access, ..start }).await;
-    let door = broker.door();
+    let access = tokens::options(directory.path());
+    let broker = testing::run(BrokerConfig { clock, access, ..start }).await;
+    let auth = broker.authenticator();
     let [first, second] = [tokens::FIRST, tokens::SECOND].map(Credentials::Token);
-    let entry = door.enter(first, None).await.expect("the token is valid");
-    let session = broker.session(Listener::own(Protocol::Grpc), entry.client);
+    let entry = auth.authenticate(first, None).await.expect("the token is valid");
+    let session = broker.session(Listener::unnamed(Protocol::Grpc), entry.client);
     // The wait begins before the step, so its timer is set to the old expiry.
     let mut ended = Box::pin(session.ended());
     assert!(timeout(Duration::from_secs(1), &mut ended).await.is_err());
 
     step_ms.store(3 * HOUR / 2, Ordering::SeqCst);
-    let refused = door.enter(first, None).await.expect_err("the token has expired");
-    assert_eq!(refused.code, Code::NOT_AUTHENTICATED);
-    door.enter(second, None).await.expect("the second token lasts an hour longer");
+    let error = auth.authenticate(first, None).await.expect_err("the token has expired");
+    assert_eq!(error.code, Code::NOT_AUTHENTICATED);
+    auth.authenticate(second, None).await.expect("the second token lasts an hour longer");
     let ended = timeout(Duration::from_secs(10), ended).await.expect("the login ends");
-    assert_eq!(ended.code, Code::RIGHTS_CHANGED);
+    assert_eq!(ended.code, Code::PERMISSIONS_CHANGED);
 
     step_ms.store(0, Ordering::SeqCst);
-    door.enter(first, None).await.expect("the clock has been corrected");
+    auth.authenticate(first, None).await.expect("the clock has been corrected");
 }

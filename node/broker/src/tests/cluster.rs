@@ -15,42 +15,42 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Channel, Endpoint, Server};
 
 use super::node::{BEGIN_MS, TestNode, eventually, spec};
-use crate::{Options, Start, cluster, testing};
+use crate::{BrokerConfig, Options, cluster, testing};
 
 /// The network state of a node, as its peers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum There {
-    Yes,
+enum LinkState {
+    Up,
     /// Like a paused process: connections are accepted and stay open, but carry no data.
-    Silent,
+    Stalled,
     /// Open connections break, and new ones are closed immediately.
-    No,
+    Down,
 }
 
-type Gate = watch::Receiver<There>;
+type LinkWatch = watch::Receiver<LinkState>;
 
 pub(super) struct TestCluster {
     pub(super) nodes: BTreeMap<u32, TestNode>,
-    gates: BTreeMap<u32, watch::Sender<There>>,
+    links: BTreeMap<u32, watch::Sender<LinkState>>,
 }
 
 /// Dials each peer through the proxy for that pair of nodes. Maps peer to proxy address.
-struct Through(HashMap<String, String>);
+struct ProxyDialer(HashMap<String, String>);
 
-impl Dialer for Through {
+impl Dialer for ProxyDialer {
     fn dial(&self, address: &str) -> Channel {
-        let through = self.0.get(address).map_or(address, String::as_str);
-        let through = format!("http://{through}");
-        Endpoint::from_shared(through).expect("an address").connect_lazy()
+        let proxy = self.0.get(address).map_or(address, String::as_str);
+        let proxy = format!("http://{proxy}");
+        Endpoint::from_shared(proxy).expect("an address").connect_lazy()
     }
 }
 
 /// Starts three nodes, and waits until they are ready.
-pub(super) async fn three(options: Options) -> TestCluster {
-    let mut gates = BTreeMap::new();
+pub(super) async fn three_nodes(options: Options) -> TestCluster {
+    let mut links = BTreeMap::new();
     let mut listeners = BTreeMap::new();
     for node in 1..=3 {
-        gates.insert(node, watch::channel(There::Yes).0);
+        links.insert(node, watch::channel(LinkState::Up).0);
         listeners.insert(node, TcpListener::bind("127.0.0.1:0").await.expect("a port"));
     }
     let address = |of: &TcpListener| of.local_addr().expect("the listener is bound").to_string();
@@ -58,27 +58,29 @@ pub(super) async fn three(options: Options) -> TestCluster {
         listeners.iter().map(|(node, listener)| (*node, address(listener))).collect();
     let mut nodes = BTreeMap::new();
     for (node, listener) in listeners {
-        let mut through = HashMap::new();
+        let mut proxy = HashMap::new();
         for (other, target) in members.iter().filter(|(other, _)| **other != node) {
-            let between = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            through.insert(target.clone(), address(&between));
-            let ends = [gates[&node].subscribe(), gates[other].subscribe()];
-            tokio::spawn(pass_on(between, target.clone(), ends));
+            let proxy_listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            proxy.insert(target.clone(), address(&proxy_listener));
+            let ends = [links[&node].subscribe(), links[other].subscribe()];
+            tokio::spawn(run_proxy(proxy_listener, target.clone(), ends));
         }
-        nodes
-            .insert(node, begin(node, &members, listener, Through(through), options.clone()).await);
+        nodes.insert(
+            node,
+            start_node(node, &members, listener, ProxyDialer(proxy), options.clone()).await,
+        );
     }
     for node in nodes.values() {
-        eventually("the cluster is ready", || node.server.is_ready().is_ok()).await;
+        eventually("the cluster is ready", || node.broker.is_ready().is_ok()).await;
     }
-    TestCluster { nodes, gates }
+    TestCluster { nodes, links }
 }
 
-async fn begin(
+async fn start_node(
     node: u32,
     members: &BTreeMap<u32, String>,
     listener: TcpListener,
-    dialer: Through,
+    dialer: ProxyDialer,
     mut options: Options,
 ) -> TestNode {
     options.timers.topics_check_ms = 20;
@@ -86,7 +88,7 @@ async fn begin(
     let time_ms = Arc::new(AtomicI64::new(BEGIN_MS));
     let clock = Arc::clone(&time_ms);
     let numbers = AtomicU64::new(u64::from(node) << 32);
-    let start = Start {
+    let start = BrokerConfig {
         spec: spec(node, &members[&node], FeatureRange::THIS_RELEASE),
         engine: MemoryEngine::open(&disk),
         payloads: MemoryPayloads::open(&disk, kontiki_storage::memory::Options::default()),
@@ -118,30 +120,30 @@ async fn begin(
 }
 
 /// Proxies connections to `target` while neither end is down.
-async fn pass_on(listener: TcpListener, target: String, ends: [Gate; 2]) {
+async fn run_proxy(listener: TcpListener, target: String, ends: [LinkWatch; 2]) {
     while let Ok((from, _)) = listener.accept().await {
-        if ends.iter().any(|end| *end.borrow() == There::No) {
+        if ends.iter().any(|end| *end.borrow() == LinkState::Down) {
             continue;
         }
         let Ok(to) = TcpStream::connect(&target).await else { continue };
         let ((from_in, from_out), (to_in, to_out)) = (from.into_split(), to.into_split());
-        tokio::spawn(carry(from_in, to_out, ends.clone()));
-        tokio::spawn(carry(to_in, from_out, ends.clone()));
+        tokio::spawn(relay(from_in, to_out, ends.clone()));
+        tokio::spawn(relay(to_in, from_out, ends.clone()));
     }
 }
 
-async fn carry(
+async fn relay(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
-    [mut one, mut other]: [Gate; 2],
+    [mut one, mut other]: [LinkWatch; 2],
 ) {
     let mut bytes = vec![0; 64 << 10];
     let (mut first, mut second) = (one.clone(), other.clone());
-    let carried = async {
+    let relaying = async {
         while let Ok(count @ 1..) = from.read(&mut bytes).await {
             for end in [&mut first, &mut second] {
                 // The sender is dropped when the test ends.
-                let _ = end.wait_for(|there| *there != There::Silent).await;
+                let _ = end.wait_for(|state| *state != LinkState::Stalled).await;
             }
             if to.write_all(&bytes[..count]).await.is_err() {
                 return;
@@ -149,38 +151,38 @@ async fn carry(
         }
     };
     tokio::select! {
-        () = carried => {}
-        _ = one.wait_for(|there| *there == There::No) => {}
-        _ = other.wait_for(|there| *there == There::No) => {}
+        () = relaying => {}
+        _ = one.wait_for(|state| *state == LinkState::Down) => {}
+        _ = other.wait_for(|state| *state == LinkState::Down) => {}
     }
 }
 
 impl TestCluster {
     /// Stalls all traffic to and from a node, without closing its connections.
-    pub(super) fn silence(&self, node: u32) {
-        self.gates[&node].send_replace(There::Silent);
+    pub(super) fn stall(&self, node: u32) {
+        self.links[&node].send_replace(LinkState::Stalled);
     }
 
     /// Makes a node unreachable.
     pub(super) fn cut(&self, node: u32) {
-        self.gates[&node].send_replace(There::No);
+        self.links[&node].send_replace(LinkState::Down);
     }
 
     /// Makes a node reachable again.
-    pub(super) fn reach(&self, node: u32) {
-        self.gates[&node].send_replace(There::Yes);
+    pub(super) fn heal(&self, node: u32) {
+        self.links[&node].send_replace(LinkState::Up);
     }
 
     /// Returns the node that leads the shard of a topic's first partition, or of a queue.
     pub(super) fn leader(&self, topic: &str) -> u32 {
-        let core = self.nodes[&1].server.node();
-        let place = core.catalog.place(topic, 0).expect("the topic exists");
-        core.router.leader(place.shard).expect("the shard has a leader").0
+        let core = self.nodes[&1].broker.node();
+        let location = core.catalog.locate(topic, 0).expect("the topic exists");
+        core.router.leader(location.shard).expect("the shard has a leader").0
     }
 
     /// Returns a node that leads neither the topic nor the catalog.
     pub(super) fn follower(&self, topic: &str) -> &TestNode {
-        let catalog = self.nodes[&1].server.node().router.leader(ShardId::CATALOG);
+        let catalog = self.nodes[&1].broker.node().router.leader(ShardId::CATALOG);
         let leaders = [Some(self.leader(topic)), catalog.map(|node| node.0)];
         let (_, node) = self
             .nodes

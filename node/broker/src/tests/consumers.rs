@@ -8,27 +8,27 @@ use tokio::time::Instant;
 
 use super::node::{TestNode, eventually, node};
 use crate::queues::{
-    Action, BreakerState, Create, Description, Message, Outgoing, Receive, Send, Settle,
+    Action, BreakerState, Create, Description, Message, NewMessage, Receive, Send, Settle,
 };
 use crate::{Code, Error, Kind};
 
 impl TestNode {
-    async fn open_queue(&self, name: &str, settings: &[(&str, &str)]) -> String {
+    async fn declare(&self, name: &str, settings: &[(&str, &str)]) -> String {
         let settings: BTreeMap<String, String> =
             settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
         let queue = name.to_owned();
         let create = Create { queue, settings, validate_only: false, if_not_exists: true };
-        self.broker.create_queue(create).await.expect("create succeeds").1
+        self.session.create_queue(create).await.expect("create succeeds").1
     }
 
     async fn send_text(&self, queue: &str, body: &'static str) {
-        let message = Outgoing { body: body.into(), ..Outgoing::default() };
+        let message = NewMessage { body: body.into(), ..NewMessage::default() };
         let (queue, timeout) = (queue.to_owned(), Duration::from_secs(5));
-        let sent = self.broker.send(Send { queue, messages: vec![message], timeout });
+        let sent = self.session.send(Send { queue, messages: vec![message], timeout });
         sent.await.expect("send succeeds");
     }
 
-    async fn take(
+    async fn consume(
         &self,
         queue: &str,
         (consumer, priority): (&str, i32),
@@ -44,31 +44,33 @@ impl TestNode {
             priority,
             ..Receive::default()
         };
-        self.broker.receive(receive).await
+        self.session.receive(receive).await
     }
 
     async fn settle_as(&self, queue: &str, message: &Message, action: Action) {
         let settled = self
-            .broker
-            .settle(queue, vec![Settle { receipt: message.receipt.clone(), action, said: None }]);
+            .session
+            .settle(queue, vec![Settle { receipt: message.receipt.clone(), action, cause: None }]);
         settled.await.expect("the request is valid").remove(0).expect("settle succeeds");
     }
 
-    async fn described(&self, queue: &str) -> Description {
-        self.broker.describe_queue(queue).await.expect("the queue exists")
+    async fn describe(&self, queue: &str) -> Description {
+        self.session.describe_queue(queue).await.expect("the queue exists")
     }
 
-    async fn waits(&self, queue: &str, consumers: u32) {
-        let asked = async {
-            while self.described(queue).await.consumers < consumers {
+    async fn wait_consumers(&self, queue: &str, consumers: u32) {
+        let polling = async {
+            while self.describe(queue).await.consumers < consumers {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), asked).await.expect("consumers are waiting");
+        tokio::time::timeout(Duration::from_secs(20), polling)
+            .await
+            .expect("consumers are waiting");
     }
 
-    fn is_gone(&self, queue: &str) -> bool {
-        self.server.rooms.queues.queue(queue).is_err()
+    fn is_deleted(&self, queue: &str) -> bool {
+        self.broker.services.queues.queue(queue).is_err()
     }
 }
 
@@ -81,35 +83,38 @@ const RELEASE: Action = Action::Release { delay_ms: None, failed: false };
 const FAIL: Action = Action::Release { delay_ms: Some(0), failed: true };
 
 #[tokio::test(start_paused = true)]
-async fn a_receive_tells_a_leader_that_its_consumer_is_exclusive() {
+async fn a_receive_registers_its_consumer_as_exclusive() {
     let node = node().await;
-    let queue = node.open_queue("jobs", &[]).await;
+    let queue = node.declare("jobs", &[]).await;
     let sole = |consumer: &str| {
         let (queue, consumer) = (queue.clone(), consumer.to_owned());
-        node.broker.receive(Receive { queue, max: 1, consumer, sole: true, ..Receive::default() })
+        node.session.receive(Receive { queue, max: 1, consumer, sole: true, ..Receive::default() })
     };
     assert_eq!(sole("first").await, Ok(Vec::new()));
-    assert_eq!(node.take("jobs", ("second", 0), 0).await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);
+    assert_eq!(
+        node.consume("jobs", ("second", 0), 0).await.unwrap_err().code,
+        Code::QUEUE_EXCLUSIVE
+    );
     assert_eq!(sole("second").await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);
-    node.broker.detach("jobs", "first").await.unwrap();
+    node.session.detach("jobs", "first").await.unwrap();
     assert_eq!(sole("second").await, Ok(Vec::new()));
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_highest_priority_is_served_first_and_equal_ones_in_turn() {
+async fn the_highest_priority_is_served_first_and_equal_priorities_round_robin() {
     let node = node().await;
-    node.open_queue("q", &[]).await;
-    let low = node.take("q", ("low", -1), 20_000);
+    node.declare("q", &[]).await;
+    let low = node.consume("q", ("low", -1), 20_000);
     let first = async {
-        node.waits("q", 1).await;
-        node.take("q", ("first", 3), 20_000).await
+        node.wait_consumers("q", 1).await;
+        node.consume("q", ("first", 3), 20_000).await
     };
     let second = async {
-        node.waits("q", 2).await;
-        node.take("q", ("second", 3), 20_000).await
+        node.wait_consumers("q", 2).await;
+        node.consume("q", ("second", 3), 20_000).await
     };
     let sends = async {
-        node.waits("q", 3).await;
+        node.wait_consumers("q", 3).await;
         for body in ["1", "2", "3"] {
             node.send_text("q", body).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -121,93 +126,93 @@ async fn the_highest_priority_is_served_first_and_equal_ones_in_turn() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_one_becomes_active_when_the_first_has_gone() {
+async fn a_standby_consumer_takes_over_when_the_active_one_leaves() {
     let node = node().await;
     let settings = [("single_active_consumer", "true"), ("consumer_timeout_ms", "400")];
-    node.open_queue("q", &settings).await;
-    let error = node.take("q", ("", 0), 0).await.expect_err("no consumer id");
+    node.declare("q", &settings).await;
+    let error = node.consume("q", ("", 0), 0).await.expect_err("no consumer id");
     assert!(error.detail.contains("single_active_consumer"), "{error}");
     for body in ["1", "2", "3"] {
         node.send_text("q", body).await;
     }
-    let begun = node.take("q", ("a", 0), 1_000).await.expect("a is the active consumer");
-    let active = || async { node.described("q").await.active_consumer };
+    let leased = node.consume("q", ("a", 0), 1_000).await.expect("a is the active consumer");
+    let active = || async { node.describe("q").await.active_consumer };
     assert_eq!(active().await.as_deref(), Some("a"));
     // A consumer stays active as long as it holds a lease.
-    assert_eq!(bodies(node.take("q", ("b", 0), 1_000).await), [""; 0]);
-    node.settle_as("q", &begun[0], Action::Acknowledge).await;
-    assert_eq!(bodies(node.take("q", ("b", 0), 5_000).await), ["2"]);
+    assert_eq!(bodies(node.consume("q", ("b", 0), 1_000).await), [""; 0]);
+    node.settle_as("q", &leased[0], Action::Acknowledge).await;
+    assert_eq!(bodies(node.consume("q", ("b", 0), 5_000).await), ["2"]);
     assert_eq!(active().await.as_deref(), Some("b"));
     // A consumer that detaches is replaced immediately.
-    let waits = node.take("q", ("a", 0), 5_000);
+    let waits = node.consume("q", ("a", 0), 5_000);
     let detach = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        node.broker.detach("q", "b").await.expect("detach succeeds");
+        node.session.detach("q", "b").await.expect("detach succeeds");
     };
-    let begun = Instant::now();
+    let started = Instant::now();
     let (received, ()) = tokio::join!(waits, detach);
     assert_eq!(bodies(received), ["3"]);
-    assert!(begun.elapsed() < Duration::from_secs(5));
+    assert!(started.elapsed() < Duration::from_secs(5));
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_exclusive_queue_is_one_consumers_and_goes_with_it() {
+async fn an_exclusive_queue_has_one_consumer_and_is_deleted_with_it() {
     let node = node().await;
-    node.open_queue("q", &[("exclusive", "true"), ("consumer_timeout_ms", "500")]).await;
-    let mine = node.take("q", ("mine", 0), 4_000);
-    let yours = async {
-        node.waits("q", 1).await;
-        node.take("q", ("yours", 0), 0).await.expect_err("the queue is exclusive")
+    node.declare("q", &[("exclusive", "true"), ("consumer_timeout_ms", "500")]).await;
+    let owner = node.consume("q", ("mine", 0), 4_000);
+    let other = async {
+        node.wait_consumers("q", 1).await;
+        node.consume("q", ("yours", 0), 0).await.expect_err("the queue is exclusive")
     };
-    let (mine, error) = tokio::join!(mine, yours);
-    assert_eq!(bodies(mine), [""; 0]);
+    let (owner, error) = tokio::join!(owner, other);
+    assert_eq!(bodies(owner), [""; 0]);
     assert_eq!((error.kind, error.code), (Kind::Conflict, Code::QUEUE_EXCLUSIVE));
     assert!(error.detail.contains("queue q") && error.detail.contains("\"mine\""), "{error}");
-    eventually("the queue is deleted", || node.is_gone("q")).await;
-    assert_eq!(node.figure("broker_queues_gone_total"), 1);
+    eventually("the queue is deleted", || node.is_deleted("q")).await;
+    assert_eq!(node.metric("broker_queues_gone_total"), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_goes_with_its_last_consumer() {
+async fn an_auto_delete_queue_is_deleted_with_its_last_consumer() {
     let node = node().await;
-    node.open_queue("q", &[("auto_delete", "true"), ("consumer_timeout_ms", "300")]).await;
+    node.declare("q", &[("auto_delete", "true"), ("consumer_timeout_ms", "300")]).await;
     node.send_text("q", "1").await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;
-    assert!(!node.is_gone("q"), "the queue has not had a consumer yet");
-    let message = node.take("q", ("", 0), 0).await.expect("receive succeeds").remove(0);
+    assert!(!node.is_deleted("q"), "the queue has not had a consumer yet");
+    let message = node.consume("q", ("", 0), 0).await.expect("receive succeeds").remove(0);
     tokio::time::sleep(Duration::from_millis(1_500)).await;
-    assert!(!node.is_gone("q"), "a message is still leased");
+    assert!(!node.is_deleted("q"), "a message is still leased");
     node.settle_as("q", &message, RELEASE).await;
-    eventually("the queue is deleted", || node.is_gone("q")).await;
-    let error = node.take("q", ("", 0), 0).await.expect_err("the queue is deleted");
+    eventually("the queue is deleted", || node.is_deleted("q")).await;
+    let error = node.consume("q", ("", 0), 0).await.expect_err("the queue is deleted");
     assert_eq!(error.code, Code::UNKNOWN_QUEUE);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_altered_in_time_stays() {
+async fn removing_expires_ms_keeps_a_queue_from_expiring() {
     let node = node().await;
-    let begun = Instant::now();
-    node.open_queue("q", &[("expires_ms", "3000")]).await;
-    node.open_queue("gone", &[("expires_ms", "1000")]).await;
+    let started = Instant::now();
+    node.declare("q", &[("expires_ms", "3000")]).await;
+    node.declare("gone", &[("expires_ms", "1000")]).await;
     let reset = vec!["expires_ms".to_owned()];
-    node.broker.alter_queue("q", BTreeMap::new(), reset, false).await.expect("alter succeeds");
-    eventually("the other queue expires", || node.is_gone("gone")).await;
-    tokio::time::sleep_until(begun + Duration::from_secs(5)).await;
-    assert!(!node.is_gone("q"));
+    node.session.alter_queue("q", BTreeMap::new(), reset, false).await.expect("alter succeeds");
+    eventually("the other queue expires", || node.is_deleted("gone")).await;
+    tokio::time::sleep_until(started + Duration::from_secs(5)).await;
+    assert!(!node.is_deleted("q"));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_declaration_keeps_a_queue() {
+async fn redeclaring_a_queue_keeps_it_from_expiring() {
     let node = node().await;
     let settings = [("expires_ms", "3000")];
-    let begun = Instant::now();
-    node.open_queue("q", &settings).await;
-    while begun.elapsed() < Duration::from_secs(5) {
+    let started = Instant::now();
+    node.declare("q", &settings).await;
+    while started.elapsed() < Duration::from_secs(5) {
         tokio::time::sleep(Duration::from_millis(300)).await;
-        assert!(!node.is_gone("q"));
-        node.open_queue("q", &settings).await;
+        assert!(!node.is_deleted("q"));
+        node.declare("q", &settings).await;
     }
-    eventually("the queue expires", || node.is_gone("q")).await;
+    eventually("the queue expires", || node.is_deleted("q")).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,40 +224,40 @@ async fn a_breaker_opens_and_closes() {
         ("breaker_open_ms", "2500"),
         ("breaker_half_open_probes", "1"),
     ];
-    node.open_queue("q", &settings).await;
+    node.declare("q", &settings).await;
     for body in ["1", "2", "3"] {
         node.send_text("q", body).await;
     }
-    assert_eq!(node.described("q").await.breaker, BreakerState::Closed);
-    let one = async || node.take("q", ("", 0), 10_000).await.expect("received").remove(0);
+    assert_eq!(node.describe("q").await.breaker, BreakerState::Closed);
+    let one = async || node.consume("q", ("", 0), 10_000).await.expect("received").remove(0);
     let first = one().await;
     node.settle_as("q", &first, FAIL).await;
     let second = one().await;
     node.settle_as("q", &second, FAIL).await;
-    let begun = Instant::now();
-    assert_eq!(bodies(node.take("q", ("", 0), 0).await), [""; 0]);
-    assert_eq!(node.described("q").await.breaker, BreakerState::Open);
+    let started = Instant::now();
+    assert_eq!(bodies(node.consume("q", ("", 0), 0).await), [""; 0]);
+    assert_eq!(node.describe("q").await.breaker, BreakerState::Open);
     let probe = one().await;
-    assert!(begun.elapsed() >= Duration::from_secs(2), "{:?}", begun.elapsed());
-    assert_eq!(node.described("q").await.breaker, BreakerState::HalfOpen);
-    assert_eq!(bodies(node.take("q", ("", 0), 100).await), [""; 0], "one probe at a time");
+    assert!(started.elapsed() >= Duration::from_secs(2), "{:?}", started.elapsed());
+    assert_eq!(node.describe("q").await.breaker, BreakerState::HalfOpen);
+    assert_eq!(bodies(node.consume("q", ("", 0), 100).await), [""; 0], "one probe at a time");
     node.settle_as("q", &probe, Action::Acknowledge).await;
     one().await;
-    assert_eq!(node.described("q").await.breaker, BreakerState::Closed);
-    let figures = ["delivered", "failed", "acknowledged", "sent"]
-        .map(|name| node.figure(&format!("broker_queue_{name}_total")));
-    assert_eq!(figures, [4, 2, 1, 3]);
+    assert_eq!(node.describe("q").await.breaker, BreakerState::Closed);
+    let counters = ["delivered", "failed", "acknowledged", "sent"]
+        .map(|name| node.metric(&format!("broker_queue_{name}_total")));
+    assert_eq!(counters, [4, 2, 1, 3]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_makes_names_and_shows_the_longest_queues() {
+async fn queue_names_are_generated_and_queue_gauges_are_exported() {
     let node = node().await;
-    let names = [node.open_queue("", &[]).await, node.open_queue("", &[]).await];
+    let names = [node.declare("", &[]).await, node.declare("", &[]).await];
     assert!(names[0] != names[1]);
     assert!(names.iter().all(|name| name.starts_with("kontiki.gen-") && name.len() == 44));
     node.send_text(&names[1], "1").await;
     let mut registry = prometheus_client::registry::Registry::default();
-    node.server.register_metrics(&mut registry);
+    node.broker.register_metrics(&mut registry);
     let mut page = String::new();
     prometheus_client::encoding::text::encode(&mut page, &registry).expect("encodable");
     for (name, available) in [(&names[0], 0), (&names[1], 1)] {

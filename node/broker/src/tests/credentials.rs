@@ -10,10 +10,12 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::fetch::{self, FetchPartition};
-use crate::queues::{self, Message, Outgoing, Receive};
+use crate::queues::{self, Message, NewMessage, Receive};
 use crate::requests::Request;
 use crate::testing::{self, tokens};
-use crate::{Broker, Client, Code, Error, Kind, Listener, Protocol, Routing, Session, Start};
+use crate::{
+    Broker, BrokerConfig, Client, Code, Error, Kind, Listener, Protocol, Routing, Session,
+};
 
 const PASSWORD: &str = "correct horse";
 const OTHER_PASSWORD: &str = "battery staple";
@@ -29,29 +31,29 @@ const PAUSE: Duration = Duration::from_secs(8);
 struct Fixture {
     broker: Broker,
     operator: Session,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Fixture {
     async fn new(role: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("administrators");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("administrators");
         std::fs::write(&file, format!("root:{PASSWORD}")).unwrap();
-        let mut access = tokens::options(folder.path());
+        let mut access = tokens::options(directory.path());
         (access.administrator_file, access.connections_max) = (Some(file), CONNECTIONS);
         let start = testing::start(&Disk::new(), tokens::FIRST_EXPIRES_MS - 200_000);
-        let broker = testing::run(Start { access, ..start }).await;
-        let operator = broker.session(Listener::own(Protocol::Grpc), Client::anonymous());
+        let broker = testing::run(BrokerConfig { access, ..start }).await;
+        let operator = broker.session(Listener::unnamed(Protocol::Grpc), Client::anonymous());
         operator.create_user(user("ann", PASSWORD, role)).await.unwrap();
         let (queue, settings) = ("q".to_owned(), Default::default());
         let create = queues::Create { queue, settings, validate_only: false, if_not_exists: false };
         operator.create_queue(create).await.unwrap();
-        Self { broker, operator, folder }
+        Self { broker, operator, directory }
     }
 
     async fn log_in(&self, credentials: Credentials<'_>) -> Session {
-        let entry = self.broker.door().enter(credentials, None).await.unwrap();
-        self.broker.session(Listener::own(Protocol::Grpc), entry.client)
+        let entry = self.broker.authenticator().authenticate(credentials, None).await.unwrap();
+        self.broker.session(Listener::unnamed(Protocol::Grpc), entry.client)
     }
 
     async fn alter(&self, change: UserChange) {
@@ -60,12 +62,12 @@ impl Fixture {
     }
 
     async fn write(&self, file: &str, text: &str) {
-        std::fs::write(self.folder.path().join(file), text).unwrap();
+        std::fs::write(self.directory.path().join(file), text).unwrap();
         sleep(PAUSE).await;
     }
 
     async fn send(&self) {
-        let messages = vec![Outgoing { body: "a".into(), ..Outgoing::default() }];
+        let messages = vec![NewMessage { body: "a".into(), ..NewMessage::default() }];
         let send = queues::Send { queue: "q".to_owned(), messages, timeout: PAUSE };
         self.operator.send(send).await.unwrap();
     }
@@ -96,9 +98,9 @@ fn receive(wait_ms: u32) -> Receive {
 }
 
 async fn begin_receive(session: Session) -> JoinHandle<Result<Vec<Message>, Error>> {
-    let waiting = tokio::spawn(async move { session.receive(receive(60_000)).await });
+    let pending = tokio::spawn(async move { session.receive(receive(60_000)).await });
     sleep(Duration::from_secs(1)).await;
-    waiting
+    pending
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,12 +109,12 @@ async fn an_expiring_credential_creates_no_permanent_one_for_its_user() {
     for credentials in [TOKEN, Credentials::Certificate("ann")] {
         let ann = node.log_in(credentials).await;
         let hash = kontiki_access::rabbitmq_hash(OTHER_PASSWORD);
-        for refused in [
+        for denied in [
             ann.alter_user(set_password("ann", OTHER_PASSWORD)).await,
             ann.import_password("ann".to_owned(), &hash).await,
             ann.create_access_key("ann".to_owned()).await.map(drop),
         ] {
-            assert_eq!(refused.unwrap_err().code, Code::NOT_PERMITTED);
+            assert_eq!(denied.unwrap_err().code, Code::NOT_PERMITTED);
         }
     }
     node.log_in(TOKEN).await.create_user(user("bob", PASSWORD, "reader")).await.unwrap();
@@ -125,8 +127,8 @@ async fn only_the_current_password_lets_its_user_replace_it() {
     let (id, secret) = node.operator.create_access_key("ann".to_owned()).await.unwrap();
     for credentials in [TOKEN, Credentials::Password { name: &id, password: &secret }] {
         let ann = node.log_in(credentials).await;
-        let refused = ann.alter_user(set_password("ann", OTHER_PASSWORD)).await;
-        assert_eq!(refused.unwrap_err().code, Code::NOT_PERMITTED);
+        let denied = ann.alter_user(set_password("ann", OTHER_PASSWORD)).await;
+        assert_eq!(denied.unwrap_err().code, Code::NOT_PERMITTED);
     }
     let ann = node.log_in(ANN).await;
     ann.alter_user(set_password("ann", OTHER_PASSWORD)).await.unwrap();
@@ -157,8 +159,15 @@ async fn a_login_ends_with_its_own_credential_only() {
     node.write("jwks", &tokens::JWKS.replace("pRuT", "AAAA")).await;
     assert_eq!(ended(), [true; 4]);
     for (session, credentials) in sessions.iter().zip([ANN, key, ROOT, TOKEN]) {
-        assert_eq!(session.who_am_i().unwrap_err().code, Code::RIGHTS_CHANGED, "a later request");
-        assert!(node.broker.door().enter(credentials, None).await.is_err(), "not cached");
+        assert_eq!(
+            session.who_am_i().unwrap_err().code,
+            Code::PERMISSIONS_CHANGED,
+            "a later request"
+        );
+        assert!(
+            node.broker.authenticator().authenticate(credentials, None).await.is_err(),
+            "not cached"
+        );
     }
 }
 
@@ -167,10 +176,10 @@ async fn a_login_ends_when_its_token_expires() {
     let node = Fixture::new("reader").await;
     let ann = node.log_in(TOKEN).await;
     let ended = timeout(Duration::from_secs(300), ann.ended()).await.expect("the login ends");
-    assert_eq!(ended.code, Code::RIGHTS_CHANGED);
+    assert_eq!(ended.code, Code::PERMISSIONS_CHANGED);
     assert!(ann.time_ms() >= tokens::FIRST_EXPIRES_MS);
-    let refused = node.broker.door().enter(TOKEN, None).await.unwrap_err();
-    assert_eq!(refused.code, Code::NOT_AUTHENTICATED);
+    let denied = node.broker.authenticator().authenticate(TOKEN, None).await.unwrap_err();
+    assert_eq!(denied.code, Code::NOT_AUTHENTICATED);
     node.log_in(Credentials::Token(tokens::SECOND)).await.who_am_i().unwrap();
 }
 
@@ -179,39 +188,39 @@ async fn a_waiting_receive_ends_with_its_access_and_uses_no_attempt() {
     let without_roles = UserChange { roles: Some(Vec::new()), ..change("ann") };
     for revocation in [lock("ann"), without_roles, set_password("ann", OTHER_PASSWORD)] {
         let node = Fixture::new("reader").await;
-        let waiting = begin_receive(node.log_in(ANN).await).await;
+        let pending = begin_receive(node.log_in(ANN).await).await;
         node.alter(revocation).await;
         node.send().await;
-        assert_eq!(waiting.await.unwrap().unwrap_err().code, Code::RIGHTS_CHANGED);
+        assert_eq!(pending.await.unwrap().unwrap_err().code, Code::PERMISSIONS_CHANGED);
         assert_eq!(node.operator.receive(receive(1_000)).await.unwrap()[0].acquired, 1);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_leased_just_before_a_lock_goes_back_unattempted() {
+async fn a_message_leased_just_before_a_user_is_locked_is_released_without_an_attempt() {
     let node = Fixture::new("reader").await;
     let ann = node.log_in(ANN).await;
     let mut receiving = Box::pin(ann.receive(receive(60_000)));
     assert!(timeout(Duration::from_secs(1), &mut receiving).await.is_err());
     node.send().await;
     node.alter(lock("ann")).await;
-    assert_eq!(receiving.await.unwrap_err().code, Code::RIGHTS_CHANGED);
+    assert_eq!(receiving.await.unwrap_err().code, Code::PERMISSIONS_CHANGED);
     assert_eq!(node.operator.receive(receive(1_000)).await.unwrap()[0].acquired, 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiting_receive_survives_other_changes_of_rights() {
+async fn a_waiting_receive_survives_unrelated_permission_changes() {
     let node = Fixture::new("reader").await;
-    let waiting = begin_receive(node.log_in(ANN).await).await;
+    let pending = begin_receive(node.log_in(ANN).await).await;
     node.alter(UserChange { roles: Some(vec!["writer".to_owned()]), ..change("ann") }).await;
     node.send().await;
-    assert_eq!(waiting.await.unwrap().unwrap().len(), 1);
+    assert_eq!(pending.await.unwrap().unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_ends_a_waiting_fetch_and_request() {
+async fn locking_a_user_ends_a_waiting_fetch_and_request() {
     let node = Fixture::new("writer").await;
-    let create = crate::topics::Create {
+    let create = crate::topics::NewTopic {
         topic: "t".to_owned(),
         partitions: 1,
         settings: Default::default(),
@@ -224,14 +233,14 @@ async fn a_lock_ends_a_waiting_fetch_and_request() {
     let partition = FetchPartition { topic: "t".to_owned(), partition: 0, offset: 0, max_bytes: 0 };
     let (partitions, routing) = (vec![partition], Routing::Forward);
     let fetch = fetch::Request { partitions, min_bytes: 1, max_bytes: 0, max_wait: wait, routing };
-    let message = Outgoing::default();
-    let request = Request { queue: "q".to_owned(), message, timeout: wait, room: None };
+    let message = NewMessage::default();
+    let request = Request { queue: "q".to_owned(), message, timeout: wait, reservation: None };
     let locking = sleep(PAUSE).then(|()| node.alter(lock("ann")));
-    let (fetched, answer, ()) =
+    let (fetched, reply, ()) =
         tokio::join!(ann.fetch(fetch).boxed(), ann.request(request).boxed(), locking);
-    assert_eq!(fetched.map(drop).unwrap_err().code, Code::RIGHTS_CHANGED);
-    let error = answer.map(drop).unwrap_err();
-    assert_eq!((error.kind, error.code), (Kind::Unknown, Code::RIGHTS_CHANGED));
+    assert_eq!(fetched.map(drop).unwrap_err().code, Code::PERMISSIONS_CHANGED);
+    let error = reply.map(drop).unwrap_err();
+    assert_eq!((error.kind, error.code), (Kind::Unknown, Code::PERMISSIONS_CHANGED));
 }
 
 #[tokio::test(start_paused = true)]
@@ -239,11 +248,11 @@ async fn a_cluster_user_of_the_same_name_does_not_affect_a_file_administrator() 
     let node = Fixture::new("reader").await;
     let quota = Some(Quota { connections: 1, requests_per_s: 1, bytes_per_s: 0 });
     node.operator.create_user(NewUser { quota, ..user("root", "", "reader") }).await.unwrap();
-    let namesake = node.log_in(Credentials::Certificate("root")).await;
-    let _occupied = namesake.client().usage().unwrap().connect().unwrap();
+    let cluster_user = node.log_in(Credentials::Certificate("root")).await;
+    let _occupied = cluster_user.client().usage().unwrap().connect().unwrap();
     let before = node.log_in(ROOT).await;
     node.alter(lock("root")).await;
-    assert!(has_ended(&namesake));
+    assert!(has_ended(&cluster_user));
     let root = node.log_in(ROOT).await;
     assert!((0..10).all(|_| root.list_users("", 0).is_ok()));
     let usage = root.client().usage().unwrap();

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use kontiki_storage::memory::{Disk, Keep};
+use kontiki_storage::memory::{CrashRetention, Disk};
 
-use super::backups::store;
-use super::cluster::three;
+use super::backups::back_up;
+use super::cluster::three_nodes;
 use super::exchanges::{bind, exchange, reject};
 use super::node::{BEGIN_MS, TestNode, eventually, node, node_at, node_with};
 use crate::exchanges::ExchangeKind;
-use crate::queues::{Action, Outgoing, Redrive, Settle};
+use crate::queues::{Action, NewMessage, Redrive, Settle};
 use crate::{Component, Options, Parameter, ParameterKey};
 
 const BODIES: [&str; 3] = ["1", "2", "3"];
@@ -23,7 +23,8 @@ impl TestNode {
     }
 
     async fn send_bodies(&self, queue: &str) {
-        let message = |body: &'static str| Outgoing { body: body.into(), ..Outgoing::default() };
+        let message =
+            |body: &'static str| NewMessage { body: body.into(), ..NewMessage::default() };
         self.send(queue, BODIES.map(message).into()).await;
     }
 
@@ -33,13 +34,13 @@ impl TestNode {
         self.send_bodies(queue).await;
         let received = self.receive(queue, 3, 10_000).await;
         let rejected = received.into_iter().map(|message| reject(message.receipt)).collect();
-        self.broker.settle(queue, rejected).await.expect("settle succeeds");
+        self.session.settle(queue, rejected).await.expect("settle succeeds");
         self.send_one(queue, b"waiting".to_vec()).await;
     }
 
     fn deleted_queues(&self) -> usize {
-        let catalog = &self.server.node().catalog;
-        catalog.look(|catalog| catalog.topics().filter(|topic| !topic.is_active()).count())
+        let catalog = &self.broker.node().catalog;
+        catalog.read(|catalog| catalog.topics().filter(|topic| !topic.is_active()).count())
     }
 
     async fn drained(&self) {
@@ -51,8 +52,8 @@ impl TestNode {
         for expected in ["occupied"].into_iter().chain(BODIES) {
             let message = self.receive_one(queue).await;
             assert_eq!(message.body, expected);
-            let done = Settle { receipt: message.receipt, action: Action::Acknowledge, said: None };
-            self.broker.settle(queue, vec![done]).await.expect("the ack succeeds");
+            let ack = Settle { receipt: message.receipt, action: Action::Acknowledge, cause: None };
+            self.session.settle(queue, vec![ack]).await.expect("the ack succeeds");
         }
         self.drained().await;
         self.until(queue, |queue| queue.totals.sent == 4).await;
@@ -62,7 +63,7 @@ impl TestNode {
     async fn delete_with_dead_letters(&self) {
         self.full_queue("dead").await;
         self.rejecting_queue("jobs", &[("dead_letter", "dead")]).await;
-        self.broker.delete_queue("jobs").await.expect("delete succeeds");
+        self.session.delete_queue("jobs").await.expect("delete succeeds");
     }
 }
 
@@ -75,7 +76,7 @@ async fn the_name_is_free_at_once_and_dead_letters_still_arrive_everywhere() {
     bind(&node, "out", "dead", "").await;
     bind(&node, "out", "free", "").await;
     node.rejecting_queue("jobs", &[("dead_letter_exchange", "out")]).await;
-    node.broker.delete_queue("jobs").await.expect("delete succeeds");
+    node.session.delete_queue("jobs").await.expect("delete succeeds");
     node.create_queue("jobs", &[]).await;
     node.expect_bodies("dead").await;
     node.until("free", |free| free.totals.sent == 3).await;
@@ -83,11 +84,11 @@ async fn the_name_is_free_at_once_and_dead_letters_still_arrive_everywhere() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_that_expires_hands_over_its_dead_letters() {
+async fn an_expired_queue_still_transfers_its_dead_letters() {
     let node = node().await;
     node.full_queue("dead").await;
     node.rejecting_queue("jobs", &[("dead_letter", "dead"), ("expires_ms", "1000")]).await;
-    eventually("the queue expires", || node.broker.queue_info("jobs").is_err()).await;
+    eventually("the queue expires", || node.session.queue_info("jobs").is_err()).await;
     node.expect_bodies("dead").await;
 }
 
@@ -99,11 +100,11 @@ async fn redriven_messages_arrive_unless_their_target_is_deleted_too() {
         node.create_queue(queue, &[]).await;
         node.send_bodies(queue).await;
         let redrive = Redrive { queue: queue.into(), target: target.into(), ..Redrive::default() };
-        let mut running = node.broker.redrive(redrive).await.expect("the redrive starts");
+        let mut running = node.session.redrive(redrive).await.expect("the redrive starts");
         while !running.step().await.expect("the redrive continues").1 {}
-        node.broker.delete_queue(queue).await.expect("delete succeeds");
+        node.session.delete_queue(queue).await.expect("delete succeeds");
     }
-    node.broker.delete_queue("lost").await.expect("delete succeeds");
+    node.session.delete_queue("lost").await.expect("delete succeeds");
     node.expect_bodies("kept").await;
 }
 
@@ -112,13 +113,13 @@ async fn dead_letters_leave_a_deleted_virtual_host_but_do_not_enter_its_successo
     let node = node().await;
     let key = ParameterKey::new(Component::Host, "shop", "");
     let host = Parameter { key: key.clone(), value: "{}".to_owned() };
-    node.broker.set_parameter(host.clone()).await.expect("create succeeds");
+    node.session.set_parameter(host.clone()).await.expect("create succeeds");
     for (queue, dead) in [("vhost:shop:a", "dead"), ("vhost:shop:b", "vhost:shop:dead")] {
         node.full_queue(dead).await;
         node.rejecting_queue(queue, &[("dead_letter", dead)]).await;
     }
-    node.broker.clear_parameter(key).await.expect("delete succeeds");
-    node.broker.set_parameter(host).await.expect("create succeeds");
+    node.session.clear_parameter(key).await.expect("delete succeeds");
+    node.session.set_parameter(host).await.expect("create succeeds");
     node.create_queue("vhost:shop:dead", &[]).await;
     eventually("only one queue drains", || node.deleted_queues() <= 1).await;
     node.expect_bodies("dead").await;
@@ -133,15 +134,15 @@ async fn missing_and_full_targets_are_waited_for_within_their_limits() {
     node.delete_with_dead_letters().await;
     for (queue, dead) in [("a", "later"), ("b", "never")] {
         node.rejecting_queue(queue, &[("dead_letter", dead)]).await;
-        node.broker.delete_queue(queue).await.expect("delete succeeds");
+        node.session.delete_queue(queue).await.expect("delete succeeds");
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
     node.create_queue("later", &[]).await;
     node.until("later", |later| later.available == 3).await;
     eventually("only one queue drains", || node.deleted_queues() == 1).await;
-    assert_eq!(node.figure(DISCARDED), 3);
+    assert_eq!(node.metric(DISCARDED), 3);
     node.drained().await;
-    assert_eq!(node.figure(DISCARDED), 6);
+    assert_eq!(node.metric(DISCARDED), 6);
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,21 +150,21 @@ async fn too_many_waiting_queues_are_discarded_and_the_newest_is_kept() {
     let mut options = Options::default();
     options.timers.drain_queues_max = 1;
     let node = node_with(options).await;
-    let shards = node.server.node().catalog.look(|it| it.cluster().map(|it| it.shard_count));
+    let shards = node.broker.node().catalog.read(|it| it.cluster().map(|it| it.shard_count));
     let shards = shards.expect("the cluster is bootstrapped") as usize;
     node.full_queue("full").await;
     for _ in 0..2 * shards {
         node.rejecting_queue("worker", &[("dead_letter", "full")]).await;
-        node.broker.delete_queue("worker").await.expect("delete succeeds");
+        node.session.delete_queue("worker").await.expect("delete succeeds");
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
     node.delete_with_dead_letters().await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     eventually("at most one drains per shard", || node.deleted_queues() <= shards).await;
-    assert!(node.figure(DISCARDED) >= 3);
+    assert!(node.metric(DISCARDED) >= 3);
     let receipt = node.receive_one("dead").await.receipt;
-    let done = Settle { receipt, action: Action::Acknowledge, said: None };
-    node.broker.settle("dead", vec![done]).await.expect("the ack succeeds");
+    let ack = Settle { receipt, action: Action::Acknowledge, cause: None };
+    node.session.settle("dead", vec![ack]).await.expect("the ack succeeds");
     assert_eq!(node.receive_one("dead").await.body, BODIES[0]);
 }
 
@@ -171,12 +172,12 @@ async fn too_many_waiting_queues_are_discarded_and_the_newest_is_kept() {
 async fn draining_continues_after_a_long_outage_and_in_a_restored_cluster() {
     let before = node().await;
     before.delete_with_dead_letters().await;
-    let backup = store(&before.broker).await;
+    let backup = back_up(&before.session).await;
     let (disk, later_ms) = (before.disk.clone(), BEGIN_MS + 2 * 86_400_000);
-    disk.faults().crash(Keep::ALL);
+    disk.faults().crash(CrashRetention::ALL);
     let (restarted, restored) =
         (node_at(disk, later_ms).await, node_at(Disk::new(), later_ms).await);
-    backup.restore(&restored.broker).await;
+    backup.restore(&restored.session).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     restarted.expect_bodies("dead").await;
     restored.expect_bodies("dead").await;
@@ -184,15 +185,15 @@ async fn draining_continues_after_a_long_outage_and_in_a_restored_cluster() {
 
 #[tokio::test]
 async fn a_new_leader_continues_draining() {
-    let cluster = three(Options::default()).await;
+    let cluster = three_nodes(Options::default()).await;
     let first = &cluster.nodes[&1];
     first.full_queue("dead").await;
     first.rejecting_queue("jobs", &[("dead_letter", "dead")]).await;
     let (leader, node) = (cluster.leader("jobs"), cluster.follower("jobs"));
-    node.broker.delete_queue("jobs").await.expect("delete succeeds");
+    node.session.delete_queue("jobs").await.expect("delete succeeds");
     cluster.cut(leader);
     let others = || cluster.nodes.iter().filter(|(id, _)| **id != leader).map(|(_, node)| node);
-    let led = || others().flat_map(|node| node.server.node().led()).collect::<Vec<_>>();
+    let led = || others().flat_map(|node| node.broker.node().led_shards()).collect::<Vec<_>>();
     eventually("leaders move", || led().iter().filter(|one| one.id().0 > 0).count() == 3).await;
     node.expect_bodies("dead").await;
 }

@@ -23,11 +23,11 @@ async fn is_acknowledged(node: &TestNode, acks: Acks, sequence: Option<i32>, ms:
     let partitions = vec![PartitionRecords { topic: "t".to_owned(), partition: 0, data }];
     let timeout = Duration::from_secs(30);
     let request = Request { acks, timeout, routing: Routing::Forward, partitions };
-    node.broker.produce(request).expect("a valid request").await.remove(0).is_ok()
+    node.session.produce(request).expect("a valid request").await.remove(0).is_ok()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_weaker_durability_reports_every_refusal() {
+async fn weaker_durability_levels_report_every_rejection() {
     for (durability, acks) in [
         (Durability::Leader, Acks::Quorum),
         (Durability::QuorumMemory, Acks::Quorum),
@@ -51,7 +51,7 @@ async fn a_weaker_durability_reports_every_refusal() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_timestamp_does_not_fail_concurrent_writes() {
+async fn a_rejected_timestamp_does_not_fail_concurrent_writes() {
     let node = node().await;
     node.create("t", 1, Overrides::default()).await;
     let times = [BEGIN_MS, BEGIN_MS, TOO_FAR_AHEAD_MS, BEGIN_MS];

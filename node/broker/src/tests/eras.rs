@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use kontiki_storage::memory::Disk;
 
-use super::backups::{Stored, store};
+use super::backups::{StoredBackup, back_up};
 use super::failures::headers;
 use super::node::{BEGIN_MS, TestNode, node, node_at};
 use crate::Code;
 use crate::queues::{Action, Message, Redrive, Settle, sequence_of};
 
 /// Restores a backup into a new cluster, `minutes` after the original was bootstrapped.
-async fn restored(backup: &Stored, minutes: i64) -> TestNode {
+async fn restored(backup: &StoredBackup, minutes: i64) -> TestNode {
     let new = node_at(Disk::new(), BEGIN_MS + minutes * 60_000).await;
-    backup.restore(&new.broker).await;
+    backup.restore(&new.session).await;
     new
 }
 
@@ -29,16 +29,21 @@ async fn send_and_receive(node: &TestNode, queue: &str) -> Message {
     node.receive_one(queue).await
 }
 
-async fn settle(node: &TestNode, queue: &str, of: &Message, action: Action) -> Result<(), Code> {
-    let settle = Settle { receipt: of.receipt.clone(), action, said: None };
-    let mut settled = node.broker.settle(queue, vec![settle]).await.unwrap();
+async fn settle(
+    node: &TestNode,
+    queue: &str,
+    message: &Message,
+    action: Action,
+) -> Result<(), Code> {
+    let settle = Settle { receipt: message.receipt.clone(), action, cause: None };
+    let mut settled = node.session.settle(queue, vec![settle]).await.unwrap();
     settled.remove(0).map(drop).map_err(|error| error.code)
 }
 
 #[tokio::test(start_paused = true)]
-async fn receipts_and_ids_name_one_message_whichever_backups_are_restored() {
+async fn receipts_and_message_ids_stay_unique_across_restores() {
     let old = with_jobs().await;
-    let early = store(&old.broker).await;
+    let early = back_up(&old.session).await;
     let mut lost = vec![send_and_receive(&old, "jobs").await];
     // Restore the same backup twice. Each cluster uses offset 0 for a different message.
     for minutes in [1, 2] {
@@ -53,7 +58,7 @@ async fn receipts_and_ids_name_one_message_whichever_backups_are_restored() {
     assert_eq!(ids.len(), 3);
     assert!(lost.is_sorted_by(|a, b| sequence_of(&a.message_id) < sequence_of(&b.message_id)));
     // A later backup of the original cluster contains only the first of these messages.
-    let new = restored(&store(&old.broker).await, 3).await;
+    let new = restored(&back_up(&old.session).await, 3).await;
     assert_eq!(settle(&new, "jobs", &lost[2], Action::Delete).await, Err(Code::LEASE_ENDED));
     assert_eq!(settle(&new, "jobs", &lost[0], Action::Acknowledge).await, Ok(()));
 }
@@ -62,7 +67,7 @@ async fn receipts_and_ids_name_one_message_whichever_backups_are_restored() {
 async fn an_old_lease_does_not_end_a_new_one_of_the_same_message() {
     let old = with_jobs().await;
     old.send_one("jobs", vec![1]).await;
-    let backup = store(&old.broker).await;
+    let backup = back_up(&old.session).await;
     let before = old.receive_one("jobs").await;
     let new = restored(&backup, 1).await;
     let after = new.receive_one("jobs").await;
@@ -75,9 +80,9 @@ async fn an_old_lease_does_not_end_a_new_one_of_the_same_message() {
 async fn messages_keep_ids_and_receipts_through_two_restores() {
     let old = with_jobs().await;
     let first = send_and_receive(&old, "jobs").await;
-    let middle = restored(&store(&old.broker).await, 1).await;
+    let middle = restored(&back_up(&old.session).await, 1).await;
     let second = send_and_receive(&middle, "jobs").await;
-    let new = restored(&store(&middle.broker).await, 2).await;
+    let new = restored(&back_up(&middle.session).await, 2).await;
     for message in [first, second] {
         assert_eq!(settle(&new, "jobs", &message, Action::Reject).await, Ok(()));
         let dead = new.receive_one("dead").await;
@@ -88,23 +93,23 @@ async fn messages_keep_ids_and_receipts_through_two_restores() {
 #[tokio::test(start_paused = true)]
 async fn producers_queues_and_redrives_get_ids_that_no_other_cluster_has_issued() {
     let old = with_jobs().await;
-    let backup = store(&old.broker).await;
+    let backup = back_up(&old.session).await;
     let mut earlier: Vec<(u64, Message, u64)> = Vec::new();
     for node in [old, restored(&backup, 1).await, restored(&backup, 2).await] {
-        let (producer, _) = node.broker.init_producer(None).await.unwrap();
+        let (producer, _) = node.session.init_producer(None).await.unwrap();
         node.create_queue("later", &[]).await;
         let message = send_and_receive(&node, "later").await;
         let (queue, target) = ("dead".to_owned(), "jobs".to_owned());
         let redrive = Redrive { queue, target, ..Redrive::default() };
-        let redrive = node.broker.start_redrive(redrive).await.unwrap();
+        let redrive = node.session.start_redrive(redrive).await.unwrap();
         for (old_producer, old_message, old_redrive) in &earlier {
             assert!(producer > *old_producer && redrive > *old_redrive);
             assert!(sequence_of(&message.message_id) > sequence_of(&old_message.message_id));
-            let next_epoch = node.broker.init_producer(Some((*old_producer, 0))).await;
+            let next_epoch = node.session.init_producer(Some((*old_producer, 0))).await;
             assert_eq!(next_epoch.unwrap(), (*old_producer, 1), "the producer can continue");
             let deleted = settle(&node, "later", old_message, Action::Delete).await;
             assert_eq!(deleted, Err(Code::INVALID_RECEIPT));
-            assert!(node.broker.cancel_redrive("dead", *old_redrive).await.is_err());
+            assert!(node.session.cancel_redrive("dead", *old_redrive).await.is_err());
         }
         earlier.push((producer, message, redrive));
     }

@@ -11,10 +11,10 @@ use kontiki_state::settings::Overrides;
 
 use super::node::{TestNode, node};
 use crate::exchanges::{
-    Argument, Bound, CreateExchange, Ends, ExchangeKind, FilterText, Language, PatternSyntax,
-    Publication, Publish, Published, To,
+    Argument, BindingQuery, BindingSpec, BindingTarget, CreateExchange, ExchangeKind, FilterText,
+    Language, PatternSyntax, Publication, Publish, PublishOutcome,
 };
-use crate::queues::{Action, Create, Outgoing, Receive, Settle};
+use crate::queues::{Action, Create, NewMessage, Receive, Settle};
 use crate::{Code, Error, Kind};
 
 pub(super) async fn queue(node: &TestNode, name: &str, settings: &[(&str, &str)]) {
@@ -22,7 +22,7 @@ pub(super) async fn queue(node: &TestNode, name: &str, settings: &[(&str, &str)]
         settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let (validate_only, if_not_exists) = (false, false);
     let create = Create { queue: name.to_owned(), settings, validate_only, if_not_exists };
-    node.broker.create_queue(create).await.expect("create succeeds");
+    node.session.create_queue(create).await.expect("create succeeds");
 }
 
 pub(super) async fn exchange(node: &TestNode, name: &str, kind: ExchangeKind) {
@@ -36,13 +36,13 @@ pub(super) async fn exchange(node: &TestNode, name: &str, kind: ExchangeKind) {
         delayed: false,
         labels: Default::default(),
     };
-    assert!(node.broker.create_exchange(create).await.expect("create succeeds"));
+    assert!(node.session.create_exchange(create).await.expect("create succeeds"));
 }
 
-pub(super) fn bound(source: &str, queue: &str, key: &str) -> Bound {
-    Bound {
+pub(super) fn bound(source: &str, queue: &str, key: &str) -> BindingSpec {
+    BindingSpec {
         source: source.to_owned(),
-        to: To::Queue(queue.to_owned()),
+        to: BindingTarget::Queue(queue.to_owned()),
         key: key.to_owned(),
         syntax: PatternSyntax::Amqp,
         arguments: Vec::new(),
@@ -52,12 +52,12 @@ pub(super) fn bound(source: &str, queue: &str, key: &str) -> Bound {
 }
 
 pub(super) async fn bind(node: &TestNode, source: &str, queue: &str, key: &str) {
-    assert!(node.broker.bind(bound(source, queue, key)).await.expect("bind succeeds"));
+    assert!(node.session.bind(bound(source, queue, key)).await.expect("bind succeeds"));
 }
 
 pub(super) fn publication(key: &str, body: &str) -> Publication {
     let body = Bytes::copy_from_slice(body.as_bytes());
-    let message = Outgoing { body, ..Outgoing::default() };
+    let message = NewMessage { body, ..NewMessage::default() };
     Publication { routing_key: key.to_owned(), message, ..Publication::default() }
 }
 
@@ -65,14 +65,14 @@ pub(super) async fn publish(
     node: &TestNode,
     exchange: &str,
     messages: Vec<Publication>,
-) -> Vec<Result<Published, Error>> {
+) -> Vec<Result<PublishOutcome, Error>> {
     let timeout = Duration::from_secs(30);
     let publish = Publish { exchange: exchange.to_owned(), messages, timeout };
-    node.broker.publish(publish).await.expect("a valid call")
+    node.session.publish(publish).await.expect("a valid call")
 }
 
 pub(super) fn reject(receipt: String) -> Settle {
-    Settle { receipt, action: Action::Reject, said: None }
+    Settle { receipt, action: Action::Reject, cause: None }
 }
 
 async fn receive(node: &TestNode, queue: &str, max: u32, wait_ms: u32) -> Vec<(String, String)> {
@@ -85,7 +85,7 @@ async fn receive(node: &TestNode, queue: &str, max: u32, wait_ms: u32) -> Vec<(S
         priority: 0,
         ..Receive::default()
     };
-    let received = node.broker.receive(receive).await.expect("a valid call");
+    let received = node.session.receive(receive).await.expect("a valid call");
     let text = |body: &[u8]| String::from_utf8_lossy(body).into_owned();
     received.iter().map(|message| (text(&message.body), message.receipt.clone())).collect()
 }
@@ -94,13 +94,14 @@ pub(super) async fn bodies(node: &TestNode, queue: &str) -> Vec<String> {
     receive(node, queue, 100, 0).await.into_iter().map(|(body, _)| body).collect()
 }
 
-pub(super) fn copies(results: &[Result<Published, Error>]) -> Vec<usize> {
-    let count = |result: &Result<Published, Error>| result.as_ref().expect("stored").copies.len();
+pub(super) fn copies(results: &[Result<PublishOutcome, Error>]) -> Vec<usize> {
+    let count =
+        |result: &Result<PublishOutcome, Error>| result.as_ref().expect("stored").copies.len();
     results.iter().map(count).collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_kind_of_exchange_leads_where_it_should() {
+async fn each_exchange_type_routes_to_the_matching_queues() {
     let node = node().await;
     for name in ["a", "b"] {
         queue(&node, name, &[]).await;
@@ -123,8 +124,9 @@ async fn each_kind_of_exchange_leads_where_it_should() {
 
     exchange(&node, "fanout", ExchangeKind::Fanout).await;
     bind(&node, "fanout", "a", "").await;
-    let onward = Bound { to: To::Exchange("topic".to_owned()), ..bound("fanout", "", "") };
-    assert!(node.broker.bind(onward).await.expect("bind succeeds"));
+    let to_topic =
+        BindingSpec { to: BindingTarget::Exchange("topic".to_owned()), ..bound("fanout", "", "") };
+    assert!(node.session.bind(to_topic).await.expect("bind succeeds"));
     let sent = vec![publication("eu.x", "6"), publication("x.paid", "7")];
     assert_eq!(copies(&publish(&node, "fanout", sent).await), [1, 2], "one copy per queue");
     assert_eq!(bodies(&node, "a").await, ["6", "7"]);
@@ -136,8 +138,8 @@ async fn each_kind_of_exchange_leads_where_it_should() {
         Argument { name: name.to_owned(), value }
     };
     let arguments = vec![argument("x-match", "any"), argument("kind", "photo")];
-    let asks = Bound { arguments, ..bound("headers", "a", "") };
-    assert!(node.broker.bind(asks).await.expect("bind succeeds"));
+    let by_header = BindingSpec { arguments, ..bound("headers", "a", "") };
+    assert!(node.session.bind(by_header).await.expect("bind succeeds"));
     let mut photo = publication("", "8");
     photo.message.headers.push(Header::new("kind", "photo"));
     let sent = vec![photo, publication("", "9")];
@@ -154,7 +156,7 @@ async fn each_kind_of_exchange_leads_where_it_should() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_no_queue_gets_is_returned_where_it_is_mandatory() {
+async fn an_unroutable_mandatory_message_is_returned() {
     let node = node().await;
     queue(&node, "a", &[]).await;
     exchange(&node, "late", ExchangeKind::Fanout).await;
@@ -167,37 +169,37 @@ async fn what_no_queue_gets_is_returned_where_it_is_mandatory() {
         delayed: false,
         labels: Default::default(),
     };
-    node.broker.create_exchange(create).await.expect("create succeeds");
+    node.session.create_exchange(create).await.expect("create succeeds");
     let mandatory = || Publication { mandatory: true, ..publication("none", "m") };
     let results = publish(&node, "direct", vec![publication("none", "x"), mandatory()]).await;
-    assert_eq!(results[0], Ok(Published::default()));
+    assert_eq!(results[0], Ok(PublishOutcome::default()));
     let error = results[1].clone().expect_err("returned");
     assert_eq!((error.kind, error.code), (Kind::NotFound, Code::RETURNED));
-    assert_eq!(node.figure("broker_unroutable_messages_total"), 2);
+    assert_eq!(node.metric("broker_unroutable_messages_total"), 2);
 
     bind(&node, "late", "a", "").await;
     assert_eq!(copies(&publish(&node, "direct", vec![mandatory()]).await), [1]);
     assert_eq!(bodies(&node, "a").await, ["m"]);
     // Deleting a queue also deletes its bindings.
-    node.broker.delete_queue("a").await.expect("delete succeeds");
+    node.session.delete_queue("a").await.expect("delete succeeds");
     let results = publish(&node, "direct", vec![mandatory()]).await;
     assert_eq!(results[0].clone().expect_err("returned").code, Code::RETURNED);
-    assert_eq!(node.broker.list_bindings(&Ends::default()).expect("a page").0, []);
+    assert_eq!(node.session.list_bindings(&BindingQuery::default()).expect("a page").0, []);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_default_exchange_leads_to_every_queue_by_its_name() {
+async fn the_default_exchange_routes_to_every_queue_by_name() {
     let node = node().await;
     queue(&node, "a", &[]).await;
     let results = publish(&node, "", vec![publication("a", "1"), publication("b", "2")]).await;
     assert_eq!(copies(&results), [1, 0]);
     assert_eq!(bodies(&node, "a").await, ["1"]);
-    let refused = node.broker.bind(bound("", "a", "k")).await.expect_err("reserved");
-    assert_eq!((refused.kind, refused.code), (Kind::Denied, Code(262)));
+    let error = node.session.bind(bound("", "a", "k")).await.expect_err("reserved");
+    assert_eq!((error.kind, error.code), (Kind::Denied, Code(262)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_queue_that_is_full_is_named_and_others_have_the_message() {
+async fn a_full_queue_is_named_in_the_error_and_other_queues_get_the_message() {
     let node = node().await;
     queue(&node, "a", &[]).await;
     queue(&node, "small", &[("length_max", "1")]).await;
@@ -223,35 +225,35 @@ async fn a_batch_that_is_too_large_for_its_queue_is_stored_as_several() {
     let mut sent: Vec<Publication> = (0..10).map(|_| publication("", &large)).collect();
     sent.push(publication("", &"x".repeat(3_000)));
     let mut results = publish(&node, "all", sent).await;
-    let refused = results.pop().expect("11 results").expect_err("one message is too large");
-    assert_eq!(refused.code, Code::BATCH_TOO_LARGE);
+    let error = results.pop().expect("11 results").expect_err("one message is too large");
+    assert_eq!(error.code, Code::BATCH_TOO_LARGE);
     assert_eq!(copies(&results), [1; 10]);
     assert_eq!(bodies(&node, "a").await.len(), 10);
 }
 
 #[tokio::test(start_paused = true)]
-async fn filters_of_bindings_choose_and_are_checked_when_they_are_bound() {
+async fn binding_filters_select_messages_and_are_validated_on_bind() {
     let node = node().await;
     queue(&node, "a", &[]).await;
     exchange(&node, "all", ExchangeKind::Fanout).await;
     let with = |language, text: &str| {
         let filter = Some(FilterText { language, text: text.to_owned() });
-        Bound { filter, ..bound("all", "a", "") }
+        BindingSpec { filter, ..bound("all", "a", "") }
     };
-    let wrong = node.broker.bind(with(Language::Cel, "body.n >")).await;
-    let wrong = wrong.expect_err("invalid filter");
-    assert!(wrong.detail.contains("line 1, column"), "{wrong}");
-    assert!(node.broker.bind(with(Language::Cel, "body.n > 1")).await.expect("bind succeeds"));
+    let invalid = node.session.bind(with(Language::Cel, "body.n >")).await;
+    let invalid = invalid.expect_err("invalid filter");
+    assert!(invalid.detail.contains("line 1, column"), "{invalid}");
+    assert!(node.session.bind(with(Language::Cel, "body.n > 1")).await.expect("bind succeeds"));
     let sent = ["{\"n\": 1}", "{\"n\": 2}", "text"].map(|body| publication("", body));
     assert_eq!(copies(&publish(&node, "all", sent.to_vec()).await), [0, 1, 0]);
     assert_eq!(bodies(&node, "a").await, ["{\"n\": 2}"]);
-    assert_eq!(node.figure("broker_binding_filter_errors_total"), 1);
-    let (listed, more) = node.broker.list_bindings(&Ends::default()).expect("a page");
-    assert_eq!((listed[0].bound.clone(), more), (with(Language::Cel, "body.n > 1"), false));
+    assert_eq!(node.metric("broker_binding_filter_errors_total"), 1);
+    let (listed, more) = node.session.list_bindings(&BindingQuery::default()).expect("a page");
+    assert_eq!((listed[0].spec.clone(), more), (with(Language::Cel, "body.n > 1"), false));
 
     exchange(&node, "hash", ExchangeKind::ConsistentHash { header: None }).await;
-    let wrong = node.broker.bind(bound("hash", "a", "much")).await.expect_err("invalid weight");
-    assert!(wrong.detail.contains("is the weight"), "{wrong}");
+    let invalid = node.session.bind(bound("hash", "a", "much")).await.expect_err("invalid weight");
+    assert!(invalid.detail.contains("is the weight"), "{invalid}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -273,7 +275,7 @@ async fn dead_letters_go_to_every_queue_of_their_exchange_once() {
     // Published to the default exchange, so its routing key is the queue's name.
     publish(&node, "", vec![publication("jobs", "jobs")]).await;
     for (_, receipt) in receive(&node, "jobs", 10, 1_000).await {
-        let settled = node.broker.settle("jobs", vec![reject(receipt)]).await;
+        let settled = node.session.settle("jobs", vec![reject(receipt)]).await;
         settled.expect("a valid call")[0].clone().expect("reject succeeds");
     }
     let all = async |queue: &str, count: usize| {
@@ -286,7 +288,7 @@ async fn dead_letters_go_to_every_queue_of_their_exchange_once() {
     assert_eq!(all("dead", 4).await, ["job.1", "job.2", "mail.3", "jobs"]);
     assert_eq!(all("audit", 2).await, ["job.1", "job.2"]);
     assert_eq!(all("other", 1).await, ["jobs"]);
-    let described = node.broker.describe_queue("jobs").await.expect("the queue exists");
+    let described = node.session.describe_queue("jobs").await.expect("the queue exists");
     assert_eq!((described.moving, described.totals.moved), (0, 4));
     for queue in ["dead", "audit", "other", "jobs"] {
         assert_eq!(bodies(&node, queue).await, [""; 0], "{queue} received a duplicate");
@@ -294,30 +296,30 @@ async fn dead_letters_go_to_every_queue_of_their_exchange_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dead_letters_that_are_led_nowhere_are_dropped_and_counted() {
+async fn unroutable_dead_letters_are_dropped_and_counted() {
     let node = node().await;
     let key = ("dead_letter_routing_key", "nothing");
     queue(&node, "jobs", &[("dead_letter_exchange", "graveyard"), key]).await;
     publish(&node, "", vec![publication("jobs", "1")]).await;
     let (_, receipt) = receive(&node, "jobs", 1, 1_000).await.remove(0);
-    node.broker.settle("jobs", vec![reject(receipt)]).await.expect("reject succeeds");
+    node.session.settle("jobs", vec![reject(receipt)]).await.expect("reject succeeds");
     // The dead letter is kept while its exchange does not exist.
     tokio::time::sleep(Duration::from_millis(50)).await;
-    let described = node.broker.describe_queue("jobs").await.expect("the queue exists");
+    let described = node.session.describe_queue("jobs").await.expect("the queue exists");
     assert_eq!(described.moving, 1);
     exchange(&node, "graveyard", ExchangeKind::Direct).await;
-    let gone = async {
+    let drained = async {
         loop {
-            let described = node.broker.describe_queue("jobs").await.expect("the queue exists");
+            let described = node.session.describe_queue("jobs").await.expect("the queue exists");
             if described.moving == 0 {
                 return described.totals;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let totals = tokio::time::timeout(Duration::from_secs(30), gone).await.expect("dropped");
+    let totals = tokio::time::timeout(Duration::from_secs(30), drained).await.expect("dropped");
     assert_eq!((totals.moved, totals.dropped), (0, 1));
-    assert_eq!(node.figure("broker_unroutable_dead_letters_total"), 1);
+    assert_eq!(node.metric("broker_unroutable_dead_letters_total"), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -329,18 +331,18 @@ async fn exchanges_are_listed_described_and_deleted() {
     }
     bind(&node, "x.1", "a", "k").await;
     let names = |after: &str, limit| {
-        let (listed, more) = node.broker.list_exchanges("x.", after, limit).expect("a page");
+        let (listed, more) = node.session.list_exchanges("x.", after, limit).expect("a page");
         (listed.iter().map(|exchange| exchange.name.clone()).collect::<Vec<_>>(), more)
     };
     assert_eq!(names("", 1), (vec!["x.1".to_owned()], true));
     assert_eq!(names("x.1", 5), (vec!["x.2".to_owned()], false));
-    let described = node.broker.describe_exchange("x.1").await.expect("the exchange exists");
+    let described = node.session.describe_exchange("x.1").await.expect("the exchange exists");
     assert_eq!(described.bindings_from, 1);
-    let used = node.broker.delete_exchange("x.1", true).await.expect_err("in use");
+    let used = node.session.delete_exchange("x.1", true).await.expect_err("in use");
     assert_eq!((used.kind, used.code), (Kind::Conflict, Code(263)));
-    assert_eq!(node.broker.delete_exchange("x.1", false).await, Ok(1));
-    let gone = node.broker.describe_exchange("x.1").await.expect_err("deleted");
-    assert_eq!((gone.kind, gone.code), (Kind::NotFound, Code(260)));
+    assert_eq!(node.session.delete_exchange("x.1", false).await, Ok(1));
+    let missing = node.session.describe_exchange("x.1").await.expect_err("deleted");
+    assert_eq!((missing.kind, missing.code), (Kind::NotFound, Code(260)));
     let create = CreateExchange {
         name: "hidden".to_owned(),
         kind: ExchangeKind::Direct,
@@ -350,19 +352,19 @@ async fn exchanges_are_listed_described_and_deleted() {
         delayed: false,
         labels: Default::default(),
     };
-    node.broker.create_exchange(create).await.expect("create succeeds");
+    node.session.create_exchange(create).await.expect("create succeeds");
     let (exchange, timeout) = ("hidden".to_owned(), Duration::from_secs(5));
     let messages = vec![publication("k", "1")];
-    let denied = node.broker.publish(Publish { exchange, messages, timeout }).await;
+    let denied = node.session.publish(Publish { exchange, messages, timeout }).await;
     assert_eq!(denied.expect_err("internal").code, Code::INTERNAL_EXCHANGE);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_that_is_being_created_is_not_taken_for_one_that_is_gone() {
+async fn a_queue_being_created_is_not_treated_as_missing() {
     let node = node().await;
-    let core = node.server.node();
+    let core = node.broker.node();
     // A timer creates the partition and may win the race with the publish, so try repeatedly.
-    let mut met = None;
+    let mut raced = None;
     for number in 0..100 {
         let name = format!("q{number}");
         let command = catalog::Command::CreateTopic(catalog::CreateTopic {
@@ -373,18 +375,18 @@ async fn a_queue_that_is_being_created_is_not_taken_for_one_that_is_gone() {
             request: None,
             validate_only: false,
         });
-        core.ask_catalog(command, core.default_deadline()).await.expect("create succeeds");
+        core.call_catalog(command, core.default_deadline()).await.expect("create succeeds");
         let early = publish(&node, "", vec![publication(&name, "early")]).await.remove(0);
         if let Err(early) = early {
-            met = Some((name, early));
+            raced = Some((name, early));
             break;
         }
     }
-    let (name, early) = met.expect("a publish wins the race at least once");
+    let (name, early) = raced.expect("a publish wins the race at least once");
     assert_eq!((early.kind, early.code), (Kind::Unavailable, Code::NOT_READY));
     assert_eq!(early.detail, format!("queue {name} is being created: try again"));
     assert!(early.retry_after_ms > 0);
-    node.made(&name, 0).await;
+    node.wait_live(&name, 0).await;
     let published = publish(&node, "", vec![publication(&name, "now")]).await.remove(0);
     assert_eq!(published.expect("publish succeeds").copies.len(), 1);
     assert_eq!(receive(&node, &name, 10, 1_000).await.len(), 1);

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::node::{TestNode, node, node_linked};
-use crate::exchanges::{Bound, CreateExchange, ExchangeKind, PatternSyntax, To};
-use crate::queues::{Action, Create, Description, Message, Outgoing, Receive, Said, Send, Settle};
+use super::node::{TestNode, node, node_with_raft};
+use crate::exchanges::{BindingSpec, BindingTarget, CreateExchange, ExchangeKind, PatternSyntax};
+use crate::queues::{
+    Action, Create, Description, FailureReason, Message, NewMessage, Receive, Send, Settle,
+};
 
 impl TestNode {
     async fn queue(&self, name: &str, settings: &[(&str, &str)]) {
@@ -20,14 +22,14 @@ impl TestNode {
             validate_only: false,
             if_not_exists: false,
         };
-        self.broker.create_queue(create).await.expect("create succeeds");
+        self.session.create_queue(create).await.expect("create succeeds");
     }
 
     pub(super) async fn send_one(&self, queue: &str, body: Vec<u8>) {
-        let messages = vec![Outgoing { body: Bytes::from(body), ..Outgoing::default() }];
+        let messages = vec![NewMessage { body: Bytes::from(body), ..NewMessage::default() }];
         let timeout = Duration::from_secs(30);
         let send = Send { queue: queue.to_owned(), messages, timeout };
-        self.broker.send(send).await.expect("send succeeds");
+        self.session.send(send).await.expect("send succeeds");
     }
 
     pub(super) async fn receive_one(&self, queue: &str) -> Message {
@@ -35,7 +37,7 @@ impl TestNode {
         let (max, lease_ms, wait_ms, priority) = (1, None, 30_000, 0);
         let receive =
             Receive { queue, max, lease_ms, wait_ms, consumer, priority, ..Receive::default() };
-        self.broker.receive(receive).await.expect("receive succeeds").pop().expect("a message")
+        self.session.receive(receive).await.expect("receive succeeds").pop().expect("a message")
     }
 
     async fn settle(
@@ -45,9 +47,9 @@ impl TestNode {
         action: Action,
         (class, error): (&str, &str),
     ) {
-        let said = Said { class: class.to_owned(), error: error.to_owned() };
-        let settle = Settle { receipt, action, said: Some(Arc::new(said)) };
-        let settled = self.broker.settle(queue, vec![settle]).await.expect("the request is valid");
+        let failure = FailureReason { class: class.to_owned(), error: error.to_owned() };
+        let settle = Settle { receipt, action, cause: Some(Arc::new(failure)) };
+        let settled = self.session.settle(queue, vec![settle]).await.expect("the request is valid");
         settled[0].as_ref().expect("settle succeeds");
     }
 
@@ -55,14 +57,14 @@ impl TestNode {
         self.settle(queue, receipt, Action::Reject, ("http.500", error)).await;
     }
 
-    pub(super) async fn until(&self, queue: &str, is_so: impl Fn(&Description) -> bool) {
+    pub(super) async fn until(&self, queue: &str, condition: impl Fn(&Description) -> bool) {
         for _ in 0..2_000 {
-            if is_so(&self.broker.describe_queue(queue).await.expect("the queue exists")) {
+            if condition(&self.session.describe_queue(queue).await.expect("the queue exists")) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        panic!("{:?}", self.broker.describe_queue(queue).await);
+        panic!("{:?}", self.session.describe_queue(queue).await);
     }
 }
 
@@ -76,7 +78,7 @@ pub(super) fn headers(message: &Message) -> BTreeMap<String, String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_letter_says_why_and_how_it_failed() {
+async fn a_dead_letter_has_headers_that_describe_its_failure() {
     let node = node().await;
     node.queue("dead", &[]).await;
     node.queue("jobs", &[("dead_letter", "dead")]).await;
@@ -92,7 +94,7 @@ async fn a_dead_letter_says_why_and_how_it_failed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
+async fn a_dead_letter_exchange_delivers_the_same_failure_headers_to_every_queue() {
     let node = node().await;
     let graveyard = CreateExchange {
         name: "graveyard".to_owned(),
@@ -103,19 +105,19 @@ async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
         delayed: false,
         labels: Default::default(),
     };
-    node.broker.create_exchange(graveyard).await.expect("create succeeds");
+    node.session.create_exchange(graveyard).await.expect("create succeeds");
     for name in ["dead", "audit"] {
         node.queue(name, &[]).await;
-        let bound = Bound {
+        let bound = BindingSpec {
             source: "graveyard".to_owned(),
-            to: To::Queue(name.to_owned()),
+            to: BindingTarget::Queue(name.to_owned()),
             key: String::new(),
             syntax: PatternSyntax::Amqp,
             arguments: Vec::new(),
             filter: None,
             labels: Default::default(),
         };
-        node.broker.bind(bound).await.expect("bind succeeds");
+        node.session.bind(bound).await.expect("bind succeeds");
     }
     node.queue("jobs", &[("dead_letter_exchange", "graveyard"), ("attempts_max", "2")]).await;
     node.send_one("jobs", b"poison".to_vec()).await;
@@ -123,8 +125,8 @@ async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
     let release = Action::Release { delay_ms: None, failed: true };
     node.settle("jobs", released.receipt, release, ("http.503", "it was busy")).await;
     let message = node.receive_one("jobs").await;
-    let why = ("http.500", "no answer from billing");
-    node.settle("jobs", message.receipt, Action::Reject, why).await;
+    let failure = ("http.500", "no answer from billing");
+    node.settle("jobs", message.receipt, Action::Reject, failure).await;
     for queue in ["dead", "audit"] {
         let dead = headers(&node.receive_one(queue).await);
         assert_eq!(dead["kontiki.dlq.error"], "no answer from billing", "{queue}");
@@ -140,9 +142,9 @@ async fn a_dead_letter_of_an_exchange_says_the_same_in_every_queue() {
 
 /// The failure headers can make a message too large for the links between nodes.
 #[tokio::test(start_paused = true)]
-async fn a_message_is_moved_without_its_story_rather_than_not_at_all() {
+async fn an_oversized_dead_letter_is_moved_without_its_failure_headers() {
     let raft = kontiki_raft::Options { link_message_bytes_max: 4 << 20, ..Default::default() };
-    let node = node_linked(raft).await;
+    let node = node_with_raft(raft).await;
     node.queue("dead", &[]).await;
     node.queue("jobs", &[("dead_letter", "dead"), ("message_bytes_max", "4194304")]).await;
     // With this link limit, a command can be at most 3 MiB.
@@ -156,7 +158,7 @@ async fn a_message_is_moved_without_its_story_rather_than_not_at_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_for_a_dead_letter_queue_is_dropped_when_that_is_taken_away() {
+async fn pending_dead_letters_are_dropped_when_the_dead_letter_setting_is_removed() {
     let node = node().await;
     node.queue("jobs", &[("dead_letter", "nowhere")]).await;
     for _ in 0..3 {
@@ -166,6 +168,6 @@ async fn what_was_for_a_dead_letter_queue_is_dropped_when_that_is_taken_away() {
     }
     node.until("jobs", |jobs| jobs.moving == 3).await;
     let reset = vec!["dead_letter".to_owned()];
-    node.broker.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
+    node.session.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
     node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.dropped == 3).await;
 }

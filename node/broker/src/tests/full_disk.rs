@@ -16,28 +16,28 @@ impl TestNode {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_refuses_records_and_reads_go_on() {
+async fn a_full_disk_rejects_writes_but_serves_reads() {
     let node = node().await;
     node.create("t", 1, Overrides::default()).await;
     node.produce("t", 0, vec![record(b"before")]).await.expect("write succeeds");
-    assert_eq!(node.server.warning(), None);
+    assert_eq!(node.broker.warning(), None);
 
     node.fill_disk(true);
-    let refused = node.produce("t", 0, vec![record(b"refused")]).await.unwrap_err();
-    assert_eq!(refused.code, Code::DISK_FULL);
-    assert!(refused.detail.contains("the disk of node 1"), "{refused}");
-    eventually("a warning appears", || node.server.warning().is_some()).await;
-    assert_eq!(node.server.is_ready(), Ok(()));
+    let error = node.produce("t", 0, vec![record(b"refused")]).await.unwrap_err();
+    assert_eq!(error.code, Code::DISK_FULL);
+    assert!(error.detail.contains("the disk of node 1"), "{error}");
+    eventually("a warning appears", || node.broker.warning().is_some()).await;
+    assert_eq!(node.broker.is_ready(), Ok(()));
     let fetched = node.fetch("t", &[(0, 0)], Duration::ZERO).await.remove(0).expect("fetched");
     assert_eq!(records(&fetched.batches).len(), 1);
 
     node.fill_disk(false);
-    eventually("the warning clears", || node.server.warning().is_none()).await;
+    eventually("the warning clears", || node.broker.warning().is_none()).await;
     node.produce("t", 0, vec![record(b"after")]).await.expect("write succeeds");
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_warning_does_not_wait_for_the_next_round() {
+async fn the_warning_does_not_wait_for_the_next_health_check() {
     let disk = Disk::new();
     let mut start = testing::start(&disk, BEGIN_MS);
     start.cluster.check_ms = 5_000;

@@ -15,15 +15,15 @@ use kontiki_storage::memory::Disk;
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 
-use crate::fetch::{self, FetchPartition, Fetched};
-use crate::produce::{self, Acks, Data, PartitionRecords, Produced, Record, RecordSet};
+use crate::fetch::{self, FetchPartition, FetchedRecords};
+use crate::produce::{self, Acks, Data, PartitionRecords, ProduceAck, Record, RecordSet};
 use crate::subscriptions::{self, PatternSyntax};
-use crate::{Broker, Error, Options, Routing, Session, Start, testing};
+use crate::{Broker, BrokerConfig, Error, Options, Routing, Session, testing};
 
 pub(super) struct TestNode {
     base: testing::TestNode,
-    pub(super) server: Broker,
-    pub(super) broker: Session,
+    pub(super) broker: Broker,
+    pub(super) session: Session,
     pub(super) disk: Disk,
     pub(super) time_ms: Arc<AtomicI64>,
 }
@@ -43,49 +43,53 @@ pub(super) async fn node_with(options: Options) -> TestNode {
 
 /// Starts a node on a new or used disk, without waiting until it is ready.
 pub(super) async fn node_on(disk: Disk, options: Options) -> TestNode {
-    node_of(FeatureRange::THIS_RELEASE, disk, options).await
+    node_of_release(FeatureRange::THIS_RELEASE, disk, options).await
 }
 
 /// Like [`node_on`], for a release that supports the feature levels `features`.
-pub(super) async fn node_of(features: FeatureRange, disk: Disk, options: Options) -> TestNode {
-    node_as(features, disk, options, kontiki_raft::Options::default(), BEGIN_MS).await
+pub(super) async fn node_of_release(
+    features: FeatureRange,
+    disk: Disk,
+    options: Options,
+) -> TestNode {
+    spawn_node(features, disk, options, kontiki_raft::Options::default(), BEGIN_MS).await
 }
 
 /// Starts a node whose wall clock is at `time_ms`, and waits until it is ready.
 pub(super) async fn node_at(disk: Disk, time_ms: i64) -> TestNode {
     let (features, raft) = (FeatureRange::THIS_RELEASE, kontiki_raft::Options::default());
-    let node = node_as(features, disk, Options::default(), raft, time_ms).await;
+    let node = spawn_node(features, disk, Options::default(), raft, time_ms).await;
     node.base.wait_until_ready().await;
     node
 }
 
 /// Starts a node with these Raft options, and waits until it is ready.
-pub(super) async fn node_linked(raft: kontiki_raft::Options) -> TestNode {
+pub(super) async fn node_with_raft(raft: kontiki_raft::Options) -> TestNode {
     let (features, disk) = (FeatureRange::THIS_RELEASE, Disk::new());
-    let node = node_as(features, disk, Options::default(), raft, BEGIN_MS).await;
+    let node = spawn_node(features, disk, Options::default(), raft, BEGIN_MS).await;
     node.base.wait_until_ready().await;
     node
 }
 
-async fn node_as(
+async fn spawn_node(
     features: FeatureRange,
     disk: Disk,
     options: Options,
     raft: kontiki_raft::Options,
     begin_ms: i64,
 ) -> TestNode {
-    let node = prepared(features, disk, options, raft, begin_ms).await;
+    let node = prepare_node(features, disk, options, raft, begin_ms).await;
     node.base.spawn();
     node
 }
 
 /// Returns a node that has not joined a cluster yet.
-pub(super) async fn newcomer() -> TestNode {
+pub(super) async fn unjoined_node() -> TestNode {
     let (features, raft) = (FeatureRange::THIS_RELEASE, kontiki_raft::Options::default());
-    prepared(features, Disk::new(), Options::default(), raft, BEGIN_MS).await
+    prepare_node(features, Disk::new(), Options::default(), raft, BEGIN_MS).await
 }
 
-async fn prepared(
+async fn prepare_node(
     features: FeatureRange,
     disk: Disk,
     mut options: Options,
@@ -101,7 +105,7 @@ async fn prepared(
     let time_ms = Arc::new(AtomicI64::new(begin_ms));
     let clock = Arc::clone(&time_ms);
     let clock = Arc::new(move || clock.load(Ordering::SeqCst));
-    let mut start = Start { clock, options, raft, ..testing::start(&disk, begin_ms) };
+    let mut start = BrokerConfig { clock, options, raft, ..testing::start(&disk, begin_ms) };
     start.spec.features = features;
     TestNode::new(testing::TestNode::prepare(start).await, disk, time_ms)
 }
@@ -120,13 +124,13 @@ pub(super) fn spec(node: u32, address: &str, features: FeatureRange) -> NodeSpec
 }
 
 /// Polls until a condition holds; panics after a minute.
-pub(super) async fn eventually(what: &str, is_so: impl Fn() -> bool) {
-    let looked = async {
-        while !is_so() {
+pub(super) async fn eventually(description: &str, condition: impl Fn() -> bool) {
+    let polling = async {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), looked).await.expect(what);
+    tokio::time::timeout(Duration::from_secs(60), polling).await.expect(description);
 }
 
 pub(super) fn record(value: &[u8]) -> Record {
@@ -135,18 +139,18 @@ pub(super) fn record(value: &[u8]) -> Record {
 
 impl TestNode {
     pub(super) fn new(base: testing::TestNode, disk: Disk, time_ms: Arc<AtomicI64>) -> Self {
-        Self { server: base.broker.clone(), broker: base.session(), base, disk, time_ms }
+        Self { broker: base.broker.clone(), session: base.session(), base, disk, time_ms }
     }
 
     /// Returns the value of a metric; panics if it is not exported.
-    pub(super) fn figure(&self, name: &str) -> u64 {
-        self.shown(name).expect(name)
+    pub(super) fn metric(&self, name: &str) -> u64 {
+        self.try_metric(name).expect(name)
     }
 
     /// Returns the value of a metric, if exported. `name` includes any labels, as in `/metrics`.
-    pub(super) fn shown(&self, name: &str) -> Option<u64> {
+    pub(super) fn try_metric(&self, name: &str) -> Option<u64> {
         let mut registry = Registry::default();
-        self.server.register_metrics(&mut registry);
+        self.broker.register_metrics(&mut registry);
         let mut page = String::new();
         text::encode(&mut page, &registry).expect("the metrics are encodable");
         let mut values = page.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -163,16 +167,16 @@ impl TestNode {
             request: None,
             validate_only: false,
         });
-        let core = self.server.node();
-        core.ask_catalog(command, core.default_deadline()).await.expect("create succeeds");
+        let core = self.broker.node();
+        core.call_catalog(command, core.default_deadline()).await.expect("create succeeds");
         for number in 0..partitions {
-            self.made(name, number).await;
+            self.wait_live(name, number).await;
         }
     }
 
     /// Creates a durable subscription that starts at the earliest record.
     pub(super) async fn create_subscription(&self, name: &str, pattern: &str) {
-        let create = subscriptions::Create {
+        let create = subscriptions::NewSubscription {
             name: name.to_owned(),
             pattern: pattern.to_owned(),
             syntax: PatternSyntax::Amqp,
@@ -180,19 +184,19 @@ impl TestNode {
             start: subscriptions::Start::Earliest,
             if_not_exists: false,
         };
-        self.broker.create_subscription(create).await.expect("the subscription is valid");
+        self.session.create_subscription(create).await.expect("the subscription is valid");
     }
 
-    pub(super) async fn made(&self, topic: &str, number: u32) {
-        let is_made = || self.state(topic, number).is_some_and(|state| state.is_live());
-        eventually("the partition is created", is_made).await;
+    pub(super) async fn wait_live(&self, topic: &str, number: u32) {
+        let is_live = || self.state(topic, number).is_some_and(|state| state.is_live());
+        eventually("the partition is created", is_live).await;
     }
 
     pub(super) fn state(&self, topic: &str, number: u32) -> Option<partition::PartitionState> {
-        let core = self.server.node();
-        let place = core.catalog.place(topic, number).ok()?;
-        let (view, space) = core.raft.shard(place.shard)?.view();
-        partition::read::partition(view.as_ref(), space, place.partition).expect("a valid row")
+        let core = self.broker.node();
+        let location = core.catalog.locate(topic, number).ok()?;
+        let (view, space) = core.raft.shard(location.shard)?.view();
+        partition::read::partition(view.as_ref(), space, location.partition).expect("a valid row")
     }
 
     pub(super) async fn produce(
@@ -200,7 +204,7 @@ impl TestNode {
         topic: &str,
         partition: u32,
         records: Vec<Record>,
-    ) -> Result<Produced, Error> {
+    ) -> Result<ProduceAck, Error> {
         let set = RecordSet { records, compression: Compression::None, producer: None };
         let partitions =
             vec![PartitionRecords { topic: topic.to_owned(), partition, data: Data::Records(set) }];
@@ -210,7 +214,7 @@ impl TestNode {
             routing: Routing::Forward,
             partitions,
         };
-        let mut results = self.broker.produce(request)?.await;
+        let mut results = self.session.produce(request)?.await;
         results.pop().expect("one result")
     }
 
@@ -219,7 +223,7 @@ impl TestNode {
         topic: &str,
         wanted: &[(u32, u64)],
         max_wait: Duration,
-    ) -> Vec<Result<Fetched, Error>> {
+    ) -> Vec<Result<FetchedRecords, Error>> {
         let request = fetch::Request {
             partitions: wanted.iter().map(|(number, from)| at(topic, *number, *from)).collect(),
             min_bytes: 1,
@@ -227,8 +231,8 @@ impl TestNode {
             max_wait,
             routing: Routing::Forward,
         };
-        let answer = self.broker.fetch(request).await.expect("the request is valid");
-        answer.into_iter().map(|partition| partition.outcome).collect()
+        let response = self.session.fetch(request).await.expect("the request is valid");
+        response.into_iter().map(|partition| partition.outcome).collect()
     }
 }
 

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use super::exchanges::{bind, exchange, publication, publish};
 use super::node::{TestNode, node};
 use crate::exchanges::ExchangeKind;
-use crate::queues::{Action, Message, Outgoing, Redrive, Settle};
+use crate::queues::{Action, Message, NewMessage, Redrive, Settle};
 
-fn message(body: &str) -> Outgoing {
-    Outgoing { body: Bytes::copy_from_slice(body.as_bytes()), ..Outgoing::default() }
+fn message(body: &str) -> NewMessage {
+    NewMessage { body: Bytes::copy_from_slice(body.as_bytes()), ..NewMessage::default() }
 }
 
 fn bodies(messages: &[Message]) -> Vec<&str> {
@@ -30,7 +30,7 @@ impl TestNode {
 
     /// Runs a redrive until it has examined all messages. Returns the number that it moved.
     async fn redrive(&self, redrive: Redrive) -> u64 {
-        let mut running = self.broker.redrive(redrive).await.expect("the redrive starts");
+        let mut running = self.session.redrive(redrive).await.expect("the redrive starts");
         loop {
             if let (progress, true) = running.step().await.expect("the redrive continues") {
                 return progress.moved;
@@ -41,19 +41,19 @@ impl TestNode {
     /// Receives a message and acknowledges it.
     async fn take_one(&self, queue: &str) -> String {
         let Message { receipt, body, .. } = self.receive_one(queue).await;
-        let settle = Settle { receipt, action: Action::Acknowledge, said: None };
-        self.broker.settle(queue, vec![settle]).await.expect("a valid call");
+        let settle = Settle { receipt, action: Action::Acknowledge, cause: None };
+        self.session.settle(queue, vec![settle]).await.expect("a valid call");
         String::from_utf8(body.to_vec()).expect("UTF-8")
     }
 
     async fn set(&self, queue: &str, name: &str, value: &str) {
         let set = BTreeMap::from([(name.to_owned(), value.to_owned())]);
-        self.broker.alter_queue(queue, set, Vec::new(), false).await.expect("alter succeeds");
+        self.session.alter_queue(queue, set, Vec::new(), false).await.expect("alter succeeds");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_queue_holds_up_no_redrive_to_others_and_gets_its_own_in_order() {
+async fn a_full_queue_blocks_no_other_redrive_target_and_gets_its_messages_in_order() {
     let node = node().await;
     node.create_queue("dead", &[]).await;
     node.create_queue("a", &[("dead_letter", "dead"), ("length_max", "1")]).await;
@@ -76,7 +76,7 @@ async fn a_full_queue_holds_up_no_redrive_to_others_and_gets_its_own_in_order() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_exchange_brings_dead_letters_to_those_that_take_them() {
+async fn a_dead_letter_exchange_delivers_to_free_queues_while_another_is_full() {
     let node = node().await;
     node.create_queue("full", &[("length_max", "1")]).await;
     node.create_queue("free", &[]).await;
@@ -110,7 +110,7 @@ async fn an_exchange_brings_dead_letters_to_those_that_take_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dead_letters_wait_for_a_queue_that_is_missing_and_hold_up_no_others() {
+async fn dead_letters_for_a_missing_queue_are_parked_and_block_no_others() {
     let node = node().await;
     node.create_queue("jobs", &[("dead_letter", "later")]).await;
     node.create_queue("other", &[]).await;
@@ -128,7 +128,7 @@ async fn dead_letters_wait_for_a_queue_that_is_missing_and_hold_up_no_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_waits_for_a_full_queue_goes_elsewhere_when_that_is_wanted() {
+async fn parked_dead_letters_follow_a_changed_dead_letter_setting() {
     let node = node().await;
     node.create_queue("full", &[("length_max", "1")]).await;
     node.create_queue("free", &[]).await;
@@ -148,6 +148,6 @@ async fn what_waits_for_a_full_queue_goes_elsewhere_when_that_is_wanted() {
     node.reject_sent("jobs", &["5"]).await;
     node.until("jobs", |jobs| jobs.moving == 1).await;
     let reset = vec!["dead_letter".to_owned()];
-    node.broker.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
+    node.session.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
     node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.dropped == 1).await;
 }

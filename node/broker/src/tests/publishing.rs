@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::exchanges::{bind, bodies, bound, copies, exchange, publication, queue};
 use super::node::{TestNode, node, node_with};
-use crate::exchanges::{ExchangeKind, FilterText, Language, Publication, Publish, Published};
+use crate::exchanges::{ExchangeKind, FilterText, Language, Publication, Publish, PublishOutcome};
 use crate::options::Options;
 use crate::{Code, Error, Kind};
 
@@ -18,8 +18,8 @@ fn call(exchange: &str, messages: Vec<Publication>) -> Publish {
 async fn publish_all(
     node: &TestNode,
     calls: Vec<Publish>,
-) -> Vec<Result<Vec<Result<Published, Error>>, Error>> {
-    let publisher = node.broker.publisher();
+) -> Vec<Result<Vec<Result<PublishOutcome, Error>>, Error>> {
+    let publisher = node.session.publisher();
     let calls: Vec<_> = calls.into_iter().map(|call| publisher.publish(call)).collect();
     join_all(calls).await
 }
@@ -51,7 +51,7 @@ async fn messages_of_many_calls_keep_their_order_in_each_queue() {
     let language = Language::Cel;
     slow.filter = Some(FilterText { language, text: SLOW.to_owned() });
     slow.key = "slow".to_owned();
-    node.broker.bind(slow).await.expect("bind succeeds");
+    node.session.bind(slow).await.expect("bind succeeds");
     bind(&node, "x", "a", "slow").await;
     let calls = (0..60).map(|number| {
         let body = number.to_string();
@@ -72,7 +72,7 @@ async fn messages_of_many_calls_keep_their_order_in_each_queue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_that_fail_hold_up_no_other() {
+async fn failed_calls_block_no_others() {
     let node = node().await;
     queue(&node, "a", &[]).await;
     let calls = (0..9).map(|number| {
@@ -96,10 +96,10 @@ async fn calls_that_fail_hold_up_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_is_given_up_lets_the_next_one_begin() {
+async fn a_canceled_call_unblocks_the_next_one() {
     let node = node().await;
     queue(&node, "a", &[]).await;
-    let publisher = node.broker.publisher();
+    let publisher = node.session.publisher();
     let call = |body: &str| publisher.publish(call("", vec![publication("a", body)]));
     let (first, second, third) = (call("1"), call("2"), call("3"));
     drop(second);
@@ -110,10 +110,10 @@ async fn a_call_that_is_given_up_lets_the_next_one_begin() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_whose_turn_does_not_come_in_time_did_nothing() {
+async fn a_call_that_times_out_behind_another_has_no_effect() {
     let node = node().await;
     queue(&node, "a", &[]).await;
-    let publisher = node.broker.publisher();
+    let publisher = node.session.publisher();
     // This call is first in order but is not polled, so it blocks the next one.
     let first = publisher.publish(call("", vec![publication("a", "1")]));
     let late =
@@ -130,7 +130,7 @@ async fn a_call_whose_turn_does_not_come_in_time_did_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_waits_for_memory_that_earlier_ones_have() {
+async fn a_call_waits_for_memory_held_by_earlier_calls() {
     let mut options = Options::default();
     options.produce.in_flight_bytes_max = 1 << 20;
     let node = node_with(options).await;
@@ -148,26 +148,29 @@ async fn a_call_waits_for_memory_that_earlier_ones_have() {
     }
     for queue in ["a", "b"] {
         let bodies = bodies(&node, queue).await;
-        let begins: Vec<_> =
-            bodies.iter().filter_map(|body| body.split_once(' ')).map(|(begin, _)| begin).collect();
-        assert_eq!(begins, numbers(0..bodies.len()));
+        let prefixes: Vec<_> = bodies
+            .iter()
+            .filter_map(|body| body.split_once(' '))
+            .map(|(prefix, _)| prefix)
+            .collect();
+        assert_eq!(prefixes, numbers(0..bodies.len()));
     }
     // Calls without a publisher are rejected instead of waiting for memory.
-    let alone = join_all(calls().map(|call| node.broker.publish(call))).await;
-    let throttled = alone.iter().filter_map(|result| result.as_ref().err());
+    let direct = join_all(calls().map(|call| node.session.publish(call))).await;
+    let throttled = direct.iter().filter_map(|result| result.as_ref().err());
     let throttled: Vec<_> = throttled.filter(|error| error.kind == Kind::Throttled).collect();
-    assert!(!throttled.is_empty(), "{alone:?}");
+    assert!(!throttled.is_empty(), "{direct:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn filters_that_take_too_long_end_with_the_call() {
+async fn slow_filters_stop_at_the_timeout_of_the_call() {
     let node = node().await;
     exchange(&node, "x", ExchangeKind::Fanout).await;
     queue(&node, "a", &[]).await;
     for number in 0..300 {
         let mut slow = bound("x", "a", &number.to_string());
         slow.filter = Some(FilterText { language: Language::Cel, text: SLOW.to_owned() });
-        node.broker.bind(slow).await.expect("bind succeeds");
+        node.session.bind(slow).await.expect("bind succeeds");
     }
     let slow = || vec![publication("", &slow_body())];
     let publish = Publish { timeout: Duration::from_millis(5), ..call("x", slow()) };
@@ -179,13 +182,13 @@ async fn filters_that_take_too_long_end_with_the_call() {
     };
     let results = tokio::select! {
         biased;
-        results = node.broker.publish(publish) => results.expect("a result per message"),
+        results = node.session.publish(publish) => results.expect("a result per message"),
         () = clock => unreachable!("the loop never ends"),
     };
     let error = results[0].as_ref().expect_err("late");
     // The error names the exchange: the message did not reach any queue.
     assert!(error.detail.starts_with("exchange \"x\""), "{error}");
     assert_eq!(error.kind, Kind::Unavailable);
-    let results = node.broker.publish(call("x", slow())).await.expect("the timeout is enough");
+    let results = node.session.publish(call("x", slow())).await.expect("the timeout is enough");
     assert_eq!(copies(&results), [1]);
 }

@@ -5,21 +5,21 @@ use std::time::Duration;
 use kontiki_state::settings::{Overrides, TimestampType};
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
-use kontiki_storage::memory::Keep;
+use kontiki_storage::memory::CrashRetention;
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Family, key};
 
 use super::node::{BEGIN_MS, TestNode, at, eventually, node, node_on, node_with, record, records};
-use crate::offsets::{At, Query};
-use crate::records::Target;
+use crate::offsets::{OffsetSpec, Query};
+use crate::records::DeleteTarget;
 use crate::{Code, Kind, Options, Routing};
 
 const LONG: Duration = Duration::from_secs(60);
-const AT_ONCE: Duration = Duration::ZERO;
+const NO_WAIT: Duration = Duration::ZERO;
 
 #[tokio::test(start_paused = true)]
-async fn what_was_written_is_read_with_its_offsets() {
+async fn produced_records_are_fetched_with_their_offsets() {
     let node = node().await;
     node.create("t", 1, Overrides::default()).await;
     let large = vec![7; 100_000];
@@ -28,7 +28,7 @@ async fn what_was_written_is_read_with_its_offsets() {
         node.produce("t", 0, written).await.expect("write succeeds");
     }
 
-    let fetched = node.fetch("t", &[(0, 1)], AT_ONCE).await.remove(0).expect("fetched");
+    let fetched = node.fetch("t", &[(0, 1)], NO_WAIT).await.remove(0).expect("fetched");
     assert_eq!((fetched.log_start_offset, fetched.high_watermark), (0, 4));
     assert_eq!(fetched.next_offset, 4);
     assert!(fetched.leader_epoch > 0);
@@ -39,51 +39,51 @@ async fn what_was_written_is_read_with_its_offsets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_at_the_end_is_answered_when_something_comes() {
+async fn a_long_poll_returns_when_a_record_arrives() {
     let node = node().await;
     node.create("t", 4, Overrides::default()).await;
     // The partitions span two shards; a record on either one ends the wait.
     let wanted = [(0, 0), (1, 0), (2, 0), (3, 0)];
     let wait = node.fetch("t", &wanted, LONG);
     let write = async {
-        eventually("both fetches wait", || node.figure("broker_fetch_waiting") >= 2).await;
+        eventually("both fetches wait", || node.metric("broker_fetch_waiting") >= 2).await;
         node.produce("t", 2, vec![record(b"x")]).await.expect("write succeeds");
     };
-    let (answers, ()) = tokio::join!(wait, write);
+    let (results, ()) = tokio::join!(wait, write);
     let lengths: Vec<_> =
-        answers.into_iter().map(|answer| answer.expect("fetch succeeds").batches.len()).collect();
+        results.into_iter().map(|result| result.expect("fetch succeeds").batches.len()).collect();
     assert_eq!(lengths, [0, 0, 1, 0]);
-    assert_eq!(node.figure("broker_fetch_waiting"), 0);
+    assert_eq!(node.metric("broker_fetch_waiting"), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_offset_out_of_range_names_the_range_and_spoils_nothing_else() {
+async fn an_out_of_range_offset_reports_the_range_and_fails_only_its_partition() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
     node.produce("t", 0, vec![record(b"x")]).await.expect("write succeeds");
     let wanted = [(0, 2), (1, 0), (9, 0)];
-    let mut answers = node.fetch("t", &wanted, LONG).await;
-    let unknown = answers.pop().expect("three").expect_err("partition 9 does not exist");
+    let mut results = node.fetch("t", &wanted, LONG).await;
+    let unknown = results.pop().expect("three").expect_err("partition 9 does not exist");
     assert_eq!(unknown.code, Code::UNKNOWN_PARTITION);
-    assert!(answers.pop().expect("three").expect("fetch succeeds").batches.is_empty());
-    let error = answers.pop().expect("three").expect_err("the offset is past the end");
+    assert!(results.pop().expect("three").expect("fetch succeeds").batches.is_empty());
+    let error = results.pop().expect("three").expect_err("the offset is past the end");
     assert_eq!((error.kind, error.code), (Kind::NotFound, Code::OFFSET_OUT_OF_RANGE));
     assert!(error.detail.contains("t/0: offset 2 is out of range: the log has 0 to 1"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn append_time_is_what_readers_get_where_the_topic_says_so() {
+async fn readers_get_the_append_time_if_the_topic_is_configured_for_it() {
     let node = node().await;
     let timestamp_type = Some(TimestampType::Append);
     node.create("t", 1, Overrides { timestamp_type, ..Overrides::default() }).await;
     let mut written = record(b"x");
     written.timestamp_ms = BEGIN_MS - 5;
-    let done = node.produce("t", 0, vec![written]).await.expect("write succeeds");
-    let fetched = node.fetch("t", &[(0, 0)], AT_ONCE).await.remove(0).expect("fetched");
-    assert_eq!(records(&fetched.batches)[0].1, done.append_time_ms);
+    let produced = node.produce("t", 0, vec![written]).await.expect("write succeeds");
+    let fetched = node.fetch("t", &[(0, 0)], NO_WAIT).await.remove(0).expect("fetched");
+    assert_eq!(records(&fetched.batches)[0].1, produced.append_time_ms);
     // The timestamp comes from the node's clock, not from the record.
     let at = BEGIN_MS..BEGIN_MS + 60_000;
-    assert!(at.contains(&done.append_time_ms), "{}", done.append_time_ms);
+    assert!(at.contains(&produced.append_time_ms), "{}", produced.append_time_ms);
 }
 
 #[tokio::test(start_paused = true)]
@@ -98,33 +98,33 @@ async fn offsets_are_found_and_records_deleted() {
         };
         node.produce("t", 0, vec![stamped(0), stamped(1)]).await.expect("write succeeds");
     }
-    let find = async |at: At| {
+    let find = async |at: OffsetSpec| {
         let query = Query { topic: "t".to_owned(), partition: 0, at };
-        let mut found = node.broker.list_offsets(vec![query], Routing::Forward).await.expect("ok");
+        let mut found = node.session.list_offsets(vec![query], Routing::Forward).await.expect("ok");
         found.remove(0).expect("found").offset
     };
-    assert_eq!(find(At::Earliest).await, Some((0, None)));
-    assert_eq!(find(At::Latest).await, Some((6, None)));
+    assert_eq!(find(OffsetSpec::Earliest).await, Some((0, None)));
+    assert_eq!(find(OffsetSpec::Latest).await, Some((6, None)));
     let third = Some((3, Some(BEGIN_MS + 30)));
-    assert_eq!(find(At::Timestamp(BEGIN_MS + 21)).await, third);
-    assert_eq!(find(At::Timestamp(BEGIN_MS + 51)).await, None);
+    assert_eq!(find(OffsetSpec::Timestamp(BEGIN_MS + 21)).await, third);
+    assert_eq!(find(OffsetSpec::Timestamp(BEGIN_MS + 51)).await, None);
 
     let delete = async |before: Option<u64>| {
-        let target = Target { topic: "t".to_owned(), partition: 0, before };
-        node.broker.delete_records(vec![target]).await.expect("ok").remove(0)
+        let target = DeleteTarget { topic: "t".to_owned(), partition: 0, before };
+        node.session.delete_records(vec![target]).await.expect("ok").remove(0)
     };
     assert_eq!(delete(Some(5)).await, Ok(5));
-    assert_eq!(find(At::Earliest).await, Some((5, None)));
-    assert_eq!(find(At::Timestamp(0)).await, Some((5, Some(BEGIN_MS + 50))));
+    assert_eq!(find(OffsetSpec::Earliest).await, Some((5, None)));
+    assert_eq!(find(OffsetSpec::Timestamp(0)).await, Some((5, Some(BEGIN_MS + 50))));
     let error = delete(Some(7)).await.expect_err("above the high watermark");
     assert_eq!(error.kind, Kind::Invalid);
     assert_eq!(delete(None).await, Ok(6));
-    let below = node.fetch("t", &[(0, 4)], AT_ONCE).await.remove(0).expect_err("deleted");
+    let below = node.fetch("t", &[(0, 4)], NO_WAIT).await.remove(0).expect_err("deleted");
     assert_eq!(below.code, Code::OFFSET_OUT_OF_RANGE);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_reads_by_turns_within_its_credit() {
+async fn a_stream_reads_partitions_round_robin_within_its_credit() {
     let node = node().await;
     node.create("t", 2, Overrides::default()).await;
     let value = vec![1; 1_000];
@@ -133,7 +133,7 @@ async fn a_stream_reads_by_turns_within_its_credit() {
             node.produce("t", partition, vec![record(&value)]).await.expect("write succeeds");
         }
     }
-    let (control, mut output) = node.broker.reader();
+    let (control, mut output) = node.session.reader();
     control.open(at("t", 0, 0)).expect("open");
     control.open(at("t", 1, 1)).expect("open");
     assert!(tokio::time::timeout(Duration::from_millis(50), output.next()).await.is_err());
@@ -171,82 +171,83 @@ async fn a_stream_reads_by_turns_within_its_credit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_readers_hold_counts_until_they_have_let_go() {
+async fn fetched_batches_count_against_the_memory_limit_until_dropped() {
     let mut options = Options::default();
     options.fetch.response_bytes_max = 1 << 20;
     let node = node_with(options).await;
     node.create("t", 1, Overrides::default()).await;
     let value = vec![1; 900_000];
     node.produce("t", 0, vec![record(&value)]).await.expect("write succeeds");
-    let held = node.fetch("t", &[(0, 0)], AT_ONCE).await.remove(0).expect("fetched");
-    let refused = node.fetch("t", &[(0, 0)], AT_ONCE).await.remove(0).expect_err("no memory");
-    assert_eq!(refused.kind, Kind::Throttled);
+    let held = node.fetch("t", &[(0, 0)], NO_WAIT).await.remove(0).expect("fetched");
+    let error = node.fetch("t", &[(0, 0)], NO_WAIT).await.remove(0).expect_err("no memory");
+    assert_eq!(error.kind, Kind::Throttled);
     drop(held);
-    assert!(node.fetch("t", &[(0, 0)], AT_ONCE).await.remove(0).is_ok());
+    assert!(node.fetch("t", &[(0, 0)], NO_WAIT).await.remove(0).is_ok());
 }
 
 #[tokio::test(start_paused = true)]
-async fn damaged_records_are_not_served_and_the_replica_is_condemned() {
+async fn corrupt_records_are_not_served_and_the_replica_fails() {
     let mut options = Options::default();
     options.route.retry_ms = 10;
     let node = node_with(options).await;
     node.create("t", 1, Overrides::default()).await;
     node.produce("t", 0, vec![record(&vec![1; 200_000])]).await.expect("write succeeds");
-    let place = node.server.node().catalog.place("t", 0).expect("t exists");
-    let shard = node.server.node().raft.shard(place.shard).expect("the shard is local");
-    damage_first(&node, &shard, place.partition);
-    let answer = node.fetch("t", &[(0, 0)], AT_ONCE).await.remove(0).expect_err("corrupt");
-    assert_eq!(answer.kind, Kind::Unavailable, "{answer}");
+    let location = node.broker.node().catalog.locate("t", 0).expect("t exists");
+    let shard = node.broker.node().raft.shard(location.shard).expect("the shard is local");
+    corrupt_first(&node, &shard, location.partition);
+    let result = node.fetch("t", &[(0, 0)], NO_WAIT).await.remove(0).expect_err("corrupt");
+    assert_eq!(result.kind, Kind::Unavailable, "{result}");
     assert!(shard.has_failed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn damage_in_what_was_not_applied_before_a_crash_costs_the_replica_and_not_the_node() {
+async fn corruption_found_during_replay_fails_the_replica_but_not_the_node() {
     let node = node_with(Options::default()).await;
     node.create("t", 1, Overrides::default()).await;
     node.produce("t", 0, vec![record(&vec![1; 200_000])]).await.expect("write succeeds");
-    let place = node.server.node().catalog.place("t", 0).expect("t exists");
-    let shard = node.server.node().raft.shard(place.shard).expect("the shard is local");
-    damage_first(&node, &shard, place.partition);
+    let location = node.broker.node().catalog.locate("t", 0).expect("t exists");
+    let shard = node.broker.node().raft.shard(location.shard).expect("the shard is local");
+    corrupt_first(&node, &shard, location.partition);
     // The crash loses the applied rows but not the log, which is replayed with its payloads.
     let disk = node.disk.clone();
-    disk.faults().crash(Keep::SYNCED);
+    disk.faults().crash(CrashRetention::SYNCED);
     let node = node_on(disk, Options::default()).await;
-    let lost = || node.server.node().raft.failed().iter().any(|(shard, _)| *shard == place.shard);
+    let lost =
+        || node.broker.node().raft.failed().iter().any(|(shard, _)| *shard == location.shard);
     eventually("the replica is marked as failed", lost).await;
     let leads =
-        || node.server.node().raft.shard(ShardId::CATALOG).is_some_and(|it| it.role().ready);
+        || node.broker.node().raft.shard(ShardId::CATALOG).is_some_and(|it| it.role().ready);
     eventually("the other shards keep running", leads).await;
     // This is the only replica, so its data is kept even after the catalog records the loss.
-    let told = || {
-        node.server.node().catalog.look(|catalog| {
-            let placement = catalog.placement(place.shard).expect("the shard has a placement");
+    let is_recorded = || {
+        node.broker.node().catalog.read(|catalog| {
+            let placement = catalog.placement(location.shard).expect("the shard has a placement");
             !placement.lost.is_empty()
         })
     };
-    eventually("the catalog records the lost replica", told).await;
+    eventually("the catalog records the lost replica", is_recorded).await;
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert!(lost());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_row_of_the_catalog_does_not_keep_the_node_from_starting() {
+async fn a_corrupt_catalog_row_does_not_keep_the_node_from_starting() {
     let node = node_with(Options::default()).await;
     node.create("t", 1, Overrides::default()).await;
-    let (view, space) = node.server.node().raft.shard(ShardId::CATALOG).expect("a replica").view();
+    let (view, space) = node.broker.node().raft.shard(ShardId::CATALOG).expect("a replica").view();
     let row = key::node(space, kontiki_storage::id::NodeId(1));
     assert!(view.get(Family::State, &row).expect("the row is readable").is_some());
     let disk = node.disk.clone();
-    disk.faults().crash(Keep::ALL);
+    disk.faults().crash(CrashRetention::ALL);
     disk.faults().corrupt_row(Family::State, &row);
     let node = node_on(disk, Options::default()).await;
     let lost =
-        || node.server.node().raft.failed().iter().any(|(shard, _)| *shard == ShardId::CATALOG);
+        || node.broker.node().raft.failed().iter().any(|(shard, _)| *shard == ShardId::CATALOG);
     eventually("the replica is marked as failed", lost).await;
 }
 
 /// Corrupts the stored payload of a partition's first record.
-fn damage_first(node: &TestNode, shard: &kontiki_raft::Shard, partition: PartitionId) {
+fn corrupt_first(node: &TestNode, shard: &kontiki_raft::Shard, partition: PartitionId) {
     let (view, space) = shard.view();
     let range = key::batches(space, partition, Offset(0), Offset(1));
     let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(1)).expect("rows");

@@ -6,29 +6,29 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::node::{TestNode, eventually, node, node_with};
-use crate::queues::{Action, Create, Message, Outgoing, Receive, Send, Settle};
+use crate::queues::{Action, Create, Message, NewMessage, Receive, Send, Settle};
 use crate::{Code, Error, Options};
 
 const RELEASE: Action = Action::Release { delay_ms: None, failed: false };
 
 impl TestNode {
-    async fn queue_set(&self, settings: &[(&str, &str)]) {
+    async fn create_q(&self, settings: &[(&str, &str)]) {
         let settings: BTreeMap<String, String> =
             settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
         let queue = "q".to_owned();
         let create = Create { queue, settings, validate_only: false, if_not_exists: false };
-        self.broker.create_queue(create).await.expect("create succeeds");
+        self.session.create_queue(create).await.expect("create succeeds");
     }
 
-    async fn put(&self, messages: Vec<Outgoing>) {
-        for some in messages.chunks(1_000) {
+    async fn send_q(&self, messages: Vec<NewMessage>) {
+        for batch in messages.chunks(1_000) {
             let timeout = Duration::from_secs(20);
-            let send = Send { queue: "q".to_owned(), messages: some.to_vec(), timeout };
-            self.broker.send(send).await.expect("send succeeds");
+            let send = Send { queue: "q".to_owned(), messages: batch.to_vec(), timeout };
+            self.session.send(send).await.expect("send succeeds");
         }
     }
 
-    async fn get(&self, max: u32, wait_ms: u32) -> Result<Vec<Message>, Error> {
+    async fn receive_q(&self, max: u32, wait_ms: u32) -> Result<Vec<Message>, Error> {
         let (queue, consumer) = ("q".to_owned(), String::new());
         let receive = Receive {
             queue,
@@ -39,64 +39,66 @@ impl TestNode {
             priority: 0,
             ..Receive::default()
         };
-        self.broker.receive(receive).await
+        self.session.receive(receive).await
     }
 
     async fn release(&self, message: &Message) -> Result<(), Error> {
-        let settle = Settle { receipt: message.receipt.clone(), action: RELEASE, said: None };
-        self.broker.settle("q", vec![settle]).await?.remove(0).map(|_| ())
+        let settle = Settle { receipt: message.receipt.clone(), action: RELEASE, cause: None };
+        self.session.settle("q", vec![settle]).await?.remove(0).map(|_| ())
     }
 
-    async fn can_be_had(&self) -> u64 {
-        self.broker.describe_queue("q").await.expect("the queue exists").available
+    async fn available_q(&self) -> u64 {
+        self.session.describe_queue("q").await.expect("the queue exists").available
     }
 
-    async fn comes_back(&self, available: u64) {
-        let asked = async {
-            while self.can_be_had().await != available {
+    async fn wait_available(&self, available: u64) {
+        let polling = async {
+            while self.available_q().await != available {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), asked).await.expect("messages are released");
+        tokio::time::timeout(Duration::from_secs(20), polling)
+            .await
+            .expect("messages are released");
     }
 
     fn commands(&self) -> u64 {
-        let (place, _) = self.server.rooms.queues.queue("q").expect("the queue exists");
-        self.server.node().raft.shard(place.shard).expect("the shard is local").status().last.0
+        let (location, _) = self.broker.services.queues.queue("q").expect("the queue exists");
+        self.broker.node().raft.shard(location.shard).expect("the shard is local").status().last.0
     }
 }
 
-fn sized(bytes: usize) -> Outgoing {
-    Outgoing { body: Bytes::from(vec![b'x'; bytes]), ..Outgoing::default() }
+fn sized(bytes: usize) -> NewMessage {
+    NewMessage { body: Bytes::from(vec![b'x'; bytes]), ..NewMessage::default() }
 }
 
-fn grouped(group: &str) -> Outgoing {
-    Outgoing { group: group.to_owned(), ..sized(1) }
+fn grouped(group: &str) -> NewMessage {
+    NewMessage { group: group.to_owned(), ..sized(1) }
 }
 
-fn tight() -> Options {
+fn small_responses() -> Options {
     let mut options = Options::default();
     options.queues.receive_bytes_max = 4_096;
     options
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_has_a_size_and_what_is_beyond_it_is_as_if_it_had_not_been_leased() {
-    let node = node_with(tight()).await;
-    node.queue_set(&[("attempts_max", "2"), ("dead_letter", "")]).await;
-    let many: Vec<Outgoing> = (0..20).map(|_| sized(1_000)).collect();
-    node.put(many[..10].to_vec()).await;
+async fn messages_beyond_the_response_size_limit_are_released_without_an_attempt() {
+    let node = node_with(small_responses()).await;
+    node.create_q(&[("attempts_max", "2"), ("dead_letter", "")]).await;
+    let many: Vec<NewMessage> = (0..20).map(|_| sized(1_000)).collect();
+    node.send_q(many[..10].to_vec()).await;
     // Also cover batches of a single message.
     for one in &many[10..] {
-        node.put(vec![one.clone()]).await;
+        node.send_q(vec![one.clone()]).await;
     }
     let mut got = Vec::new();
     while got.len() < 20 {
-        let some = node.get(20, 5_000).await.expect("received");
-        assert!((1..=3).contains(&some.len()), "{}", some.len());
-        assert!(some.iter().all(|message| (message.acquired, message.failed) == (1, 0)));
-        got.extend(some);
-        node.comes_back(20 - got.len() as u64).await;
+        let batch = node.receive_q(20, 5_000).await.expect("received");
+        assert!((1..=3).contains(&batch.len()), "{}", batch.len());
+        assert!(batch.iter().all(|message| (message.acquired, message.failed) == (1, 0)));
+        got.extend(batch);
+        node.wait_available(20 - got.len() as u64).await;
     }
     got.sort_by(|one, other| one.message_id.cmp(&other.message_id));
     got.dedup_by(|one, other| one.message_id == other.message_id);
@@ -104,28 +106,28 @@ async fn an_answer_has_a_size_and_what_is_beyond_it_is_as_if_it_had_not_been_lea
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_message_comes_whatever_its_size() {
-    let node = node_with(tight()).await;
-    node.queue_set(&[]).await;
-    node.put(vec![sized(100_000), sized(10), sized(100_000)]).await;
+async fn the_first_message_is_delivered_whatever_its_size() {
+    let node = node_with(small_responses()).await;
+    node.create_q(&[]).await;
+    node.send_q(vec![sized(100_000), sized(10), sized(100_000)]).await;
     let mut sizes = Vec::new();
     while sizes.len() < 3 {
-        let some = node.get(3, 5_000).await.expect("received");
-        assert_eq!(some.len(), 1);
-        sizes.push(some[0].body.len());
+        let batch = node.receive_q(3, 5_000).await.expect("received");
+        assert_eq!(batch.len(), 1);
+        sizes.push(batch[0].body.len());
     }
     sizes.sort_unstable();
     assert_eq!(sizes, [10, 100_000, 100_000]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peek_goes_on_where_its_page_was_full() {
-    let node = node_with(tight()).await;
-    node.queue_set(&[]).await;
-    node.put((0..10).map(|_| sized(1_000)).collect()).await;
+async fn a_peek_continues_after_a_full_page() {
+    let node = node_with(small_responses()).await;
+    node.create_q(&[]).await;
+    node.send_q((0..10).map(|_| sized(1_000)).collect()).await;
     let (mut from, mut seen) = (Some(0), Vec::new());
     while let Some(next) = from {
-        let page = node.broker.peek("q", next, 10).await.expect("peek succeeds");
+        let page = node.session.peek("q", next, 10).await.expect("peek succeeds");
         assert!(page.messages.len() <= 3);
         seen.extend(page.messages.into_iter().map(|(message, _)| message.message_id));
         from = page.next;
@@ -140,35 +142,35 @@ async fn a_receive_that_fails_has_leased_nothing() {
     let mut options = Options::default();
     options.fetch.response_bytes_max = 1 << 20;
     let node = node_with(options).await;
-    node.queue_set(&[("attempts_max", "2")]).await;
-    node.put(vec![sized(1_000), sized(1_000)]).await;
-    let others = node.server.node().reads.take(1 << 20).expect("no other reads");
+    node.create_q(&[("attempts_max", "2")]).await;
+    node.send_q(vec![sized(1_000), sized(1_000)]).await;
+    let others = node.broker.node().reads.reserve(1 << 20).expect("no other reads");
     for _ in 0..5 {
-        let error = node.get(2, 1_000).await.expect_err("no memory is left");
+        let error = node.receive_q(2, 1_000).await.expect_err("no memory is left");
         assert_eq!(error.code, Code::THROTTLED);
-        node.comes_back(2).await;
+        node.wait_available(2).await;
     }
     drop(others);
-    let got = node.get(2, 1_000).await.expect("received");
+    let got = node.receive_q(2, 1_000).await.expect("received");
     let counted: Vec<(u32, u32)> = got.iter().map(|one| (one.acquired, one.failed)).collect();
     assert_eq!(counted, [(1, 0), (1, 0)]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_behind_much_that_can_not_be_delivered_is_found_at_once() {
+async fn a_deliverable_message_behind_a_long_blocked_group_is_found_quickly() {
     let node = node().await;
-    node.queue_set(&[("fifo", "true")]).await;
-    node.put((0..9_000).map(|_| grouped("a")).collect()).await;
-    node.put(vec![grouped("b")]).await;
-    let first = node.get(1, 1_000).await.expect("received");
+    node.create_q(&[("fifo", "true")]).await;
+    node.send_q((0..9_000).map(|_| grouped("a")).collect()).await;
+    node.send_q(vec![grouped("b")]).await;
+    let first = node.receive_q(1, 1_000).await.expect("received");
     assert_eq!(first[0].group, "a");
-    let other = node.get(1, 1_500).await.expect("received");
+    let other = node.receive_q(1, 1_500).await.expect("received");
     assert_eq!(other.len(), 1, "group b was not found in time");
     assert_eq!(other[0].group, "b");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_desk_that_can_serve_nobody_comes_to_rest() {
+async fn a_dispatcher_with_nothing_to_deliver_goes_idle() {
     let cases: [&[(&str, &str)]; 5] = [
         &[("fifo", "true")],
         &[("fifo", "true"), ("in_flight_max", "1")],
@@ -178,16 +180,16 @@ async fn a_desk_that_can_serve_nobody_comes_to_rest() {
     ];
     for settings in cases {
         let node = node().await;
-        node.queue_set(settings).await;
-        node.put((0..10).map(|_| grouped("a")).collect()).await;
-        let first = node.get(1, 1_000).await.expect("received");
+        node.create_q(settings).await;
+        node.send_q((0..10).map(|_| grouped("a")).collect()).await;
+        let first = node.receive_q(1, 1_000).await.expect("received");
         let before = node.commands();
-        let none = node.get(1, 1_000).await.expect("received");
+        let none = node.receive_q(1, 1_000).await.expect("received");
         assert!(none.is_empty());
         let commands = node.commands() - before;
         assert!(commands < 8, "{commands} useless commands: {settings:?}");
         // The dispatcher wakes up when a message becomes deliverable.
-        let (next, released) = tokio::join!(node.get(1, 1_500), async {
+        let (next, released) = tokio::join!(node.receive_q(1, 1_500), async {
             tokio::time::sleep(Duration::from_millis(200)).await;
             node.release(&first[0]).await
         });
@@ -197,88 +199,90 @@ async fn a_desk_that_can_serve_nobody_comes_to_rest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_stops_takes_commands_of_those_that_end_in_order() {
+async fn a_stopping_node_accepts_settlements_while_a_shutdown_guard_is_held() {
     let node = node().await;
-    node.queue_set(&[]).await;
-    node.put(vec![sized(1)]).await;
-    let message = node.get(1, 1_000).await.expect("received").remove(0);
-    let open = node.broker.open();
-    let stops = node.server.clone();
-    let stops = tokio::spawn(async move { stops.shutdown().await });
-    node.broker.stopped().await;
-    let error = node.get(1, 0).await.expect_err("receives are rejected");
+    node.create_q(&[]).await;
+    node.send_q(vec![sized(1)]).await;
+    let message = node.receive_q(1, 1_000).await.expect("received").remove(0);
+    let guard = node.session.shutdown_guard();
+    let shutdown = node.broker.clone();
+    let shutdown = tokio::spawn(async move { shutdown.shutdown().await });
+    node.session.stopped().await;
+    let error = node.receive_q(1, 0).await.expect_err("receives are rejected");
     assert_eq!(error.code, Code::STOPPING);
     node.release(&message).await.expect("release succeeds");
-    drop(open);
-    stops.await.expect("shutdown completes");
+    drop(guard);
+    shutdown.await.expect("shutdown completes");
     let error = node.release(&message).await.expect_err("the node has stopped");
     assert_eq!(error.code, Code::STOPPING);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_stops_waits_for_nobody_for_long() {
+async fn a_shutdown_guard_cannot_block_shutdown_indefinitely() {
     let node = node().await;
-    let _open = node.broker.open();
-    node.server.shutdown().await;
+    let _open = node.session.shutdown_guard();
+    node.broker.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_says_that_it_is_there_more_often_than_it_has_to() {
+async fn the_heartbeat_interval_is_shorter_than_the_consumer_timeout() {
     let node = node().await;
-    node.queue_set(&[("auto_delete", "true"), ("consumer_timeout_ms", "600")]).await;
-    assert_eq!(node.broker.attend_every("q"), Duration::from_millis(200));
-    assert_eq!(node.broker.attend_every("unknown"), Duration::from_secs(5));
+    node.create_q(&[("auto_delete", "true"), ("consumer_timeout_ms", "600")]).await;
+    assert_eq!(node.session.heartbeat_interval("q"), Duration::from_millis(200));
+    assert_eq!(node.session.heartbeat_interval("unknown"), Duration::from_secs(5));
     let until = tokio::time::Instant::now() + Duration::from_secs(3);
     while tokio::time::Instant::now() < until {
-        node.broker.attend("q", "c").await.expect("heartbeat succeeds");
-        tokio::time::sleep(node.broker.attend_every("q")).await;
+        node.session.consumer_heartbeat("q", "c").await.expect("heartbeat succeeds");
+        tokio::time::sleep(node.session.heartbeat_interval("q")).await;
     }
-    assert!(node.server.rooms.queues.queue("q").is_ok(), "heartbeats keep the queue");
+    assert!(node.broker.services.queues.queue("q").is_ok(), "heartbeats keep the queue");
 }
 
 impl TestNode {
-    async fn rests(&self, somebody: bool) {
-        let (place, _) = self.server.rooms.queues.queue("q").expect("the queue exists");
-        let queues = &self.server.rooms.queues;
-        eventually("the dispatcher is idle", || queues.has_receivers(place.partition) == somebody)
-            .await;
+    async fn wait_idle(&self, has_receivers: bool) {
+        let (location, _) = self.broker.services.queues.queue("q").expect("the queue exists");
+        let queues = &self.broker.services.queues;
+        eventually("the dispatcher is idle", || {
+            queues.has_receivers(location.partition) == has_receivers
+        })
+        .await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_somebody_waits_for_is_stored_and_leased_by_one_entry() {
+async fn a_message_for_a_waiting_consumer_is_stored_and_leased_by_one_entry() {
     let node = node().await;
-    node.queue_set(&[]).await;
+    node.create_q(&[]).await;
     for number in 1..4 {
         let before = node.commands();
-        let (got, ()) = tokio::join!(node.get(10, 20_000), async {
-            node.rests(true).await;
-            node.put(vec![sized(number)]).await;
+        let (got, ()) = tokio::join!(node.receive_q(10, 20_000), async {
+            node.wait_idle(true).await;
+            node.send_q(vec![sized(number)]).await;
         });
         let got = got.expect("received");
         assert_eq!(got.iter().map(|message| message.body.len()).collect::<Vec<_>>(), [number]);
         assert_eq!(node.commands(), before + 1);
     }
-    node.rests(false).await;
+    node.wait_idle(false).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_next_of_a_group_comes_with_the_settlement_that_it_waits_for() {
+async fn a_settlement_and_the_next_lease_in_its_group_share_one_entry() {
     let node = node().await;
-    node.queue_set(&[("fifo", "true")]).await;
-    let unlike = |number: usize| Outgoing {
+    node.create_q(&[("fifo", "true")]).await;
+    let distinct = |number: usize| NewMessage {
         deduplication_id: number.to_string(),
         body: Bytes::from(vec![b'x'; number]),
         ..grouped("g")
     };
-    node.put(vec![unlike(1), unlike(2)]).await;
-    let first = node.get(1, 5_000).await.expect("received").remove(0);
-    let (got, before) = tokio::join!(node.get(10, 20_000), async {
-        node.rests(true).await;
+    node.send_q(vec![distinct(1), distinct(2)]).await;
+    let first = node.receive_q(1, 5_000).await.expect("received").remove(0);
+    let (got, before) = tokio::join!(node.receive_q(10, 20_000), async {
+        node.wait_idle(true).await;
         let before = node.commands();
         let receipt = first.receipt.clone();
-        let settle = Settle { receipt, action: Action::Acknowledge, said: None };
-        let settled = node.broker.settle("q", vec![settle]).await.expect("settle succeeds");
+        let settle = Settle { receipt, action: Action::Acknowledge, cause: None };
+        let settled = node.session.settle("q", vec![settle]).await.expect("settle succeeds");
         assert!(settled[0].is_ok());
         before
     });
@@ -287,15 +291,15 @@ async fn the_next_of_a_group_comes_with_the_settlement_that_it_waits_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_gives_up_waiting_gets_nothing_that_comes_later() {
+async fn a_canceled_receive_leases_no_later_message() {
     let node = node().await;
-    node.queue_set(&[]).await;
+    node.create_q(&[]).await;
     tokio::select! {
-        got = node.get(10, 20_000) => panic!("the queue is empty: {got:?}"),
-        () = node.rests(true) => {}
+        got = node.receive_q(10, 20_000) => panic!("the queue is empty: {got:?}"),
+        () = node.wait_idle(true) => {}
     }
-    node.rests(false).await;
+    node.wait_idle(false).await;
     let before = node.commands();
-    node.put(vec![sized(1)]).await;
-    assert_eq!((node.commands(), node.can_be_had().await), (before + 1, 1));
+    node.send_q(vec![sized(1)]).await;
+    assert_eq!((node.commands(), node.available_q().await), (before + 1, 1));
 }

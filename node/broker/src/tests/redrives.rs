@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_records::Header;
-use kontiki_storage::memory::Keep;
+use kontiki_storage::memory::CrashRetention;
 
 use super::node::{TestNode, eventually, node, node_on};
 use crate::options::Options;
-use crate::queues::{Language, Outgoing, Progress, Redrive, Send, Status, Task};
+use crate::queues::{Language, NewMessage, Progress, Redrive, Send, Status, Task};
 use crate::{Code, Error, Kind};
 
-fn message(body: &str) -> Outgoing {
-    Outgoing { body: Bytes::copy_from_slice(body.as_bytes()), ..Outgoing::default() }
+fn message(body: &str) -> NewMessage {
+    NewMessage { body: Bytes::copy_from_slice(body.as_bytes()), ..NewMessage::default() }
 }
 
 fn redrive() -> Redrive {
@@ -20,16 +20,16 @@ fn redrive() -> Redrive {
 }
 
 impl TestNode {
-    pub(super) async fn send(&self, queue: &str, messages: Vec<Outgoing>) {
+    pub(super) async fn send(&self, queue: &str, messages: Vec<NewMessage>) {
         let timeout = Duration::from_secs(30);
         let send = Send { queue: queue.to_owned(), messages, timeout };
-        self.broker.send(send).await.expect("send succeeds");
+        self.session.send(send).await.expect("send succeeds");
     }
 
-    async fn ended(&self, number: u64) -> Task {
+    async fn wait_redrive(&self, number: u64) -> Task {
         let mut tries = 0;
         loop {
-            let task = self.broker.describe_redrive("dead", number).await;
+            let task = self.session.describe_redrive("dead", number).await;
             match task {
                 Ok(task) if !matches!(task.status, Status::Running | Status::Cancelling) => {
                     return task;
@@ -43,9 +43,9 @@ impl TestNode {
         }
     }
 
-    pub(super) async fn run(&self, redrive: Redrive) -> Task {
-        let number = self.broker.start_redrive(redrive).await.expect("the redrive starts");
-        self.ended(number).await
+    pub(super) async fn run_redrive(&self, redrive: Redrive) -> Task {
+        let number = self.session.start_redrive(redrive).await.expect("the redrive starts");
+        self.wait_redrive(number).await
     }
 
     async fn bodies(&self, queue: &str, count: usize) -> Vec<String> {
@@ -60,7 +60,7 @@ impl TestNode {
     }
 
     async fn available(&self, queue: &str) -> u64 {
-        self.broker.describe_queue(queue).await.expect("the queue exists").available
+        self.session.describe_queue(queue).await.expect("the queue exists").available
     }
 }
 
@@ -72,16 +72,16 @@ async fn two_queues() -> TestNode {
 }
 
 #[tokio::test(start_paused = true)]
-async fn filters_choose_dry_runs_count_and_headers_change() {
+async fn redrives_support_filters_dry_runs_and_header_changes() {
     let node = two_queues().await;
     let headers = vec![Header::new("color", "red"), Header::new("color", "blue")];
-    let red = Outgoing { headers, ..message(r#"{"price": 7}"#) };
-    let plain = Outgoing { headers: vec![Header::new("size", "large")], ..message("no JSON") };
+    let red = NewMessage { headers, ..message(r#"{"price": 7}"#) };
+    let plain = NewMessage { headers: vec![Header::new("size", "large")], ..message("no JSON") };
     node.send("dead", vec![red, plain]).await;
 
     // These messages have no original queue to return to.
     let back = Redrive { target: String::new(), dry_run: true, ..redrive() };
-    let task = node.run(back).await;
+    let task = node.run_redrive(back).await;
     let progress = Progress { examined: 2, stranded: 2, ..Progress::default() };
     assert_eq!((task.status, task.progress, task.target), (Status::Completed, progress, None));
 
@@ -97,15 +97,15 @@ async fn filters_choose_dry_runs_count_and_headers_change() {
         (Language::PolicyOnHeaders, r#"{"color": [{"exists": false}]}"#, 1, 0),
         (Language::PolicyOnBody, r#"{"price": [{"numeric": [">", 6]}]}"#, 1, 1),
     ] {
-        let task = node.run(matching(kind, filter)).await;
+        let task = node.run_redrive(matching(kind, filter)).await;
         assert_eq!(task.status, Status::Completed);
-        let Progress { examined, moved: would, filter_errors, .. } = task.progress;
-        assert_eq!((examined, would, filter_errors), (2, moved, errors), "{filter}");
+        let Progress { examined, moved: matched, filter_errors, .. } = task.progress;
+        assert_eq!((examined, matched, filter_errors), (2, moved, errors), "{filter}");
     }
     assert_eq!(node.available("dead").await, 2);
 
     let task = node
-        .run(Redrive {
+        .run_redrive(Redrive {
             filter: "has(headers.color)".to_owned(),
             set_headers: vec![("shape".to_owned(), "round".into())],
             remove_headers: vec!["color".to_owned()],
@@ -115,43 +115,43 @@ async fn filters_choose_dry_runs_count_and_headers_change() {
     assert_eq!((task.progress.moved, task.target.as_deref()), (1, Some("jobs")));
     let received = node.receive("jobs", 9, 10_000).await;
     assert_eq!(received[0].headers, [Header::new("shape", "round")]);
-    let listed = node.broker.redrives("dead").await.expect("the queue exists");
+    let listed = node.session.redrives("dead").await.expect("the queue exists");
     let numbers: Vec<u64> = listed.iter().map(|task| task.number).collect();
     assert_eq!(numbers, [6, 5, 4, 3, 2, 1]);
     assert!(listed[0].changed_ms >= listed[0].started_ms && listed[0].started_ms > 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_redrive_keeps_its_rate_is_alone_and_can_be_cancelled() {
+async fn a_redrive_is_rate_limited_exclusive_and_cancelable() {
     let node = two_queues().await;
     node.send("dead", (0..50).map(|number| message(&number.to_string())).collect()).await;
     let slow = Redrive { per_second: 1, ..redrive() };
-    let number = node.broker.start_redrive(slow).await.expect("the redrive starts");
+    let number = node.session.start_redrive(slow).await.expect("the redrive starts");
     assert_eq!(node.bodies("jobs", 1).await, ["0"]);
-    let error = node.broker.start_redrive(redrive()).await.unwrap_err();
+    let error = node.session.start_redrive(redrive()).await.unwrap_err();
     assert_eq!((error.kind, error.code), (Kind::Conflict, Code(155)));
     assert!(error.detail.contains("redrive 1 of queue"), "{error}");
-    let status = node.broker.cancel_redrive("dead", number).await.expect("the redrive exists");
+    let status = node.session.cancel_redrive("dead", number).await.expect("the redrive exists");
     assert_eq!(status, Status::Cancelling);
-    let task = node.ended(number).await;
+    let task = node.wait_redrive(number).await;
     assert_eq!(task.status, Status::Cancelled);
     assert!((1..5).contains(&task.progress.moved), "{task:?}");
     let left = 50 - task.progress.moved;
     eventually_async("moved messages are gone", || async { node.available("dead").await == left })
         .await;
-    assert_eq!(node.broker.cancel_redrive("dead", number).await, Ok(Status::Cancelled));
-    let error = node.broker.cancel_redrive("dead", 9).await.unwrap_err();
+    assert_eq!(node.session.cancel_redrive("dead", number).await, Ok(Status::Cancelled));
+    let error = node.session.cancel_redrive("dead", 9).await.unwrap_err();
     assert_eq!((error.kind, error.code), (Kind::NotFound, Code::UNKNOWN_REDRIVE));
 
-    let few = node.run(Redrive { max: 3, ..redrive() }).await;
+    let few = node.run_redrive(Redrive { max: 3, ..redrive() }).await;
     assert_eq!((few.status, few.progress.moved), (Status::Completed, 3));
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_follows_hears_of_it() {
+async fn following_a_redrive_reports_progress_and_cancellation() {
     let node = two_queues().await;
     node.send("dead", (0..450).map(|number| message(&number.to_string())).collect()).await;
-    let mut redriving = node.broker.redrive(redrive()).await.expect("the redrive starts");
+    let mut redriving = node.session.redrive(redrive()).await.expect("the redrive starts");
     let mut last = 0;
     loop {
         let (progress, done) = redriving.step().await.expect("the redrive continues");
@@ -164,7 +164,7 @@ async fn whoever_follows_hears_of_it() {
     assert_eq!(last, 450);
     node.send("dead", vec![message("a"), message("b"), message("c")]).await;
     let slow = Redrive { per_second: 1, ..redrive() };
-    let mut redriving = node.broker.redrive(slow).await.expect("the redrive starts");
+    let mut redriving = node.session.redrive(slow).await.expect("the redrive starts");
     redriving.step().await.expect("the redrive continues");
     redriving.cancel().await.expect("the redrive exists");
     let error = loop {
@@ -186,31 +186,31 @@ async fn large_messages_are_moved_too() {
     for _ in 0..2 {
         node.send("dead", (0..70).map(|_| message(&body)).collect()).await;
     }
-    assert_eq!(node.run(redrive()).await.progress.moved, 140);
+    assert_eq!(node.run_redrive(redrive()).await.progress.moved, 140);
     assert_eq!(node.bodies("jobs", 140).await.len(), 140);
     // A message over the target's size limit is not moved.
     node.create_queue("small", &[("message_bytes_max", "1024")]).await;
     node.send("dead", vec![message(&"y".repeat(1_100)), message(&"z".repeat(1_000))]).await;
-    let task = node.run(Redrive { target: "small".to_owned(), ..redrive() }).await;
+    let task = node.run_redrive(Redrive { target: "small".to_owned(), ..redrive() }).await;
     assert_eq!((task.progress.moved, task.progress.stranded), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_redrive_goes_on_after_its_node_has_failed() {
+async fn a_redrive_resumes_after_a_crash() {
     let mut node = two_queues().await;
     node.send("dead", (0..12).map(|number| message(&number.to_string())).collect()).await;
     let slow = Redrive { per_second: 4, ..redrive() };
-    let number = node.broker.start_redrive(slow).await.expect("the redrive starts");
+    let number = node.session.start_redrive(slow).await.expect("the redrive starts");
     eventually_async("some messages are moved", || async {
-        let task = node.broker.describe_redrive("dead", number).await.expect("a redrive");
+        let task = node.session.describe_redrive("dead", number).await.expect("a redrive");
         task.progress.moved > 0
     })
     .await;
     let disk = node.disk.clone();
-    disk.faults().crash(Keep::SYNCED);
+    disk.faults().crash(CrashRetention::SYNCED);
     node = node_on(disk, Options::default()).await;
-    eventually("the node is ready", || node.server.is_ready().is_ok()).await;
-    let task = node.ended(number).await;
+    eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
+    let task = node.wait_redrive(number).await;
     let progress = Progress { examined: 12, moved: 12, ..Progress::default() };
     assert_eq!((task.status, task.progress), (Status::Completed, progress));
     let mut bodies = node.bodies("jobs", 12).await;
@@ -220,23 +220,23 @@ async fn a_redrive_goes_on_after_its_node_has_failed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_redrive_whose_target_goes_says_so() {
+async fn a_redrive_fails_when_its_target_is_deleted() {
     let node = two_queues().await;
     node.create_queue("other", &[]).await;
     node.send("dead", (0..50).map(|number| message(&number.to_string())).collect()).await;
     let slow = Redrive { target: "other".to_owned(), per_second: 1, ..redrive() };
-    let number = node.broker.start_redrive(slow).await.expect("the redrive starts");
-    node.broker.delete_queue("other").await.expect("the queue exists");
-    let task = node.ended(number).await;
+    let number = node.session.start_redrive(slow).await.expect("the redrive starts");
+    node.session.delete_queue("other").await.expect("the queue exists");
+    let task = node.wait_redrive(number).await;
     assert_eq!(task.status, Status::Failed);
-    assert!(task.failure.as_deref().is_some_and(|why| why.contains("other")), "{task:?}");
+    assert!(task.failure.as_deref().is_some_and(|reason| reason.contains("other")), "{task:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_redriven_is_refused() {
+async fn invalid_redrives_are_rejected() {
     let node = two_queues().await;
     let code = |error: Error| (error.kind, error.code);
-    for (wrong, told) in [
+    for (invalid, expected) in [
         (Redrive { queue: "nowhere".to_owned(), ..redrive() }, Code::UNKNOWN_QUEUE),
         (Redrive { target: "nowhere".to_owned(), ..redrive() }, Code::UNKNOWN_QUEUE),
         (Redrive { target: "dead".to_owned(), ..redrive() }, Code::INVALID_FIELD),
@@ -259,21 +259,21 @@ async fn what_cannot_be_redriven_is_refused() {
         ),
         (Redrive { remove_headers: vec!["x".repeat(20_000)], ..redrive() }, Code(3)),
     ] {
-        let error = node.broker.start_redrive(wrong.clone()).await.unwrap_err();
-        assert_eq!(error.code, told, "{wrong:?}");
+        let error = node.session.start_redrive(invalid.clone()).await.unwrap_err();
+        assert_eq!(error.code, expected, "{invalid:?}");
     }
-    let error = node.broker.describe_redrive("dead", 1).await.unwrap_err();
+    let error = node.session.describe_redrive("dead", 1).await.unwrap_err();
     assert_eq!(code(error), (Kind::NotFound, Code::UNKNOWN_REDRIVE));
     // The headers that earlier transfers added may be removed.
     let clean = Redrive { remove_headers: vec!["kontiki.dlq.reason".to_owned()], ..redrive() };
-    assert_eq!(node.run(clean).await.status, Status::Completed);
+    assert_eq!(node.run_redrive(clean).await.status, Status::Completed);
 }
 
-async fn eventually_async<F: Future<Output = bool>>(what: &str, is_so: impl Fn() -> F) {
-    let looked = async {
-        while !is_so().await {
+async fn eventually_async<F: Future<Output = bool>>(description: &str, condition: impl Fn() -> F) {
+    let polling = async {
+        while !condition().await {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), looked).await.expect(what);
+    tokio::time::timeout(Duration::from_secs(60), polling).await.expect(description);
 }

@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_access::{Credentials, Kind, Names, Right, Rights, Rule, Who};
+use kontiki_access::{Credentials, Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
 use kontiki_state::settings::Overrides;
 
 use super::exchanges::{bound, exchange, publication, queue, reject};
-use super::logins::door;
+use super::logins::authenticator;
 use super::node::{TestNode, node};
-use crate::exchanges::{AlterExchange, Bound, CreateExchange, ExchangeKind, Publish, To};
-use crate::groups::coordinator::{Answer, Ask, Heartbeat, Pattern, PatternSyntax, Subscription};
-use crate::queues::{Create, Outgoing, Redrive};
+use crate::exchanges::{
+    AlterExchange, BindingSpec, BindingTarget, CreateExchange, ExchangeKind, Publish,
+};
+use crate::groups::coordinator::{
+    CoordinatorRequest, CoordinatorResponse, Heartbeat, Pattern, PatternSyntax, Subscription,
+};
+use crate::queues::{Create, NewMessage, Redrive};
 use crate::{
     Code, Component, Error, Listener, Parameter, ParameterKey, Protocol, Routing, Session,
 };
@@ -25,13 +29,13 @@ pub(super) fn rule(text: &str) -> Rule {
         panic!("{text} is not a rule")
     };
     Rule {
-        who: Who::User("ann".to_owned()),
+        subject: RuleSubject::User("ann".to_owned()),
         allow: decision == "allow",
         rights: Right::named(right).map_or(Rights::ALL, |right| Rights::of(&[right])),
         kind: Kind::named(kind),
         names: match name.strip_suffix('*') {
-            Some(prefix) => Names::Prefix(prefix.to_owned()),
-            None => Names::Exactly(name.to_owned()),
+            Some(prefix) => ResourceNames::Prefix(prefix.to_owned()),
+            None => ResourceNames::Exact(name.to_owned()),
         },
     }
 }
@@ -39,18 +43,22 @@ pub(super) fn rule(text: &str) -> Rule {
 /// Adds rules, and returns a session of the user `ann`.
 async fn ann(node: &TestNode, rules: &[&str]) -> Session {
     for text in rules {
-        node.broker.add_rule(rule(text)).await.expect(text);
+        node.session.add_rule(rule(text)).await.expect(text);
     }
-    let client = door(node).enter(Credentials::Certificate("ann"), None).await.unwrap().client;
-    node.server.session(Listener::own(Protocol::Grpc), client)
+    let client = authenticator(node)
+        .authenticate(Credentials::Certificate("ann"), None)
+        .await
+        .unwrap()
+        .client;
+    node.broker.session(Listener::unnamed(Protocol::Grpc), client)
 }
 
-fn texts(settings: &[(&str, &str)]) -> BTreeMap<String, String> {
+fn setting_map(settings: &[(&str, &str)]) -> BTreeMap<String, String> {
     settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
 pub(super) fn create(name: &str, settings: &[(&str, &str)]) -> Create {
-    let (queue, settings) = (name.to_owned(), texts(settings));
+    let (queue, settings) = (name.to_owned(), setting_map(settings));
     Create { queue, settings, validate_only: false, if_not_exists: false }
 }
 
@@ -64,7 +72,7 @@ fn is_permitted<T>(result: Result<T, Error>) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_prefix_makes_no_administrator() {
+async fn a_prefix_rule_grants_no_administrator_permissions() {
     let node = node().await;
     let ann = ann(&node, &["allow all any acc*", "allow all any c*", "allow all any v*"]).await;
     assert!(is_permitted(ann.create_queue(create("access", &[])).await));
@@ -75,12 +83,12 @@ async fn a_prefix_makes_no_administrator() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_right_to_queues_shows_no_topic() {
+async fn permissions_on_queues_do_not_reveal_a_topic() {
     let node = node().await;
     node.create("wages", 1, Overrides::default()).await;
     let ann = ann(&node, &["allow read any *", "deny describe topic wages"]).await;
     assert!(ann.list_topics("", "", 0).unwrap().0.is_empty());
-    let named = crate::metadata::Which::Named(vec!["wages".to_owned()]);
+    let named = crate::metadata::TopicSelector::ByName(vec!["wages".to_owned()]);
     assert!(!is_permitted(ann.metadata(named).unwrap().topics.remove(0).outcome));
 }
 
@@ -92,12 +100,12 @@ async fn rules_apply_to_a_generated_name() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deny_rule_without_effect_is_refused() {
+async fn a_deny_rule_without_effect_is_rejected() {
     let node = node().await;
-    let refused = node.broker.add_rule(rule("deny read queue *.private")).await;
-    assert_eq!(refused.unwrap_err().code, Code::INVALID_FIELD);
+    let result = node.session.add_rule(rule("deny read queue *.private")).await;
+    assert_eq!(result.unwrap_err().code, Code::INVALID_FIELD);
     queue(&node, "*.private", &[]).await;
-    node.broker.add_rule(rule("deny read queue *.private")).await.expect("the queue exists");
+    node.session.add_rule(rule("deny read queue *.private")).await.expect("the queue exists");
 }
 
 #[tokio::test(start_paused = true)]
@@ -121,13 +129,13 @@ async fn dead_letters_need_write_to_their_destination() {
         assert_eq!(is_permitted(created), expected, "{settings:?}");
         let old = format!("old{number}");
         queue(&node, &old, &[]).await;
-        let altered = ann.alter_queue(&old, texts(settings), Vec::new(), false).await;
+        let altered = ann.alter_queue(&old, setting_map(settings), Vec::new(), false).await;
         assert_eq!(is_permitted(altered), expected, "{settings:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_is_checked_with_the_settings_that_stay() {
+async fn a_change_is_authorized_together_with_the_unchanged_settings() {
     let node = node().await;
     queue(&node, "ann.own", &[(EXCHANGE, DEFAULT), (KEY, "ann.dead")]).await;
     queue(&node, "ann.given", &[(EXCHANGE, "money")]).await;
@@ -142,13 +150,13 @@ async fn a_change_is_checked_with_the_settings_that_stay() {
         ("ann.secret", ("dead_letter", "ann.own"), None, false),
     ] {
         let reset = reset.map(str::to_owned).into_iter().collect();
-        let altered = ann.alter_queue(name, texts(&[set]), reset, false).await;
+        let altered = ann.alter_queue(name, setting_map(&[set]), reset, false).await;
         assert_eq!(is_permitted(altered), expected, "{name} {set:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn exchanges_lead_only_where_their_author_may_write() {
+async fn exchanges_route_only_where_their_creator_may_write() {
     let node = node().await;
     for name in ["money", "ann.source", "ann.other"] {
         exchange(&node, name, ExchangeKind::Fanout).await;
@@ -162,13 +170,14 @@ async fn exchanges_lead_only_where_their_author_may_write() {
         assert_eq!(is_permitted(created.await), expected);
         let alter = AlterExchange { name: "ann.source".into(), alternate, labels: BTreeMap::new() };
         assert_eq!(is_permitted(ann.alter_exchange(alter).await), expected);
-        for to in [To::Queue(name.to_owned()), To::Exchange(name.to_owned())] {
-            let binding = Bound { to, ..bound("ann.source", "", "") };
+        for to in [BindingTarget::Queue(name.to_owned()), BindingTarget::Exchange(name.to_owned())]
+        {
+            let binding = BindingSpec { to, ..bound("ann.source", "", "") };
             assert_eq!(is_permitted(ann.bind(binding).await), expected);
         }
-        for (exchange, place) in ["", DEFAULT].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        for (exchange, field) in ["", DEFAULT].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
             let mut message = publication("ann.source", "body");
-            [&mut message.cc, &mut message.bcc][place].push(name.to_owned());
+            [&mut message.cc, &mut message.bcc][field].push(name.to_owned());
             let (messages, timeout) = (vec![message], std::time::Duration::from_secs(30));
             let publish = Publish { exchange: exchange.to_owned(), messages, timeout };
             assert_eq!(is_permitted(ann.publish(publish).await), expected);
@@ -210,11 +219,11 @@ async fn a_redrive_returns_nothing_to_a_denied_origin() {
         let dead = format!("dead.{origin}");
         queue(&node, &dead, &[]).await;
         queue(&node, origin, &[("dead_letter", &dead)]).await;
-        node.send(origin, vec![Outgoing::default()]).await;
+        node.send(origin, vec![NewMessage::default()]).await;
         let receipt = node.receive(origin, 1, 10_000).await.remove(0).receipt;
-        node.broker.settle(origin, vec![reject(receipt)]).await.unwrap();
+        node.session.settle(origin, vec![reject(receipt)]).await.unwrap();
         let has_arrived =
-            async || !node.broker.peek(&dead, 0, 1).await.unwrap().messages.is_empty();
+            async || !node.session.peek(&dead, 0, 1).await.unwrap().messages.is_empty();
         crate::testing::eventually("the dead letter arrives", has_arrived).await;
         let back = Redrive { queue: dead, ..Redrive::default() };
         let named = Redrive { target: origin.to_owned(), ..back.clone() };
@@ -230,8 +239,11 @@ async fn the_pattern_of_a_member_matches_the_topics_that_it_may_read() {
     node.create("ev.other", 2, Overrides::default()).await;
     let ann = ann(&node, &["allow read topic ev.own*", "allow read group g"]).await;
     let beat = async |beat| {
-        let answer = ann.ask_group("g", Ask::Heartbeat(beat), Routing::Forward).await.unwrap();
-        let Answer::Beaten(response) = answer else { panic!("{answer:?}") };
+        let result = ann
+            .group_request("g", CoordinatorRequest::Heartbeat(beat), Routing::Forward)
+            .await
+            .unwrap();
+        let CoordinatorResponse::Heartbeat(response) = result else { panic!("{result:?}") };
         response
     };
     let pattern = Pattern { text: "ev.*".to_owned(), syntax: PatternSyntax::Regex, reader: None };
@@ -252,8 +264,8 @@ async fn only_a_declaration_sets_the_label_from_which_routes_are_derived() {
     let label = [("label.amqp.declared", "{}")];
     assert!(!is_permitted(ann.create_queue(create("ann.q", &label)).await));
     assert!(is_permitted(ann.create_queue(create("ann.q", &[("label.team", "a")])).await));
-    assert!(!is_permitted(ann.alter_queue("ann.q", texts(&label), Vec::new(), false).await));
-    let labels = texts(&[("amqp.declared", "{}")]);
+    assert!(!is_permitted(ann.alter_queue("ann.q", setting_map(&label), Vec::new(), false).await));
+    let labels = setting_map(&[("amqp.declared", "{}")]);
     let exchange = CreateExchange { labels, ..CreateExchange::new("ann.x", ExchangeKind::Direct) };
     assert!(!is_permitted(ann.create_exchange(exchange).await));
 }

@@ -11,22 +11,22 @@ use kontiki_state::{Rejection, partition};
 
 use super::node::{BEGIN_MS, TestNode, eventually, node_with, record};
 use crate::produce::Record;
-use crate::records::Target;
+use crate::records::DeleteTarget;
 use crate::subscriptions::{
-    Counts, Create, FilterText, Language, Output, PatternSyntax, PositionAt, Start, Subscribe,
-    Subscribed,
+    FilterText, Language, MatchCounts, NewSubscription, PartitionPosition, PatternSyntax, Start,
+    SubscribeParams, SubscriptionOutput, SubscriptionStream,
 };
 use crate::{Code, Error, Kind, Options};
 
-mod trouble;
+mod edge_cases;
 
 const LONG: Duration = Duration::from_secs(60);
 
 async fn node() -> TestNode {
-    node_of(Options::default()).await
+    node_with_timers(Options::default()).await
 }
 
-async fn node_of(mut options: Options) -> TestNode {
+async fn node_with_timers(mut options: Options) -> TestNode {
     options.subscribe.attach_ms = 200;
     options.subscribe.commit_ms = 10;
     node_with(options).await
@@ -36,16 +36,16 @@ fn cel(text: &str) -> Option<FilterText> {
     Some(FilterText { language: Language::Cel, text: text.to_owned() })
 }
 
-fn pattern(pattern: &str) -> Subscribe {
-    Subscribe { pattern: pattern.to_owned(), ..Subscribe::default() }
+fn pattern(pattern: &str) -> SubscribeParams {
+    SubscribeParams { pattern: pattern.to_owned(), ..SubscribeParams::default() }
 }
 
-fn earliest(subscribe: Subscribe) -> Subscribe {
-    Subscribe { start: Some(Start::Earliest), ..subscribe }
+fn earliest(subscribe: SubscribeParams) -> SubscribeParams {
+    SubscribeParams { start: Some(Start::Earliest), ..subscribe }
 }
 
-fn durable(name: &str) -> Subscribe {
-    Subscribe { name: name.to_owned(), ..Subscribe::default() }
+fn durable(name: &str) -> SubscribeParams {
+    SubscribeParams { name: name.to_owned(), ..SubscribeParams::default() }
 }
 
 fn colored(value: &str, color: &'static str) -> Record {
@@ -53,46 +53,46 @@ fn colored(value: &str, color: &'static str) -> Record {
 }
 
 /// A subscriber that tracks its position in each partition.
-struct Listener {
-    subscribed: Subscribed,
+struct Subscriber {
+    subscribed: SubscriptionStream,
     positions: BTreeMap<(Arc<str>, u32), u64>,
 }
 
-impl Listener {
-    async fn open(node: &TestNode, subscribe: Subscribe) -> Self {
+impl Subscriber {
+    async fn open(node: &TestNode, subscribe: SubscribeParams) -> Self {
         Self::try_open(node, subscribe).await.expect("subscribe succeeds")
     }
 
-    async fn try_open(node: &TestNode, subscribe: Subscribe) -> Result<Self, Error> {
-        let mut subscribed = node.broker.subscribe(subscribe).await?;
+    async fn try_open(node: &TestNode, subscribe: SubscribeParams) -> Result<Self, Error> {
+        let mut subscribed = node.session.subscribe(subscribe).await?;
         subscribed.credit(1_000).expect("the credit is within the limit");
-        let mut listener = Self { subscribed, positions: BTreeMap::new() };
-        let first = listener.subscribed.next().await?.expect("the node runs");
-        let Output::Positions(positions) = first else { panic!("{first:?}") };
-        listener.note(positions);
-        Ok(listener)
+        let mut subscriber = Self { subscribed, positions: BTreeMap::new() };
+        let first = subscriber.subscribed.next().await?.expect("the node runs");
+        let SubscriptionOutput::Positions(positions) = first else { panic!("{first:?}") };
+        subscriber.track(positions);
+        Ok(subscriber)
     }
 
-    fn note(&mut self, positions: Vec<PositionAt>) {
-        for PositionAt { topic, partition, offset } in positions {
+    fn track(&mut self, positions: Vec<PartitionPosition>) {
+        for PartitionPosition { topic, partition, offset } in positions {
             self.positions.insert((topic, partition), offset);
         }
     }
 
     async fn step(&mut self) -> Result<Vec<(String, u64, Bytes)>, Error> {
-        let said = tokio::time::timeout(LONG, self.subscribed.next()).await.expect("in time")?;
-        match said.expect("the node runs") {
-            Output::Positions(positions) => {
-                self.note(positions);
+        let output = tokio::time::timeout(LONG, self.subscribed.next()).await.expect("in time")?;
+        match output.expect("the node runs") {
+            SubscriptionOutput::Positions(positions) => {
+                self.track(positions);
                 Ok(Vec::new())
             }
-            Output::Records { position, records } => {
+            SubscriptionOutput::Records { position, records } => {
                 let topic = position.topic.to_string();
-                let shown = |(offset, record): (u64, kontiki_records::Record)| {
+                let to_tuple = |(offset, record): (u64, kontiki_records::Record)| {
                     (topic.clone(), offset, record.value.unwrap_or_default())
                 };
-                let records = records.into_iter().map(shown).collect();
-                self.note(vec![position]);
+                let records = records.into_iter().map(to_tuple).collect();
+                self.track(vec![position]);
                 Ok(records)
             }
         }
@@ -116,7 +116,7 @@ impl Listener {
     }
 
     /// Waits until the position in partition 0 reaches `offset`, and expects no records.
-    async fn reach(&mut self, topic: &str, offset: u64) {
+    async fn advance_to(&mut self, topic: &str, offset: u64) {
         while self.at(topic, 0) < Some(offset) {
             let records = self.step().await.expect("no error");
             assert!(records.is_empty(), "{records:?}");
@@ -124,7 +124,7 @@ impl Listener {
     }
 
     fn acknowledge(&mut self, topic: &str, offset: u64) {
-        let position = PositionAt { topic: topic.into(), partition: 0, offset };
+        let position = PartitionPosition { topic: topic.into(), partition: 0, offset };
         self.subscribed.acknowledge(&position);
     }
 
@@ -144,7 +144,7 @@ impl TestNode {
     }
 
     async fn durable(&self, name: &str, pattern: &str, start: Start) {
-        let create = Create {
+        let create = NewSubscription {
             name: name.to_owned(),
             pattern: pattern.to_owned(),
             syntax: PatternSyntax::Nats,
@@ -152,12 +152,12 @@ impl TestNode {
             start,
             if_not_exists: false,
         };
-        self.broker.create_subscription(create).await.expect("create succeeds");
+        self.session.create_subscription(create).await.expect("create succeeds");
     }
 
     /// Returns a durable subscription's position and the end offset, by partition.
     async fn lag(&self, name: &str) -> BTreeMap<String, (u64, u64)> {
-        let listed = self.broker.list_subscriptions(name, "", 0, true).await.expect("a list");
+        let listed = self.session.list_subscriptions(name, "", 0, true).await.expect("a list");
         let one = listed.durable.into_iter().find(|one| one.name == name).expect("listed");
         let lag = |lag: crate::subscriptions::Lag| {
             (format!("{}/{}", lag.topic, lag.partition), lag.outcome.expect("a leader"))
@@ -167,17 +167,17 @@ impl TestNode {
 }
 
 #[tokio::test(start_paused = true)]
-async fn topics_that_match_are_merged_and_others_are_not() {
+async fn matching_topics_are_merged_and_others_are_ignored() {
     let node = node().await;
     for topic in ["orders.eu", "orders.us", "orders.eu.late", "payments.eu"] {
         node.topic(topic).await;
         node.write(topic, &["old"]).await;
     }
-    let mut one = Listener::open(&node, earliest(pattern("orders.*"))).await;
+    let mut one = Subscriber::open(&node, earliest(pattern("orders.*"))).await;
     assert_eq!(one.take(2).await, ["orders.eu@0=old", "orders.us@0=old"]);
-    let mut all = Listener::open(&node, pattern("orders.>")).await;
-    let amqp = Subscribe { syntax: PatternSyntax::Amqp, ..pattern("#.eu") };
-    let mut amqp = Listener::open(&node, amqp).await;
+    let mut all = Subscriber::open(&node, pattern("orders.>")).await;
+    let amqp = SubscribeParams { syntax: PatternSyntax::Amqp, ..pattern("#.eu") };
+    let mut amqp = Subscriber::open(&node, amqp).await;
     assert_eq!(amqp.at("payments.eu", 0), Some(1), "the default start is the latest offset");
     for topic in ["orders.eu", "orders.us", "orders.eu.late", "payments.eu"] {
         node.write(topic, &["new"]).await;
@@ -189,10 +189,10 @@ async fn topics_that_match_are_merged_and_others_are_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn topics_join_from_their_first_record_and_leave() {
+async fn new_and_recreated_topics_are_read_from_their_first_record() {
     let node = node().await;
     node.topic("a.1").await;
-    let mut listener = Listener::open(&node, pattern("a.*")).await;
+    let mut subscriber = Subscriber::open(&node, pattern("a.*")).await;
     node.create("a.2", 3, Overrides::default()).await;
     for partition in 0..3 {
         let value = partition.to_string();
@@ -200,92 +200,95 @@ async fn topics_join_from_their_first_record_and_leave() {
         written.expect("write succeeds");
     }
     node.write("a.1", &["x"]).await;
-    assert_eq!(listener.take(4).await, ["a.1@0=x", "a.2@0=0", "a.2@0=1", "a.2@0=2"]);
-    node.broker.delete_topic("a.2").await.expect("delete succeeds");
+    assert_eq!(subscriber.take(4).await, ["a.1@0=x", "a.2@0=0", "a.2@0=1", "a.2@0=2"]);
+    node.session.delete_topic("a.2").await.expect("delete succeeds");
     node.topic("a.2").await;
     node.write("a.2", &["again"]).await;
-    assert_eq!(listener.take(1).await, ["a.2@0=again"]);
+    assert_eq!(subscriber.take(1).await, ["a.2@0=again"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_what_matches_comes_and_the_position_goes_on_over_the_rest() {
+async fn only_matching_records_are_delivered_and_the_position_skips_the_rest() {
     let node = node().await;
     node.topic("t").await;
     let filter = cel("headers.color == 'red'");
-    let subscribe = Subscribe { filter, ..pattern("t") };
-    let mut listener = Listener::open(&node, subscribe).await;
+    let subscribe = SubscribeParams { filter, ..pattern("t") };
+    let mut subscriber = Subscriber::open(&node, subscribe).await;
     let mixed = vec![colored("a", "red"), colored("b", "blue"), colored("c", "red")];
     node.produce("t", 0, mixed).await.expect("write succeeds");
-    assert_eq!(listener.take(2).await, ["t@0=a", "t@2=c"]);
+    assert_eq!(subscriber.take(2).await, ["t@0=a", "t@2=c"]);
     let blue = (0..50).map(|_| colored("x", "blue")).collect();
     node.produce("t", 0, blue).await.expect("write succeeds");
-    listener.reach("t", 53).await;
+    subscriber.advance_to("t", 53).await;
     // A missing header makes the filter fail for that record only.
     node.write("t", &["plain"]).await;
     node.produce("t", 0, vec![colored("d", "red")]).await.expect("write succeeds");
-    assert_eq!(listener.take(1).await, ["t@54=d"]);
-    let open = node.broker.list_subscriptions("", "", 0, false).await.expect("a list").ephemeral;
-    assert_eq!(open[0].counts, Counts { matched: 3, unmatched: 51, failed: 1 });
+    assert_eq!(subscriber.take(1).await, ["t@54=d"]);
+    let open = node.session.list_subscriptions("", "", 0, false).await.expect("a list").ephemeral;
+    assert_eq!(open[0].counts, MatchCounts { matched: 3, unmatched: 51, failed: 1 });
     let counted = ["matched", "unmatched", "filter_errors"]
-        .map(|name| node.figure(&format!("broker_subscription_{name}_total")));
-    assert_eq!((node.figure("broker_subscriptions_open"), counted), (1, [3, 51, 1]));
-    drop(listener);
-    let open = node.broker.list_subscriptions("", "", 0, false).await.expect("a list").ephemeral;
+        .map(|name| node.metric(&format!("broker_subscription_{name}_total")));
+    assert_eq!((node.metric("broker_subscriptions_open"), counted), (1, [3, 51, 1]));
+    drop(subscriber);
+    let open = node.session.list_subscriptions("", "", 0, false).await.expect("a list").ephemeral;
     assert_eq!(open, []);
 }
 
 #[tokio::test(start_paused = true)]
-async fn policies_and_bodies_are_understood() {
+async fn filters_can_match_headers_bodies_and_metadata() {
     let node = node().await;
     node.topic("t").await;
     let of = |language, text: &str| Some(FilterText { language, text: text.to_owned() });
     let headers = of(Language::PolicyOnHeaders, r#"{"color": [{"prefix": "re"}]}"#);
     let body = of(Language::PolicyOnBody, r#"{"price": [{"numeric": [">", 100]}]}"#);
     let meta = cel("meta.topic == 't' && meta.partition == 0 && meta.offset == 1 && key == 'k'");
-    let mut listeners = Vec::new();
+    let mut subscribers = Vec::new();
     for filter in [headers, body, meta] {
-        listeners.push(Listener::open(&node, Subscribe { filter, ..pattern("t") }).await);
+        subscribers.push(Subscriber::open(&node, SubscribeParams { filter, ..pattern("t") }).await);
     }
     let keyed = Record { key: Some(Bytes::from_static(b"k")), ..record(br#"{"price": 101}"#) };
     node.produce("t", 0, vec![colored("{}", "red"), keyed]).await.expect("write succeeds");
     let mut taken = Vec::new();
-    for listener in &mut listeners {
-        taken.extend(listener.take(1).await);
+    for subscriber in &mut subscribers {
+        taken.extend(subscriber.take(1).await);
     }
     assert_eq!(taken, ["t@0={}", r#"t@1={"price": 101}"#, r#"t@1={"price": 101}"#]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_looks_at_so_many_records_and_the_next_one_goes_on_in_the_batch() {
+async fn a_scan_stops_at_its_record_limit_and_resumes_within_the_batch() {
     let mut options = Options::default();
     options.subscribe.examined_records = 7;
-    let node = node_of(options).await;
+    let node = node_with_timers(options).await;
     node.topic("t").await;
     let values: Vec<Record> = (0..100).map(|n| record(n.to_string().as_bytes())).collect();
     node.produce("t", 0, values).await.expect("write succeeds");
     let filter = cel("int(meta.offset) % 10 == 3");
-    let mut listener = Listener::open(&node, earliest(Subscribe { filter, ..pattern("t") })).await;
+    let mut subscriber =
+        Subscriber::open(&node, earliest(SubscribeParams { filter, ..pattern("t") })).await;
     let wanted: Vec<String> = (0..10).map(|n| format!("t@{}={}", n * 10 + 3, n * 10 + 3)).collect();
-    let mut taken = listener.take(10).await;
+    let mut taken = subscriber.take(10).await;
     taken.sort_by_key(String::len);
     assert_eq!(taken, wanted);
-    listener.reach("t", 100).await;
+    subscriber.advance_to("t", 100).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_credit_nothing_comes_and_with_a_little_no_more() {
+async fn delivery_is_limited_by_credit() {
     let node = node().await;
     node.topic("t").await;
     node.write("t", &["a", "b", "c"]).await;
-    let mut subscribed = node.broker.subscribe(earliest(pattern("t"))).await.expect("opens");
+    let mut subscribed = node.session.subscribe(earliest(pattern("t"))).await.expect("opens");
     let first = subscribed.next().await.expect("no error").expect("the node runs");
-    assert!(matches!(&first, Output::Positions(at) if at[0].offset == 0), "{first:?}");
-    let nothing = tokio::time::timeout(Duration::from_millis(300), subscribed.next()).await;
-    assert!(nothing.is_err(), "{nothing:?}");
+    assert!(matches!(&first, SubscriptionOutput::Positions(at) if at[0].offset == 0), "{first:?}");
+    let result = tokio::time::timeout(Duration::from_millis(300), subscribed.next()).await;
+    assert!(result.is_err(), "{result:?}");
     for (credit, offsets, after) in [(2, vec![0, 1], 2), (1, vec![2], 3)] {
         subscribed.credit(credit).expect("the credit is within the limit");
-        let said = subscribed.next().await.expect("no error").expect("the node runs");
-        let Output::Records { position, records } = said else { panic!("{said:?}") };
+        let output = subscribed.next().await.expect("no error").expect("the node runs");
+        let SubscriptionOutput::Records { position, records } = output else {
+            panic!("{output:?}")
+        };
         let found: Vec<u64> = records.iter().map(|(offset, _)| *offset).collect();
         assert_eq!((found, position.offset), (offsets, after));
     }
@@ -294,18 +297,19 @@ async fn without_credit_nothing_comes_and_with_a_little_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_ephemeral_one_goes_on_where_its_client_says() {
+async fn an_ephemeral_subscription_resumes_at_the_positions_of_its_client() {
     let node = node().await;
     node.topic("t").await;
     node.write("t", &["a", "b", "c"]).await;
     node.topic("new").await;
     node.write("new", &["x"]).await;
-    let positions = vec![PositionAt { topic: "t".into(), partition: 0, offset: 1 }];
-    let mut listener = Listener::open(&node, Subscribe { positions, ..pattern("*") }).await;
-    assert_eq!(listener.take(3).await, ["new@0=x", "t@1=b", "t@2=c"]);
+    let positions = vec![PartitionPosition { topic: "t".into(), partition: 0, offset: 1 }];
+    let mut subscriber =
+        Subscriber::open(&node, SubscribeParams { positions, ..pattern("*") }).await;
+    assert_eq!(subscriber.take(3).await, ["new@0=x", "t@1=b", "t@2=c"]);
     // A position past the end, as from an earlier topic of this name, falls back to the end.
-    let positions = vec![PositionAt { topic: "t".into(), partition: 0, offset: 100 }];
-    let mut beyond = Listener::open(&node, Subscribe { positions, ..pattern("t") }).await;
+    let positions = vec![PartitionPosition { topic: "t".into(), partition: 0, offset: 100 }];
+    let mut beyond = Subscriber::open(&node, SubscribeParams { positions, ..pattern("t") }).await;
     assert_eq!(beyond.at("t", 0), Some(100));
     while beyond.at("t", 0) != Some(3) {
         assert_eq!(beyond.step().await.expect("no error"), []);
@@ -313,12 +317,12 @@ async fn an_ephemeral_one_goes_on_where_its_client_says() {
     node.write("t", &["d"]).await;
     assert_eq!(beyond.take(1).await, ["t@3=d"]);
     let start = Some(Start::Timestamp(BEGIN_MS * 2));
-    let late = Listener::open(&node, Subscribe { start, ..pattern("t") }).await;
+    let late = Subscriber::open(&node, SubscribeParams { start, ..pattern("t") }).await;
     assert_eq!(late.at("t", 0), Some(4), "no record has such a late timestamp");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_durable_one_begins_when_it_is_created_and_goes_on_where_it_was() {
+async fn a_durable_subscription_starts_at_creation_and_resumes_at_its_position() {
     let node = node().await;
     node.topic("t").await;
     node.write("t", &["before"]).await;
@@ -327,14 +331,14 @@ async fn a_durable_one_begins_when_it_is_created_and_goes_on_where_it_was() {
     node.write("t", &["a", "b", "c"]).await;
     node.topic("later").await;
     node.write("later", &["x"]).await;
-    let mut listener = Listener::open(&node, durable("d")).await;
-    assert_eq!(listener.take(4).await, ["later@0=x", "t@1=a", "t@2=b", "t@3=c"]);
-    listener.acknowledge("t", 3);
-    listener.close().await;
-    let mut listener = Listener::open(&node, durable("d")).await;
-    assert_eq!(listener.take(2).await, ["later@0=x", "t@3=c"], "unacknowledged records");
-    listener.acknowledge("t", 4);
-    listener.acknowledge("later", 1);
+    let mut subscriber = Subscriber::open(&node, durable("d")).await;
+    assert_eq!(subscriber.take(4).await, ["later@0=x", "t@1=a", "t@2=b", "t@3=c"]);
+    subscriber.acknowledge("t", 3);
+    subscriber.close().await;
+    let mut subscriber = Subscriber::open(&node, durable("d")).await;
+    assert_eq!(subscriber.take(2).await, ["later@0=x", "t@3=c"], "unacknowledged records");
+    subscriber.acknowledge("t", 4);
+    subscriber.acknowledge("later", 1);
     // Positions are also committed while the subscription is open.
     let committed = async {
         loop {
@@ -347,21 +351,21 @@ async fn a_durable_one_begins_when_it_is_created_and_goes_on_where_it_was() {
     };
     tokio::select! {
         () = committed => {}
-        said = listener.step() => panic!("{said:?}"),
+        output = subscriber.step() => panic!("{output:?}"),
     }
-    listener.close().await;
-    let error = node.broker.subscribe(earliest(durable("d"))).await.err().expect("no reset");
+    subscriber.close().await;
+    let error = node.session.subscribe(earliest(durable("d"))).await.err().expect("no reset");
     assert!(error.detail.contains("goes on where it was"), "{error}");
-    let replay = Subscribe { reset: true, ..earliest(durable("d")) };
-    let mut listener = Listener::open(&node, replay).await;
-    assert_eq!(listener.take(5).await.len(), 5);
+    let replay = SubscribeParams { reset: true, ..earliest(durable("d")) };
+    let mut subscriber = Subscriber::open(&node, replay).await;
+    assert_eq!(subscriber.take(5).await.len(), 5);
 }
 
 #[tokio::test(start_paused = true)]
-async fn positions_go_on_over_what_does_not_match_and_over_what_was_deleted() {
+async fn positions_skip_unmatched_and_deleted_records() {
     let node = node().await;
     node.topic("t").await;
-    let create = Create {
+    let create = NewSubscription {
         name: "d".to_owned(),
         pattern: "t".to_owned(),
         syntax: PatternSyntax::Nats,
@@ -369,27 +373,27 @@ async fn positions_go_on_over_what_does_not_match_and_over_what_was_deleted() {
         start: Start::Earliest,
         if_not_exists: false,
     };
-    node.broker.create_subscription(create.clone()).await.expect("create succeeds");
-    let again = Create { if_not_exists: true, ..create.clone() };
-    node.broker.create_subscription(again.clone()).await.expect("an identical create succeeds");
-    let other = Create { pattern: "u".to_owned(), ..again };
-    let error = node.broker.create_subscription(other).await.expect_err("another pattern");
+    node.session.create_subscription(create.clone()).await.expect("create succeeds");
+    let again = NewSubscription { if_not_exists: true, ..create.clone() };
+    node.session.create_subscription(again.clone()).await.expect("an identical create succeeds");
+    let other = NewSubscription { pattern: "u".to_owned(), ..again };
+    let error = node.session.create_subscription(other).await.expect_err("another pattern");
     let exists = Code(Rejection::SubscriptionExists("d".to_owned()).code().into());
     assert_eq!((error.kind, error.code), (Kind::Exists, exists));
 
     node.produce("t", 0, vec![colored("a", "blue"), colored("b", "blue")]).await.expect("written");
-    let mut listener = Listener::open(&node, durable("d")).await;
-    listener.reach("t", 2).await;
-    listener.close().await;
+    let mut subscriber = Subscriber::open(&node, durable("d")).await;
+    subscriber.advance_to("t", 2).await;
+    subscriber.close().await;
     assert_eq!(node.lag("d").await["t/0"], (2, 2), "without any acknowledgement");
 
     node.write("t", &["c", "d", "e"]).await;
-    let target = Target { topic: "t".to_owned(), partition: 0, before: Some(4) };
-    node.broker.delete_records(vec![target]).await.expect("valid")[0].clone().expect("deleted");
+    let target = DeleteTarget { topic: "t".to_owned(), partition: 0, before: Some(4) };
+    node.session.delete_records(vec![target]).await.expect("valid")[0].clone().expect("deleted");
     assert_eq!(node.lag("d").await["t/0"], (4, 5), "clamped to the log start");
     node.produce("t", 0, vec![colored("f", "red")]).await.expect("write succeeds");
-    let mut listener = Listener::open(&node, durable("d")).await;
-    assert_eq!(listener.take(1).await, ["t@5=f"]);
+    let mut subscriber = Subscriber::open(&node, durable("d")).await;
+    assert_eq!(subscriber.take(1).await, ["t@5=f"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -397,14 +401,14 @@ async fn one_consumer_at_a_time_unless_it_is_taken_over() {
     let node = node().await;
     node.topic("t").await;
     node.durable("d", "t", Start::Earliest).await;
-    let mut first = Listener::open(&node, durable("d")).await;
-    let listed = node.broker.list_subscriptions("", "", 0, false).await.expect("a list");
+    let mut first = Subscriber::open(&node, durable("d")).await;
+    let listed = node.session.list_subscriptions("", "", 0, false).await.expect("a list");
     assert_eq!(listed.durable[0].attached.as_ref().map(|open| open.node), Some(1));
-    let refused = Listener::try_open(&node, durable("d")).await.err().expect("in use");
-    assert_eq!((refused.kind, refused.code), (Kind::Conflict, Code::SUBSCRIPTION_ATTACHED));
-    assert!(refused.detail.contains("has a consumer on node 1"), "{refused}");
-    let takeover = Subscribe { takeover: true, ..durable("d") };
-    let second = Listener::open(&node, takeover).await;
+    let rejected = Subscriber::try_open(&node, durable("d")).await.err().expect("in use");
+    assert_eq!((rejected.kind, rejected.code), (Kind::Conflict, Code::SUBSCRIPTION_ATTACHED));
+    assert!(rejected.detail.contains("has a consumer on node 1"), "{rejected}");
+    let takeover = SubscribeParams { takeover: true, ..durable("d") };
+    let second = Subscriber::open(&node, takeover).await;
     let ended = loop {
         if let Err(error) = first.step().await {
             break error;
@@ -413,74 +417,75 @@ async fn one_consumer_at_a_time_unless_it_is_taken_over() {
     assert_eq!((ended.kind, ended.code), (Kind::Conflict, Code::SUBSCRIPTION_ATTACHED));
     // Closing the first consumer does not detach the second.
     first.close().await;
-    assert!(Listener::try_open(&node, durable("d")).await.is_err());
+    assert!(Subscriber::try_open(&node, durable("d")).await.is_err());
     second.close().await;
-    let third = Listener::open(&node, durable("d")).await;
-    assert_eq!(node.figure("broker_subscriptions_open"), 1);
-    assert_eq!(node.figure("broker_subscription_taken_over_total"), 1);
+    let third = Subscriber::open(&node, durable("d")).await;
+    assert_eq!(node.metric("broker_subscriptions_open"), 1);
+    assert_eq!(node.metric("broker_subscription_taken_over_total"), 1);
     drop(third);
-    assert_eq!(node.figure("broker_subscriptions_open"), 0);
+    assert_eq!(node.metric("broker_subscriptions_open"), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_one_ends_and_nothing_of_it_stays() {
+async fn deleting_a_subscription_ends_its_stream_and_removes_its_positions() {
     let node = node().await;
     node.topic("t").await;
     node.write("t", &["a"]).await;
     node.durable("d", "t", Start::Latest).await;
-    let place = node.server.node().catalog.place("t", 0).expect("t exists");
+    let location = node.broker.node().catalog.locate("t", 0).expect("t exists");
     let positions = || {
-        let (view, space) = node.server.node().raft.shard(place.shard).expect("a replica").view();
+        let (view, space) =
+            node.broker.node().raft.shard(location.shard).expect("a replica").view();
         partition::read::positions(view.as_ref(), space, None, 10).expect("readable rows").len()
     };
     assert_eq!(positions(), 1);
-    let mut listener = Listener::open(&node, durable("d")).await;
-    node.broker.delete_subscription("d").await.expect("delete succeeds");
+    let mut subscriber = Subscriber::open(&node, durable("d")).await;
+    node.session.delete_subscription("d").await.expect("delete succeeds");
     let ended = loop {
-        if let Err(error) = listener.step().await {
+        if let Err(error) = subscriber.step().await {
             break error;
         }
     };
     assert_eq!(ended.kind, Kind::NotFound);
-    listener.close().await;
+    subscriber.close().await;
     eventually("the position is deleted", || positions() == 0).await;
-    let unknown = node.broker.delete_subscription("d").await.expect_err("deleted");
+    let unknown = node.session.delete_subscription("d").await.expect_err("deleted");
     assert_eq!(unknown.kind, Kind::NotFound);
-    let unknown = node.broker.subscribe(durable("d")).await.err().expect("deleted");
+    let unknown = node.session.subscribe(durable("d")).await.err().expect("deleted");
     assert_eq!(unknown.kind, Kind::NotFound);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_makes_no_sense_is_refused_with_its_place() {
+async fn invalid_subscriptions_are_rejected_with_the_field_name() {
     let mut options = Options::default();
     options.subscribe.partitions_max = 2;
     options.subscribe.open_max = 1;
-    let node = node_of(options).await;
+    let node = node_with_timers(options).await;
     node.topic("t").await;
-    let refused = async |subscribe: Subscribe| {
-        let refused = node.broker.subscribe(subscribe).await.err().expect("invalid request");
-        assert_eq!((refused.kind, refused.code), (Kind::Invalid, Code::INVALID_FIELD));
-        refused.detail
+    let rejected = async |subscribe: SubscribeParams| {
+        let rejected = node.session.subscribe(subscribe).await.err().expect("invalid request");
+        assert_eq!((rejected.kind, rejected.code), (Kind::Invalid, Code::INVALID_FIELD));
+        rejected.detail
     };
-    assert!(refused(pattern("")).await.starts_with("pattern is empty"));
-    assert!(refused(pattern("a.>.b")).await.starts_with("pattern: "));
-    let amqp = refused(pattern("orders.#")).await;
+    assert!(rejected(pattern("")).await.starts_with("pattern is empty"));
+    assert!(rejected(pattern("a.>.b")).await.starts_with("pattern: "));
+    let amqp = rejected(pattern("orders.#")).await;
     assert!(amqp.contains("matches no topic") && amqp.contains("--syntax amqp"), "{amqp}");
-    let nats = Subscribe { syntax: PatternSyntax::Amqp, ..pattern("orders.>") };
-    assert!(refused(nats).await.contains("here `#` stands for any number of words"));
-    assert!(refused(pattern("orders/eu")).await.ends_with("and never \"orders/eu\""));
-    let wrong = Subscribe { filter: cel("headers.a =="), ..pattern("t") };
-    assert!(refused(wrong).await.starts_with("filter: "));
-    let nothing = Subscribe { takeover: true, ..pattern("t") };
-    assert!(refused(nothing).await.starts_with("subscription is empty"));
-    let open = Listener::open(&node, pattern("t")).await;
-    let full = node.broker.subscribe(pattern("t")).await.err().expect("one is open");
+    let nats = SubscribeParams { syntax: PatternSyntax::Amqp, ..pattern("orders.>") };
+    assert!(rejected(nats).await.contains("here `#` stands for any number of words"));
+    assert!(rejected(pattern("orders/eu")).await.ends_with("and never \"orders/eu\""));
+    let invalid = SubscribeParams { filter: cel("headers.a =="), ..pattern("t") };
+    assert!(rejected(invalid).await.starts_with("filter: "));
+    let result = SubscribeParams { takeover: true, ..pattern("t") };
+    assert!(rejected(result).await.starts_with("subscription is empty"));
+    let open = Subscriber::open(&node, pattern("t")).await;
+    let full = node.session.subscribe(pattern("t")).await.err().expect("one is open");
     assert_eq!((full.kind, full.code), (Kind::Throttled, Code::THROTTLED));
     drop(open);
-    let mut listener = Listener::open(&node, pattern(">")).await;
+    let mut subscriber = Subscriber::open(&node, pattern(">")).await;
     node.create("many", 2, Overrides::default()).await;
     let ended = loop {
-        if let Err(error) = listener.step().await {
+        if let Err(error) = subscriber.step().await {
             break error;
         }
     };

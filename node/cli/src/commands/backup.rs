@@ -1,7 +1,7 @@
 //! `kontiki backup`: backs up a cluster to a directory or S3, and restores it into a new cluster.
 
 use clap::{Args, Subcommand};
-use kontiki_archive::{Error, Listed, Manifest, Newest, State, Target};
+use kontiki_archive::{BackupState, Error, ListedBackup, Manifest, NewestBackup, Target};
 use kontiki_broker::FeatureLevel;
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
@@ -23,17 +23,17 @@ pub enum BackupCommand {
         target: String,
     },
     /// Read every file of a backup and report corrupt files
-    Verify(OneBackup),
+    Verify(BackupSelector),
     /// Restore a backup into a new, empty cluster
     ///
     /// The restored data is not visible to clients until the restore is complete. If the restore is
     /// interrupted, run it again. Users are restored without passwords and access keys.
-    Restore(OneBackup),
+    Restore(BackupSelector),
 }
 
 /// Arguments that select one backup.
 #[derive(Debug, Args)]
-pub struct OneBackup {
+pub struct BackupSelector {
     /// Backup location: a directory or s3://BUCKET/PREFIX
     target: String,
     /// Backup name, as shown by `backup list` [default: the newest backup]
@@ -50,39 +50,39 @@ pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(),
             let created = kontiki_archive::create(&globals.client()?.admin(), &target).await?;
             let paused_ms = created.manifest.paused_ms;
             let note = format!("; writes paused for {paused_ms} ms");
-            say(json, "Created", &created.name, &created.manifest, &note)
+            print_summary(json, "Created", &created.name, &created.manifest, &note)
         }
         BackupCommand::List { target } => {
             let backups = kontiki_archive::list(&Target::open(&target, false)?).await?;
             if json {
-                return output::json(&backups.iter().map(listed).collect());
+                return output::json(&backups.iter().map(listing_json).collect());
             }
-            let heads = ["BACKUP", "CLUSTER", "ROWS", "BYTES", "STATE"];
-            output::table(&heads, &backups.iter().map(row).collect::<Vec<_>>())
+            let columns = ["BACKUP", "CLUSTER", "ROWS", "BYTES", "STATE"];
+            output::table(&columns, &backups.iter().map(row).collect::<Vec<_>>())
         }
-        BackupCommand::Verify(OneBackup { target, backup }) => {
+        BackupCommand::Verify(BackupSelector { target, backup }) => {
             let target = Target::open(&target, false)?;
-            let name = choose(&target, backup).await?;
+            let name = resolve_backup_name(&target, backup).await?;
             let (name, manifest) = kontiki_archive::verify(&target, Some(&name)).await?;
-            say(json, "Verified", &name, &manifest, "; all files are intact")
+            print_summary(json, "Verified", &name, &manifest, "; all files are intact")
         }
-        BackupCommand::Restore(OneBackup { target, backup }) => {
+        BackupCommand::Restore(BackupSelector { target, backup }) => {
             let target = Target::open(&target, false)?;
             let admin = globals.client()?.admin();
-            let name = choose(&target, backup).await?;
+            let name = resolve_backup_name(&target, backup).await?;
             warn_of_reused_ids(&admin).await;
             let (name, manifest) = kontiki_archive::restore(&admin, &target, Some(&name)).await?;
-            say(json, "Restored", &name, &manifest, "; the cluster is ready")
+            print_summary(json, "Restored", &name, &manifest, "; the cluster is ready")
         }
     }
 }
 
 /// Returns the requested backup name, or that of the newest backup that has a manifest.
-async fn choose(target: &Target, named: Option<String>) -> Result<String, Error> {
-    if let Some(name) = named {
+async fn resolve_backup_name(target: &Target, requested: Option<String>) -> Result<String, Error> {
+    if let Some(name) = requested {
         return Ok(name);
     }
-    let Newest { name, incomplete, .. } = kontiki_archive::newest(target).await?;
+    let NewestBackup { name, incomplete, .. } = kontiki_archive::newest(target).await?;
     for later in incomplete {
         output::notice(&format!(
             "warning: using {name}, because the later backup {later} has no manifest: it is still \
@@ -106,7 +106,7 @@ async fn warn_of_reused_ids(admin: &Admin) {
     }
 }
 
-fn say(
+fn print_summary(
     json: bool,
     verb: &str,
     name: &str,
@@ -114,13 +114,13 @@ fn say(
     note: &str,
 ) -> Result<(), CommandError> {
     if json {
-        return output::json(&document(name, manifest));
+        return output::json(&manifest_json(name, manifest));
     }
     let (rows, bytes) = (manifest.rows(), manifest.bytes());
     line(&format!("{verb} backup {name} ({rows} rows, {bytes} bytes){note}"))
 }
 
-fn document(name: &str, manifest: &Manifest) -> Value {
+fn manifest_json(name: &str, manifest: &Manifest) -> Value {
     json!({
         "backup": name,
         "state": "complete",
@@ -134,22 +134,26 @@ fn document(name: &str, manifest: &Manifest) -> Value {
     })
 }
 
-fn listed(backup: &Listed) -> Value {
+fn listing_json(backup: &ListedBackup) -> Value {
     match &backup.state {
-        State::Complete(manifest) => document(&backup.name, manifest),
-        State::Incomplete => json!({ "backup": backup.name, "state": "incomplete" }),
-        State::Damaged(why) => json!({ "backup": backup.name, "state": "damaged", "why": why }),
+        BackupState::Complete(manifest) => manifest_json(&backup.name, manifest),
+        BackupState::Incomplete => json!({ "backup": backup.name, "state": "incomplete" }),
+        BackupState::Corrupt(reason) => {
+            json!({ "backup": backup.name, "state": "damaged", "why": reason })
+        }
     }
 }
 
-fn row(backup: &Listed) -> Vec<String> {
+fn row(backup: &ListedBackup) -> Vec<String> {
     let (cluster, rows, bytes, state) = match &backup.state {
-        State::Complete(manifest) => {
+        BackupState::Complete(manifest) => {
             let (rows, bytes) = (manifest.rows().to_string(), manifest.bytes().to_string());
             (manifest.cluster_id.as_str(), rows, bytes, "complete".to_owned())
         }
-        State::Incomplete => ("-", "-".to_owned(), "-".to_owned(), "incomplete".to_owned()),
-        State::Damaged(why) => ("-", "-".to_owned(), "-".to_owned(), format!("damaged: {why}")),
+        BackupState::Incomplete => ("-", "-".to_owned(), "-".to_owned(), "incomplete".to_owned()),
+        BackupState::Corrupt(reason) => {
+            ("-", "-".to_owned(), "-".to_owned(), format!("damaged: {reason}"))
+        }
     };
     vec![backup.name.clone(), cluster.to_owned(), rows, bytes, state]
 }
@@ -159,8 +163,8 @@ impl From<Error> for CommandError {
         match error {
             Error::Cluster(error) => error.into(),
             Error::Target(_) => Self::usage(error.to_string()),
-            Error::NotFound(_) => Self::missing(error.to_string()),
-            Error::Damaged(_) | Error::Store { .. } => Self::fault(error.to_string()),
+            Error::NotFound(_) => Self::not_found(error.to_string()),
+            Error::Corrupt(_) | Error::Store { .. } => Self::failed(error.to_string()),
         }
     }
 }

@@ -3,8 +3,8 @@
 mod describe;
 mod health;
 mod members;
+mod poll;
 mod rebalance;
-mod waiting;
 
 use clap::{Args, Subcommand};
 use kontiki_client::v1;
@@ -82,30 +82,34 @@ pub(super) async fn run(command: ClusterCommand, globals: &Globals) -> Result<()
         ClusterCommand::AddNode(AddNodeArgs { node, client_address, peer_address }) => {
             let request = v1::AddNodeRequest { node_id: node, client_address, peer_address };
             admin.add_node(request).await?;
-            say(json, &format!("Added node {node}"), || json!({ "node_id": node }))
+            print_result(json, &format!("Added node {node}"), || json!({ "node_id": node }))
         }
         ClusterCommand::RemoveNode(args) => members::remove(&admin, args, globals).await,
         ClusterCommand::MoveShard { shard, to } => {
             admin.move_shard(v1::MoveShardRequest { shard, nodes: to.clone() }).await?;
             let text = format!("Moving shard {shard} to nodes {}", list(&to));
-            say(json, &text, || json!({ "shard": shard, "nodes": to }))
+            print_result(json, &text, || json!({ "shard": shard, "nodes": to }))
         }
         ClusterCommand::TransferLeadership { shard, to } => {
             let request = v1::TransferLeadershipRequest { shard, to_node: to };
             admin.transfer_leadership(request).await?;
             let text = format!("Requested leadership transfer of shard {shard} to node {to}");
-            say(json, &text, || json!({ "shard": shard, "to_node": to }))
+            print_result(json, &text, || json!({ "shard": shard, "to_node": to }))
         }
         ClusterCommand::Rebalance(args) => rebalance::run(&admin, args, json).await,
         ClusterCommand::RaiseFeatureLevel { level } => {
             let request = v1::RaiseFeatureLevelRequest { level: level.unwrap_or(0) };
             let level = admin.raise_feature_level(request).await?.feature_level;
             let text = format!("Feature level is now {level}");
-            say(json, &text, || json!({ "feature_level": level }))
+            print_result(json, &text, || json!({ "feature_level": level }))
         }
     }
 }
 
-fn say(json: bool, text: &str, document: impl FnOnce() -> Value) -> Result<(), CommandError> {
+fn print_result(
+    json: bool,
+    text: &str,
+    document: impl FnOnce() -> Value,
+) -> Result<(), CommandError> {
     if json { output::json(&document()) } else { line(text) }
 }

@@ -5,7 +5,7 @@ use std::io;
 
 use kontiki_client::v1::ErrorKind;
 
-use crate::text::Problem;
+use crate::text::LineError;
 
 /// The error of a failed client command.
 #[derive(Debug)]
@@ -28,34 +28,34 @@ impl CommandError {
     }
 
     /// Creates an error for a resource that does not exist (exit status 3).
-    pub(super) fn missing(message: impl Into<String>) -> Self {
+    pub(super) fn not_found(message: impl Into<String>) -> Self {
         Self::new(3, message)
     }
 
     /// Creates a general error, such as an internal or I/O error (exit status 1).
-    pub(super) fn fault(message: impl Into<String>) -> Self {
+    pub(super) fn failed(message: impl Into<String>) -> Self {
         Self::new(1, message)
     }
 
     /// Creates an error for a cluster state that prevents success (exit status 4).
-    pub(super) fn refused(message: impl Into<String>) -> Self {
+    pub(super) fn conflict(message: impl Into<String>) -> Self {
         Self::new(4, message)
     }
 
     /// Creates a timeout error (exit status 5).
-    pub(super) fn late(message: impl Into<String>) -> Self {
+    pub(super) fn timed_out(message: impl Into<String>) -> Self {
         Self::new(5, message)
     }
 
     /// Prepends context to the message.
-    pub(super) fn context(mut self, what: impl fmt::Display) -> Self {
-        self.message = format!("{what}: {}", self.message);
+    pub(super) fn context(mut self, text: impl fmt::Display) -> Self {
+        self.message = format!("{text}: {}", self.message);
         self
     }
 
     /// Appends a note to the message, such as how much input was already processed.
-    pub(super) fn and(mut self, what: impl fmt::Display) -> Self {
-        self.message = format!("{}; {what}", self.message);
+    pub(super) fn with_note(mut self, text: impl fmt::Display) -> Self {
+        self.message = format!("{}; {text}", self.message);
         self
     }
 
@@ -96,13 +96,13 @@ impl From<kontiki_client::Error> for CommandError {
 impl From<io::Error> for CommandError {
     fn from(error: io::Error) -> Self {
         let closed_pipe = error.kind() == io::ErrorKind::BrokenPipe;
-        Self { closed_pipe, ..Self::fault(error.to_string()) }
+        Self { closed_pipe, ..Self::failed(error.to_string()) }
     }
 }
 
-impl From<Problem> for CommandError {
-    fn from(problem: Problem) -> Self {
-        let exit = if matches!(problem, Problem::Io(_)) { 1 } else { 2 };
+impl From<LineError> for CommandError {
+    fn from(problem: LineError) -> Self {
+        let exit = if matches!(problem, LineError::Io(_)) { 1 } else { 2 };
         Self::new(exit, problem.to_string())
     }
 }
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_closed_pipe_is_no_failure() {
+    fn only_a_broken_pipe_counts_as_closed_pipe() {
         let pipe = CommandError::from(io::Error::from(io::ErrorKind::BrokenPipe));
         assert!(pipe.is_closed_pipe());
         let full = CommandError::from(io::Error::from(io::ErrorKind::StorageFull));
@@ -123,6 +123,6 @@ mod tests {
 
     #[test]
     fn control_characters_in_a_message_are_escaped() {
-        assert_eq!(CommandError::fault("a\n\x1b[2J").to_string(), r"a\n\x1b[2J");
+        assert_eq!(CommandError::failed("a\n\x1b[2J").to_string(), r"a\n\x1b[2J");
     }
 }

@@ -5,10 +5,10 @@ use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 use v1::content_filter::Filter;
 
-use super::globals::unmarked;
+use super::globals::strip_bom;
 use super::output::{self, counted, line};
 use super::subscription::{filter_json, filter_text};
-use super::topic::{say, setting};
+use super::topic::{print_result, setting};
 use super::{CommandError, Globals};
 
 /// Subcommands of `kontiki exchange`.
@@ -125,10 +125,10 @@ pub struct BindArgs {
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     argument: Vec<(String, String)>,
     /// Route only messages that match this CEL expression, such as 'body.price > 10'
-    #[arg(long, value_name = "CEL", value_parser = unmarked)]
+    #[arg(long, value_name = "CEL", value_parser = strip_bom)]
     filter: Option<String>,
     /// Route only messages whose headers match this Amazon SNS filter policy
-    #[arg(long, value_name = "JSON", value_parser = unmarked, conflicts_with = "filter")]
+    #[arg(long, value_name = "JSON", value_parser = strip_bom, conflicts_with = "filter")]
     policy: Option<String>,
     /// Apply --policy to the message body instead of the headers
     #[arg(long, requires = "policy")]
@@ -147,7 +147,7 @@ pub(super) async fn run(command: ExchangeCommand, globals: &Globals) -> Result<(
             let request = v1::DeleteExchangeRequest { exchange: exchange.clone(), if_unused };
             let unbound = admin.delete_exchange(request).await?.unbound;
             let text = format!("Deleted exchange {exchange} and {}", counted(unbound, "binding"));
-            say(json, &text, || json!({ "exchange": exchange, "unbound": unbound }))
+            print_result(json, &text, || json!({ "exchange": exchange, "unbound": unbound }))
         }
         ExchangeCommand::Bindings { exchange, queue, to_exchange } => {
             bindings(&admin, exchange, queue, to_exchange, json).await
@@ -194,7 +194,7 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     } else {
         format!("Exchange {name} already exists")
     };
-    say(json, &text, || json!({ "exchange": name, "created": created }))
+    print_result(json, &text, || json!({ "exchange": name, "created": created }))
 }
 
 async fn list(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandError> {
@@ -210,7 +210,7 @@ async fn list(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandEr
         }
     }
     if json {
-        return output::json(&exchanges.iter().map(document).collect());
+        return output::json(&exchanges.iter().map(exchange_json).collect());
     }
     let rows: Vec<_> = exchanges
         .iter()
@@ -223,11 +223,11 @@ async fn list(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandEr
 }
 
 async fn describe(admin: &Admin, exchange: String, json: bool) -> Result<(), CommandError> {
-    let about = admin.describe_exchange(v1::DescribeExchangeRequest { exchange }).await?;
-    let v1::DescribeExchangeResponse { exchange, bindings_from } = about;
+    let response = admin.describe_exchange(v1::DescribeExchangeRequest { exchange }).await?;
+    let v1::DescribeExchangeResponse { exchange, bindings_from } = response;
     let exchange = exchange.unwrap_or_default();
     if json {
-        let mut document = document(&exchange);
+        let mut document = exchange_json(&exchange);
         document["bindings_from"] = Value::from(bindings_from);
         return output::json(&document);
     }
@@ -258,7 +258,7 @@ fn kind(exchange: &v1::Exchange) -> String {
     }
 }
 
-fn document(exchange: &v1::Exchange) -> Value {
+fn exchange_json(exchange: &v1::Exchange) -> Value {
     json!({
         "exchange": exchange.exchange,
         "kind": kind(exchange),
@@ -356,7 +356,7 @@ pub(super) async fn bind(
     };
     let text = format!("{text} from exchange {exchange} to {to}");
     let document = || json!({ "exchange": exchange, "to": to, "changed": changed });
-    say(globals.is_json(), &text, document)
+    print_result(globals.is_json(), &text, document)
 }
 
 fn binding(args: BindArgs) -> v1::Binding {

@@ -74,7 +74,7 @@ fn quantity<T: TryFrom<i64>>(unit: Unit, text: &str) -> Result<T, String> {
 
 /// Strips a leading byte-order mark, which an argument has if it was read from a file saved on
 /// Windows, as in `--filter "$(cat filter.cel)"`.
-pub(super) fn unmarked(text: &str) -> Result<String, Infallible> {
+pub(super) fn strip_bom(text: &str) -> Result<String, Infallible> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
@@ -89,7 +89,7 @@ fn seconds(text: &str) -> Result<u64, String> {
 
 /// Prints the errors that the client is retrying to standard error, so that the command does not
 /// appear to hang.
-async fn tell_trouble(mut trouble: watch::Receiver<Option<Error>>, timeout_s: u64) {
+async fn report_retries(mut trouble: watch::Receiver<Option<Error>>, timeout_s: u64) {
     while trouble.changed().await.is_ok() {
         let failure = trouble.borrow_and_update().clone();
         if let Some(failure) = failure {
@@ -128,7 +128,7 @@ impl Globals {
             ..Options::default()
         };
         let client = Client::secured(options, self.security.load()?)?;
-        tokio::spawn(tell_trouble(client.trouble(), self.timeout_ms / 1_000));
+        tokio::spawn(report_retries(client.trouble(), self.timeout_ms / 1_000));
         Ok(client)
     }
 
@@ -147,8 +147,8 @@ mod tests {
         assert!(ms::<u32>("60d").is_err(), "60 days overflow u32");
         assert!(ms::<u64>("-1").is_err());
         assert_eq!(bytes::<u32>("64KiB"), Ok(65_536));
-        let said = bytes::<u32>("64M").expect_err("the unit is ambiguous");
-        assert!(said.contains("64KiB, 10MB"), "{said}");
+        let message = bytes::<u32>("64M").expect_err("the unit is ambiguous");
+        assert!(message.contains("64KiB, 10MB"), "{message}");
         for (text, expected) in [("5", Some(5)), ("90s", Some(90)), ("1h", Some(3_600))] {
             assert_eq!(seconds(text).ok(), expected, "{text}");
         }
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_out_of_a_file_of_windows_has_no_mark() {
-        assert_eq!(unmarked("\u{feff}{\"a\": [1]}\r\n"), Ok("{\"a\": [1]}\r\n".to_owned()));
+    fn byte_order_mark_is_stripped_from_arguments() {
+        assert_eq!(strip_bom("\u{feff}{\"a\": [1]}\r\n"), Ok("{\"a\": [1]}\r\n".to_owned()));
     }
 }

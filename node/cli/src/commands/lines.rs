@@ -7,7 +7,7 @@ use std::os::fd::AsFd as _;
 use tokio::sync::mpsc;
 
 use super::CommandError;
-use crate::text::{Line, LineReader, Written};
+use crate::text::{InputEncoding, Line, LineReader};
 
 /// Maximum number of lines to read ahead.
 const LINES_MAX: usize = 1_024;
@@ -21,17 +21,17 @@ pub(super) const ENCODING: &str = "Encoding of standard input, such as utf-8, wi
 #[derive(Debug)]
 pub(super) struct Lines {
     input: File,
-    written: Written,
+    encoding: InputEncoding,
     /// Whether `--encoding` was omitted, in which case invalid text from a pipe may be passed
     /// through.
-    unsaid: bool,
+    is_default_encoding: bool,
 }
 
 impl Lines {
-    pub(super) fn of_input(written: Option<Written>) -> Result<Self, CommandError> {
+    pub(super) fn from_stdin(encoding: Option<InputEncoding>) -> Result<Self, CommandError> {
         let input = std::io::stdin().as_fd().try_clone_to_owned()?;
-        let (written, unsaid) = (written.unwrap_or_default(), written.is_none());
-        Ok(Self { input: File::from(input), written, unsaid })
+        let (encoding, is_default_encoding) = (encoding.unwrap_or_default(), encoding.is_none());
+        Ok(Self { input: File::from(input), encoding, is_default_encoding })
     }
 
     /// If the input is a regular file, validates all its lines and rewinds it. A pipe is not
@@ -43,11 +43,11 @@ impl Lines {
         if !self.input.metadata()?.is_file() {
             return Ok(());
         }
-        let begin = self.input.stream_position()?;
-        for line in LineReader::new(&self.input, self.written) {
+        let start = self.input.stream_position()?;
+        for line in LineReader::new(&self.input, self.encoding) {
             line.map_err(CommandError::from).and_then(&mut check)?;
         }
-        self.input.seek(SeekFrom::Start(begin))?;
+        self.input.seek(SeekFrom::Start(start))?;
         Ok(())
     }
 
@@ -55,16 +55,16 @@ impl Lines {
     pub(super) fn read(self) -> mpsc::Receiver<Result<Line, CommandError>> {
         let (lines, receiver) = mpsc::channel(LINES_MAX);
         std::thread::spawn(move || {
-            let mut reader = LineReader::new(self.input, self.written);
-            if self.unsaid {
+            let mut reader = LineReader::new(self.input, self.encoding);
+            if self.is_default_encoding {
                 // This affects only pipes: `check` has already validated a file.
-                reader = reader.passing(|problem| {
+                reader = reader.tolerate_invalid_lines(|problem| {
                     tracing::warn!("{problem}; sending this line and similar ones unchanged");
                 });
             }
             for line in reader {
-                let over = line.is_err();
-                if lines.blocking_send(line.map_err(CommandError::from)).is_err() || over {
+                let failed = line.is_err();
+                if lines.blocking_send(line.map_err(CommandError::from)).is_err() || failed {
                     return;
                 }
             }

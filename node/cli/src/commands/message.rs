@@ -9,13 +9,13 @@ use super::{CommandError, output};
 use crate::text;
 
 /// Returns the body argument, or else all of standard input unchanged, since it may be binary.
-pub(super) fn body(said: Option<String>) -> Result<Vec<u8>, CommandError> {
-    if let Some(said) = said {
-        return Ok(said.into_bytes());
+pub(super) fn body(given: Option<String>) -> Result<Vec<u8>, CommandError> {
+    if let Some(given) = given {
+        return Ok(given.into_bytes());
     }
     let mut body = Vec::new();
     std::io::stdin().lock().read_to_end(&mut body)?;
-    if let Some(encoding) = text::marked(&body) {
+    if let Some(encoding) = text::bom_encoding(&body) {
         tracing::warn!(
             "the body starts with a {encoding} byte-order mark, which is sent unchanged; consumers \
              and filters that expect plain UTF-8 or JSON may fail to parse it"
@@ -24,9 +24,9 @@ pub(super) fn body(said: Option<String>) -> Result<Vec<u8>, CommandError> {
     Ok(body)
 }
 
-pub(super) fn headers(said: Vec<(String, String)>) -> Vec<v1::Header> {
+pub(super) fn headers(given: Vec<(String, String)>) -> Vec<v1::Header> {
     let header = |(name, value): (String, String)| v1::Header { name, value: Some(value.into()) };
-    said.into_iter().map(header).collect()
+    given.into_iter().map(header).collect()
 }
 
 pub(super) fn headers_json(headers: &[v1::Header]) -> Value {

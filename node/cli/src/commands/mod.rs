@@ -101,7 +101,7 @@ pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), Comman
         globals.bootstrap = discovery::addresses(discovery::BASE_PORT).await;
     }
     let globals = &globals;
-    let done = match command {
+    let result = match command {
         ClientCommand::Topic(command) => Box::pin(topic::run(command, globals)).await,
         ClientCommand::Queue(command) => Box::pin(queue::run(command, globals)).await,
         ClientCommand::Exchange(command) => Box::pin(exchange::run(command, globals)).await,
@@ -121,9 +121,9 @@ pub async fn run(command: ClientCommand, globals: &Globals) -> Result<(), Comman
         ClientCommand::Rule(command) => Box::pin(access::rule(command, globals)).await,
         ClientCommand::Backup(command) => Box::pin(backup::run(command, globals)).await,
     };
-    match done {
+    match result {
         // The reader closed the pipe, as `| head` does. This is not an error.
         Err(error) if error.is_closed_pipe() => Ok(()),
-        done => done,
+        result => result,
     }
 }

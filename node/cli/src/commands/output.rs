@@ -56,7 +56,7 @@ pub fn print(text: &str) -> Result<(), CommandError> {
 
 /// Resolves when the reader of standard output closes the pipe. Without this, an idle consumer
 /// would notice only on its next write, and a pipeline with `| head` would hang.
-pub(super) async fn unread() {
+pub(super) async fn stdout_closed() {
     closed(io::stdout().as_fd()).await;
 }
 
@@ -72,7 +72,7 @@ async fn closed(out: BorrowedFd<'_>) {
 /// Prints a JSON document with indentation.
 pub(super) fn json(value: &Value) -> Result<(), CommandError> {
     let text = serde_json::to_string_pretty(value);
-    let text = text.map_err(|error| CommandError::fault(error.to_string()))?;
+    let text = text.map_err(|error| CommandError::failed(error.to_string()))?;
     unescaped_line(escape_json(&text).as_bytes())
 }
 
@@ -152,8 +152,8 @@ pub(super) fn take_bytes(
     if let Some(encoded) = object.remove(&format!("{name}_base64")) {
         let encoded = serde_json::from_str::<String>(encoded).ok();
         let bytes = encoded.and_then(|encoded| BASE64.decode(encoded).ok());
-        let wrong = || CommandError::usage(format!("{name}_base64 is not valid base64"));
-        return bytes.ok_or_else(wrong).map(Some);
+        let invalid = || CommandError::usage(format!("{name}_base64 is not valid base64"));
+        return bytes.ok_or_else(invalid).map(Some);
     }
     match object.remove(name) {
         None | Some("null") => Ok(None),
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_that_goes_is_noticed() {
+    async fn closing_the_pipe_is_detected() {
         let (reader, writer) = io::pipe().expect("a pipe can be created");
         let mut closed = std::pin::pin!(closed(writer.as_fd()));
         let early = std::future::poll_fn(|context| {
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_go_through_json_and_back() {
+    fn bytes_round_trip_through_json() {
         for bytes in [None, Some(&b"text"[..]), Some(&[0xff, 0x00]), Some(b"")] {
             let mut object = Map::new();
             put_bytes(&mut object, "value", bytes);

@@ -13,14 +13,14 @@ use super::output::{self, counted, line};
 use super::position::timestamp_ms;
 use super::topic::setting;
 use super::{CommandError, Globals};
-use crate::text::{Line, Written};
+use crate::text::{InputEncoding, Line};
 
 /// Maximum number of messages per request.
-const AT_ONCE: usize = 500;
+const BATCH_MESSAGES_MAX: usize = 500;
 /// Approximate maximum size of the message bodies in one request.
-const AT_ONCE_BYTES: usize = 1 << 20;
+const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Time to wait for another line before sending a partial batch.
-const PATIENCE: Duration = Duration::from_millis(20);
+const LINGER: Duration = Duration::from_millis(20);
 
 /// Arguments of `kontiki publish`.
 #[derive(Debug, Args)]
@@ -66,7 +66,7 @@ pub struct PublishArgs {
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     deduplication_id: String,
     #[arg(long, value_name = "NAME", conflicts_with = "body", help = ENCODING)]
-    encoding: Option<Written>,
+    encoding: Option<InputEncoding>,
 }
 
 /// Runs `kontiki publish`.
@@ -77,16 +77,16 @@ pub(super) async fn run(mut args: PublishArgs, globals: &Globals) -> Result<(), 
         let published = publish(&admin, &args, vec![(args.deduplication_id.clone(), body.into())]);
         let results = published.await?;
         if json {
-            output::json(&results.iter().map(shown).collect::<Value>())?;
+            output::json(&results.iter().map(result_json).collect::<Value>())?;
         }
-        return end(results, json);
+        return report_results(results, json);
     }
-    let mut lines = Lines::of_input(args.encoding)?;
-    lines.check(|_| Ok(())).map_err(|error| error.and("nothing was published"))?;
+    let mut lines = Lines::from_stdin(args.encoding)?;
+    lines.check(|_| Ok(())).map_err(|error| error.with_note("nothing was published"))?;
     let mut lines = lines.read();
     let mut number = 0_u64;
     loop {
-        let (bodies, next) = gather(&mut lines).await;
+        let (bodies, next) = next_batch(&mut lines).await;
         if !bodies.is_empty() {
             let messages = bodies.into_iter().map(|body| {
                 number += 1;
@@ -103,55 +103,59 @@ pub(super) async fn run(mut args: PublishArgs, globals: &Globals) -> Result<(), 
                 let mut out = std::io::stdout();
                 results
                     .iter()
-                    .try_for_each(|result| output::json_line(&mut out, &shown(result)))?;
+                    .try_for_each(|result| output::json_line(&mut out, &result_json(result)))?;
             }
-            end(results, json)?;
+            report_results(results, json)?;
         }
         match next {
             Ok(true) => {}
             Ok(false) => return Ok(()),
             Err(error) => {
-                return Err(
-                    error.and(format!("published {} before the error", counted(number, "message")))
-                );
+                return Err(error.with_note(format!(
+                    "published {} before the error",
+                    counted(number, "message")
+                )));
             }
         }
     }
 }
 
 /// Returns the next batch of lines, and whether more may follow or the error that ended the input.
-async fn gather(
+async fn next_batch(
     lines: &mut mpsc::Receiver<Result<Line, CommandError>>,
 ) -> (Vec<Vec<u8>>, Result<bool, CommandError>) {
-    let mut gathered = Vec::new();
+    let mut batch = Vec::new();
     let mut bytes = 0;
     let mut next = lines.recv().await;
     loop {
         match next {
-            None => return (gathered, Ok(false)),
-            Some(Err(error)) => return (gathered, Err(error)),
+            None => return (batch, Ok(false)),
+            Some(Err(error)) => return (batch, Err(error)),
             Some(Ok(line)) => {
                 bytes += line.bytes.len();
-                gathered.push(line.bytes);
+                batch.push(line.bytes);
             }
         }
-        if gathered.len() >= AT_ONCE || bytes >= AT_ONCE_BYTES {
-            return (gathered, Ok(true));
+        if batch.len() >= BATCH_MESSAGES_MAX || bytes >= BATCH_BYTES_MAX {
+            return (batch, Ok(true));
         }
-        next = match tokio::time::timeout(PATIENCE, lines.recv()).await {
+        next = match tokio::time::timeout(LINGER, lines.recv()).await {
             Ok(next) => next,
-            Err(_) => return (gathered, Ok(true)),
+            Err(_) => return (batch, Ok(true)),
         };
     }
 }
 
-fn shown(result: &v1::publish_response::Result) -> Value {
+fn result_json(result: &v1::publish_response::Result) -> Value {
     let error = result.error.as_ref().map(|error| error.message.clone());
     json!({ "queues": result.queues, "message_ids": result.message_ids, "error": error })
 }
 
 /// Prints the result of each message, unless `json` is set, and returns the first error.
-fn end(results: Vec<v1::publish_response::Result>, json: bool) -> Result<(), CommandError> {
+fn report_results(
+    results: Vec<v1::publish_response::Result>,
+    json: bool,
+) -> Result<(), CommandError> {
     for result in results.iter().filter(|result| !json && result.error.is_none()) {
         match result.queues {
             0 => line("Dropped message: not routed to any queue")?,
@@ -207,7 +211,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn lines_before_a_wrong_one_are_not_lost() {
+    async fn lines_before_an_invalid_line_are_returned() {
         let (lines, mut receiver) = mpsc::channel(4);
         let line = |number, text: &str| Line { number, bytes: text.into() };
         for item in
@@ -215,10 +219,10 @@ mod tests {
         {
             lines.send(item).await.expect("the receiver is open");
         }
-        let (gathered, next) = gather(&mut receiver).await;
-        assert_eq!(gathered, [b"a", b"b"]);
+        let (batch, next) = next_batch(&mut receiver).await;
+        assert_eq!(batch, [b"a", b"b"]);
         assert_eq!(next.expect_err("the third line is invalid").to_string(), "line 3 is wrong");
         drop(lines);
-        assert!(matches!(gather(&mut receiver).await, (rest, Ok(false)) if rest.is_empty()));
+        assert!(matches!(next_batch(&mut receiver).await, (rest, Ok(false)) if rest.is_empty()));
     }
 }

@@ -14,7 +14,7 @@ use super::globals::ms;
 use super::message::{body, headers, headers_json};
 use super::output::{self, counted, line};
 use super::position::timestamp_ms;
-use super::topic::{create_verb, say, setting, sorted};
+use super::topic::{create_verb, print_result, setting, setting_rows};
 use super::{CommandError, Globals};
 
 /// Subcommands of `kontiki queue`.
@@ -265,13 +265,13 @@ pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), 
         QueueCommand::Alter(args) => alter(&admin, args, json).await,
         QueueCommand::Delete { queue } => {
             admin.delete_queue(v1::DeleteQueueRequest { queue: queue.clone() }).await?;
-            say(json, &format!("Deleted queue {queue}"), || json!({ "queue": queue }))
+            print_result(json, &format!("Deleted queue {queue}"), || json!({ "queue": queue }))
         }
         QueueCommand::Purge { queue } => {
             let request = v1::PurgeQueueRequest { queue: queue.clone() };
             let removed = admin.purge_queue(request).await?.removed;
             let text = format!("Purged {} from queue {queue}", counted(removed, "message"));
-            say(json, &text, || json!({ "queue": queue, "removed": removed }))
+            print_result(json, &text, || json!({ "queue": queue, "removed": removed }))
         }
         QueueCommand::Redrive(args) => redrive::run(&admin, args, json).await,
         QueueCommand::Redrives { queue } => redrive::list(&admin, queue, json).await,
@@ -283,7 +283,7 @@ pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), 
         QueueCommand::Ack(AckArgs { which, even_if_ended }) => {
             let SettleArgs { queue, receipts } = which;
             let request = v1::AcknowledgeRequest { queue, receipts, even_if_ended };
-            settled(admin.acknowledge(request).await?, json)
+            print_settled(admin.acknowledge(request).await?, json)
         }
         QueueCommand::Release(args) => {
             let ReleaseArgs { which, delay_ms, failed, unattempted, error_class, error } = args;
@@ -297,20 +297,23 @@ pub(super) async fn run(command: QueueCommand, globals: &Globals) -> Result<(), 
                 error,
                 unattempted,
             };
-            settled(admin.release(request).await?, json)
+            print_settled(admin.release(request).await?, json)
         }
         QueueCommand::Reject(RejectArgs { which, error, error_class }) => {
             let SettleArgs { queue, receipts } = which;
             let request = v1::RejectRequest { queue, receipts, error, error_class };
-            settled(admin.reject(request).await?, json)
+            print_settled(admin.reject(request).await?, json)
         }
         QueueCommand::Extend(ExtendArgs { which, lease_ms }) => {
             let SettleArgs { queue, receipts } = which;
-            settled(admin.extend(v1::ExtendRequest { queue, receipts, lease_ms }).await?, json)
+            print_settled(
+                admin.extend(v1::ExtendRequest { queue, receipts, lease_ms }).await?,
+                json,
+            )
         }
         QueueCommand::Peek { queue, max, from } => {
             let request = v1::PeekRequest { queue, from, max_messages: max };
-            peeked(&admin.peek(request).await?, json)
+            print_peeked(&admin.peek(request).await?, json)
         }
     }
 }
@@ -321,28 +324,28 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     let request = v1::CreateQueueRequest { queue, settings, validate_only, if_not_exists };
     let v1::CreateQueueResponse { queue_id, queue } = admin.create_queue(request).await?;
     let text = format!("{} queue {queue}", create_verb(validate_only, if_not_exists));
-    say(json, &text, || json!({ "queue": queue, "queue_id": queue_id }))
+    print_result(json, &text, || json!({ "queue": queue, "queue_id": queue_id }))
 }
 
 async fn describe(admin: &Admin, queue: String, json: bool) -> Result<(), CommandError> {
-    let about = admin.describe_queue(v1::DescribeQueueRequest { queue }).await?;
-    let figures = [
-        ("available", about.available),
-        ("leased", about.leased),
-        ("scheduled", about.scheduled),
-        ("moving", about.moving),
-        ("bytes", about.bytes),
-        ("sent_total", about.sent_total),
-        ("delivered_total", about.delivered_total),
-        ("acknowledged_total", about.acknowledged_total),
-        ("leases_ended_total", about.leases_ended_total),
-        ("dropped_total", about.dropped_total),
-        ("moved_total", about.moved_total),
-        ("purged_total", about.purged_total),
-        ("duplicates_total", about.duplicates_total),
-        ("consumers", about.consumers.into()),
+    let response = admin.describe_queue(v1::DescribeQueueRequest { queue }).await?;
+    let statistics = [
+        ("available", response.available),
+        ("leased", response.leased),
+        ("scheduled", response.scheduled),
+        ("moving", response.moving),
+        ("bytes", response.bytes),
+        ("sent_total", response.sent_total),
+        ("delivered_total", response.delivered_total),
+        ("acknowledged_total", response.acknowledged_total),
+        ("leases_ended_total", response.leases_ended_total),
+        ("dropped_total", response.dropped_total),
+        ("moved_total", response.moved_total),
+        ("purged_total", response.purged_total),
+        ("duplicates_total", response.duplicates_total),
+        ("consumers", response.consumers.into()),
     ];
-    let breaker = match about.breaker() {
+    let breaker = match response.breaker() {
         v1::BreakerState::Unspecified => "none",
         v1::BreakerState::Closed => "closed",
         v1::BreakerState::Open => "open",
@@ -350,33 +353,35 @@ async fn describe(admin: &Admin, queue: String, json: bool) -> Result<(), Comman
     };
     if json {
         let mut document = json!({
-            "queue": about.queue,
-            "queue_id": about.queue_id,
-            "settings": about.settings,
-            "settings_version": about.settings_version,
-            "created_ms": about.created_ms,
-            "oldest_ms": (about.oldest_ms > 0).then_some(about.oldest_ms),
-            "active_consumer": about.active_consumer,
+            "queue": response.queue,
+            "queue_id": response.queue_id,
+            "settings": response.settings,
+            "settings_version": response.settings_version,
+            "created_ms": response.created_ms,
+            "oldest_ms": (response.oldest_ms > 0).then_some(response.oldest_ms),
+            "active_consumer": response.active_consumer,
             "breaker": breaker,
         });
-        for (name, value) in figures {
+        for (name, value) in statistics {
             document[name] = Value::from(value);
         }
         return output::json(&document);
     }
-    line(&format!("{} (id {})", about.queue, about.queue_id))?;
+    line(&format!("{} (id {})", response.queue, response.queue_id))?;
     line("")?;
-    output::table(&["SETTING", "VALUE"], &sorted(&about.settings))?;
+    output::table(&["SETTING", "VALUE"], &setting_rows(&response.settings))?;
     line("")?;
-    let mut rows: Vec<_> =
-        figures.iter().map(|(name, value)| vec![(*name).to_owned(), value.to_string()]).collect();
-    if about.oldest_ms > 0 {
-        rows.push(vec!["oldest_ms".to_owned(), about.oldest_ms.to_string()]);
+    let mut rows: Vec<_> = statistics
+        .iter()
+        .map(|(name, value)| vec![(*name).to_owned(), value.to_string()])
+        .collect();
+    if response.oldest_ms > 0 {
+        rows.push(vec!["oldest_ms".to_owned(), response.oldest_ms.to_string()]);
     }
-    if !about.active_consumer.is_empty() {
-        rows.push(vec!["active_consumer".to_owned(), about.active_consumer.clone()]);
+    if !response.active_consumer.is_empty() {
+        rows.push(vec!["active_consumer".to_owned(), response.active_consumer.clone()]);
     }
-    if about.breaker() != v1::BreakerState::Unspecified {
+    if response.breaker() != v1::BreakerState::Unspecified {
         rows.push(vec!["breaker".to_owned(), breaker.to_owned()]);
     }
     output::table(&["MESSAGES", "NUMBER"], &rows)
@@ -395,7 +400,7 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
     if json {
         return output::json(&json!({ "queue": queue, "settings": settings }));
     }
-    output::table(&["SETTING", "VALUE"], &sorted(&settings))
+    output::table(&["SETTING", "VALUE"], &setting_rows(&settings))
 }
 
 async fn send(admin: &Admin, args: SendArgs, json: bool) -> Result<(), CommandError> {
@@ -414,7 +419,7 @@ async fn send(admin: &Admin, args: SendArgs, json: bool) -> Result<(), CommandEr
         v1::SendRequest { queue: args.queue, messages: vec![message], ..Default::default() };
     let sent = admin.send(request).await?.results.into_iter().next();
     let sent = sent.ok_or_else(|| {
-        CommandError::fault("invalid response from the node: the result is missing")
+        CommandError::failed("invalid response from the node: the result is missing")
     })?;
     let (id, duplicate) = (sent.message_id, sent.duplicate);
     let text = if duplicate {
@@ -422,7 +427,7 @@ async fn send(admin: &Admin, args: SendArgs, json: bool) -> Result<(), CommandEr
     } else {
         format!("Sent message {id}")
     };
-    say(json, &text, || json!({ "message_id": id, "duplicate": duplicate }))
+    print_result(json, &text, || json!({ "message_id": id, "duplicate": duplicate }))
 }
 
 async fn receive(admin: &Admin, args: ReceiveArgs, json: bool) -> Result<(), CommandError> {
@@ -446,22 +451,22 @@ async fn receive(admin: &Admin, args: ReceiveArgs, json: bool) -> Result<(), Com
         output::json(&messages.iter().map(message_json).collect())?;
     } else {
         for message in &messages {
-            show(message)?;
+            print_message(message)?;
         }
     }
     if ack && !messages.is_empty() {
         let receipts = messages.into_iter().map(|message| message.receipt).collect();
-        let answer = admin
+        let response = admin
             .acknowledge(v1::AcknowledgeRequest { queue, receipts, even_if_ended: false })
             .await?;
-        if let Some(error) = answer.results.into_iter().find_map(|result| result.error) {
+        if let Some(error) = response.results.into_iter().find_map(|result| result.error) {
             return Err(kontiki_client::Error::from(error).into());
         }
     }
     Ok(())
 }
 
-fn show(message: &v1::IncomingMessage) -> Result<(), CommandError> {
+fn print_message(message: &v1::IncomingMessage) -> Result<(), CommandError> {
     if message.receipt.is_empty() {
         line(&message.message_id)?;
     } else {
@@ -498,10 +503,10 @@ fn message_json(message: &v1::IncomingMessage) -> Value {
     Value::from(object)
 }
 
-fn settled(answer: v1::SettleResponse, json: bool) -> Result<(), CommandError> {
+fn print_settled(response: v1::SettleResponse, json: bool) -> Result<(), CommandError> {
     let mut failed = None;
     let mut rows = Vec::new();
-    for result in answer.results {
+    for result in response.results {
         let outcome = result.error.as_ref().map_or("done", |error| error.message.as_str());
         rows.push((result.receipt, outcome.to_owned()));
         failed = failed.or(result.error);
@@ -518,29 +523,29 @@ fn settled(answer: v1::SettleResponse, json: bool) -> Result<(), CommandError> {
     failed.map_or(Ok(()), |error| Err(kontiki_client::Error::from(error).into()))
 }
 
-fn peeked(answer: &v1::PeekResponse, json: bool) -> Result<(), CommandError> {
+fn print_peeked(response: &v1::PeekResponse, json: bool) -> Result<(), CommandError> {
     if json {
-        let messages = answer.messages.iter().map(|peeked| {
+        let messages = response.messages.iter().map(|peeked| {
             let mut document = peeked.message.as_ref().map_or(Value::Null, message_json);
-            document["standing"] = Value::from(standing(peeked));
+            document["standing"] = Value::from(message_state(peeked));
             document
         });
-        let next = answer.more.then_some(answer.next);
+        let next = response.more.then_some(response.next);
         return output::json(&json!({ "messages": messages.collect::<Value>(), "next": next }));
     }
-    for peeked in &answer.messages {
+    for peeked in &response.messages {
         if let Some(message) = &peeked.message {
-            show(message)?;
-            line(&format!("  {}", standing(peeked)))?;
+            print_message(message)?;
+            line(&format!("  {}", message_state(peeked)))?;
         }
     }
-    if answer.more {
-        line(&format!("more: --from {}", answer.next))?;
+    if response.more {
+        line(&format!("more: --from {}", response.next))?;
     }
     Ok(())
 }
 
-fn standing(peeked: &v1::peek_response::Peeked) -> String {
+fn message_state(peeked: &v1::peek_response::Peeked) -> String {
     let name = peeked.standing().as_str_name();
     name.strip_prefix("STANDING_").unwrap_or(name).to_lowercase()
 }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::globals::ms;
 use super::message::{body, headers, headers_json};
-use super::topic::{say, setting};
+use super::topic::{print_result, setting};
 use super::{CommandError, Globals, output};
 
 /// Arguments of `kontiki request`.
@@ -64,20 +64,22 @@ pub(super) async fn request(args: RequestArgs, globals: &Globals) -> Result<(), 
         priority: args.priority,
         group: args.group,
     };
-    let answer = globals.client()?.request(request).await?;
+    let response = globals.client()?.request(request).await?;
     if globals.is_json() {
         let mut object = Map::new();
-        output::put_bytes(&mut object, "body", Some(&answer.body));
-        object.insert("headers".to_owned(), headers_json(&answer.headers));
-        object.insert("error".to_owned(), json!(answer.error));
-        object.insert("correlation_id".to_owned(), Value::from(answer.correlation_id));
+        output::put_bytes(&mut object, "body", Some(&response.body));
+        object.insert("headers".to_owned(), headers_json(&response.headers));
+        object.insert("error".to_owned(), json!(response.error));
+        object.insert("correlation_id".to_owned(), Value::from(response.correlation_id));
         output::json(&Value::from(object))?;
-    } else if answer.error.is_none() || !answer.body.is_empty() {
-        output::payload(&answer.body)?;
+    } else if response.error.is_none() || !response.body.is_empty() {
+        output::payload(&response.body)?;
     }
-    match answer.error {
+    match response.error {
         None => Ok(()),
-        Some(why) => Err(CommandError::fault(format!("the responder returned an error: {why}"))),
+        Some(reason) => {
+            Err(CommandError::failed(format!("the responder returned an error: {reason}")))
+        }
     }
 }
 
@@ -92,5 +94,5 @@ pub(super) async fn reply(args: ReplyArgs, globals: &Globals) -> Result<(), Comm
     };
     globals.client()?.reply(reply).await?;
     let text = format!("Sent reply to {}", args.reply_to);
-    say(globals.is_json(), &text, || json!({ "reply_to": args.reply_to }))
+    print_result(globals.is_json(), &text, || json!({ "reply_to": args.reply_to }))
 }

@@ -116,7 +116,7 @@ impl SecurityArgs {
 
     fn password(&self, user: &str) -> Result<String, CommandError> {
         if let Some(path) = &self.password_file {
-            return password_in(path);
+            return read_password(path);
         }
         std::env::var("KONTIKI_PASSWORD").map_err(|_| {
             let message = format!(
@@ -129,21 +129,21 @@ impl SecurityArgs {
 }
 
 /// Reads a password from the first line of a file, or of standard input if `path` is `-`.
-pub(super) fn password_in(path: &Path) -> Result<String, CommandError> {
+pub(super) fn read_password(path: &Path) -> Result<String, CommandError> {
     let bytes = if path == Path::new("-") {
         let mut bytes = Vec::new();
         std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
     } else {
         std::fs::read(path)
     };
-    let wrong = |why: &dyn std::fmt::Display| {
-        let message = format!("failed to read the password from {}: {why}", path.display());
+    let read_error = |reason: &dyn std::fmt::Display| {
+        let message = format!("failed to read the password from {}: {reason}", path.display());
         CommandError::usage(message)
     };
-    let bytes = bytes.map_err(|error| wrong(&error))?;
-    let text = kontiki_text::decode(&bytes).map_err(|error| wrong(&error))?;
+    let bytes = bytes.map_err(|error| read_error(&error))?;
+    let text = kontiki_text::decode(&bytes).map_err(|error| read_error(&error))?;
     let line = text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();
-    if line.is_empty() { Err(wrong(&"the first line is empty")) } else { Ok(line.to_owned()) }
+    if line.is_empty() { Err(read_error(&"the first line is empty")) } else { Ok(line.to_owned()) }
 }
 
 #[cfg(test)]
@@ -152,16 +152,19 @@ mod tests {
 
     #[test]
     fn a_password_is_the_first_line_of_its_file() {
-        let folder = tempfile::tempdir().expect("a temporary directory can be created");
-        let path = folder.path().join("password");
+        let dir = tempfile::tempdir().expect("a temporary directory can be created");
+        let path = dir.path().join("password");
         std::fs::write(&path, "\u{feff}correct horse\r\n").unwrap();
-        assert_eq!(password_in(&path).expect("the file has a password"), "correct horse");
+        assert_eq!(read_password(&path).expect("the file has a password"), "correct horse");
         let utf16 = "\u{feff}correct horse\r\n".encode_utf16().flat_map(u16::to_le_bytes);
         std::fs::write(&path, utf16.collect::<Vec<u8>>()).unwrap();
-        assert_eq!(password_in(&path).expect("UTF-16 is decoded"), "correct horse");
+        assert_eq!(read_password(&path).expect("UTF-16 is decoded"), "correct horse");
         std::fs::write(&path, "\n").unwrap();
         assert!(
-            password_in(&path).expect_err("the password is empty").to_string().contains("password")
+            read_password(&path)
+                .expect_err("the password is empty")
+                .to_string()
+                .contains("password")
         );
     }
 }

@@ -27,13 +27,13 @@ pub struct SimArgs {
 /// The program is not found or fails to start.
 pub fn run(args: &SimArgs) -> Result<(), Failure> {
     let program = find().ok_or_else(|| {
-        let why = anyhow!(
+        let error = anyhow!(
             "{PROGRAM} not found next to this executable or in PATH; build it with `make sim`"
         );
-        Failure::new(Exit::Failed, why)
+        Failure::new(Exit::Failed, error)
     })?;
     let mut command = Command::new(&program);
-    become_it(command.args(&args.arguments))
+    replace_process(command.args(&args.arguments))
         .with_context(|| format!("failed to start {}", program.display()))?;
     Ok(())
 }
@@ -42,24 +42,24 @@ pub fn run(args: &SimArgs) -> Result<(), Failure> {
 fn find() -> Option<PathBuf> {
     let name = format!("{PROGRAM}{}", std::env::consts::EXE_SUFFIX);
     let this = std::env::current_exe().ok();
-    let beside = this.as_deref().and_then(Path::parent).map(Path::to_path_buf);
+    let exe_dir = this.as_deref().and_then(Path::parent).map(Path::to_path_buf);
     let path = std::env::var_os("PATH").unwrap_or_default();
-    find_in(beside.into_iter().chain(std::env::split_paths(&path)), &name)
+    find_in(exe_dir.into_iter().chain(std::env::split_paths(&path)), &name)
 }
 
-fn find_in(mut folders: impl Iterator<Item = PathBuf>, name: &str) -> Option<PathBuf> {
-    folders.find_map(|folder| Some(folder.join(name)).filter(|path| path.is_file()))
+fn find_in(mut dirs: impl Iterator<Item = PathBuf>, name: &str) -> Option<PathBuf> {
+    dirs.find_map(|dir| Some(dir.join(name)).filter(|path| path.is_file()))
 }
 
 #[cfg(unix)]
-fn become_it(command: &mut Command) -> std::io::Result<()> {
+fn replace_process(command: &mut Command) -> std::io::Result<()> {
     use std::os::unix::process::CommandExt as _;
     // `exec` returns only on failure.
     Err(command.exec())
 }
 
 #[cfg(not(unix))]
-fn become_it(command: &mut Command) -> std::io::Result<()> {
+fn replace_process(command: &mut Command) -> std::io::Result<()> {
     let status = command.status()?;
     std::process::exit(status.code().unwrap_or(1))
 }
@@ -72,7 +72,7 @@ mod tests {
     use crate::cli::{Cli, Command as Chosen};
 
     #[test]
-    fn every_word_reaches_the_simulation_as_it_is() {
+    fn arguments_are_passed_through_unchanged() {
         for words in [
             &["run", "--seeds", "9", "--output=json", "--help"][..],
             &["--help"],
@@ -90,15 +90,15 @@ mod tests {
     }
 
     #[test]
-    fn the_program_is_looked_for_in_order() {
-        let folder = tempfile::tempdir().expect("a temporary directory can be created");
-        let folders = ["one", "two", "three"].map(|name| folder.path().join(name));
-        for folder in &folders[1..] {
-            std::fs::create_dir(folder).expect("the directory is writable");
-            std::fs::write(folder.join(PROGRAM), "").expect("the directory is writable");
+    fn directories_are_searched_in_order() {
+        let dir = tempfile::tempdir().expect("a temporary directory can be created");
+        let dirs = ["one", "two", "three"].map(|name| dir.path().join(name));
+        for dir in &dirs[1..] {
+            std::fs::create_dir(dir).expect("the directory is writable");
+            std::fs::write(dir.join(PROGRAM), "").expect("the directory is writable");
         }
-        let found = find_in(folders.iter().cloned(), PROGRAM);
-        assert_eq!(found, Some(folders[1].join(PROGRAM)));
-        assert_eq!(find_in(folders.into_iter().take(1), PROGRAM), None);
+        let found = find_in(dirs.iter().cloned(), PROGRAM);
+        assert_eq!(found, Some(dirs[1].join(PROGRAM)));
+        assert_eq!(find_in(dirs.into_iter().take(1), PROGRAM), None);
     }
 }

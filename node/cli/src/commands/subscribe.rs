@@ -8,16 +8,16 @@ use kontiki_client::{Position, Published, SubscribeOptions, Subscription, v1};
 use v1::content_filter::Filter;
 use v1::start_at::At;
 
-use super::consume::sink::{Form, write};
-use super::globals::unmarked;
+use super::consume::sink::{RecordFormat, write};
+use super::globals::strip_bom;
 use super::position::{Start, TIME_FORMS};
 use super::{CommandError, Globals, output};
 
 /// Start position of a subscription (`--from`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Begin(pub(super) At);
+pub struct SubscriptionStart(pub(super) At);
 
-impl FromStr for Begin {
+impl FromStr for SubscriptionStart {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -72,11 +72,11 @@ pub struct FilterArgs {
     pub(super) syntax: Syntax,
     /// Deliver only records that match this CEL expression, such as 'headers.color == "red" &&
     /// body.price > 10'
-    #[arg(long, value_name = "CEL", value_parser = unmarked)]
+    #[arg(long, value_name = "CEL", value_parser = strip_bom)]
     filter: Option<String>,
     /// Deliver only records that match this Amazon SNS filter policy, such as '{"color":
     /// [{"prefix": "re"}]}'
-    #[arg(long, value_name = "SNS-POLICY", value_parser = unmarked, conflicts_with = "filter")]
+    #[arg(long, value_name = "SNS-POLICY", value_parser = strip_bom, conflicts_with = "filter")]
     policy: Option<String>,
     /// Part of the record that --policy applies to
     #[arg(long, value_enum, default_value_t, value_name = "PART", requires = "policy")]
@@ -116,7 +116,7 @@ pub struct SubscribeArgs {
     /// Start position: earliest, latest, a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC
     /// by default), a duration ago (15m, 2h, 7d), or @MILLISECONDS since 1970 [default: latest]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
-    from: Option<Begin>,
+    from: Option<SubscriptionStart>,
     /// Name of a durable subscription to create or resume
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -161,34 +161,34 @@ pub(super) async fn run(args: SubscribeArgs, globals: &Globals) -> Result<(), Co
         ..SubscribeOptions::default()
     });
     let mut subscription = subscribed.await?;
-    let form = if globals.is_json() { Form::Json } else { Form::for_stdout(None) };
-    let done = follow(&mut subscription, &args, &form).await;
+    let form = if globals.is_json() { RecordFormat::Json } else { RecordFormat::for_stdout(None) };
+    let result = print_records(&mut subscription, &args, &form).await;
     let closed = subscription.close().await;
-    done?;
+    result?;
     Ok(closed?)
 }
 
-async fn follow(
+async fn print_records(
     subscription: &mut Subscription,
     args: &SubscribeArgs,
-    form: &Form,
+    form: &RecordFormat,
 ) -> Result<(), CommandError> {
     let mut out = BufWriter::new(io::stdout());
-    let mut left = args.max_records.unwrap_or(u64::MAX);
+    let mut remaining = args.max_records.unwrap_or(u64::MAX);
     let interrupt = tokio::signal::ctrl_c();
-    let unread = output::unread();
-    tokio::pin!(interrupt, unread);
-    while left > 0 {
+    let stdout_closed = output::stdout_closed();
+    tokio::pin!(interrupt, stdout_closed);
+    while remaining > 0 {
         let published = tokio::select! {
             published = subscription.next() => published?,
             _ = &mut interrupt => break,
-            () = &mut unread => break,
+            () = &mut stdout_closed => break,
         };
-        let published = first(published, left);
-        left -= published.records.len() as u64;
+        let published = limit_records(published, remaining);
+        remaining -= published.records.len() as u64;
         let topic = kontiki_text::escape(&published.topic);
         for record in &published.records {
-            let separator = args.topic_separator.as_ref().filter(|_| *form != Form::Json);
+            let separator = args.topic_separator.as_ref().filter(|_| *form != RecordFormat::Json);
             if let Some(separator) = separator {
                 write!(out, "{topic}{separator}")?;
             }
@@ -201,7 +201,7 @@ async fn follow(
 }
 
 /// Truncates a batch to `max` records, so that the rest are neither printed nor acknowledged.
-fn first(mut published: Published, max: u64) -> Published {
+fn limit_records(mut published: Published, max: u64) -> Published {
     let max = usize::try_from(max).unwrap_or(usize::MAX);
     if published.records.len() > max {
         published.records.truncate(max);
@@ -218,19 +218,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_beginning_is_a_word_or_a_time() {
-        let parsed = |text: &str| text.parse::<Begin>().map(|begin| begin.0);
+    fn start_is_a_keyword_or_a_time() {
+        let parsed = |text: &str| text.parse::<SubscriptionStart>().map(|begin| begin.0);
         assert_eq!(parsed("earliest"), Ok(At::Earliest(true)));
         assert_eq!(parsed("latest"), Ok(At::Latest(true)));
         assert_eq!(parsed("@-5"), Ok(At::TimestampMs(-5)));
         assert_eq!(parsed("1970-01-02"), Ok(At::TimestampMs(86_400_000)));
-        for wrong in ["", "17", "last:5", "@", "@x"] {
-            assert!(parsed(wrong).is_err(), "{wrong}");
+        for invalid in ["", "17", "last:5", "@", "@x"] {
+            assert!(parsed(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn what_is_not_written_is_not_acknowledged() {
+    fn truncated_records_are_not_acknowledged() {
         let record = |offset| ConsumedRecord {
             offset,
             timestamp_ms: 0,
@@ -244,8 +244,8 @@ mod tests {
             records: vec![record(3), record(7), record(9)],
             next_offset: 20,
         };
-        assert_eq!(first(published.clone(), 3), published);
-        let two = first(published, 2);
+        assert_eq!(limit_records(published.clone(), 3), published);
+        let two = limit_records(published, 2);
         assert_eq!((two.records.len(), two.next_offset), (2, 8));
     }
 }

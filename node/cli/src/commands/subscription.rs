@@ -8,8 +8,8 @@ use v1::list_subscriptions_response::{Durable, Open};
 use v1::start_at::At;
 
 use super::output;
-use super::subscribe::{Begin, FilterArgs};
-use super::topic::{create_verb, say};
+use super::subscribe::{FilterArgs, SubscriptionStart};
+use super::topic::{create_verb, print_result};
 use super::{CommandError, Globals};
 
 /// Subcommands of `kontiki subscription`.
@@ -45,7 +45,7 @@ pub struct CreateArgs {
     /// Start position: earliest, latest, a date or time (2026-01-31, 2026-01-31T12:00:00+01:00; UTC
     /// by default), a duration ago (15m, 2h, 7d), or @MILLISECONDS since 1970 [default: latest]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
-    from: Option<Begin>,
+    from: Option<SubscriptionStart>,
     /// Succeed if the subscription already exists with the same pattern and filter
     #[arg(long)]
     if_not_exists: bool,
@@ -65,7 +65,7 @@ pub(super) async fn run(
             let request = v1::DeleteSubscriptionRequest { subscription: subscription.clone() };
             admin.delete_subscription(request).await?;
             let text = format!("Deleted subscription {subscription}");
-            say(json, &text, || json!({ "subscription": subscription }))
+            print_result(json, &text, || json!({ "subscription": subscription }))
         }
     }
 }
@@ -82,13 +82,13 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     };
     admin.create_subscription(request).await?;
     let text = format!("{} subscription {subscription}", create_verb(false, if_not_exists));
-    say(json, &text, || json!({ "subscription": subscription }))
+    print_result(json, &text, || json!({ "subscription": subscription }))
 }
 
 async fn list(admin: &Admin, prefix: String, lag: bool, json: bool) -> Result<(), CommandError> {
     let mut durable: Vec<Durable> = Vec::new();
     let mut after = String::new();
-    let (ephemeral, silent) = loop {
+    let (ephemeral, unresponsive) = loop {
         let request = v1::ListSubscriptionsRequest { prefix: prefix.clone(), after, limit: 0, lag };
         let page = admin.list_subscriptions(request).await?;
         durable.extend(page.durable);
@@ -101,19 +101,19 @@ async fn list(admin: &Admin, prefix: String, lag: bool, json: bool) -> Result<()
         let document = json!({
             "durable": durable.iter().map(|one| durable_json(one, lag)).collect::<Vec<_>>(),
             "ephemeral": ephemeral.iter().map(open_json).collect::<Vec<_>>(),
-            "silent_nodes": silent,
+            "silent_nodes": unresponsive,
         });
         return output::json(&document);
     }
     let mut rows = Vec::new();
     for one in &durable {
-        let behind = if lag { one.lag.to_string() } else { "-".to_owned() };
+        let lag_cell = if lag { one.lag.to_string() } else { "-".to_owned() };
         let (node, counts) = match &one.attached {
             Some(open) => (open.node_id.to_string(), counts(open)),
             None => ("-".to_owned(), ["-"; 3].map(str::to_owned)),
         };
         let filter = filter_text(one.filter.as_ref());
-        rows.push(row(&one.subscription, &one.pattern, filter, [node, behind], counts));
+        rows.push(row(&one.subscription, &one.pattern, filter, [node, lag_cell], counts));
     }
     for open in &ephemeral {
         let (node, filter) = (open.node_id.to_string(), filter_text(open.filter.as_ref()));
@@ -121,8 +121,8 @@ async fn list(admin: &Admin, prefix: String, lag: bool, json: bool) -> Result<()
     }
     let head = ["NAME", "PATTERN", "FILTER", "NODE", "LAG", "MATCHED", "UNMATCHED", "ERRORS"];
     output::table(&head, &rows)?;
-    if !silent.is_empty() {
-        let nodes = output::list(&silent);
+    if !unresponsive.is_empty() {
+        let nodes = output::list(&unresponsive);
         output::line(&format!("warning: the list is incomplete: nodes {nodes} did not respond"))?;
     }
     Ok(())
@@ -192,14 +192,14 @@ fn durable_json(one: &Durable, lag: bool) -> Value {
         "attached": one.attached.as_ref().map(open_json),
     });
     if lag {
-        let partitions = one.partitions.iter().map(|its| {
+        let partitions = one.partitions.iter().map(|partition| {
             json!({
-                "topic": its.topic,
-                "partition": its.partition,
-                "position": its.position,
-                "high_watermark": its.high_watermark,
-                "lag": its.lag,
-                "error": its.error.as_ref().map(|error| error.message.clone()),
+                "topic": partition.topic,
+                "partition": partition.partition,
+                "position": partition.position,
+                "high_watermark": partition.high_watermark,
+                "lag": partition.lag,
+                "error": partition.error.as_ref().map(|error| error.message.clone()),
             })
         });
         document["lag"] = json!(one.lag);

@@ -124,19 +124,19 @@ pub(super) async fn run(command: TopicCommand, globals: &Globals) -> Result<(), 
         TopicCommand::Alter(args) => alter(&admin, args, json).await,
         TopicCommand::Delete { topic } => {
             admin.delete_topic(v1::DeleteTopicRequest { topic: topic.clone() }).await?;
-            say(json, &format!("Deleted topic {topic}"), || json!({ "topic": topic }))
+            print_result(json, &format!("Deleted topic {topic}"), || json!({ "topic": topic }))
         }
         TopicCommand::AddPartitions { topic, partitions } => {
             let request = v1::AddPartitionsRequest { topic: topic.clone(), partitions };
             let partitions = admin.add_partitions(request).await?.partitions;
             let text = format!("Topic {topic} now has {}", counted(partitions, "partition"));
-            say(json, &text, || json!({ "topic": topic, "partitions": partitions }))
+            print_result(json, &text, || json!({ "topic": topic, "partitions": partitions }))
         }
         TopicCommand::DeleteRecords(args) => delete_records(&admin, args, json).await,
     }
 }
 
-pub(super) fn say(
+pub(super) fn print_result(
     json: bool,
     text: &str,
     document: impl FnOnce() -> Value,
@@ -166,7 +166,11 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     let v1::CreateTopicResponse { topic_id, partitions } = admin.create_topic(request).await?;
     let verb = create_verb(validate_only, if_not_exists);
     let text = format!("{verb} topic {topic} with {}", counted(partitions, "partition"));
-    say(json, &text, || json!({ "topic": topic, "topic_id": topic_id, "partitions": partitions }))
+    print_result(
+        json,
+        &text,
+        || json!({ "topic": topic, "topic_id": topic_id, "partitions": partitions }),
+    )
 }
 
 async fn list(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandError> {
@@ -200,21 +204,21 @@ async fn list(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandEr
 }
 
 async fn describe(admin: &Admin, topic: String, json: bool) -> Result<(), CommandError> {
-    let about = admin.describe_topic(v1::DescribeTopicRequest { topic }).await?;
+    let response = admin.describe_topic(v1::DescribeTopicRequest { topic }).await?;
     if json {
-        return output::json(&describe_json(&about));
+        return output::json(&describe_json(&response));
     }
-    let kind = if about.is_queue { ", a queue: see `kontiki queue describe`" } else { "" };
-    line(&format!("{} (id {}){kind}", about.topic, about.topic_id))?;
+    let kind = if response.is_queue { ", a queue: see `kontiki queue describe`" } else { "" };
+    line(&format!("{} (id {}){kind}", response.topic, response.topic_id))?;
     line("")?;
-    output::table(&["SETTING", "VALUE"], &sorted(&about.settings))?;
+    output::table(&["SETTING", "VALUE"], &setting_rows(&response.settings))?;
     line("")?;
-    let rows: Vec<_> = about
+    let rows: Vec<_> = response
         .partitions
         .iter()
         .map(|partition| {
             let info = partition.info.clone().unwrap_or_default();
-            let figure = |value: u64| {
+            let if_known = |value: u64| {
                 if partition.known { value.to_string() } else { "?".to_owned() }
             };
             let leader = if info.leader == 0 { "none".to_owned() } else { info.leader.to_string() };
@@ -223,17 +227,17 @@ async fn describe(admin: &Admin, topic: String, json: bool) -> Result<(), Comman
                 info.shard.to_string(),
                 leader,
                 output::list(&info.replicas),
-                figure(partition.log_start_offset),
-                figure(partition.high_watermark),
-                figure(partition.bytes),
+                if_known(partition.log_start_offset),
+                if_known(partition.high_watermark),
+                if_known(partition.bytes),
             ]
         })
         .collect();
     output::table(&["PARTITION", "SHARD", "LEADER", "REPLICAS", "START", "END", "BYTES"], &rows)
 }
 
-fn describe_json(about: &v1::DescribeTopicResponse) -> Value {
-    let partitions = about.partitions.iter().map(|partition| {
+fn describe_json(response: &v1::DescribeTopicResponse) -> Value {
+    let partitions = response.partitions.iter().map(|partition| {
         let info = partition.info.clone().unwrap_or_default();
         json!({
             "partition": info.partition,
@@ -248,15 +252,15 @@ fn describe_json(about: &v1::DescribeTopicResponse) -> Value {
         })
     });
     json!({
-        "topic": about.topic,
-        "topic_id": about.topic_id,
-        "is_queue": about.is_queue,
-        "settings": about.settings,
+        "topic": response.topic,
+        "topic_id": response.topic_id,
+        "is_queue": response.is_queue,
+        "settings": response.settings,
         "partitions": partitions.collect::<Value>(),
     })
 }
 
-pub(super) fn sorted(settings: &HashMap<String, String>) -> Vec<Vec<String>> {
+pub(super) fn setting_rows(settings: &HashMap<String, String>) -> Vec<Vec<String>> {
     let mut rows: Vec<_> =
         settings.iter().map(|(name, value)| vec![name.clone(), value.clone()]).collect();
     rows.sort();
@@ -276,7 +280,7 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
     if json {
         return output::json(&json!({ "topic": topic, "settings": settings }));
     }
-    output::table(&["SETTING", "VALUE"], &sorted(&settings))
+    output::table(&["SETTING", "VALUE"], &setting_rows(&settings))
 }
 
 async fn delete_records(
@@ -291,10 +295,10 @@ async fn delete_records(
         before_offset: before.unwrap_or(0),
         all,
     };
-    let answer = admin.delete_records(v1::DeleteRecordsRequest { targets: vec![target] }).await?;
-    let result = answer.results.into_iter().next();
+    let response = admin.delete_records(v1::DeleteRecordsRequest { targets: vec![target] }).await?;
+    let result = response.results.into_iter().next();
     let result = result.ok_or_else(|| {
-        CommandError::fault("invalid response from the node: the result is missing")
+        CommandError::failed("invalid response from the node: the result is missing")
     })?;
     if let Some(error) = result.error {
         return Err(kontiki_client::Error::from(error).into());
@@ -302,7 +306,7 @@ async fn delete_records(
     let start = result.log_start_offset;
     let text =
         format!("Deleted records of {topic}/{partition}; the log start offset is now {start}");
-    say(
+    print_result(
         json,
         &text,
         || json!({ "topic": topic, "partition": partition, "log_start_offset": start }),

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_server::authority::Security;
+use kontiki_server::authority::LocalTls;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
-use self::node::{Node, Running};
+use self::node::{Node, NodeProcess};
 use self::ports::{PortArgs, Ports};
 use crate::cli::SettingArgs;
 use crate::commands::{self, discovery};
@@ -69,7 +69,8 @@ pub fn run(args: Args) -> Result<(), Failure> {
     let probe = |port| TcpListener::bind(("127.0.0.1", port)).map(drop);
     let ports = args.ports.plan(args.nodes, &config, is_encrypted, probe)?;
     let mut nodes = plan(&args, &ports)?;
-    let security = if args.tls { Some(Security::begin(&args.data_dir.join("tls"))?) } else { None };
+    let security =
+        if args.tls { Some(LocalTls::generate(&args.data_dir.join("tls"))?) } else { None };
     for node in &mut nodes {
         node.arguments.extend(security.iter().flat_map(|security| security.settings.clone()));
     }
@@ -78,9 +79,9 @@ pub fn run(args: Args) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("failed to start the async runtime")?.block_on(async {
         if let Err(error) = discovery::announce(args.ports.base_port, args.nodes) {
-            complain(&format!("failed to announce the cluster: {error}; set KONTIKI_BOOTSTRAP"));
+            print_error(&format!("failed to announce the cluster: {error}; set KONTIKI_BOOTSTRAP"));
         }
-        Box::pin(cluster(nodes, security, &gateways(&ports, &config))).await
+        Box::pin(supervise(nodes, security, &gateway_summary(&ports, &config))).await
     })
 }
 
@@ -121,7 +122,7 @@ fn local(port: u16) -> String {
 }
 
 /// Formats the gateway addresses, with a warning if authentication is disabled.
-fn gateways(ports: &Ports, config: &Config) -> String {
+fn gateway_summary(ports: &Ports, config: &Config) -> String {
     let mut lines = Vec::new();
     for (gateway, ports) in &ports.gateways {
         let addresses: Vec<String> = ports.iter().copied().map(local).collect();
@@ -143,18 +144,18 @@ fn gateways(ports: &Ports, config: &Config) -> String {
 }
 
 /// Prints to standard output. Errors are ignored, so that the cluster keeps running with `| head`.
-fn say(text: impl AsRef<str>) {
+fn print_status(text: impl AsRef<str>) {
     let _ = commands::print(&kontiki_text::escape_multiline(text.as_ref()));
 }
 
 /// Prints a line to standard error, ignoring errors.
-fn complain(text: &str) {
+fn print_error(text: &str) {
     let _ = writeln!(io::stderr(), "{}", kontiki_text::escape_multiline(text));
 }
 
-async fn cluster(
+async fn supervise(
     nodes: Vec<Node>,
-    security: Option<Security>,
+    security: Option<LocalTls>,
     gateways: &str,
 ) -> Result<(), Failure> {
     let listen = |kind| signal(kind).context("failed to install a signal handler");
@@ -164,24 +165,25 @@ async fn cluster(
     for node in &nodes {
         running.push(node.start()?);
     }
-    say(table(&running, if security.is_some() { "https" } else { "http" }));
-    say(gateways);
-    say(format!("\nexport KONTIKI_BOOTSTRAP={}\n", bootstrap(&nodes)));
-    if let Some(Security { authority, .. }) = &security {
+    print_status(node_table(&running, if security.is_some() { "https" } else { "http" }));
+    print_status(gateways);
+    print_status(format!("\nexport KONTIKI_BOOTSTRAP={}\n", bootstrap(&nodes)));
+    if let Some(LocalTls { authority, .. }) = &security {
         let path = std::path::absolute(authority).unwrap_or_else(|_| authority.clone());
-        say(format!("export KONTIKI_TLS_CA={}\n", path.display()));
+        print_status(format!("export KONTIKI_TLS_CA={}\n", path.display()));
     }
-    say("\n");
+    print_status("\n");
     if profile::IS_DEVELOPMENT {
-        say(format!("{}\n", profile::DEVELOPMENT_NOTICE));
+        print_status(format!("{}\n", profile::DEVELOPMENT_NOTICE));
     }
-    say("Waiting for the nodes to start; press Ctrl-C to stop the cluster\n");
+    print_status("Waiting for the nodes to start; press Ctrl-C to stop the cluster\n");
 
     let mut pids: Vec<(u16, u32)> = running.iter().map(|node| (node.id, node.pid)).collect();
-    let mut ends: FuturesUnordered<_> = running.into_iter().map(Running::ended).collect();
+    let mut exits: FuturesUnordered<_> =
+        running.into_iter().map(NodeProcess::wait_for_exit).collect();
     let started = Instant::now();
     let mut ready = std::pin::pin!(ready::all(
-        nodes.iter().map(Node::pages).collect(),
+        nodes.iter().map(Node::http_endpoint).collect(),
         security.map(|security| security.tls)
     ));
     let mut waiting = true;
@@ -189,12 +191,12 @@ async fn cluster(
         tokio::select! {
             () = ready.as_mut(), if waiting => {
                 waiting = false;
-                say(format!("ready after {:.1} s\n", started.elapsed().as_secs_f64()));
+                print_status(format!("ready after {:.1} s\n", started.elapsed().as_secs_f64()));
             }
-            Some((id, status)) = ends.next() => {
+            Some((id, status)) = exits.next() => {
                 pids.retain(|(other, _)| *other != id);
                 let node = nodes.iter().find(|node| node.id == id).expect("the id is from `nodes`");
-                complain(&obituary(node, &status, pids.len()));
+                print_error(&exit_message(node, &status, pids.len()));
                 if pids.is_empty() {
                     return Err(Failure::from(anyhow!("all nodes have exited")));
                 }
@@ -203,16 +205,16 @@ async fn cluster(
             _ = interrupt.recv() => break,
         }
     }
-    say("Stopping the cluster\n");
-    node::stop_all(&pids, &mut ends).await;
+    print_status("Stopping the cluster\n");
+    node::stop_all(&pids, &mut exits).await;
     Ok(())
 }
 
-fn table(nodes: &[Running], scheme: &str) -> String {
+fn node_table(nodes: &[NodeProcess], scheme: &str) -> String {
     let mut text = String::new();
     let row = |text: &mut String, cells: [&str; 6]| {
-        let [id, pid, clients, peers, pages, log] = cells;
-        let line = format!("{id:<5} {pid:<8} {clients:<16} {peers:<16} {pages:<24} {log}");
+        let [id, pid, clients, peers, http, log] = cells;
+        let line = format!("{id:<5} {pid:<8} {clients:<16} {peers:<16} {http:<24} {log}");
         writeln!(text, "{}", line.trim_end()).expect("writing to a String cannot fail");
     };
     row(&mut text, ["node", "process", "clients", "nodes", "pages", "log"]);
@@ -237,9 +239,9 @@ fn bootstrap(nodes: &[Node]) -> String {
     addresses.join(",")
 }
 
-fn obituary(node: &Node, status: &ExitStatus, left: usize) -> String {
+fn exit_message(node: &Node, status: &ExitStatus, remaining: usize) -> String {
     let (id, log) = (node.id, node.log.display());
-    let others = match left {
+    let others = match remaining {
         0 => String::from("No nodes are left."),
         1 => String::from("1 node is still running."),
         many => format!("{many} nodes are still running."),
@@ -255,7 +257,7 @@ fn obituary(node: &Node, status: &ExitStatus, left: usize) -> String {
 }
 
 /// Interval between readiness checks of a node.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[cfg(test)]
 mod tests {
@@ -279,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_and_members_follow_from_the_base() {
+    fn ports_and_members_are_derived_from_the_base_port() {
         let nodes = nodes();
         assert_eq!(bootstrap(&nodes), "127.0.0.1:9640,127.0.0.1:9650,127.0.0.1:9660");
         let second = nodes[1].command_line();
@@ -299,10 +301,10 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_users_says_what_it_does_not_check() {
+    fn disabled_authentication_is_reported() {
         let unchecked = |setting| {
             let (args, ports) = planned(setting);
-            let text = gateways(&ports, &args.settings());
+            let text = gateway_summary(&ports, &args.settings());
             ["Authentication is disabled", "SQS signatures are not verified"]
                 .map(|words| text.contains(words))
         };
@@ -311,10 +313,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_ended_is_named_with_what_to_do() {
+    fn exit_message_names_the_node_and_its_restart_command() {
         use std::os::unix::process::ExitStatusExt as _;
         let nodes = nodes();
-        let text = obituary(&nodes[2], &ExitStatus::from_raw(9), 2);
+        let text = exit_message(&nodes[2], &ExitStatus::from_raw(9), 2);
         assert!(text.starts_with("node 3 has ended: signal: 9"), "{text}");
         assert!(
             text.contains("my data/node-3.log") && text.contains("2 nodes are still running"),
@@ -322,7 +324,7 @@ mod tests {
         );
         assert!(text.ends_with(&nodes[2].command_line()), "{text}");
         // wait(2) encodes the exit code in the second byte.
-        let text = obituary(&nodes[0], &ExitStatus::from_raw(10 << 8), 0);
+        let text = exit_message(&nodes[0], &ExitStatus::from_raw(10 << 8), 0);
         assert!(text.contains("10 (the data directory is in use by another process)"), "{text}");
     }
 }

@@ -30,7 +30,7 @@ pub struct Node {
 
 /// A running node process.
 #[derive(Debug)]
-pub struct Running {
+pub struct NodeProcess {
     /// Node id.
     pub id: u16,
     /// Process id.
@@ -44,9 +44,9 @@ pub struct Running {
 
 impl Node {
     /// Spawns the node, which exits when this process does.
-    pub fn start(&self) -> anyhow::Result<Running> {
-        let folder = self.log.parent().unwrap_or(&self.log);
-        fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+    pub fn start(&self) -> anyhow::Result<NodeProcess> {
+        let dir = self.log.parent().unwrap_or(&self.log);
+        fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
         let log = log.with_context(|| self.log.display().to_string())?;
         let child = Command::new(&self.binary)
@@ -62,11 +62,11 @@ impl Node {
             .spawn()
             .with_context(|| format!("failed to start node {}", self.id))?;
         let pid = child.id().context("the node exited immediately")?;
-        Ok(Running { id: self.id, pid, port: self.port, log: self.log.clone(), child })
+        Ok(NodeProcess { id: self.id, pid, port: self.port, log: self.log.clone(), child })
     }
 
     /// Returns the node id and the HTTP port.
-    pub fn pages(&self) -> (u16, u16) {
+    pub fn http_endpoint(&self) -> (u16, u16) {
         (self.id, self.port + 2)
     }
 
@@ -86,9 +86,9 @@ fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', "'\\''"))
 }
 
-impl Running {
+impl NodeProcess {
     /// Waits for the process to exit and returns the node id and exit status.
-    pub async fn ended(mut self) -> (u16, ExitStatus) {
+    pub async fn wait_for_exit(mut self) -> (u16, ExitStatus) {
         let status = self.child.wait().await;
         (self.id, status.expect("waiting for our own child process cannot fail"))
     }
@@ -98,16 +98,16 @@ impl Running {
 /// futures are dropped.
 pub async fn stop_all(
     pids: &[(u16, u32)],
-    ends: &mut (impl Stream<Item = (u16, ExitStatus)> + Unpin),
+    exits: &mut (impl Stream<Item = (u16, ExitStatus)> + Unpin),
 ) {
     for (_, pid) in pids {
         let pid = i32::try_from(*pid).ok().and_then(Pid::from_raw);
         // The node may have just exited, but its pid cannot be reused until it is reaped.
         let _ = pid.map(|pid| kill_process(pid, Signal::TERM));
     }
-    let all = async { while ends.next().await.is_some() {} };
+    let all = async { while exits.next().await.is_some() {} };
     if tokio::time::timeout(STOP_TIMEOUT, all).await.is_err() {
-        super::complain("killing the nodes that did not stop in time");
+        super::print_error("killing the nodes that did not stop in time");
     }
 }
 
@@ -116,7 +116,7 @@ mod tests {
     use super::quoted;
 
     #[test]
-    fn words_survive_a_shell() {
+    fn arguments_are_shell_quoted() {
         assert_eq!(quoted("--set=raft.heartbeat_ms=1"), "--set=raft.heartbeat_ms=1");
         assert_eq!(quoted("my data"), "'my data'");
         assert_eq!(quoted("it's"), "'it'\\''s'");

@@ -12,7 +12,7 @@ use crate::config::{Config, GATEWAYS, Gateway, ListenProtocol};
 use crate::exit::{Exit, Failure};
 
 /// Number of mandatory ports at the start of a block: client, peer and HTTP.
-const REQUIRED: u16 = 3;
+const REQUIRED_PORTS: u16 = 3;
 
 /// Port flags of `kontiki dev`.
 #[derive(Debug, clap::Args)]
@@ -64,37 +64,38 @@ impl PortArgs {
         is_encrypted: bool,
         probe: impl Fn(u16) -> io::Result<()>,
     ) -> Result<Ports, Failure> {
-        let mut claims = Claims { nodes, probe, claimed: Vec::new() };
-        let in_block = |place: u16| u32::from(self.base_port) + u32::from(place);
+        let mut allocator = PortAllocator { nodes, probe, claimed: Vec::new() };
+        let in_block = |slot: u16| u32::from(self.base_port) + u32::from(slot);
         let remedy = "--base-port and --data-dir";
-        let clients = claims.require(in_block(0), BLOCK, remedy)?;
-        for place in 1..REQUIRED {
-            claims.require(in_block(place), BLOCK, remedy)?;
+        let clients = allocator.require(in_block(0), BLOCK, remedy)?;
+        for slot in 1..REQUIRED_PORTS {
+            allocator.require(in_block(slot), BLOCK, remedy)?;
         }
         // Reserve explicitly requested ports first, so that no default takes them.
         let mut gateways = Vec::new();
         for gateway in &GATEWAYS {
             let flag = format!("--{}-port", gateway.name);
-            let asked = self.asked(gateway).map(|first| claims.require(first.into(), 1, &flag));
+            let asked =
+                self.requested_port(gateway).map(|first| allocator.require(first.into(), 1, &flag));
             gateways.push((gateway, asked.transpose()?.unwrap_or_default()));
         }
         let mut notes = Vec::new();
-        for ((gateway, ports), place) in gateways.iter_mut().zip(REQUIRED..) {
+        for ((gateway, ports), slot) in gateways.iter_mut().zip(REQUIRED_PORTS..) {
             if !ports.is_empty() || gateway.is_off(&config.node) {
                 continue;
             }
-            let usual = (u32::from(gateway.default_port(is_encrypted)), 1);
-            let usual = (self.base_port == BASE_PORT).then_some(usual);
-            for (first, step) in usual.into_iter().chain([(in_block(place), BLOCK)]) {
-                match claims.claim(first, step) {
+            let standard = (u32::from(gateway.default_port(is_encrypted)), 1);
+            let standard = (self.base_port == BASE_PORT).then_some(standard);
+            for (first, step) in standard.into_iter().chain([(in_block(slot), BLOCK)]) {
+                match allocator.claim(first, step) {
                     Ok(claimed) => {
                         *ports = claimed;
                         break;
                     }
-                    Err((_, why)) => {
+                    Err((_, reason)) => {
                         let name = gateway.name;
                         notes.push(format!(
-                            "{name} cannot use port {first} (see --{name}-port): {why}"
+                            "{name} cannot use port {first} (see --{name}-port): {reason}"
                         ));
                     }
                 }
@@ -103,7 +104,7 @@ impl PortArgs {
         Ok(Ports { clients, gateways, notes })
     }
 
-    fn asked(&self, gateway: &Gateway) -> Option<u16> {
+    fn requested_port(&self, gateway: &Gateway) -> Option<u16> {
         match gateway.protocol {
             ListenProtocol::Grpc => None,
             ListenProtocol::Kafka => self.kafka_port,
@@ -115,13 +116,13 @@ impl PortArgs {
 }
 
 /// Allocates ports, each at most once.
-struct Claims<P> {
+struct PortAllocator<P> {
     nodes: u16,
     probe: P,
     claimed: Vec<u16>,
 }
 
-impl<P: Fn(u16) -> io::Result<()>> Claims<P> {
+impl<P: Fn(u16) -> io::Result<()>> PortAllocator<P> {
     /// Reserves one port per node, or none if any of them is unavailable.
     fn claim(&mut self, first: u32, step: u16) -> Result<Vec<u16>, (Exit, String)> {
         let mut ports = Vec::new();
@@ -142,13 +143,13 @@ impl<P: Fn(u16) -> io::Result<()>> Claims<P> {
     }
 
     fn require(&mut self, first: u32, step: u16, flags: &str) -> Result<Vec<u16>, Failure> {
-        self.claim(first, step).map_err(|(exit, why)| {
+        self.claim(first, step).map_err(|(exit, reason)| {
             let advice = if exit == Exit::Address {
                 "Is another `kontiki dev` running? Stop it, or start this one"
             } else {
                 "Start the cluster"
             };
-            Failure::new(exit, anyhow!("{why}. {advice} with a different {flags}"))
+            Failure::new(exit, anyhow!("{reason}. {advice} with a different {flags}"))
         })
     }
 }

@@ -18,7 +18,7 @@ fn gateways(flags: &[&str], taken: &[u16]) -> Vec<Vec<u16>> {
 }
 
 #[test]
-fn the_first_cluster_has_the_usual_ports_and_further_ones_keep_out_of_the_way() {
+fn only_the_default_base_port_uses_standard_gateway_ports() {
     assert_eq!(gateways(&[], &[]), [[9092, 9093], [9324, 9325], [5672, 5673], [15672, 15673]]);
     assert_eq!(gateways(&["--tls"], &[])[2], [5671, 5672]);
     let further = gateways(&["--base-port=2000", "--sqs-port=3000"], &[]);
@@ -27,7 +27,7 @@ fn the_first_cluster_has_the_usual_ports_and_further_ones_keep_out_of_the_way() 
 }
 
 #[test]
-fn a_default_port_that_is_taken_keeps_no_cluster_from_starting() {
+fn default_port_in_use_does_not_prevent_startup() {
     assert_eq!(gateways(&[], &[5673])[2], [9645, 9655]);
     let notes = plan(&[], &[5673]).unwrap().notes;
     assert!(notes[0].starts_with(
@@ -39,8 +39,8 @@ fn a_default_port_that_is_taken_keeps_no_cluster_from_starting() {
 }
 
 #[test]
-fn a_port_that_is_needed_and_cannot_be_had_is_named() {
-    for (flag, exit, told) in [
+fn error_names_the_unavailable_required_port() {
+    for (flag, exit, expected) in [
         ("--base-port=1988", Exit::Address, "cannot listen on 127.0.0.1:2000: "),
         ("--amqp-port=1999", Exit::Address, "cannot listen on 127.0.0.1:2000: "),
         ("--base-port=65530", Exit::Usage, "port 65540 is out of range"),
@@ -48,6 +48,6 @@ fn a_port_that_is_needed_and_cannot_be_had_is_named() {
     ] {
         let failure = plan(&[flag], &[2000]).unwrap_err();
         assert_eq!(failure.status, exit.code());
-        assert!(failure.to_string().starts_with(told), "{failure}");
+        assert!(failure.to_string().starts_with(expected), "{failure}");
     }
 }

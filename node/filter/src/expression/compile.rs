@@ -6,13 +6,13 @@ use crate::limits::COMPREHENSION_DEPTH_MAX;
 
 use super::Expression;
 use super::node::{Constant, Fold, Function, Node, Operator, Step, Variable};
-use super::parse::{self, Kind, Tree};
+use super::parse::{self, SyntaxKind, SyntaxTree};
 use super::pattern::Pattern;
 
 /// Compiles source text that has passed the checks of [`scan`](super::scan).
 pub(crate) fn compile(text: &str) -> Result<Expression, FilterError> {
     let tree = parse::parse(text)?;
-    let mut compiler = Compiler { text, scope: Vec::new(), slots: 0, folds: 0 };
+    let mut compiler = Compiler { text, scope: Vec::new(), slots: 0, fold_depth: 0 };
     let root = compiler.node(tree)?;
     Ok(Expression { root, slots: compiler.slots })
 }
@@ -23,45 +23,45 @@ struct Compiler<'t> {
     scope: Vec<Option<&'t str>>,
     slots: usize,
     /// Number of enclosing comprehensions.
-    folds: usize,
+    fold_depth: usize,
 }
 
 impl<'t> Compiler<'t> {
-    fn node(&mut self, tree: Tree<'t>) -> Result<Node, FilterError> {
+    fn node(&mut self, tree: SyntaxTree<'t>) -> Result<Node, FilterError> {
         Ok(match tree.kind {
-            Kind::Constant(constant) => Node::Constant(constant),
-            Kind::Name { name, is_global } => return self.name(tree.at, name, is_global),
-            Kind::Select(operand, field) => {
+            SyntaxKind::Constant(constant) => Node::Constant(constant),
+            SyntaxKind::Name { name, is_global } => return self.name(tree.at, name, is_global),
+            SyntaxKind::Select(operand, field) => {
                 Node::Select(Box::new(self.node(*operand)?), field.into())
             }
-            Kind::Index(pair) => Node::Index(self.both(*pair)?),
-            Kind::List(items) => Node::List(self.nodes(items)?),
-            Kind::Map(entries) => {
+            SyntaxKind::Index(pair) => Node::Index(self.node_pair(*pair)?),
+            SyntaxKind::List(items) => Node::List(self.nodes(items)?),
+            SyntaxKind::Map(entries) => {
                 let entries = entries.into_iter().map(|(k, v)| Ok((self.node(k)?, self.node(v)?)));
                 Node::Map(entries.collect::<Result<_, FilterError>>()?)
             }
-            Kind::Conditional(parts) => {
+            SyntaxKind::Conditional(parts) => {
                 let [condition, then, otherwise] = *parts;
                 let parts = [self.node(condition)?, self.node(then)?, self.node(otherwise)?];
                 Node::Conditional(Box::new(parts))
             }
-            Kind::And(pair) => Node::And(self.both(*pair)?),
-            Kind::Or(pair) => Node::Or(self.both(*pair)?),
-            Kind::Not(operand) => Node::Not(Box::new(self.node(*operand)?)),
-            Kind::Negate(operand) => Node::Negate(Box::new(self.node(*operand)?)),
-            Kind::Binary(Operator::In, pair) => in_list(*self.both(*pair)?),
-            Kind::Binary(operator, pair) => Node::Binary(operator, self.both(*pair)?),
-            Kind::Call { target, name, arguments } => {
+            SyntaxKind::And(pair) => Node::And(self.node_pair(*pair)?),
+            SyntaxKind::Or(pair) => Node::Or(self.node_pair(*pair)?),
+            SyntaxKind::Not(operand) => Node::Not(Box::new(self.node(*operand)?)),
+            SyntaxKind::Negate(operand) => Node::Negate(Box::new(self.node(*operand)?)),
+            SyntaxKind::Binary(Operator::In, pair) => in_list(*self.node_pair(*pair)?),
+            SyntaxKind::Binary(operator, pair) => Node::Binary(operator, self.node_pair(*pair)?),
+            SyntaxKind::Call { target, name, arguments } => {
                 return self.call(tree.at, target.map(|target| *target), name, arguments);
             }
         })
     }
 
-    fn nodes(&mut self, trees: Vec<Tree<'t>>) -> Result<Vec<Node>, FilterError> {
+    fn nodes(&mut self, trees: Vec<SyntaxTree<'t>>) -> Result<Vec<Node>, FilterError> {
         trees.into_iter().map(|tree| self.node(tree)).collect()
     }
 
-    fn both(&mut self, pair: [Tree<'t>; 2]) -> Result<Box<[Node; 2]>, FilterError> {
+    fn node_pair(&mut self, pair: [SyntaxTree<'t>; 2]) -> Result<Box<[Node; 2]>, FilterError> {
         let [left, right] = pair;
         Ok(Box::new([self.node(left)?, self.node(right)?]))
     }
@@ -89,7 +89,7 @@ impl<'t> Compiler<'t> {
             unknown => {
                 let problem =
                     format!("unknown variable `{unknown}`: expected headers, key, body or meta");
-                return Err(self.wrong(at, problem));
+                return Err(self.error_at(at, problem));
             }
         })
     }
@@ -97,23 +97,23 @@ impl<'t> Compiler<'t> {
     fn call(
         &mut self,
         at: usize,
-        target: Option<Tree<'t>>,
+        target: Option<SyntaxTree<'t>>,
         name: &str,
-        mut arguments: Vec<Tree<'t>>,
+        mut arguments: Vec<SyntaxTree<'t>>,
     ) -> Result<Node, FilterError> {
         let is_method = target.is_some();
-        let given = arguments.len();
+        let argument_count = arguments.len();
         // CEL implementations accept both spellings.
         let name = if name == "existsOne" { "exists_one" } else { name };
         if let Some(target) = target {
-            if let Some(element) = element(name, &arguments) {
+            if let Some(element) = loop_variable(name, &arguments) {
                 return self.fold(at, name, target, element, arguments);
             }
             arguments.insert(0, target);
         }
         let function = match (name, is_method, arguments.len()) {
             ("has", false, 1) => return self.has(at, arguments),
-            ("dyn", false, 1) => return self.nodes(arguments).map(sole),
+            ("dyn", false, 1) => return self.nodes(arguments).map(single_node),
             ("matches", _, 2) => return self.matches(arguments),
             ("contains", true, 2) => Function::Contains,
             ("startsWith", true, 2) => Function::StartsWith,
@@ -126,7 +126,7 @@ impl<'t> Compiler<'t> {
             ("int", false, 1) => Function::Int,
             ("uint", false, 1) => Function::Uint,
             ("string", false, 1) => Function::String,
-            _ => return Err(self.unknown_function(at, name, is_method, given)),
+            _ => return Err(self.unknown_function(at, name, is_method, argument_count)),
         };
         Ok(Node::Call(function, self.nodes(arguments)?))
     }
@@ -151,25 +151,25 @@ impl<'t> Compiler<'t> {
             }
             _ => format!("unknown function `{name}` with {arguments} arguments"),
         };
-        self.wrong(at, problem)
+        self.error_at(at, problem)
     }
 
-    fn has(&mut self, at: usize, arguments: Vec<Tree<'t>>) -> Result<Node, FilterError> {
-        if let Node::Select(operand, field) = self.nodes(arguments).map(sole)? {
+    fn has(&mut self, at: usize, arguments: Vec<SyntaxTree<'t>>) -> Result<Node, FilterError> {
+        if let Node::Select(operand, field) = self.nodes(arguments).map(single_node)? {
             return Ok(Node::Has(operand, field));
         }
-        Err(self.wrong(at, "has() requires a field, as in has(body.name)".to_owned()))
+        Err(self.error_at(at, "has() requires a field, as in has(body.name)".to_owned()))
     }
 
-    fn matches(&mut self, arguments: Vec<Tree<'t>>) -> Result<Node, FilterError> {
+    fn matches(&mut self, arguments: Vec<SyntaxTree<'t>>) -> Result<Node, FilterError> {
         let [text, pattern] =
-            <[Tree<'t>; 2]>::try_from(arguments).expect("the argument count was checked");
-        let Kind::Constant(Constant::Text(literal)) = &pattern.kind else {
+            <[SyntaxTree<'t>; 2]>::try_from(arguments).expect("the argument count was checked");
+        let SyntaxKind::Constant(Constant::Text(literal)) = &pattern.kind else {
             let problem = "the pattern of matches() must be a string literal".to_owned();
-            return Err(self.wrong(pattern.at, problem));
+            return Err(self.error_at(pattern.at, problem));
         };
-        let compiled =
-            Pattern::compile(literal).map_err(|error| self.wrong(pattern.at, error.to_string()))?;
+        let compiled = Pattern::compile(literal)
+            .map_err(|error| self.error_at(pattern.at, error.to_string()))?;
         Ok(Node::Matches(Box::new(self.node(text)?), compiled))
     }
 
@@ -179,19 +179,19 @@ impl<'t> Compiler<'t> {
         &mut self,
         at: usize,
         name: &str,
-        range: Tree<'t>,
+        range: SyntaxTree<'t>,
         element: &'t str,
-        arguments: Vec<Tree<'t>>,
+        arguments: Vec<SyntaxTree<'t>>,
     ) -> Result<Node, FilterError> {
         let range = self.node(range)?;
-        if self.folds >= COMPREHENSION_DEPTH_MAX {
+        if self.fold_depth >= COMPREHENSION_DEPTH_MAX {
             let problem = format!(
                 "comprehensions (all, exists, map, ...) exceed the nesting limit of \
                  {COMPREHENSION_DEPTH_MAX}"
             );
-            return Err(self.wrong(at, problem));
+            return Err(self.error_at(at, problem));
         }
-        self.folds = self.folds.saturating_add(1);
+        self.fold_depth = self.fold_depth.saturating_add(1);
         let result = self.scope.len();
         self.scope.push(None);
         let slot = self.scope.len();
@@ -200,60 +200,65 @@ impl<'t> Compiler<'t> {
         let mut bodies = self.nodes(arguments.into_iter().skip(1).collect())?;
         let body = bodies.pop().expect("the argument count was checked");
         self.scope.truncate(result);
-        self.folds = self.folds.saturating_sub(1);
+        self.fold_depth = self.fold_depth.saturating_sub(1);
 
         let boolean = |value| Node::Constant(Constant::Bool(value));
         let number = |value| Node::Constant(Constant::Int(value));
-        let so_far = || Node::Local(result);
+        let accumulator = || Node::Local(result);
         let (initial, condition, step, last) = match name {
             "all" => {
-                let step = Node::And(Box::new([so_far(), body]));
-                let go_on = Node::NotStrictlyFalse(Box::new(so_far()));
-                (boolean(true), go_on, Step::Replace(step), so_far())
+                let step = Node::And(Box::new([accumulator(), body]));
+                let loop_condition = Node::NotStrictlyFalse(Box::new(accumulator()));
+                (boolean(true), loop_condition, Step::Replace(step), accumulator())
             }
             "exists" => {
-                let step = Node::Or(Box::new([so_far(), body]));
-                let go_on = Node::NotStrictlyFalse(Box::new(Node::Not(Box::new(so_far()))));
-                (boolean(false), go_on, Step::Replace(step), so_far())
+                let step = Node::Or(Box::new([accumulator(), body]));
+                let loop_condition =
+                    Node::NotStrictlyFalse(Box::new(Node::Not(Box::new(accumulator()))));
+                (boolean(false), loop_condition, Step::Replace(step), accumulator())
             }
             "exists_one" => {
-                let one_more = Node::Binary(Operator::Add, Box::new([so_far(), number(1)]));
-                let step = Node::Conditional(Box::new([body, one_more, so_far()]));
-                let is_one = Node::Binary(Operator::Equal, Box::new([so_far(), number(1)]));
+                let increment = Node::Binary(Operator::Add, Box::new([accumulator(), number(1)]));
+                let step = Node::Conditional(Box::new([body, increment, accumulator()]));
+                let is_one = Node::Binary(Operator::Equal, Box::new([accumulator(), number(1)]));
                 (number(0), boolean(true), Step::Replace(step), is_one)
             }
             "filter" => {
                 let step = Step::Append(Some(body), Node::Local(slot));
-                (Node::List(Vec::new()), boolean(true), step, so_far())
+                (Node::List(Vec::new()), boolean(true), step, accumulator())
             }
             _ => {
                 let step = Step::Append(bodies.pop(), body);
-                (Node::List(Vec::new()), boolean(true), step, so_far())
+                (Node::List(Vec::new()), boolean(true), step, accumulator())
             }
         };
         let fold = Fold { range, element: slot, result, initial, condition, step, last };
         Ok(Node::Fold(Box::new(fold)))
     }
 
-    fn wrong(&self, at: usize, problem: String) -> FilterError {
+    fn error_at(&self, at: usize, problem: String) -> FilterError {
         FilterError::expression(self.text, Position::at_offset(self.text, at), problem)
     }
 }
 
 /// Returns the name of the loop variable if `name` and `arguments` form a comprehension.
-fn element<'t>(name: &str, arguments: &[Tree<'t>]) -> Option<&'t str> {
-    let is_one = match name {
+fn loop_variable<'t>(name: &str, arguments: &[SyntaxTree<'t>]) -> Option<&'t str> {
+    let is_comprehension = match name {
         "all" | "exists" | "exists_one" | "filter" => arguments.len() == 2,
         "map" => arguments.len() == 2 || arguments.len() == 3,
         _ => false,
     };
     match arguments.first() {
-        Some(Tree { kind: Kind::Name { name, is_global: false }, .. }) if is_one => Some(name),
+        Some(SyntaxTree { kind: SyntaxKind::Name { name, is_global: false }, .. })
+            if is_comprehension =>
+        {
+            Some(name)
+        }
         Some(_) | None => None,
     }
 }
 
-fn sole(mut nodes: Vec<Node>) -> Node {
+fn single_node(mut nodes: Vec<Node>) -> Node {
     nodes.pop().expect("the argument count was checked")
 }
 

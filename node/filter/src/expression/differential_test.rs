@@ -33,7 +33,7 @@ fn to_cel(json: &Json) -> Cel {
     }
 }
 
-fn show_theirs(value: &Cel) -> String {
+fn format_reference(value: &Cel) -> String {
     match value {
         Cel::Null => "null".to_owned(),
         Cel::Bool(value) => value.to_string(),
@@ -43,31 +43,31 @@ fn show_theirs(value: &Cel) -> String {
         Cel::String(text) => format!("{text:?}"),
         Cel::Bytes(bytes) => format!("b{bytes:?}"),
         Cel::List(items) => {
-            format!("[{}]", items.iter().map(show_theirs).collect::<Vec<_>>().join(","))
+            format!("[{}]", items.iter().map(format_reference).collect::<Vec<_>>().join(","))
         }
         Cel::Map(_) => "true".to_owned(),
         Cel::Function(..) | Cel::Opaque(_) | Cel::Struct(_) => "false".to_owned(),
     }
 }
 
-fn show_ours(value: &Value<'_>) -> String {
+fn format_value(value: &Value<'_>) -> String {
     match value {
         Value::Null => "null".to_owned(),
         Value::Bool(value) => value.to_string(),
         Value::Int(value) => value.to_string(),
         Value::Uint(value) => format!("{value}u"),
         Value::Double(value) => format!("{value:?}"),
-        Value::Whole(value) => format!("{value}.0"),
+        Value::JsonInt(value) => format!("{value}.0"),
         Value::Text(text) => format!("{:?}", &**text),
         Value::Bytes(bytes) => format!("b{:?}", &**bytes),
-        Value::List(list) => format!("[{}]", show_list(list)),
+        Value::List(list) => format!("[{}]", format_list(list)),
         Value::Map(_) => "true".to_owned(),
         Value::Type(_) => "false".to_owned(),
     }
 }
 
-fn show_list(list: &List<'_>) -> String {
-    let items = (0..list.len()).map(|index| show_ours(&list.get(index).unwrap()));
+fn format_list(list: &List<'_>) -> String {
+    let items = (0..list.len()).map(|index| format_value(&list.get(index).unwrap()));
     items.collect::<Vec<_>>().join(",")
 }
 
@@ -137,26 +137,26 @@ proptest! {
     #![proptest_config(cases(4000))]
 
     #[test]
-    fn both_say_the_same(text in expression()) {
+    fn results_match_the_cel_crate(text in expression()) {
         // Defines `x`, because this crate rejects undefined variables at compile time.
         let text = format!("[0].map(x, {text})");
         let Ok(expression) = Expression::compile(&text) else { return Ok(()) };
         let message = Message::new(&[("", ""); 0], None, BODY.as_bytes(), Meta::default());
         let mut budget = Budget::new();
-        let ours = evaluate::value(&expression, &message, &mut budget);
+        let actual = evaluate::value(&expression, &message, &mut budget);
         let mut context = Context::default();
         context.add_variable_from_value("body", to_cel(&serde_json::from_str(BODY).unwrap()));
-        let theirs = Program::compile(&text).unwrap().execute(&context);
-        match (&ours, &theirs) {
-            (Ok(ours), Ok(theirs)) => {
-                prop_assert_eq!(show_ours(ours), show_theirs(theirs), "{}", text);
+        let expected = Program::compile(&text).unwrap().execute(&context);
+        match (&actual, &expected) {
+            (Ok(actual), Ok(expected)) => {
+                prop_assert_eq!(format_value(actual), format_reference(expected), "{}", text);
             }
             (Err(_), Err(_)) => {}
             // The CEL specification does not define `list + map`.
             (Err(EvaluationError::Types { operation: "+", types }), _)
                 if types == "list and map" => {}
             _ => prop_assert!(false, "{}: got {:?}, but the cel crate returned \
-                                      {:?}", text, ours, theirs),
+                                      {:?}", text, actual, expected),
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::message::Message;
 use super::Expression;
 use super::functions;
 use super::node::{Constant, Fold, Node, Step, Variable};
-use super::operators::{self, Outcome, types};
+use super::operators::{self, EvalResult, type_error};
 use super::pattern::Pattern;
 use super::value::{Dictionary, List, Value};
 
@@ -29,22 +29,22 @@ pub(crate) fn value<'a>(
     expression: &'a Expression,
     message: &'a Message<'a>,
     budget: &mut Budget,
-) -> Outcome<'a> {
+) -> EvalResult<'a> {
     let locals = vec![Ok(Value::Null); expression.slots];
-    let mut run = Run { message, locals, budget };
+    let mut run = Evaluator { message, locals, budget };
     run.evaluate(&expression.root)
 }
 
-struct Run<'a, 'b> {
+struct Evaluator<'a, 'b> {
     message: &'a Message<'a>,
     /// Comprehension variables, indexed by slot. An accumulator may hold an error, because a later
     /// `||` or `&&` can still replace it with a boolean.
-    locals: Vec<Outcome<'a>>,
+    locals: Vec<EvalResult<'a>>,
     budget: &'b mut Budget,
 }
 
-impl<'a> Run<'a, '_> {
-    fn evaluate(&mut self, node: &'a Node) -> Outcome<'a> {
+impl<'a> Evaluator<'a, '_> {
+    fn evaluate(&mut self, node: &'a Node) -> EvalResult<'a> {
         self.budget.charge(1)?;
         match node {
             Node::Constant(constant) => Ok(Value::from_constant(constant)),
@@ -73,14 +73,14 @@ impl<'a> Run<'a, '_> {
             }
             Node::Conditional(parts) => {
                 let [condition, then, otherwise] = &**parts;
-                let holds = self.truth("? :", condition)?;
-                self.evaluate(if holds { then } else { otherwise })
+                let is_true = self.evaluate_bool("? :", condition)?;
+                self.evaluate(if is_true { then } else { otherwise })
             }
             Node::And(pair) => self.logical("&&", pair, false),
             Node::Or(pair) => self.logical("||", pair, true),
-            Node::Not(operand) => Ok(Value::Bool(!self.truth("!", operand)?)),
-            Node::NotStrictlyFalse(operand) => match self.truth("all", operand) {
-                Err(error) if error.is_final() => Err(error),
+            Node::Not(operand) => Ok(Value::Bool(!self.evaluate_bool("!", operand)?)),
+            Node::NotStrictlyFalse(operand) => match self.evaluate_bool("all", operand) {
+                Err(error) if error.is_fatal() => Err(error),
                 outcome => Ok(Value::Bool(outcome.unwrap_or(true))),
             },
             Node::Negate(operand) => operators::negate(&self.evaluate(operand)?),
@@ -105,7 +105,7 @@ impl<'a> Run<'a, '_> {
         }
     }
 
-    fn variable(&mut self, variable: Variable) -> Outcome<'a> {
+    fn variable(&mut self, variable: Variable) -> EvalResult<'a> {
         let message = self.message;
         Ok(match variable {
             Variable::Headers => Value::Map(Dictionary::Headers(message)),
@@ -119,12 +119,12 @@ impl<'a> Run<'a, '_> {
         })
     }
 
-    fn map(&mut self, entries: &'a [(Node, Node)]) -> Outcome<'a> {
+    fn map(&mut self, entries: &'a [(Node, Node)]) -> EvalResult<'a> {
         let mut built: Vec<(Value<'a>, Value<'a>)> = Vec::with_capacity(entries.len());
         for (key, value) in entries {
             let key = self.evaluate(key)?;
             if !operators::is_key(&key) {
-                return Err(types("{}", &[&key]));
+                return Err(type_error("{}", &[&key]));
             }
             for (other, _) in &built {
                 if operators::equal(other, &key, self.budget)? {
@@ -139,12 +139,20 @@ impl<'a> Run<'a, '_> {
 
     fn dictionary(&mut self, operand: &'a Node) -> Result<Dictionary<'a>, EvaluationError> {
         let value = self.evaluate(operand)?;
-        if let Value::Map(map) = value { Ok(map) } else { Err(types(".", &[&value])) }
+        if let Value::Map(map) = value { Ok(map) } else { Err(type_error(".", &[&value])) }
     }
 
-    fn truth(&mut self, operation: &'static str, node: &'a Node) -> Result<bool, EvaluationError> {
+    fn evaluate_bool(
+        &mut self,
+        operation: &'static str,
+        node: &'a Node,
+    ) -> Result<bool, EvaluationError> {
         let value = self.evaluate(node)?;
-        if let Value::Bool(value) = value { Ok(value) } else { Err(types(operation, &[&value])) }
+        if let Value::Bool(value) = value {
+            Ok(value)
+        } else {
+            Err(type_error(operation, &[&value]))
+        }
     }
 
     /// Evaluates `&&` or `||`. If either operand equals `deciding`, that is the result, even if the
@@ -154,21 +162,21 @@ impl<'a> Run<'a, '_> {
         operation: &'static str,
         pair: &'a [Node; 2],
         deciding: bool,
-    ) -> Outcome<'a> {
+    ) -> EvalResult<'a> {
         let [left, right] = pair;
-        let left = match self.truth(operation, left) {
-            Err(error) if error.is_final() => return Err(error),
+        let left = match self.evaluate_bool(operation, left) {
+            Err(error) if error.is_fatal() => return Err(error),
             Ok(value) if value == deciding => return Ok(Value::Bool(deciding)),
             left => left,
         };
-        match self.truth(operation, right) {
-            Err(error) if error.is_final() => Err(error),
+        match self.evaluate_bool(operation, right) {
+            Err(error) if error.is_fatal() => Err(error),
             Ok(value) if value == deciding => Ok(Value::Bool(deciding)),
             right => left.and(right).map(Value::Bool),
         }
     }
 
-    fn in_constants(&mut self, operand: &'a Node, constants: &'a [Constant]) -> Outcome<'a> {
+    fn in_constants(&mut self, operand: &'a Node, constants: &'a [Constant]) -> EvalResult<'a> {
         let value = self.evaluate(operand)?;
         for constant in constants {
             if operators::equal(&Value::from_constant(constant), &value, self.budget)? {
@@ -178,13 +186,13 @@ impl<'a> Run<'a, '_> {
         Ok(Value::Bool(false))
     }
 
-    fn matches(&mut self, operand: &'a Node, pattern: &Pattern) -> Outcome<'a> {
+    fn matches(&mut self, operand: &'a Node, pattern: &Pattern) -> EvalResult<'a> {
         let value = self.evaluate(operand)?;
-        let Value::Text(text) = &value else { return Err(types("matches", &[&value])) };
+        let Value::Text(text) = &value else { return Err(type_error("matches", &[&value])) };
         pattern.matches(text, self.budget).map(Value::Bool)
     }
 
-    fn fold(&mut self, fold: &'a Fold) -> Outcome<'a> {
+    fn fold(&mut self, fold: &'a Fold) -> EvalResult<'a> {
         let range = self.evaluate(&fold.range)?;
         let list = if let Value::List(list) = range {
             list
@@ -192,12 +200,12 @@ impl<'a> Run<'a, '_> {
             map.charge_keys(self.budget)?;
             List::Built(map.keys().into())
         } else {
-            return Err(types("comprehension", &[&range]));
+            return Err(type_error("comprehension", &[&range]));
         };
         let initial = self.evaluate(&fold.initial)?;
         self.set(fold.result, Ok(initial));
         for index in 0..list.len() {
-            if !self.truth("comprehension", &fold.condition)? {
+            if !self.evaluate_bool("comprehension", &fold.condition)? {
                 break;
             }
             let Some(element) = list.get(index) else { break };
@@ -217,27 +225,27 @@ impl<'a> Run<'a, '_> {
                 let outcome = self.evaluate(node);
                 let may_recover = matches!(node, Node::And(_) | Node::Or(_));
                 match outcome {
-                    Err(error) if error.is_final() || !may_recover => return Err(error),
+                    Err(error) if error.is_fatal() || !may_recover => return Err(error),
                     outcome => self.set(fold.result, outcome),
                 }
             }
             Step::Append(condition, node) => {
                 if let Some(condition) = condition
-                    && !self.truth("filter", condition)?
+                    && !self.evaluate_bool("filter", condition)?
                 {
                     return Ok(());
                 }
                 let item = self.evaluate(node)?;
                 let Some(slot) = self.locals.get_mut(fold.result) else { return Ok(()) };
                 let list = std::mem::replace(slot, Ok(Value::Null))?;
-                let grown = operators::append(list, item, self.budget)?;
-                self.set(fold.result, Ok(grown));
+                let extended = operators::append(list, item, self.budget)?;
+                self.set(fold.result, Ok(extended));
             }
         }
         Ok(())
     }
 
-    fn set(&mut self, slot: usize, outcome: Outcome<'a>) {
+    fn set(&mut self, slot: usize, outcome: EvalResult<'a>) {
         if let Some(local) = self.locals.get_mut(slot) {
             *local = outcome;
         }

@@ -4,7 +4,7 @@ use crate::cost::Budget;
 use crate::error::EvaluationError;
 
 use super::node::Function;
-use super::operators::{Outcome, types};
+use super::operators::{EvalResult, type_error};
 use super::value::{Shared, Value};
 
 /// Calls a built-in function. For a method, the receiver is the first argument.
@@ -12,11 +12,11 @@ pub(crate) fn call<'a>(
     function: Function,
     arguments: &[Value<'a>],
     budget: &mut Budget,
-) -> Outcome<'a> {
+) -> EvalResult<'a> {
     match (function, arguments) {
         (Function::Contains | Function::StartsWith | Function::EndsWith, [text, part]) => {
             let (Value::Text(text), Value::Text(part)) = (text, part) else {
-                return Err(types(function.name(), &[text, part]));
+                return Err(type_error(function.name(), &[text, part]));
             };
             budget.charge_bytes(text.len().saturating_add(part.len()))?;
             Ok(Value::Bool(if function == Function::StartsWith {
@@ -27,13 +27,15 @@ pub(crate) fn call<'a>(
                 text.contains(&**part)
             }))
         }
-        (function, [value]) => call_on_one(function, value, budget),
+        (function, [value]) => call_unary(function, value, budget),
         // Not reached in practice: the compiler checks the argument count.
-        (function, arguments) => Err(types(function.name(), &arguments.iter().collect::<Vec<_>>())),
+        (function, arguments) => {
+            Err(type_error(function.name(), &arguments.iter().collect::<Vec<_>>()))
+        }
     }
 }
 
-fn call_on_one<'a>(function: Function, value: &Value<'a>, budget: &mut Budget) -> Outcome<'a> {
+fn call_unary<'a>(function: Function, value: &Value<'a>, budget: &mut Budget) -> EvalResult<'a> {
     match (function, value) {
         (Function::Type, value) => Ok(Value::Type(value.type_name())),
         (Function::Size, Value::Text(text)) => {
@@ -68,7 +70,7 @@ fn call_on_one<'a>(function: Function, value: &Value<'a>, budget: &mut Budget) -
                 Shared::Built(text) => Shared::Built(text.as_bytes().into()),
             }))
         }
-        (function, value) => Err(types(function.name(), &[value])),
+        (function, value) => Err(type_error(function.name(), &[value])),
     }
 }
 
@@ -76,27 +78,27 @@ fn size<'a>(length: usize) -> Value<'a> {
     Value::Int(i64::try_from(length).unwrap_or(i64::MAX))
 }
 
-fn cannot(function: Function, value: &Value<'_>) -> EvaluationError {
+fn conversion_error(function: Function, value: &Value<'_>) -> EvaluationError {
     EvaluationError::Conversion { function: function.name(), found: value.type_name() }
 }
 
-fn to_bool<'a>(value: &Value<'a>) -> Outcome<'a> {
+fn to_bool<'a>(value: &Value<'a>) -> EvalResult<'a> {
     match value {
         Value::Bool(value) => Ok(Value::Bool(*value)),
         Value::Text(text) => match &**text {
             "1" | "t" | "true" | "TRUE" | "True" => Ok(Value::Bool(true)),
             "0" | "f" | "false" | "FALSE" | "False" => Ok(Value::Bool(false)),
-            _ => Err(cannot(Function::Bool, value)),
+            _ => Err(conversion_error(Function::Bool, value)),
         },
         Value::Null
         | Value::Int(_)
         | Value::Uint(_)
         | Value::Double(_)
-        | Value::Whole(_)
+        | Value::JsonInt(_)
         | Value::Bytes(_)
         | Value::List(_)
         | Value::Map(_)
-        | Value::Type(_) => Err(types("bool", &[value])),
+        | Value::Type(_) => Err(type_error("bool", &[value])),
     }
 }
 
@@ -106,10 +108,10 @@ fn charge_number(value: &Value<'_>, budget: &mut Budget) -> Result<(), Evaluatio
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "checked to be in range")]
-fn to_int<'a>(value: &Value<'a>) -> Outcome<'a> {
+fn to_int<'a>(value: &Value<'a>) -> EvalResult<'a> {
     let int = match value {
         Value::Int(int) => Some(*int),
-        Value::Whole(whole) => i64::try_from(*whole).ok(),
+        Value::JsonInt(integer) => i64::try_from(*integer).ok(),
         Value::Uint(uint) => i64::try_from(*uint).ok(),
         // The bound is 2^63 because a double cannot represent `i64::MAX` exactly.
         Value::Double(double) if double.abs() < 9_223_372_036_854_775_808.0 => Some(*double as i64),
@@ -120,17 +122,17 @@ fn to_int<'a>(value: &Value<'a>) -> Outcome<'a> {
         | Value::Bytes(_)
         | Value::List(_)
         | Value::Map(_)
-        | Value::Type(_) => return Err(types("int", &[value])),
+        | Value::Type(_) => return Err(type_error("int", &[value])),
     };
-    int.map(Value::Int).ok_or_else(|| cannot(Function::Int, value))
+    int.map(Value::Int).ok_or_else(|| conversion_error(Function::Int, value))
 }
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "checked above")]
-fn to_uint<'a>(value: &Value<'a>) -> Outcome<'a> {
+fn to_uint<'a>(value: &Value<'a>) -> EvalResult<'a> {
     let uint = match value {
         Value::Uint(uint) => Some(*uint),
         Value::Int(int) => u64::try_from(*int).ok(),
-        Value::Whole(whole) => u64::try_from(*whole).ok(),
+        Value::JsonInt(integer) => u64::try_from(*integer).ok(),
         Value::Double(double) if *double >= 0.0 && *double < 18_446_744_073_709_551_616.0 => {
             Some(*double as u64)
         }
@@ -141,17 +143,17 @@ fn to_uint<'a>(value: &Value<'a>) -> Outcome<'a> {
         | Value::Bytes(_)
         | Value::List(_)
         | Value::Map(_)
-        | Value::Type(_) => return Err(types("uint", &[value])),
+        | Value::Type(_) => return Err(type_error("uint", &[value])),
     };
-    uint.map(Value::Uint).ok_or_else(|| cannot(Function::Uint, value))
+    uint.map(Value::Uint).ok_or_else(|| conversion_error(Function::Uint, value))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "double() rounds by definition")]
-fn to_double<'a>(value: &Value<'a>) -> Outcome<'a> {
+fn to_double<'a>(value: &Value<'a>) -> EvalResult<'a> {
     let double = match value {
         Value::Double(double) => Some(*double),
         Value::Int(int) => Some(*int as f64),
-        Value::Whole(whole) => Some(*whole as f64),
+        Value::JsonInt(integer) => Some(*integer as f64),
         Value::Uint(uint) => Some(*uint as f64),
         Value::Text(text) => text.parse().ok(),
         Value::Null
@@ -159,33 +161,33 @@ fn to_double<'a>(value: &Value<'a>) -> Outcome<'a> {
         | Value::Bytes(_)
         | Value::List(_)
         | Value::Map(_)
-        | Value::Type(_) => return Err(types("double", &[value])),
+        | Value::Type(_) => return Err(type_error("double", &[value])),
     };
-    double.map(Value::Double).ok_or_else(|| cannot(Function::Double, value))
+    double.map(Value::Double).ok_or_else(|| conversion_error(Function::Double, value))
 }
 
-fn to_text<'a>(value: &Value<'a>, budget: &mut Budget) -> Outcome<'a> {
+fn to_text<'a>(value: &Value<'a>, budget: &mut Budget) -> EvalResult<'a> {
     Ok(match value {
         Value::Text(text) => Value::Text(text.clone()),
         Value::Bool(value) => Value::text(if *value { "true" } else { "false" }),
         Value::Int(int) => Value::text(&int.to_string()),
-        Value::Whole(whole) => Value::text(&whole.to_string()),
+        Value::JsonInt(integer) => Value::text(&integer.to_string()),
         Value::Uint(uint) => Value::text(&uint.to_string()),
         Value::Double(double) => {
             // A formatted double can have more than 300 digits.
             let text = double.to_string();
-            budget.charge_letters(text.len())?;
+            budget.charge_chars(text.len())?;
             Value::text(&text)
         }
         Value::Bytes(bytes) => {
             budget.charge_bytes(bytes.len())?;
             match std::str::from_utf8(bytes) {
                 Ok(text) => Value::text(text),
-                Err(_) => return Err(cannot(Function::String, value)),
+                Err(_) => return Err(conversion_error(Function::String, value)),
             }
         }
         Value::Null | Value::List(_) | Value::Map(_) | Value::Type(_) => {
-            return Err(types("string", &[value]));
+            return Err(type_error("string", &[value]));
         }
     })
 }

@@ -9,10 +9,10 @@ use crate::error::EvaluationError;
 use super::node::Operator;
 use super::value::{Dictionary, List, Shared, Value};
 
-pub(crate) type Outcome<'a> = Result<Value<'a>, EvaluationError>;
+pub(crate) type EvalResult<'a> = Result<Value<'a>, EvaluationError>;
 
 /// Creates the error for an operator or function that is not defined for these operand types.
-pub(crate) fn types(operation: &'static str, values: &[&Value<'_>]) -> EvaluationError {
+pub(crate) fn type_error(operation: &'static str, values: &[&Value<'_>]) -> EvaluationError {
     let names: Vec<&str> = values.iter().map(|value| value.type_name()).collect();
     EvaluationError::Types { operation, types: names.join(" and ") }
 }
@@ -22,7 +22,7 @@ pub(crate) fn binary<'a>(
     left: &Value<'a>,
     right: &Value<'a>,
     budget: &mut Budget,
-) -> Outcome<'a> {
+) -> EvalResult<'a> {
     let ordered = |accepted: [Ordering; 2], budget: &mut Budget| {
         let order = compare(operator, left, right, budget)?;
         Ok(Value::Bool(order.is_some_and(|order| accepted.contains(&order))))
@@ -42,7 +42,7 @@ pub(crate) fn binary<'a>(
     }
 }
 
-fn add<'a>(left: &Value<'a>, right: &Value<'a>, budget: &mut Budget) -> Outcome<'a> {
+fn add<'a>(left: &Value<'a>, right: &Value<'a>, budget: &mut Budget) -> EvalResult<'a> {
     match (left, right) {
         (Value::Text(a), Value::Text(b)) => {
             budget.charge_bytes(a.len().saturating_add(b.len()))?;
@@ -68,8 +68,12 @@ fn add<'a>(left: &Value<'a>, right: &Value<'a>, budget: &mut Budget) -> Outcome<
 /// Arithmetic on mixed numeric types, so that `body.price * 1.2` and `body.count % 2` work for
 /// integers in the JSON body too. This extends the CEL specification, where a JSON number is a
 /// double and combines only with doubles.
-fn mixed(operator: Operator, left: &Value<'_>, right: &Value<'_>) -> Option<Value<'static>> {
-    if let (Some(a), Some(b)) = (whole(left), whole(right)) {
+fn mixed_arithmetic(
+    operator: Operator,
+    left: &Value<'_>,
+    right: &Value<'_>,
+) -> Option<Value<'static>> {
+    if let (Some(a), Some(b)) = (integer_value(left), integer_value(right)) {
         let exact = match (operator, a.checked_rem(b)) {
             (Operator::Add, _) => a.checked_add(b),
             (Operator::Subtract, _) => a.checked_sub(b),
@@ -80,10 +84,10 @@ fn mixed(operator: Operator, left: &Value<'_>, right: &Value<'_>) -> Option<Valu
             _ => None,
         };
         if exact.is_some() {
-            return exact.map(Value::Whole);
+            return exact.map(Value::JsonInt);
         }
     }
-    let double = match (operator, Number::of(left)?.real(), Number::of(right)?.real()) {
+    let double = match (operator, Number::of(left)?.to_f64(), Number::of(right)?.to_f64()) {
         (Operator::Add, a, b) => a + b,
         (Operator::Subtract, a, b) => a - b,
         (Operator::Multiply, a, b) => a * b,
@@ -93,28 +97,28 @@ fn mixed(operator: Operator, left: &Value<'_>, right: &Value<'_>) -> Option<Valu
     Some(Value::Double(double))
 }
 
-fn whole(value: &Value<'_>) -> Option<i128> {
+fn integer_value(value: &Value<'_>) -> Option<i128> {
     match Number::of(value)? {
-        Number::Whole(whole) => Some(whole),
-        Number::Real(_) => None,
+        Number::Integer(integer) => Some(integer),
+        Number::Float(_) => None,
     }
 }
 
-fn arithmetic<'a>(operator: Operator, left: &Value<'a>, right: &Value<'a>) -> Outcome<'a> {
+fn arithmetic<'a>(operator: Operator, left: &Value<'a>, right: &Value<'a>) -> EvalResult<'a> {
     let operation = operator.name();
     let is_mixed = matches!(
         (left, right),
-        (Value::Whole(_), _)
-            | (_, Value::Whole(_))
+        (Value::JsonInt(_), _)
+            | (_, Value::JsonInt(_))
             | (Value::Double(_), Value::Int(_) | Value::Uint(_))
             | (Value::Int(_) | Value::Uint(_), Value::Double(_))
     );
     if is_mixed {
-        return mixed(operator, left, right).ok_or_else(|| {
-            if whole(left).is_some() && whole(right) == Some(0) {
+        return mixed_arithmetic(operator, left, right).ok_or_else(|| {
+            if integer_value(left).is_some() && integer_value(right) == Some(0) {
                 EvaluationError::Arithmetic { operation, problem: "division by zero" }
             } else {
-                types(operation, &[left, right])
+                type_error(operation, &[left, right])
             }
         });
     }
@@ -137,37 +141,37 @@ fn arithmetic<'a>(operator: Operator, left: &Value<'a>, right: &Value<'a>) -> Ou
         (Operator::Subtract, Value::Double(a), Value::Double(b)) => Some(Value::Double(a - b)),
         (Operator::Multiply, Value::Double(a), Value::Double(b)) => Some(Value::Double(a * b)),
         (Operator::Divide, Value::Double(a), Value::Double(b)) => Some(Value::Double(a / b)),
-        _ => return Err(types(operation, &[left, right])),
+        _ => return Err(type_error(operation, &[left, right])),
     };
     result.ok_or(EvaluationError::Arithmetic { operation, problem: "integer overflow" })
 }
 
-pub(crate) fn negate<'a>(value: &Value<'a>) -> Outcome<'a> {
+pub(crate) fn negate<'a>(value: &Value<'a>) -> EvalResult<'a> {
     let out_of_range = EvaluationError::Arithmetic { operation: "-", problem: "integer overflow" };
     if let Value::Int(int) = value {
         return int.checked_neg().map(Value::Int).ok_or(out_of_range);
     }
-    if let Value::Whole(whole) = value {
-        return whole.checked_neg().map(Value::Whole).ok_or(out_of_range);
+    if let Value::JsonInt(integer) = value {
+        return integer.checked_neg().map(Value::JsonInt).ok_or(out_of_range);
     }
-    let Value::Double(double) = value else { return Err(types("-", &[value])) };
+    let Value::Double(double) = value else { return Err(type_error("-", &[value])) };
     Ok(Value::Double(-double))
 }
 
 /// A number of any type.
 #[derive(Clone, Copy)]
 enum Number {
-    Whole(i128),
-    Real(f64),
+    Integer(i128),
+    Float(f64),
 }
 
 impl Number {
     fn of(value: &Value<'_>) -> Option<Self> {
         match value {
-            Value::Int(int) => Some(Self::Whole((*int).into())),
-            Value::Whole(whole) => Some(Self::Whole(*whole)),
-            Value::Uint(uint) => Some(Self::Whole((*uint).into())),
-            Value::Double(double) => Some(Self::Real(*double)),
+            Value::Int(int) => Some(Self::Integer((*int).into())),
+            Value::JsonInt(integer) => Some(Self::Integer(*integer)),
+            Value::Uint(uint) => Some(Self::Integer((*uint).into())),
+            Value::Double(double) => Some(Self::Float(*double)),
             Value::Null
             | Value::Bool(_)
             | Value::Text(_)
@@ -179,31 +183,33 @@ impl Number {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "floating-point arithmetic rounds")]
-    fn real(self) -> f64 {
+    fn to_f64(self) -> f64 {
         match self {
-            Self::Whole(whole) => whole as f64,
-            Self::Real(real) => real,
+            Self::Integer(integer) => integer as f64,
+            Self::Float(float) => float,
         }
     }
 
     fn compare(self, other: Self) -> Option<Ordering> {
         match (self, other) {
-            (Self::Whole(a), Self::Whole(b)) => Some(a.cmp(&b)),
-            (Self::Real(a), Self::Real(b)) => a.partial_cmp(&b),
-            (Self::Whole(a), Self::Real(b)) => whole_to_real(a, b),
-            (Self::Real(a), Self::Whole(b)) => whole_to_real(b, a).map(Ordering::reverse),
+            (Self::Integer(a), Self::Integer(b)) => Some(a.cmp(&b)),
+            (Self::Float(a), Self::Float(b)) => a.partial_cmp(&b),
+            (Self::Integer(a), Self::Float(b)) => compare_integer_to_float(a, b),
+            (Self::Float(a), Self::Integer(b)) => {
+                compare_integer_to_float(b, a).map(Ordering::reverse)
+            }
         }
     }
 }
 
 /// Compares an integer with a double exactly, without rounding the integer.
 #[expect(clippy::cast_possible_truncation, reason = "the cast saturates only far beyond 64 bits")]
-fn whole_to_real(whole: i128, real: f64) -> Option<Ordering> {
-    if real.is_nan() {
+fn compare_integer_to_float(integer: i128, float: f64) -> Option<Ordering> {
+    if float.is_nan() {
         return None;
     }
-    match whole.cmp(&(real.trunc() as i128)) {
-        Ordering::Equal => 0.0.partial_cmp(&real.fract()),
+    match integer.cmp(&(float.trunc() as i128)) {
+        Ordering::Equal => 0.0.partial_cmp(&float.fract()),
         order @ (Ordering::Less | Ordering::Greater) => Some(order),
     }
 }
@@ -227,7 +233,7 @@ fn compare(
         (Value::Bool(a), Value::Bool(b)) => Ok(Some(a.cmp(b))),
         (a, b) => match (Number::of(a), Number::of(b)) {
             (Some(a), Some(b)) => Ok(a.compare(b)),
-            (None, _) | (_, None) => Err(types(operator.name(), &[a, b])),
+            (None, _) | (_, None) => Err(type_error(operator.name(), &[a, b])),
         },
     }
 }
@@ -292,12 +298,12 @@ pub(crate) fn equal(
 pub(crate) fn is_key(value: &Value<'_>) -> bool {
     matches!(
         value,
-        Value::Text(_) | Value::Bool(_) | Value::Int(_) | Value::Uint(_) | Value::Whole(_)
+        Value::Text(_) | Value::Bool(_) | Value::Int(_) | Value::Uint(_) | Value::JsonInt(_)
     )
 }
 
 /// Whether `value` can be used in a map lookup. A double matches the integer key of the same value.
-fn may_be_looked_up(value: &Value<'_>) -> bool {
+fn is_lookup_key(value: &Value<'_>) -> bool {
     is_key(value) || matches!(value, Value::Double(_))
 }
 
@@ -308,8 +314,8 @@ pub(crate) fn lookup<'a>(
     budget: &mut Budget,
 ) -> Result<Option<Value<'a>>, EvaluationError> {
     if let Dictionary::Built(entries) = map {
-        for (each, value) in entries.iter() {
-            if equal(each, key, budget)? {
+        for (entry_key, value) in entries.iter() {
+            if equal(entry_key, key, budget)? {
                 return Ok(Some(value.clone()));
             }
         }
@@ -354,21 +360,25 @@ fn contains(
         return Ok(false);
     }
     if let Value::Map(map) = container
-        && may_be_looked_up(value)
+        && is_lookup_key(value)
     {
         return Ok(lookup(map, value, budget)?.is_some());
     }
-    Err(types("in", &[value, container]))
+    Err(type_error("in", &[value, container]))
 }
 
 /// Evaluates `value[index]`.
-pub(crate) fn index<'a>(value: &Value<'a>, index: &Value<'a>, budget: &mut Budget) -> Outcome<'a> {
+pub(crate) fn index<'a>(
+    value: &Value<'a>,
+    index: &Value<'a>,
+    budget: &mut Budget,
+) -> EvalResult<'a> {
     match (value, index) {
         (Value::List(list), Value::Int(at)) => {
             let item = usize::try_from(*at).ok().and_then(|at| list.get(at));
             item.ok_or(EvaluationError::Index { index: *at, length: list.len() })
         }
-        (Value::List(list), Value::Whole(at)) => {
+        (Value::List(list), Value::JsonInt(at)) => {
             let item = usize::try_from(*at).ok().and_then(|at| list.get(at));
             let index = i64::try_from(*at).unwrap_or(i64::MAX);
             item.ok_or(EvaluationError::Index { index, length: list.len() })
@@ -384,18 +394,17 @@ pub(crate) fn index<'a>(value: &Value<'a>, index: &Value<'a>, budget: &mut Budge
             let item = usize::try_from(index).ok().and_then(|at| list.get(at));
             item.ok_or(EvaluationError::Index { index, length: list.len() })
         }
-        (Value::Map(map), key) if may_be_looked_up(key) => {
-            lookup(map, key, budget)?.ok_or_else(|| EvaluationError::NoSuchKey { key: show(key) })
-        }
-        (value, index) => Err(types("[]", &[value, index])),
+        (Value::Map(map), key) if is_lookup_key(key) => lookup(map, key, budget)?
+            .ok_or_else(|| EvaluationError::NoSuchKey { key: format_key(key) }),
+        (value, index) => Err(type_error("[]", &[value, index])),
     }
 }
 
-fn show(key: &Value<'_>) -> String {
+fn format_key(key: &Value<'_>) -> String {
     match key {
         Value::Text(text) => text.chars().take(64).collect(),
         Value::Int(int) => int.to_string(),
-        Value::Whole(whole) => whole.to_string(),
+        Value::JsonInt(integer) => integer.to_string(),
         Value::Uint(uint) => format!("{uint}u"),
         Value::Bool(value) => value.to_string(),
         Value::Null
@@ -408,7 +417,7 @@ fn show(key: &Value<'_>) -> String {
 }
 
 /// Appends `item` to `list`: in place if the list is not shared, otherwise to a copy.
-pub(crate) fn append<'a>(list: Value<'a>, item: Value<'a>, budget: &mut Budget) -> Outcome<'a> {
+pub(crate) fn append<'a>(list: Value<'a>, item: Value<'a>, budget: &mut Budget) -> EvalResult<'a> {
     let Value::List(List::Built(mut items)) = list else {
         return add(&list, &Value::list(vec![item]), budget);
     };

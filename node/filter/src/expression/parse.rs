@@ -10,14 +10,14 @@ use super::tokens::{Token, tokens};
 
 /// A node of the syntax tree.
 #[derive(Debug)]
-pub(crate) struct Tree<'t> {
+pub(crate) struct SyntaxTree<'t> {
     /// Byte offset in the source text: of the node's operator, dot or bracket if it has one.
     pub(crate) at: usize,
-    pub(crate) kind: Kind<'t>,
+    pub(crate) kind: SyntaxKind<'t>,
 }
 
 #[derive(Debug)]
-pub(crate) enum Kind<'t> {
+pub(crate) enum SyntaxKind<'t> {
     Constant(Constant),
     /// An identifier. With a leading dot (`is_global`), it never refers to a comprehension
     /// variable.
@@ -25,25 +25,25 @@ pub(crate) enum Kind<'t> {
         name: &'t str,
         is_global: bool,
     },
-    List(Vec<Tree<'t>>),
-    Map(Vec<(Tree<'t>, Tree<'t>)>),
-    Select(Box<Tree<'t>>, &'t str),
-    Index(Box<[Tree<'t>; 2]>),
-    Conditional(Box<[Tree<'t>; 3]>),
-    And(Box<[Tree<'t>; 2]>),
-    Or(Box<[Tree<'t>; 2]>),
-    Not(Box<Tree<'t>>),
-    Negate(Box<Tree<'t>>),
-    Binary(Operator, Box<[Tree<'t>; 2]>),
+    List(Vec<SyntaxTree<'t>>),
+    Map(Vec<(SyntaxTree<'t>, SyntaxTree<'t>)>),
+    Select(Box<SyntaxTree<'t>>, &'t str),
+    Index(Box<[SyntaxTree<'t>; 2]>),
+    Conditional(Box<[SyntaxTree<'t>; 3]>),
+    And(Box<[SyntaxTree<'t>; 2]>),
+    Or(Box<[SyntaxTree<'t>; 2]>),
+    Not(Box<SyntaxTree<'t>>),
+    Negate(Box<SyntaxTree<'t>>),
+    Binary(Operator, Box<[SyntaxTree<'t>; 2]>),
     Call {
-        target: Option<Box<Tree<'t>>>,
+        target: Option<Box<SyntaxTree<'t>>>,
         name: &'t str,
-        arguments: Vec<Tree<'t>>,
+        arguments: Vec<SyntaxTree<'t>>,
     },
 }
 
 /// Binary operators grouped by precedence, lowest first.
-const LEVELS: [&[(&str, Operator)]; 3] = [
+const PRECEDENCE_LEVELS: [&[(&str, Operator)]; 3] = [
     &[
         ("==", Operator::Equal),
         ("!=", Operator::NotEqual),
@@ -80,7 +80,7 @@ const RESERVED: [&str; 18] = [
 ];
 
 /// Parses source text that has passed the checks of [`scan`](super::scan).
-pub(crate) fn parse(text: &str) -> Result<Tree<'_>, FilterError> {
+pub(crate) fn parse(text: &str) -> Result<SyntaxTree<'_>, FilterError> {
     let mut parser = Parser { text, tokens: tokens(text)?, next: 0 };
     let tree = parser.expression()?;
     if *parser.peek() == Token::End { Ok(tree) } else { Err(parser.unexpected("an operator")) }
@@ -93,93 +93,100 @@ struct Parser<'t> {
 }
 
 impl<'t> Parser<'t> {
-    fn expression(&mut self) -> Result<Tree<'t>, FilterError> {
-        let condition = self.either()?;
+    fn expression(&mut self) -> Result<SyntaxTree<'t>, FilterError> {
+        let condition = self.or_chain()?;
         let at = self.at();
-        if !self.take("?") {
+        if !self.consume("?") {
             return Ok(condition);
         }
-        let then = self.either()?;
+        let then = self.or_chain()?;
         self.expect(":")?;
         let otherwise = self.expression()?;
-        Ok(Tree { at, kind: Kind::Conditional(Box::new([condition, then, otherwise])) })
+        Ok(SyntaxTree { at, kind: SyntaxKind::Conditional(Box::new([condition, then, otherwise])) })
     }
 
-    fn either(&mut self) -> Result<Tree<'t>, FilterError> {
-        let mut terms = vec![self.both()?];
-        while self.take("||") {
-            terms.push(self.both()?);
+    fn or_chain(&mut self) -> Result<SyntaxTree<'t>, FilterError> {
+        let mut terms = vec![self.and_chain()?];
+        while self.consume("||") {
+            terms.push(self.and_chain()?);
         }
-        Ok(balanced(terms, Kind::Or))
+        Ok(balanced(terms, SyntaxKind::Or))
     }
 
-    fn both(&mut self) -> Result<Tree<'t>, FilterError> {
-        let mut terms = vec![self.binary(&LEVELS)?];
-        while self.take("&&") {
-            terms.push(self.binary(&LEVELS)?);
+    fn and_chain(&mut self) -> Result<SyntaxTree<'t>, FilterError> {
+        let mut terms = vec![self.binary(&PRECEDENCE_LEVELS)?];
+        while self.consume("&&") {
+            terms.push(self.binary(&PRECEDENCE_LEVELS)?);
         }
-        Ok(balanced(terms, Kind::And))
+        Ok(balanced(terms, SyntaxKind::And))
     }
 
-    fn binary(&mut self, levels: &[&[(&str, Operator)]]) -> Result<Tree<'t>, FilterError> {
+    fn binary(&mut self, levels: &[&[(&str, Operator)]]) -> Result<SyntaxTree<'t>, FilterError> {
         let Some((level, tighter)) = levels.split_first() else { return self.unary() };
         let mut left = self.binary(tighter)?;
         loop {
             let at = self.at();
-            let Some((_, operator)) = level.iter().find(|(sign, _)| self.is(sign)) else {
+            let Some((_, operator)) = level.iter().find(|(sign, _)| self.next_is(sign)) else {
                 return Ok(left);
             };
             self.advance();
             let right = self.binary(tighter)?;
-            left = Tree { at, kind: Kind::Binary(*operator, Box::new([left, right])) };
+            left = SyntaxTree { at, kind: SyntaxKind::Binary(*operator, Box::new([left, right])) };
         }
     }
 
-    fn unary(&mut self) -> Result<Tree<'t>, FilterError> {
+    fn unary(&mut self) -> Result<SyntaxTree<'t>, FilterError> {
         let mut signs = Vec::new();
-        let sign = if self.is("!") { "!" } else { "-" };
+        let sign = if self.next_is("!") { "!" } else { "-" };
         // A minus sign directly before a number belongs to the literal.
-        while self.is(sign) && !self.is_negative_number() {
+        while self.next_is(sign) && !self.is_negative_number() {
             signs.push(self.at());
             self.advance();
         }
         let operand = self.member()?;
-        let kind: fn(Box<Tree<'t>>) -> Kind<'t> =
-            if sign == "!" { Kind::Not } else { Kind::Negate };
-        Ok(signs.into_iter().rfold(operand, |tree, at| Tree { at, kind: kind(Box::new(tree)) }))
+        let kind: fn(Box<SyntaxTree<'t>>) -> SyntaxKind<'t> =
+            if sign == "!" { SyntaxKind::Not } else { SyntaxKind::Negate };
+        Ok(signs
+            .into_iter()
+            .rfold(operand, |tree, at| SyntaxTree { at, kind: kind(Box::new(tree)) }))
     }
 
     fn is_negative_number(&self) -> bool {
         let following = self.tokens.get(self.next.saturating_add(1));
-        self.is("-") && matches!(following, Some((_, Token::Number(_))))
+        self.next_is("-") && matches!(following, Some((_, Token::Number(_))))
     }
 
-    fn member(&mut self) -> Result<Tree<'t>, FilterError> {
+    fn member(&mut self) -> Result<SyntaxTree<'t>, FilterError> {
         let mut tree = self.primary()?;
         loop {
             let at = self.at();
-            if self.take(".") {
-                if self.is("?") {
-                    return Err(self.no_optionals(at));
+            if self.consume(".") {
+                if self.next_is("?") {
+                    return Err(self.optionals_unsupported(at));
                 }
                 let name = self.name("a field name")?;
-                tree = if self.is("(") {
+                tree = if self.next_is("(") {
                     let at = self.at();
                     let arguments = self.arguments()?;
-                    Tree { at, kind: Kind::Call { target: Some(Box::new(tree)), name, arguments } }
+                    SyntaxTree {
+                        at,
+                        kind: SyntaxKind::Call { target: Some(Box::new(tree)), name, arguments },
+                    }
                 } else {
-                    Tree { at, kind: Kind::Select(Box::new(tree), name) }
+                    SyntaxTree { at, kind: SyntaxKind::Select(Box::new(tree), name) }
                 };
-            } else if self.take("[") {
-                if self.is("?") {
-                    return Err(self.no_optionals(at));
+            } else if self.consume("[") {
+                if self.next_is("?") {
+                    return Err(self.optionals_unsupported(at));
                 }
                 let index = self.expression()?;
                 self.expect("]")?;
-                tree = Tree { at, kind: Kind::Index(Box::new([tree, index])) };
-            } else if self.is("{") && matches!(tree.kind, Kind::Name { .. } | Kind::Select(..)) {
+                tree = SyntaxTree { at, kind: SyntaxKind::Index(Box::new([tree, index])) };
+            } else if self.next_is("{")
+                && matches!(tree.kind, SyntaxKind::Name { .. } | SyntaxKind::Select(..))
+            {
                 return Err(
-                    self.wrong(at, "protobuf message literals are not supported".to_owned())
+                    self.error_at(at, "protobuf message literals are not supported".to_owned())
                 );
             } else {
                 return Ok(tree);
@@ -187,19 +194,19 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn primary(&mut self) -> Result<Tree<'t>, FilterError> {
+    fn primary(&mut self) -> Result<SyntaxTree<'t>, FilterError> {
         let at = self.at();
-        let constant = |constant| Ok(Tree { at, kind: Kind::Constant(constant) });
-        if self.take("(") {
+        let constant = |constant| Ok(SyntaxTree { at, kind: SyntaxKind::Constant(constant) });
+        if self.consume("(") {
             let tree = self.expression()?;
             self.expect(")")?;
             return Ok(tree);
         }
-        if self.take("[") {
-            return Ok(Tree { at, kind: Kind::List(self.list("]")?) });
+        if self.consume("[") {
+            return Ok(SyntaxTree { at, kind: SyntaxKind::List(self.list("]")?) });
         }
-        if self.take("{") {
-            return Ok(Tree { at, kind: Kind::Map(self.entries()?) });
+        if self.consume("{") {
+            return Ok(SyntaxTree { at, kind: SyntaxKind::Map(self.entries()?) });
         }
         if self.is_negative_number() {
             self.advance();
@@ -223,23 +230,23 @@ impl<'t> Parser<'t> {
                 self.advance();
                 constant(Constant::Null)
             }
-            Token::Name(_) | Token::Sign(_) | Token::End => self.named(at),
+            Token::Name(_) | Token::Symbol(_) | Token::End => self.identifier_or_call(at),
         }
     }
 
     /// Parses a variable or a function call.
-    fn named(&mut self, at: usize) -> Result<Tree<'t>, FilterError> {
-        let is_global = self.take(".");
+    fn identifier_or_call(&mut self, at: usize) -> Result<SyntaxTree<'t>, FilterError> {
+        let is_global = self.consume(".");
         let name = self.name("a value")?;
         if RESERVED.contains(&name) {
-            return Err(self.wrong(at, format!("`{name}` is a reserved word")));
+            return Err(self.error_at(at, format!("`{name}` is a reserved word")));
         }
-        if self.is("(") {
+        if self.next_is("(") {
             let at = self.at();
             let arguments = self.arguments()?;
-            return Ok(Tree { at, kind: Kind::Call { target: None, name, arguments } });
+            return Ok(SyntaxTree { at, kind: SyntaxKind::Call { target: None, name, arguments } });
         }
-        Ok(Tree { at, kind: Kind::Name { name, is_global } })
+        Ok(SyntaxTree { at, kind: SyntaxKind::Name { name, is_global } })
     }
 
     fn name(&mut self, expected: &str) -> Result<&'t str, FilterError> {
@@ -268,45 +275,45 @@ impl<'t> Parser<'t> {
         } else {
             i64::from_str_radix(&format!("{sign}{whole}"), base).ok().map(Constant::Int)
         };
-        constant.ok_or_else(|| self.wrong(at, "number is out of range".to_owned()))
+        constant.ok_or_else(|| self.error_at(at, "number is out of range".to_owned()))
     }
 
-    fn arguments(&mut self) -> Result<Vec<Tree<'t>>, FilterError> {
+    fn arguments(&mut self) -> Result<Vec<SyntaxTree<'t>>, FilterError> {
         self.expect("(")?;
         self.list(")")
     }
 
     /// Parses comma-separated expressions up to `close`. Only list literals allow a trailing comma.
-    fn list(&mut self, close: &str) -> Result<Vec<Tree<'t>>, FilterError> {
+    fn list(&mut self, close: &str) -> Result<Vec<SyntaxTree<'t>>, FilterError> {
         let mut items = Vec::new();
-        if self.take(close) {
+        if self.consume(close) {
             return Ok(items);
         }
         loop {
-            if self.is("?") {
-                return Err(self.no_optionals(self.at()));
+            if self.next_is("?") {
+                return Err(self.optionals_unsupported(self.at()));
             }
             items.push(self.expression()?);
-            if !self.take(",") {
+            if !self.consume(",") {
                 self.expect(close)?;
                 return Ok(items);
             }
-            if close == "]" && self.take(close) {
+            if close == "]" && self.consume(close) {
                 return Ok(items);
             }
         }
     }
 
-    fn entries(&mut self) -> Result<Vec<(Tree<'t>, Tree<'t>)>, FilterError> {
+    fn entries(&mut self) -> Result<Vec<(SyntaxTree<'t>, SyntaxTree<'t>)>, FilterError> {
         let mut entries = Vec::new();
-        while !self.take("}") {
-            if self.is("?") {
-                return Err(self.no_optionals(self.at()));
+        while !self.consume("}") {
+            if self.next_is("?") {
+                return Err(self.optionals_unsupported(self.at()));
             }
             let key = self.expression()?;
             self.expect(":")?;
             entries.push((key, self.expression()?));
-            if !self.take(",") {
+            if !self.consume(",") {
                 self.expect("}")?;
                 break;
             }
@@ -322,47 +329,50 @@ impl<'t> Parser<'t> {
         self.tokens.get(self.next).map_or(self.text.len(), |(at, _)| *at)
     }
 
-    fn is(&self, sign: &str) -> bool {
-        matches!(self.peek(), Token::Sign(this) | Token::Name(this) if *this == sign)
+    fn next_is(&self, symbol: &str) -> bool {
+        matches!(self.peek(), Token::Symbol(this) | Token::Name(this) if *this == symbol)
     }
 
     fn advance(&mut self) {
         self.next = self.next.saturating_add(1);
     }
 
-    fn take(&mut self, sign: &str) -> bool {
-        let is_there = self.is(sign);
-        if is_there {
+    fn consume(&mut self, symbol: &str) -> bool {
+        let is_present = self.next_is(symbol);
+        if is_present {
             self.advance();
         }
-        is_there
+        is_present
     }
 
-    fn expect(&mut self, sign: &str) -> Result<(), FilterError> {
-        if self.take(sign) { Ok(()) } else { Err(self.unexpected(&format!("`{sign}`"))) }
+    fn expect(&mut self, symbol: &str) -> Result<(), FilterError> {
+        if self.consume(symbol) { Ok(()) } else { Err(self.unexpected(&format!("`{symbol}`"))) }
     }
 
     fn unexpected(&self, expected: &str) -> FilterError {
-        self.wrong(self.at(), format!("expected {expected}"))
+        self.error_at(self.at(), format!("expected {expected}"))
     }
 
-    fn no_optionals(&self, at: usize) -> FilterError {
-        self.wrong(at, "optional values are not supported: use has(a.b)".to_owned())
+    fn optionals_unsupported(&self, at: usize) -> FilterError {
+        self.error_at(at, "optional values are not supported: use has(a.b)".to_owned())
     }
 
-    fn wrong(&self, at: usize, problem: String) -> FilterError {
+    fn error_at(&self, at: usize, problem: String) -> FilterError {
         FilterError::expression(self.text, Position::at_offset(self.text, at), problem)
     }
 }
 
 /// Combines a chain of `&&` or `||` operands into a balanced tree of logarithmic depth.
-fn balanced<'t>(mut terms: Vec<Tree<'t>>, kind: fn(Box<[Tree<'t>; 2]>) -> Kind<'t>) -> Tree<'t> {
+fn balanced<'t>(
+    mut terms: Vec<SyntaxTree<'t>>,
+    kind: fn(Box<[SyntaxTree<'t>; 2]>) -> SyntaxKind<'t>,
+) -> SyntaxTree<'t> {
     while terms.len() > 1 {
         let mut pairs = Vec::with_capacity(terms.len().div_ceil(2));
         let mut rest = terms.into_iter();
         while let Some(left) = rest.next() {
             pairs.push(match rest.next() {
-                Some(right) => Tree { at: left.at, kind: kind(Box::new([left, right])) },
+                Some(right) => SyntaxTree { at: left.at, kind: kind(Box::new([left, right])) },
                 None => left,
             });
         }

@@ -6,12 +6,12 @@ use crate::cost::Budget;
 use crate::error::EvaluationError;
 use crate::limits::PATTERN_BYTES_MAX;
 
-/// Maximum compiled size, in bytes, of a pattern that costs [`SMALL_STEPS`] per input byte.
-const SMALL: usize = 1024;
-const SMALL_STEPS: usize = 2;
+/// Maximum compiled size, in bytes, of a pattern that costs [`SMALL_PATTERN_STEPS`] per input byte.
+const SMALL_PATTERN_BYTES_MAX: usize = 1024;
+const SMALL_PATTERN_STEPS: usize = 2;
 /// Base cost per input byte of larger patterns; each [`SIZE_PER_STEP`] bytes of compiled size add
 /// one step. The slowest patterns take about 700 ns per byte at 2 KiB and about 6 µs at 64 KiB.
-const LARGE_STEPS: usize = 16;
+const LARGE_PATTERN_STEPS: usize = 16;
 const SIZE_PER_STEP: usize = 512;
 
 /// A compiled regular expression.
@@ -29,9 +29,10 @@ impl Pattern {
         let mut builder = bytes::RegexBuilder::new(text);
         let builder = builder.size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX);
         let regex = builder.build()?;
-        let size = size(text);
-        let large = (size / SIZE_PER_STEP).saturating_add(LARGE_STEPS);
-        let steps_per_byte = if size <= SMALL { SMALL_STEPS } else { large };
+        let size = compiled_size(text);
+        let large = (size / SIZE_PER_STEP).saturating_add(LARGE_PATTERN_STEPS);
+        let steps_per_byte =
+            if size <= SMALL_PATTERN_BYTES_MAX { SMALL_PATTERN_STEPS } else { large };
         Ok(Self { regex, steps_per_byte })
     }
 
@@ -47,18 +48,18 @@ impl Pattern {
 fn ascii_classes(pattern: &str) -> String {
     let mut ascii = String::with_capacity(pattern.len());
     let mut is_in_class = false;
-    let mut letters = pattern.chars();
-    while let Some(letter) = letters.next() {
-        match letter {
+    let mut chars = pattern.chars();
+    while let Some(ch) = chars.next() {
+        match ch {
             '[' => is_in_class = true,
             ']' => is_in_class = false,
             _ => {}
         }
-        if letter != '\\' {
-            ascii.push(letter);
+        if ch != '\\' {
+            ascii.push(ch);
             continue;
         }
-        match letters.next() {
+        match chars.next() {
             Some('d') => ascii.push_str("[0-9]"),
             Some('D') => ascii.push_str("[^0-9]"),
             Some('w') => ascii.push_str("[0-9A-Za-z_]"),
@@ -77,7 +78,7 @@ fn ascii_classes(pattern: &str) -> String {
 /// Returns the compiled size of a pattern in bytes, rounded up to a power of two. It is measured
 /// without Unicode support where possible, because Unicode classes make a pattern larger but hardly
 /// slower. A pattern that requires Unicode is measured with it.
-fn size(text: &str) -> usize {
+fn compiled_size(text: &str) -> usize {
     let powers = || (10_u32..).map_while(|bits| 1_usize.checked_shl(bits));
     let sizes = || powers().take_while(|bytes| *bytes < PATTERN_BYTES_MAX);
     let plain = |limit: &usize| {

@@ -21,9 +21,9 @@ struct Level {
     conditions: usize,
 }
 
-struct Scan<'t> {
+struct Scanner<'t> {
     text: &'t str,
-    letters: Peekable<CharIndices<'t>>,
+    chars: Peekable<CharIndices<'t>>,
     levels: Vec<Level>,
 }
 
@@ -34,33 +34,31 @@ pub(crate) fn check(text: &str) -> Result<(), FilterError> {
         return Err(FilterError::TooLong { what: "expression", bytes, max: EXPRESSION_BYTES_MAX });
     }
     let top = Level { close: None, opened_at: 0, chain: 0, conditions: 0 };
-    let mut scan = Scan { text, letters: text.char_indices().peekable(), levels: vec![top] };
-    while let Some((at, letter)) = scan.letters.next() {
-        scan.token(at, letter)?;
+    let mut scan = Scanner { text, chars: text.char_indices().peekable(), levels: vec![top] };
+    while let Some((at, ch)) = scan.chars.next() {
+        scan.token(at, ch)?;
     }
     match scan.levels.last() {
         Some(Level { close: Some(close), opened_at, .. }) => {
-            Err(scan.wrong(*opened_at, &format!("unclosed bracket: missing `{close}`")))
+            Err(scan.error_at(*opened_at, &format!("unclosed bracket: missing `{close}`")))
         }
         Some(Level { close: None, .. }) | None => Ok(()),
     }
 }
 
-impl Scan<'_> {
-    fn token(&mut self, at: usize, letter: char) -> Result<(), FilterError> {
-        match letter {
+impl Scanner<'_> {
+    fn token(&mut self, at: usize, ch: char) -> Result<(), FilterError> {
+        match ch {
             ' ' | '\t' | '\n' | '\r' | '\x0c' => {}
-            '/' if self.take('/') => while self.letters.next_if(|(_, c)| *c != '\n').is_some() {},
-            '"' | '\'' => self.string(at, letter, false)?,
+            '/' if self.consume('/') => while self.chars.next_if(|(_, c)| *c != '\n').is_some() {},
+            '"' | '\'' => self.string(at, ch, false)?,
             'a'..='z' | 'A'..='Z' | '_' => self.word(at)?,
-            '0'..='9' => {
-                while self.letters.next_if(|(_, c)| c.is_ascii_alphanumeric()).is_some() {}
-            }
+            '0'..='9' => while self.chars.next_if(|(_, c)| c.is_ascii_alphanumeric()).is_some() {},
             '(' => self.open(at, ')')?,
             '[' => self.open(at, ']')?,
             '{' => self.open(at, '}')?,
-            ')' | ']' | '}' => self.close(at, letter)?,
-            '&' | '|' if self.take(letter) => self.reset(false),
+            ')' | ']' | '}' => self.close(at, ch)?,
+            '&' | '|' if self.consume(ch) => self.reset(false),
             ',' => self.reset(true),
             ':' => self.reset(false),
             '?' => {
@@ -71,42 +69,42 @@ impl Scan<'_> {
                 self.check_depth(at)?;
             }
             '<' | '>' | '!' | '=' => {
-                self.take('=');
-                self.deepen(at)?;
+                self.consume('=');
+                self.extend_chain(at)?;
             }
-            '+' | '-' | '*' | '/' | '%' | '.' => self.deepen(at)?,
-            '`' => return Err(self.wrong(
+            '+' | '-' | '*' | '/' | '%' | '.' => self.extend_chain(at)?,
+            '`' => return Err(self.error_at(
                 at,
                 "backticks are not supported: use `[\"a-b\"]` for a key with special characters",
             )),
-            _ => return Err(self.wrong(at, "unexpected character")),
+            _ => return Err(self.error_at(at, "unexpected character")),
         }
         Ok(())
     }
 
-    fn take(&mut self, expected: char) -> bool {
-        self.letters.next_if(|(_, letter)| *letter == expected).is_some()
+    fn consume(&mut self, expected: char) -> bool {
+        self.chars.next_if(|(_, ch)| *ch == expected).is_some()
     }
 
     /// Scans an identifier, `in`, or a string literal with the prefix `r`, `b` or both.
     fn word(&mut self, at: usize) -> Result<(), FilterError> {
-        let is_inner = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        while self.letters.next_if(|(_, c)| is_inner(*c)).is_some() {}
-        let end = self.letters.peek().map_or(self.text.len(), |(end, _)| *end);
+        let is_identifier_char = |c: char| c.is_ascii_alphanumeric() || c == '_';
+        while self.chars.next_if(|(_, c)| is_identifier_char(*c)).is_some() {}
+        let end = self.chars.peek().map_or(self.text.len(), |(end, _)| *end);
         let word = self.text.get(at..end).unwrap_or_default();
         if word == "in" {
-            self.deepen(at)?;
+            self.extend_chain(at)?;
         }
         let is_prefix = ["r", "b", "br", "rb"].iter().any(|p| word.eq_ignore_ascii_case(p));
-        if is_prefix && let Some((at, quote)) = self.letters.next_if(|(_, c)| "'\"".contains(*c)) {
+        if is_prefix && let Some((at, quote)) = self.chars.next_if(|(_, c)| "'\"".contains(*c)) {
             self.string(at, quote, word.contains(['r', 'R']))?;
         }
         Ok(())
     }
 
     fn string(&mut self, at: usize, quote: char, is_raw: bool) -> Result<(), FilterError> {
-        let is_long = if self.take(quote) {
-            if !self.take(quote) {
+        let is_triple_quoted = if self.consume(quote) {
+            if !self.consume(quote) {
                 return Ok(());
             }
             true
@@ -114,27 +112,27 @@ impl Scan<'_> {
             false
         };
         let mut quotes = 0_u8;
-        while let Some((inner, letter)) = self.letters.next() {
-            match letter {
-                _ if letter == quote && !is_long => return Ok(()),
-                _ if letter == quote => {
+        while let Some((inner, ch)) = self.chars.next() {
+            match ch {
+                _ if ch == quote && !is_triple_quoted => return Ok(()),
+                _ if ch == quote => {
                     quotes = quotes.saturating_add(1);
                     if quotes == 3 {
                         return Ok(());
                     }
                     continue;
                 }
-                '\n' | '\r' if !is_long => break,
+                '\n' | '\r' if !is_triple_quoted => break,
                 '\\' if !is_raw => self.escape(inner)?,
                 _ => {}
             }
             quotes = 0;
         }
-        Err(self.wrong(at, "unterminated string literal"))
+        Err(self.error_at(at, "unterminated string literal"))
     }
 
     fn escape(&mut self, at: usize) -> Result<(), FilterError> {
-        let (digits, base) = match self.letters.next() {
+        let (digits, base) = match self.chars.next() {
             Some((_, 'a' | 'b' | 'f' | 'n' | 'r' | 't' | 'v' | '"' | '\'' | '`' | '?' | '\\')) => {
                 (0, 16)
             }
@@ -143,40 +141,42 @@ impl Scan<'_> {
             Some((_, 'U')) => (8, 16),
             Some((_, '0'..='3')) => (2, 8),
             Some(_) | None => {
-                return Err(self.wrong(at, "invalid escape sequence: use `\\\\` for a backslash"));
+                return Err(
+                    self.error_at(at, "invalid escape sequence: use `\\\\` for a backslash")
+                );
             }
         };
         for _ in 0..digits {
-            if self.letters.next_if(|(_, c)| c.is_digit(base)).is_none() {
-                return Err(self.wrong(at, "escape sequence has too few digits"));
+            if self.chars.next_if(|(_, c)| c.is_digit(base)).is_none() {
+                return Err(self.error_at(at, "escape sequence has too few digits"));
             }
         }
         Ok(())
     }
 
     fn open(&mut self, at: usize, close: char) -> Result<(), FilterError> {
-        self.deepen(at)?;
+        self.extend_chain(at)?;
         let level = Level { close: Some(close), opened_at: at, chain: 0, conditions: 0 };
         self.levels.push(level);
         self.check_depth(at)
     }
 
-    fn close(&mut self, at: usize, letter: char) -> Result<(), FilterError> {
+    fn close(&mut self, at: usize, ch: char) -> Result<(), FilterError> {
         match self.levels.last() {
-            Some(Level { close: Some(close), .. }) if *close == letter => {
+            Some(Level { close: Some(close), .. }) if *close == ch => {
                 self.levels.pop();
                 Ok(())
             }
             Some(Level { close: Some(close), .. }) => {
-                Err(self.wrong(at, &format!("expected `{close}`")))
+                Err(self.error_at(at, &format!("expected `{close}`")))
             }
             Some(Level { close: None, .. }) | None => {
-                Err(self.wrong(at, "unmatched closing bracket"))
+                Err(self.error_at(at, "unmatched closing bracket"))
             }
         }
     }
 
-    fn deepen(&mut self, at: usize) -> Result<(), FilterError> {
+    fn extend_chain(&mut self, at: usize) -> Result<(), FilterError> {
         if let Some(level) = self.levels.last_mut() {
             level.chain = level.chain.saturating_add(1);
         }
@@ -196,12 +196,12 @@ impl Scan<'_> {
         let depths = self.levels.iter().map(|l| l.chain.saturating_add(l.conditions));
         if depths.fold(0, usize::saturating_add) > EXPRESSION_DEPTH_MAX {
             let problem = format!("nesting depth exceeds the limit of {EXPRESSION_DEPTH_MAX}");
-            return Err(self.wrong(at, &problem));
+            return Err(self.error_at(at, &problem));
         }
         Ok(())
     }
 
-    fn wrong(&self, at: usize, problem: &str) -> FilterError {
+    fn error_at(&self, at: usize, problem: &str) -> FilterError {
         let position = Position::at_offset(self.text, at);
         FilterError::expression(self.text, position, problem.to_owned())
     }

@@ -18,16 +18,16 @@ pub(crate) enum Token<'t> {
     Text(Box<str>),
     Bytes(Box<[u8]>),
     /// An operator, a bracket or other punctuation.
-    Sign(&'t str),
+    Symbol(&'t str),
     End,
 }
 
 /// Returns the tokens of `text` with their byte offsets, ending with [`Token::End`].
 pub(crate) fn tokens(text: &str) -> Result<Vec<(usize, Token<'_>)>, FilterError> {
-    let mut reader = Reader { text, letters: text.char_indices().peekable() };
+    let mut reader = Lexer { text, chars: text.char_indices().peekable() };
     let mut tokens = Vec::new();
-    while let Some((at, letter)) = reader.letters.next() {
-        if let Some(token) = reader.token(at, letter)? {
+    while let Some((at, ch)) = reader.chars.next() {
+        if let Some(token) = reader.token(at, ch)? {
             tokens.push((at, token));
         }
     }
@@ -35,75 +35,74 @@ pub(crate) fn tokens(text: &str) -> Result<Vec<(usize, Token<'_>)>, FilterError>
     Ok(tokens)
 }
 
-struct Reader<'t> {
+struct Lexer<'t> {
     text: &'t str,
-    letters: Peekable<CharIndices<'t>>,
+    chars: Peekable<CharIndices<'t>>,
 }
 
-impl<'t> Reader<'t> {
-    fn token(&mut self, at: usize, letter: char) -> Result<Option<Token<'t>>, FilterError> {
-        match letter {
+impl<'t> Lexer<'t> {
+    fn token(&mut self, at: usize, ch: char) -> Result<Option<Token<'t>>, FilterError> {
+        match ch {
             ' ' | '\t' | '\n' | '\r' | '\x0c' => return Ok(None),
-            '/' if self.take('/') => {
+            '/' if self.consume('/') => {
                 self.skip_while(|c| c != '\n');
                 return Ok(None);
             }
-            '"' | '\'' => return self.string(at, letter, "").map(Some),
+            '"' | '\'' => return self.string(at, ch, "").map(Some),
             '0'..='9' => return Ok(Some(self.number(at))),
-            '.' if self.letters.peek().is_some_and(|(_, next)| next.is_ascii_digit()) => {
+            '.' if self.chars.peek().is_some_and(|(_, next)| next.is_ascii_digit()) => {
                 self.skip_while(|c| c.is_ascii_digit());
                 self.exponent();
-                return Ok(Some(Token::Number(self.since(at))));
+                return Ok(Some(Token::Number(self.text_from(at))));
             }
             _ => {}
         }
-        if letter.is_ascii_alphabetic() || letter == '_' {
+        if ch.is_ascii_alphabetic() || ch == '_' {
             self.skip_while(|c| c.is_ascii_alphanumeric() || c == '_');
-            let word = self.since(at);
+            let word = self.text_from(at);
             let is_prefix = ["r", "b", "br", "rb"].iter().any(|p| word.eq_ignore_ascii_case(p));
-            if is_prefix && let Some((_, quote)) = self.letters.next_if(|(_, c)| "'\"".contains(*c))
-            {
+            if is_prefix && let Some((_, quote)) = self.chars.next_if(|(_, c)| "'\"".contains(*c)) {
                 return self.string(at, quote, word).map(Some);
             }
             return Ok(Some(Token::Name(word)));
         }
-        match letter {
-            '<' | '>' | '!' | '=' => self.take('='),
-            '&' | '|' => self.take(letter),
+        match ch {
+            '<' | '>' | '!' | '=' => self.consume('='),
+            '&' | '|' => self.consume(ch),
             _ => false,
         };
-        Ok(Some(Token::Sign(self.since(at))))
+        Ok(Some(Token::Symbol(self.text_from(at))))
     }
 
     /// Reads a decimal, hexadecimal, unsigned or floating-point literal.
     fn number(&mut self, at: usize) -> Token<'t> {
         self.skip_while(|c| c.is_ascii_digit());
-        if self.since(at) == "0" && (self.take('x') || self.take('X')) {
+        if self.text_from(at) == "0" && (self.consume('x') || self.consume('X')) {
             self.skip_while(|c| c.is_ascii_hexdigit());
         } else {
-            let mut ahead = self.letters.clone();
+            let mut ahead = self.chars.clone();
             if ahead.next().is_some_and(|(_, c)| c == '.')
                 && ahead.next().is_some_and(|(_, c)| c.is_ascii_digit())
             {
-                self.letters.next();
+                self.chars.next();
                 self.skip_while(|c| c.is_ascii_digit());
             }
             self.exponent();
         }
-        if !self.since(at).contains('.') && !self.take('u') {
-            self.take('U');
+        if !self.text_from(at).contains('.') && !self.consume('u') {
+            self.consume('U');
         }
-        Token::Number(self.since(at))
+        Token::Number(self.text_from(at))
     }
 
     fn exponent(&mut self) {
-        let mut ahead = self.letters.clone();
+        let mut ahead = self.chars.clone();
         if !ahead.next().is_some_and(|(_, c)| c == 'e' || c == 'E') {
             return;
         }
         let _ = ahead.next_if(|(_, c)| *c == '+' || *c == '-');
         if ahead.next_if(|(_, c)| c.is_ascii_digit()).is_some() {
-            self.letters = ahead;
+            self.chars = ahead;
             self.skip_while(|c| c.is_ascii_digit());
         }
     }
@@ -112,26 +111,25 @@ impl<'t> Reader<'t> {
         let is_raw = prefix.contains(['r', 'R']);
         let is_bytes = prefix.contains(['b', 'B']);
         let mut content = Vec::new();
-        let mut is_long = false;
-        if self.take(quote) {
-            if !self.take(quote) {
+        let mut is_triple_quoted = false;
+        if self.consume(quote) {
+            if !self.consume(quote) {
                 return self.content(at, content, is_bytes);
             }
-            is_long = true;
+            is_triple_quoted = true;
         }
-        while let Some((inner, letter)) = self.letters.next() {
-            if letter == quote && !is_long {
+        while let Some((inner, ch)) = self.chars.next() {
+            if ch == quote && !is_triple_quoted {
                 break;
             }
-            if letter == quote && self.rest().starts_with(if quote == '"' { "\"\"" } else { "''" })
-            {
-                self.letters.nth(1);
+            if ch == quote && self.rest().starts_with(if quote == '"' { "\"\"" } else { "''" }) {
+                self.chars.nth(1);
                 break;
             }
-            if letter == '\\' && !is_raw {
+            if ch == '\\' && !is_raw {
                 self.escape(inner, is_bytes, &mut content)?;
             } else {
-                push(letter, &mut content);
+                push_utf8(ch, &mut content);
             }
         }
         self.content(at, content, is_bytes)
@@ -148,7 +146,7 @@ impl<'t> Reader<'t> {
         }
         let text = String::from_utf8(content);
         text.map(|text| Token::Text(text.into()))
-            .map_err(|_| self.wrong(at, "string literal is not valid UTF-8"))
+            .map_err(|_| self.error_at(at, "string literal is not valid UTF-8"))
     }
 
     fn escape(
@@ -157,16 +155,23 @@ impl<'t> Reader<'t> {
         is_bytes: bool,
         content: &mut Vec<u8>,
     ) -> Result<(), FilterError> {
-        let (digits, base) = match self.letters.next() {
+        let (digits, base) = match self.chars.next() {
             Some((_, 'x' | 'X')) => (2, 16),
             Some((_, 'u')) => (4, 16),
             Some((_, 'U')) => (8, 16),
-            Some((_, letter @ '0'..='3')) => {
+            Some((_, ch @ '0'..='3')) => {
                 // The first octal digit is already consumed.
-                return self.code(at, letter.to_digit(8).unwrap_or(0), 2, 8, is_bytes, content);
+                return self.numeric_escape(
+                    at,
+                    ch.to_digit(8).unwrap_or(0),
+                    2,
+                    8,
+                    is_bytes,
+                    content,
+                );
             }
-            Some((_, letter)) => {
-                content.push(match letter {
+            Some((_, ch)) => {
+                content.push(match ch {
                     'a' => 7,
                     'b' => 8,
                     'f' => 12,
@@ -181,17 +186,17 @@ impl<'t> Reader<'t> {
             None => return Ok(()),
         };
         if is_bytes && digits > 2 {
-            return Err(self.wrong(
+            return Err(self.error_at(
                 at,
                 "Unicode escapes are not allowed in a bytes literal: use `\\x` and two hex digits",
             ));
         }
-        self.code(at, 0, digits, base, is_bytes, content)
+        self.numeric_escape(at, 0, digits, base, is_bytes, content)
     }
 
     /// Reads the digits of a numeric escape sequence, and appends the code point or byte to
     /// `content`.
-    fn code(
+    fn numeric_escape(
         &mut self,
         at: usize,
         first: u32,
@@ -202,44 +207,44 @@ impl<'t> Reader<'t> {
     ) -> Result<(), FilterError> {
         let mut code = first;
         for _ in 0..digits {
-            let digit = self.letters.next().and_then(|(_, c)| c.to_digit(base)).unwrap_or(0);
+            let digit = self.chars.next().and_then(|(_, c)| c.to_digit(base)).unwrap_or(0);
             code = code.saturating_mul(base).saturating_add(digit);
         }
         if is_bytes {
             content.push(u8::try_from(code).unwrap_or(u8::MAX));
             return Ok(());
         }
-        let letter =
-            char::from_u32(code).ok_or_else(|| self.wrong(at, "invalid Unicode code point"))?;
-        push(letter, content);
+        let ch =
+            char::from_u32(code).ok_or_else(|| self.error_at(at, "invalid Unicode code point"))?;
+        push_utf8(ch, content);
         Ok(())
     }
 
-    fn take(&mut self, expected: char) -> bool {
-        self.letters.next_if(|(_, letter)| *letter == expected).is_some()
+    fn consume(&mut self, expected: char) -> bool {
+        self.chars.next_if(|(_, ch)| *ch == expected).is_some()
     }
 
     fn skip_while(&mut self, accepted: impl Fn(char) -> bool) {
-        while self.letters.next_if(|(_, letter)| accepted(*letter)).is_some() {}
+        while self.chars.next_if(|(_, ch)| accepted(*ch)).is_some() {}
     }
 
     /// Returns the source text from offset `at` to the current position.
-    fn since(&mut self, at: usize) -> &'t str {
-        let end = self.letters.peek().map_or(self.text.len(), |(end, _)| *end);
+    fn text_from(&mut self, at: usize) -> &'t str {
+        let end = self.chars.peek().map_or(self.text.len(), |(end, _)| *end);
         self.text.get(at..end).unwrap_or_default()
     }
 
     fn rest(&mut self) -> &'t str {
-        let at = self.letters.peek().map_or(self.text.len(), |(at, _)| *at);
+        let at = self.chars.peek().map_or(self.text.len(), |(at, _)| *at);
         self.text.get(at..).unwrap_or_default()
     }
 
-    fn wrong(&self, at: usize, problem: &str) -> FilterError {
+    fn error_at(&self, at: usize, problem: &str) -> FilterError {
         let position = Position::at_offset(self.text, at);
         FilterError::expression(self.text, position, problem.to_owned())
     }
 }
 
-fn push(letter: char, content: &mut Vec<u8>) {
-    content.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+fn push_utf8(ch: char, content: &mut Vec<u8>) {
+    content.extend_from_slice(ch.encode_utf8(&mut [0; 4]).as_bytes());
 }

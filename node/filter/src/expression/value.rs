@@ -23,7 +23,7 @@ pub(crate) enum Value<'a> {
     Double(f64),
     /// An integer from a JSON document. Its CEL type is double, as the specification requires, but
     /// it is stored exactly because IDs often exceed the precision of a double.
-    Whole(i128),
+    JsonInt(i128),
     Text(Shared<'a, str>),
     Bytes(Shared<'a, [u8]>),
     List(List<'a>),
@@ -72,7 +72,8 @@ pub(crate) enum Dictionary<'a> {
     Meta(&'a Message<'a>),
 }
 
-const META: [&str; 6] = ["topic", "partition", "offset", "timestamp_ms", "priority", "attempts"];
+const META_FIELDS: [&str; 6] =
+    ["topic", "partition", "offset", "timestamp_ms", "priority", "attempts"];
 
 impl<'a> Value<'a> {
     pub(crate) fn from_json(json: &'a Json) -> Self {
@@ -80,9 +81,9 @@ impl<'a> Value<'a> {
             Json::Null => Self::Null,
             Json::Bool(value) => Self::Bool(*value),
             Json::Number(number) => match (number.as_i64(), number.as_u64()) {
-                (Some(int), _) => Self::Whole(int.into()),
-                (None, Some(uint)) => Self::Whole(uint.into()),
-                (None, None) => Self::real(number.as_f64().unwrap_or(f64::NAN)),
+                (Some(int), _) => Self::JsonInt(int.into()),
+                (None, Some(uint)) => Self::JsonInt(uint.into()),
+                (None, None) => Self::from_json_float(number.as_f64().unwrap_or(f64::NAN)),
             },
             Json::String(text) => Self::Text(Shared::Borrowed(text)),
             Json::Array(items) => Self::List(List::Json(items)),
@@ -92,10 +93,10 @@ impl<'a> Value<'a> {
 
     /// Converts a JSON floating-point number. `7.0` becomes the same value as `7`.
     #[expect(clippy::cast_possible_truncation, reason = "checked to be an integer below 2^53")]
-    fn real(double: f64) -> Self {
-        const EXACT: f64 = 9_007_199_254_740_992.0;
-        if double.fract() == 0.0 && double.abs() < EXACT {
-            Self::Whole(double as i128)
+    fn from_json_float(double: f64) -> Self {
+        const EXACT_INTEGER_LIMIT: f64 = 9_007_199_254_740_992.0;
+        if double.fract() == 0.0 && double.abs() < EXACT_INTEGER_LIMIT {
+            Self::JsonInt(double as i128)
         } else {
             Self::Double(double)
         }
@@ -137,7 +138,7 @@ impl<'a> Value<'a> {
             Self::Bool(_) => "bool",
             Self::Int(_) => "int",
             Self::Uint(_) => "uint",
-            Self::Double(_) | Self::Whole(_) => "double",
+            Self::Double(_) | Self::JsonInt(_) => "double",
             Self::Text(_) => "string",
             Self::Bytes(_) => "bytes",
             Self::List(_) => "list",
@@ -168,8 +169,8 @@ impl<'a> Dictionary<'a> {
         match self {
             Self::Json(object) => object.len(),
             Self::Built(entries) => entries.len(),
-            Self::Headers(message) => names(message).len(),
-            Self::Meta(_) => META.len(),
+            Self::Headers(message) => distinct_header_names(message).len(),
+            Self::Meta(_) => META_FIELDS.len(),
         }
     }
 
@@ -181,9 +182,9 @@ impl<'a> Dictionary<'a> {
     ) -> Result<(), EvaluationError> {
         match self {
             Self::Meta(_) => Ok(()),
-            Self::Json(object) => budget.charge_order(1, name.len(), object.len()),
+            Self::Json(object) => budget.charge_sorted_lookup(1, name.len(), object.len()),
             Self::Built(entries) => budget.charge_search(entries.len(), name.len()),
-            Self::Headers(message) => budget.charge_search(message.header_names().0, name.len()),
+            Self::Headers(message) => budget.charge_search(message.header_stats().0, name.len()),
         }
     }
 
@@ -193,9 +194,9 @@ impl<'a> Dictionary<'a> {
             Self::Json(_) | Self::Built(_) | Self::Meta(_) => budget.charge(self.len()),
             // Header names may repeat, so they must also be deduplicated.
             Self::Headers(message) => {
-                let (count, bytes) = message.header_names();
+                let (count, bytes) = message.header_stats();
                 budget.charge(count)?;
-                budget.charge_order(count, bytes, count)
+                budget.charge_sorted_lookup(count, bytes, count)
             }
         }
     }
@@ -207,8 +208,8 @@ impl<'a> Dictionary<'a> {
             Self::Json(object) => object.get(name).map(Value::from_json),
             Self::Headers(message) => message.header(name).map(Value::from_bytes),
             Self::Built(entries) => {
-                let is_it = |key: &Value<'_>| matches!(key, Value::Text(key) if **key == *name);
-                entries.iter().find(|(key, _)| is_it(key)).map(|(_, value)| value.clone())
+                let is_match = |key: &Value<'_>| matches!(key, Value::Text(key) if **key == *name);
+                entries.iter().find(|(key, _)| is_match(key)).map(|(_, value)| value.clone())
             }
             Self::Meta(message) => {
                 let meta = message.meta();
@@ -231,13 +232,15 @@ impl<'a> Dictionary<'a> {
         match self {
             Self::Json(object) => object.keys().map(|name| text(name)).collect(),
             Self::Built(entries) => entries.iter().map(|(key, _)| key.clone()).collect(),
-            Self::Headers(message) => names(message).into_iter().map(text).collect(),
-            Self::Meta(_) => META.into_iter().map(text).collect(),
+            Self::Headers(message) => {
+                distinct_header_names(message).into_iter().map(text).collect()
+            }
+            Self::Meta(_) => META_FIELDS.into_iter().map(text).collect(),
         }
     }
 }
 
-fn names<'a>(message: &'a Message<'a>) -> BTreeSet<&'a str> {
+fn distinct_header_names<'a>(message: &'a Message<'a>) -> BTreeSet<&'a str> {
     let mut names = BTreeSet::new();
     message.headers().visit(&mut |name, _| {
         names.insert(name);

@@ -7,7 +7,7 @@ use crate::error::EvaluationError;
 use crate::message::Message;
 use crate::number::Number;
 
-use super::rule::{self, Rule, Seen};
+use super::rule::{self, FieldValue, Rule};
 use super::{Clause, Policy};
 
 impl Policy {
@@ -39,7 +39,7 @@ impl Policy {
             budget.charge(1)?;
             let matches = match clause {
                 Clause::Field { name, rules } => match find(object, name, budget)? {
-                    None => rules.iter().any(Rule::accepts_absence),
+                    None => rules.iter().any(Rule::matches_absent_key),
                     Some(value) => any_element(rules, value, budget)?,
                 },
                 Clause::Nested { name, policy } => {
@@ -99,7 +99,7 @@ fn find<'o>(
     budget: &mut Budget,
 ) -> Result<Option<&'o Value>, EvaluationError> {
     let Some(object) = object else { return Ok(None) };
-    budget.charge_order(1, name.len(), object.len())?;
+    budget.charge_sorted_lookup(1, name.len(), object.len())?;
     Ok(object.get(name))
 }
 
@@ -109,7 +109,7 @@ fn any_element(
     value: &Value,
     budget: &mut Budget,
 ) -> Result<bool, EvaluationError> {
-    let seen = match value {
+    let field_value = match value {
         Value::Array(items) => {
             for item in items {
                 budget.charge(1)?;
@@ -119,11 +119,13 @@ fn any_element(
             }
             return Ok(false);
         }
-        Value::Null => Seen::Null,
-        Value::Bool(value) => Seen::Bool(*value),
-        Value::Number(number) => Number::from_json(number).map_or(Seen::Other, Seen::Number),
-        Value::String(text) => Seen::Text(text),
-        Value::Object(_) => Seen::Other,
+        Value::Null => FieldValue::Null,
+        Value::Bool(value) => FieldValue::Bool(*value),
+        Value::Number(number) => {
+            Number::from_json(number).map_or(FieldValue::Other, FieldValue::Number)
+        }
+        Value::String(text) => FieldValue::Text(text),
+        Value::Object(_) => FieldValue::Other,
     };
-    rule::any(rules, seen, budget)
+    rule::any(rules, field_value, budget)
 }

@@ -10,7 +10,7 @@ use crate::error::EvaluationError;
 use crate::message::Message;
 use crate::number::Number;
 
-use super::rule::{self, Rule, Seen};
+use super::rule::{self, FieldValue, Rule};
 use super::{Clause, Policy};
 
 impl Policy {
@@ -24,7 +24,7 @@ impl Policy {
             budget.charge(1)?;
             let matches = match clause {
                 Clause::Field { name, rules } => {
-                    let headers = message.header_names().0;
+                    let headers = message.header_stats().0;
                     budget.charge_search(headers, name.len())?;
                     matches_header(rules, message.header(name), headers > 0, budget)?
                 }
@@ -55,7 +55,7 @@ fn matches_header(
     budget: &mut Budget,
 ) -> Result<bool, EvaluationError> {
     let Some(value) = value else {
-        return Ok(has_headers && rules.iter().any(Rule::accepts_absence));
+        return Ok(has_headers && rules.iter().any(Rule::matches_absent_key));
     };
     budget.charge_bytes(value.len())?;
     let Ok(text) = std::str::from_utf8(value) else {
@@ -66,7 +66,7 @@ fn matches_header(
     {
         return Ok(matches);
     }
-    rule::any(rules, Seen::Untyped(text), budget)
+    rule::any(rules, FieldValue::Untyped(text), budget)
 }
 
 /// Returns whether a rule matches an element, or `None` if `text` is not a JSON array of scalars.
@@ -75,41 +75,41 @@ fn matches_array(
     text: &str,
     budget: &mut Budget,
 ) -> Result<Option<bool>, EvaluationError> {
-    budget.charge_letters(text.len())?;
-    let mut check = Check { rules, budget, answer: Ok(false) };
+    budget.charge_chars(text.len())?;
+    let mut matcher = ArrayMatcher { rules, budget, result: Ok(false) };
     let mut json = serde_json::Deserializer::from_str(text);
-    let parsed = Elements(&mut check).deserialize(&mut json).and_then(|()| json.end());
-    match check.answer {
+    let parsed = ArrayVisitor(&mut matcher).deserialize(&mut json).and_then(|()| json.end());
+    match matcher.result {
         Err(error) => Err(error),
-        Ok(answer) => Ok(parsed.is_ok().then_some(answer)),
+        Ok(result) => Ok(parsed.is_ok().then_some(result)),
     }
 }
 
-struct Check<'c> {
+struct ArrayMatcher<'c> {
     rules: &'c [Rule],
     budget: &'c mut Budget,
-    answer: Result<bool, EvaluationError>,
+    result: Result<bool, EvaluationError>,
 }
 
-impl Check<'_> {
-    fn see(&mut self, seen: Seen<'_>) {
-        if self.answer == Ok(false) {
-            self.answer = rule::any(self.rules, seen, self.budget);
+impl ArrayMatcher<'_> {
+    fn match_element(&mut self, value: FieldValue<'_>) {
+        if self.result == Ok(false) {
+            self.result = rule::any(self.rules, value, self.budget);
         }
     }
 }
 
 /// Serde visitor that matches the rules against the elements of a JSON array.
-struct Elements<'e, 'c>(&'e mut Check<'c>);
+struct ArrayVisitor<'e, 'c>(&'e mut ArrayMatcher<'c>);
 
-impl<'de> DeserializeSeed<'de> for Elements<'_, '_> {
+impl<'de> DeserializeSeed<'de> for ArrayVisitor<'_, '_> {
     type Value = ();
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
         deserializer.deserialize_seq(self)
     }
 }
 
-impl<'de> Visitor<'de> for Elements<'_, '_> {
+impl<'de> Visitor<'de> for ArrayVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -117,8 +117,8 @@ impl<'de> Visitor<'de> for Elements<'_, '_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
-        while self.0.answer == Ok(false) {
-            if elements.next_element_seed(Element(self.0))?.is_none() {
+        while self.0.result == Ok(false) {
+            if elements.next_element_seed(ElementVisitor(self.0))?.is_none() {
                 return Ok(());
             }
         }
@@ -129,16 +129,16 @@ impl<'de> Visitor<'de> for Elements<'_, '_> {
 }
 
 /// Serde visitor that matches the rules against one array element.
-struct Element<'e, 'c>(&'e mut Check<'c>);
+struct ElementVisitor<'e, 'c>(&'e mut ArrayMatcher<'c>);
 
-impl<'de> DeserializeSeed<'de> for Element<'_, '_> {
+impl<'de> DeserializeSeed<'de> for ElementVisitor<'_, '_> {
     type Value = ();
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
         deserializer.deserialize_any(self)
     }
 }
 
-impl Visitor<'_> for Element<'_, '_> {
+impl Visitor<'_> for ElementVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -146,32 +146,32 @@ impl Visitor<'_> for Element<'_, '_> {
     }
 
     fn visit_str<E>(self, text: &str) -> Result<(), E> {
-        self.0.see(Seen::Text(text));
+        self.0.match_element(FieldValue::Text(text));
         Ok(())
     }
 
     fn visit_bool<E>(self, value: bool) -> Result<(), E> {
-        self.0.see(Seen::Bool(value));
+        self.0.match_element(FieldValue::Bool(value));
         Ok(())
     }
 
     fn visit_unit<E>(self) -> Result<(), E> {
-        self.0.see(Seen::Null);
+        self.0.match_element(FieldValue::Null);
         Ok(())
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<(), E> {
-        self.0.see(Seen::Number(Number::Whole(value.into())));
+        self.0.match_element(FieldValue::Number(Number::Integer(value.into())));
         Ok(())
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<(), E> {
-        self.0.see(Seen::Number(Number::Whole(value.into())));
+        self.0.match_element(FieldValue::Number(Number::Integer(value.into())));
         Ok(())
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<(), E> {
-        self.0.see(Seen::Number(Number::Real(value)));
+        self.0.match_element(FieldValue::Number(Number::Float(value)));
         Ok(())
     }
 }

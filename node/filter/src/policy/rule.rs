@@ -45,7 +45,7 @@ pub(crate) struct Bound {
 
 /// A header value or body field that rules are matched against.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Seen<'a> {
+pub(crate) enum FieldValue<'a> {
     /// A header value, which each rule interprets as the type it needs.
     Untyped(&'a str),
     Text(&'a str),
@@ -56,7 +56,7 @@ pub(crate) enum Seen<'a> {
     Other,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> FieldValue<'a> {
     fn text(self) -> Option<&'a str> {
         match self {
             Self::Untyped(text) | Self::Text(text) => Some(text),
@@ -97,7 +97,7 @@ impl<'a> Seen<'a> {
     }
 
     /// Whether the value satisfies `"exists": true`: a non-empty string, a number or a boolean.
-    fn is_something(self) -> bool {
+    fn satisfies_exists(self) -> bool {
         match self {
             Self::Untyped(text) | Self::Text(text) => !text.is_empty(),
             Self::Number(_) | Self::Bool(_) => true,
@@ -118,67 +118,67 @@ impl<'a> Seen<'a> {
 
 impl Range {
     fn contains(&self, number: Number) -> bool {
-        let holds = |bound: Option<Bound>, side: Ordering| {
+        let satisfies = |bound: Option<Bound>, side: Ordering| {
             bound.is_none_or(|bound| match number.compare(bound.at) {
                 Some(Ordering::Equal) => bound.is_inclusive,
                 order => order == Some(side),
             })
         };
-        holds(self.low, Ordering::Greater) && holds(self.high, Ordering::Less)
+        satisfies(self.low, Ordering::Greater) && satisfies(self.high, Ordering::Less)
     }
 }
 
 impl Rule {
     /// Whether the rule matches when its key is absent.
-    pub(crate) fn accepts_absence(&self) -> bool {
+    pub(crate) fn matches_absent_key(&self) -> bool {
         matches!(self, Self::Exists(false))
     }
 
     /// Returns whether the rule matches the value.
     pub(crate) fn matches(
         &self,
-        seen: Seen<'_>,
+        value: FieldValue<'_>,
         budget: &mut Budget,
     ) -> Result<bool, EvaluationError> {
         budget.charge(1)?;
-        let text = seen.text();
+        let text = value.text();
         budget.charge_bytes(text.map_or(0, str::len))?;
-        let holds = |test: &dyn Fn(&str) -> bool| text.is_some_and(test);
+        let satisfies = |test: &dyn Fn(&str) -> bool| text.is_some_and(test);
         Ok(match self {
             Self::Text(expected) => text == Some(&**expected),
             Self::Number(expected) => {
-                seen.charge_number(budget)?;
-                let order = seen.number().and_then(|number| number.compare(*expected));
+                value.charge_number(budget)?;
+                let order = value.number().and_then(|number| number.compare(*expected));
                 order == Some(Ordering::Equal)
             }
-            Self::Bool(expected) => seen.is_bool(*expected),
-            Self::Null => seen.is_null(),
-            Self::Prefix(prefix) => holds(&|text| text.starts_with(&**prefix)),
-            Self::Suffix(suffix) => holds(&|text| text.ends_with(&**suffix)),
+            Self::Bool(expected) => value.is_bool(*expected),
+            Self::Null => value.is_null(),
+            Self::Prefix(prefix) => satisfies(&|text| text.starts_with(&**prefix)),
+            Self::Suffix(suffix) => satisfies(&|text| text.ends_with(&**suffix)),
             Self::EqualsIgnoreCase(lower) => {
-                budget.charge_letters(text.map_or(0, str::len))?;
-                holds(&|text| text.chars().flat_map(char::to_lowercase).eq(lower.chars()))
+                budget.charge_chars(text.map_or(0, str::len))?;
+                satisfies(&|text| text.chars().flat_map(char::to_lowercase).eq(lower.chars()))
             }
             Self::Wildcard(wildcard) => {
                 // Each pattern segment may be tried at every byte, and has a fixed cost as well.
-                let letters = text.map_or(0, str::len);
-                budget.charge(letters.saturating_add(wildcard.parts_within(letters)))?;
-                holds(&|text| wildcard.matches(text))
+                let bytes = text.map_or(0, str::len);
+                budget.charge(bytes.saturating_add(wildcard.segment_steps(bytes)))?;
+                satisfies(&|text| wildcard.matches(text))
             }
             Self::Numeric(range) => {
-                seen.charge_number(budget)?;
-                seen.number().is_some_and(|number| range.contains(number))
+                value.charge_number(budget)?;
+                value.number().is_some_and(|number| range.contains(number))
             }
-            Self::Cidr(cidr) => holds(&|text| cidr.contains(text)),
+            Self::Cidr(cidr) => satisfies(&|text| cidr.contains(text)),
             Self::AnythingBut(rules) => {
                 for rule in rules {
-                    if rule.matches(seen, budget)? {
+                    if rule.matches(value, budget)? {
                         return Ok(false);
                     }
                 }
-                !seen.is_other()
+                !value.is_other()
             }
-            Self::Exists(expected) => *expected && seen.is_something(),
+            Self::Exists(expected) => *expected && value.satisfies_exists(),
         })
     }
 }
@@ -186,11 +186,11 @@ impl Rule {
 /// Returns whether any of `rules` matches the value.
 pub(crate) fn any(
     rules: &[Rule],
-    seen: Seen<'_>,
+    value: FieldValue<'_>,
     budget: &mut Budget,
 ) -> Result<bool, EvaluationError> {
     for rule in rules {
-        if rule.matches(seen, budget)? {
+        if rule.matches(value, budget)? {
             return Ok(true);
         }
     }

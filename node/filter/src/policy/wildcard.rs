@@ -12,10 +12,10 @@ impl Wildcard {
     /// Parses a pattern. `\*` is a literal asterisk and `\\` a literal backslash.
     pub(crate) fn parse(pattern: &str) -> Result<Self, &'static str> {
         let mut parts = vec![String::new()];
-        let mut letters = pattern.chars();
+        let mut chars = pattern.chars();
         let mut follows_star = false;
-        while let Some(letter) = letters.next() {
-            let literal = match letter {
+        while let Some(ch) = chars.next() {
+            let literal = match ch {
                 '*' if follows_star => {
                     return Err("consecutive `*` are not allowed: use a single `*`");
                 }
@@ -24,7 +24,7 @@ impl Wildcard {
                     parts.push(String::new());
                     continue;
                 }
-                '\\' => match letters.next() {
+                '\\' => match chars.next() {
                     Some(escaped @ ('*' | '\\')) => escaped,
                     Some(_) | None => {
                         return Err(
@@ -46,7 +46,7 @@ impl Wildcard {
 
     /// Returns the fixed cost of matching an input of `bytes` bytes: two steps for each segment
     /// that the input can contain.
-    pub(crate) fn parts_within(&self, bytes: usize) -> usize {
+    pub(crate) fn segment_steps(&self, bytes: usize) -> usize {
         self.rest.len().min(bytes).saturating_mul(2)
     }
 
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stars_stand_for_any_letters() {
+    fn asterisk_matches_any_characters() {
         let table = [
             ("*", "", true),
             ("*", "tea", true),

@@ -11,7 +11,7 @@ fn on_body(text: &str, body: &str) -> Result<bool, EvaluationError> {
 const TOO_COSTLY: Result<bool, EvaluationError> = Err(EvaluationError::TooCostly { max: COST_MAX });
 
 #[test]
-fn what_takes_too_many_steps_is_stopped() {
+fn evaluation_aborts_at_the_cost_limit() {
     let numbers = (0..20_000).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
     let body = format!("{{\"l\":[{numbers}],\"m\":[{numbers}]}}");
     assert_eq!(on_body("body.l.exists(x, x == 19999)", &body), Ok(true));
@@ -30,7 +30,7 @@ fn what_takes_too_many_steps_is_stopped() {
 }
 
 #[test]
-fn many_headers_are_paid_for() {
+fn header_lookups_are_charged() {
     let headers: Vec<(String, &str)> = (0..4_000).map(|n| (format!("h{n}"), "x")).collect();
     let message = Message::new(&headers, None, b"{}", super::META);
     let filter = Filter::cel("headers.all(name, headers[name] == 'x')").unwrap();
@@ -40,7 +40,7 @@ fn many_headers_are_paid_for() {
 }
 
 #[test]
-fn patterns_are_paid_for() {
+fn regular_expressions_are_charged() {
     let letters = std::iter::successors(Some(1_u32), |n| {
         Some(n.wrapping_mul(1_664_525).wrapping_add(1_013_904_223))
     });
@@ -52,7 +52,7 @@ fn patterns_are_paid_for() {
 }
 
 #[test]
-fn what_doubles_is_stopped() {
+fn exponential_growth_hits_the_cost_limit() {
     let doubled = |start: &str| format!("{start}{}.size() > 0", ".map(x, x + x)".repeat(22));
     for start in ["['0123456789abcdef']", "[[1, 2, 3, 4]]", "[b'0123456789abcdef']"] {
         let text = doubled(start);
@@ -73,7 +73,7 @@ fn a_large_body_is_not_parsed() {
 }
 
 #[test]
-fn a_policy_on_a_large_array_is_stopped() {
+fn policy_on_a_large_array_hits_the_cost_limit() {
     let rules = (0..5_000).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
     let body = format!("{{\"a\":[{}]}}", vec!["-1"; 50_000].join(","));
     let policy = Filter::policy(&format!("{{\"a\":[{rules}]}}"), Scope::Body).unwrap();
@@ -86,7 +86,7 @@ fn a_policy_on_a_large_array_is_stopped() {
 }
 
 #[test]
-fn texts_are_bounded() {
+fn filter_length_and_policy_depth_are_limited() {
     let text = format!("key == '{}'", "x".repeat(EXPRESSION_BYTES_MAX));
     let error = Filter::cel(&text).unwrap_err();
     let expected =
@@ -110,7 +110,7 @@ fn on_a_small_stack(run: impl FnOnce() + Send) {
 }
 
 #[test]
-fn nothing_nests_deeper_than_the_stack() {
+fn deep_nesting_is_rejected_without_stack_overflow() {
     on_a_small_stack(|| {
         let n = EXPRESSION_BYTES_MAX / 2 - 64;
         for text in [

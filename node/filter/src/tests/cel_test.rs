@@ -86,7 +86,7 @@ fn expressions_that_are_true() {
 }
 
 #[test]
-fn expressions_that_have_no_answer() {
+fn expressions_that_fail_to_evaluate() {
     use EvaluationError as E;
     let types = |operation, types: &str| E::Types { operation, types: types.to_owned() };
     let range = |operation| E::Arithmetic { operation, problem: "integer overflow" };
@@ -140,7 +140,7 @@ fn expressions_that_have_no_answer() {
 }
 
 #[test]
-fn only_filters_that_name_the_body_need_one() {
+fn only_filters_that_read_the_body_require_json() {
     let headers = [("a", b"1".as_slice()), ("raw", b"\xff\xfe")];
     let message = Message::new(&headers, Some(b"\xff"), b"{nonsense", super::META);
     let evaluate = |text| Filter::cel(text).unwrap().evaluate(&message);

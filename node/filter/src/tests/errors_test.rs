@@ -1,7 +1,7 @@
 use crate::{Filter, Scope};
 
 #[test]
-fn errors_of_expressions_have_their_place() {
+fn expression_errors_include_the_position() {
     for (text, expected) in [
         ("", "line 1, column 1"),
         ("key ==", "line 1, column 7"),
@@ -48,7 +48,7 @@ fn errors_of_expressions_have_their_place() {
 }
 
 #[test]
-fn errors_of_policies_have_their_path() {
+fn policy_errors_include_the_json_path() {
     for (text, expected) in [
         ("", "line 1, column 0: invalid JSON: EOF while parsing a value"),
         ("{\n \"a\": [1,]}", "line 2, column 10: invalid JSON: trailing comma"),

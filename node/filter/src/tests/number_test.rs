@@ -3,25 +3,25 @@
 use super::META;
 use crate::{Filter, Message, Scope};
 
-/// Returns, for each kind of filter on the number `wanted`, whether it matches a message that
+/// Returns, for each kind of filter on the number `expected`, whether it matches a message that
 /// contains `sent`.
-fn matches(wanted: &str, suffix: &str, sent: &str) -> [bool; 6] {
+fn matches(expected: &str, suffix: &str, sent: &str) -> [bool; 6] {
     let headers = vec![("x", sent.to_owned()), ("list", format!("[{sent}]"))];
     let body = format!(r#"{{"x":{sent}}}"#);
     let message = Message::new(&headers, None, body.as_bytes(), META);
     [
-        Filter::cel(&format!("body.x == {wanted}{suffix}")),
-        Filter::policy(&format!(r#"{{"x":[{wanted}]}}"#), Scope::Body),
-        Filter::policy(&format!(r#"{{"x":[{{"numeric":["=",{wanted}]}}]}}"#), Scope::Body),
-        Filter::policy(&format!(r#"{{"x":[{wanted}]}}"#), Scope::Attributes),
-        Filter::policy(&format!(r#"{{"x":[{{"numeric":["=",{wanted}]}}]}}"#), Scope::Attributes),
-        Filter::policy(&format!(r#"{{"list":[{wanted}]}}"#), Scope::Attributes),
+        Filter::cel(&format!("body.x == {expected}{suffix}")),
+        Filter::policy(&format!(r#"{{"x":[{expected}]}}"#), Scope::Body),
+        Filter::policy(&format!(r#"{{"x":[{{"numeric":["=",{expected}]}}]}}"#), Scope::Body),
+        Filter::policy(&format!(r#"{{"x":[{expected}]}}"#), Scope::Attributes),
+        Filter::policy(&format!(r#"{{"x":[{{"numeric":["=",{expected}]}}]}}"#), Scope::Attributes),
+        Filter::policy(&format!(r#"{{"list":[{expected}]}}"#), Scope::Attributes),
     ]
     .map(|filter| filter.unwrap().evaluate(&message).unwrap())
 }
 
 #[test]
-fn a_double_equals_its_digits_and_not_its_neighbour() {
+fn double_matches_itself_but_not_the_next_double() {
     for step in 0..300 {
         let double = 51.248_178_375_505_404_f64 + f64::from(step) / 7.0;
         let (digits, neighbour) = (format!("{double:?}"), format!("{:?}", double.next_up()));

@@ -148,16 +148,16 @@ fn policies_on_bodies() {
 }
 
 #[test]
-fn what_has_nothing_at_all_lacks_nothing() {
-    let lacks = r#"{"none": [{"exists": false}]}"#;
-    assert!(!on_headers(lacks, &vec![]));
+fn exists_false_does_not_match_empty_headers_or_body() {
+    let absent_key_policy = r#"{"none": [{"exists": false}]}"#;
+    assert!(!on_headers(absent_key_policy, &vec![]));
     assert!(on_headers("{}", &vec![]));
-    assert!(!on_body(lacks, "{}"));
-    assert!(on_body("{}", "{}") && on_body(lacks, r#"{"a": 1}"#));
+    assert!(!on_body(absent_key_policy, "{}"));
+    assert!(on_body("{}", "{}") && on_body(absent_key_policy, r#"{"a": 1}"#));
 }
 
 #[test]
-fn large_whole_numbers_are_compared_exactly() {
+fn large_integers_are_compared_exactly() {
     let body = r#"{"id": 9007199254740993}"#;
     assert!(on_body(r#"{"id": [9007199254740993]}"#, body));
     assert!(!on_body(r#"{"id": [9007199254740992]}"#, body));
@@ -165,14 +165,14 @@ fn large_whole_numbers_are_compared_exactly() {
 }
 
 #[test]
-fn the_last_header_of_a_name_counts() {
+fn last_value_of_a_repeated_header_is_used() {
     let headers = vec![("a", "1"), ("a", "2")];
     assert!(on_headers(r#"{"a": ["2"]}"#, &headers));
     assert!(!on_headers(r#"{"a": ["1"]}"#, &headers));
 }
 
 #[test]
-fn binary_headers_exist_and_nothing_else() {
+fn binary_headers_match_only_exists_true() {
     let headers = [("raw", b"\xff".as_slice())];
     let message = Message::new(&headers, None, b"", super::META);
     let evaluate = |text| Filter::policy(text, Scope::Attributes).unwrap().evaluate(&message);
@@ -182,7 +182,7 @@ fn binary_headers_exist_and_nothing_else() {
 }
 
 #[test]
-fn a_body_that_is_no_json_is_an_error() {
+fn non_json_body_is_an_error() {
     let message = Message::new(&[("", ""); 0], None, b"<xml/>", super::META);
     let policy = Filter::policy(r#"{"a": [{"exists": false}]}"#, Scope::Body).unwrap();
     assert!(matches!(policy.evaluate(&message), Err(EvaluationError::BodyNotJson { .. })));

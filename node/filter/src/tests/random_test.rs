@@ -63,7 +63,7 @@ proptest! {
     #![proptest_config(cases(2000))]
 
     #[test]
-    fn no_bytes_panic(
+    fn arbitrary_input_does_not_panic(
         text in ".{0,64}",
         header in prop::collection::vec(any::<u8>(), 0..32),
         body in prop::collection::vec(any::<u8>(), 0..64),
@@ -81,14 +81,14 @@ proptest! {
     }
 
     #[test]
-    fn no_expression_panics(text in expression(), body in json()) {
+    fn arbitrary_expressions_do_not_panic(text in expression(), body in json()) {
         if let Ok(filter) = Filter::cel(&text) {
             evaluate(&filter, b"[1]", body.to_string().as_bytes());
         }
     }
 
     #[test]
-    fn no_policy_panics(policy in json(), body in json()) {
+    fn arbitrary_policies_do_not_panic(policy in json(), body in json()) {
         let body = body.to_string();
         for scope in [Scope::Attributes, Scope::Body] {
             if let Ok(filter) = Filter::policy(&policy.to_string(), scope) {
@@ -107,7 +107,7 @@ proptest! {
     }
 
     #[test]
-    fn anything_but_is_the_opposite(text in "[a-c*]{0,4}", rule in "[a-c]{0,3}") {
+    fn anything_but_negates_its_rule(text in "[a-c*]{0,4}", rule in "[a-c]{0,3}") {
         let body = serde_json::json!({ "a": text }).to_string();
         for operator in ["prefix", "suffix", "equals-ignore-case", "wildcard"] {
             let rule = serde_json::json!({ operator: rule });

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kontiki_broker::memory::Share;
 use tokio::sync::watch;
 
-use crate::gauge::Charge;
+use crate::gauge::GaugeGuard;
 use crate::wire::method::Fault;
 
 /// Estimated memory of a command, excluding its payload.
@@ -23,17 +23,17 @@ pub(crate) struct Content {
 }
 
 #[derive(Debug)]
-pub(crate) enum Request {
+pub(crate) enum ChannelRequest {
     Method(AMQPClass),
     Publish(Content),
     /// A message that was discarded unread. The channel closes with this error when it reaches the
     /// command.
-    Refused(Fault),
+    Discarded(Fault),
     /// A marker that is dropped once the channel's earlier settlements are stored.
     Flush {
         _done: watch::Receiver<()>,
     },
-    /// Waits until other channels have dropped their [`Request::Flush`].
+    /// Waits until other channels have dropped their [`ChannelRequest::Flush`].
     AwaitFlushes(watch::Sender<()>),
 }
 
@@ -41,11 +41,11 @@ pub(crate) enum Request {
 #[derive(Debug)]
 pub(crate) struct Cost {
     pub(crate) memory: Share,
-    pub(crate) backlog: Option<Charge>,
+    pub(crate) backlog: Option<GaugeGuard>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Command {
-    pub(crate) request: Request,
+    pub(crate) request: ChannelRequest,
     pub(crate) cost: Cost,
 }

@@ -16,7 +16,7 @@ pub(crate) struct Gauge {
 
 /// An amount added to a gauge; subtracted on drop.
 #[derive(Debug)]
-pub(crate) struct Charge {
+pub(crate) struct GaugeGuard {
     gauge: Arc<Gauge>,
     amount: usize,
 }
@@ -26,9 +26,9 @@ impl Gauge {
         Arc::new(Self { used: AtomicUsize::new(0), limit, freed: Notify::new() })
     }
 
-    pub(crate) fn add(self: &Arc<Self>, amount: usize) -> Charge {
+    pub(crate) fn add(self: &Arc<Self>, amount: usize) -> GaugeGuard {
         self.used.fetch_add(amount, Ordering::SeqCst);
-        Charge { gauge: Arc::clone(self), amount }
+        GaugeGuard { gauge: Arc::clone(self), amount }
     }
 
     pub(crate) fn used(&self) -> usize {
@@ -40,7 +40,7 @@ impl Gauge {
     }
 
     /// Waits until the count is below the limit.
-    pub(crate) async fn room(&self) {
+    pub(crate) async fn wait_for_capacity(&self) {
         loop {
             let freed = self.freed.notified();
             if !self.is_full() {
@@ -51,7 +51,7 @@ impl Gauge {
     }
 }
 
-impl Drop for Charge {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         let Gauge { used, limit, freed } = &*self.gauge;
         let before = used.fetch_sub(self.amount, Ordering::SeqCst);

@@ -17,8 +17,8 @@
 mod channel;
 mod command;
 mod connection;
+mod context;
 mod gauge;
-mod link;
 pub mod message;
 pub mod options;
 mod output;
@@ -48,7 +48,7 @@ pub struct Gateway {
     listener: Listener,
     options: Arc<Options>,
     registry: Registry,
-    began: tokio::time::Instant,
+    started_at: tokio::time::Instant,
 }
 
 impl Gateway {
@@ -63,7 +63,7 @@ impl Gateway {
     ) -> Arc<Self> {
         let listener = Listener { protocol: Protocol::Amqp, name: listener.map(Arc::from) };
         Arc::new(Self {
-            began: tokio::time::Instant::now(),
+            started_at: tokio::time::Instant::now(),
             broker,
             listener,
             options: Arc::new(options.clone()),
@@ -85,25 +85,25 @@ pub fn serve<'a>(
     // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
     Box::pin(async move {
         let gateway = Gateway::new(broker, options, listener, registry);
-        let mut upkeep = Box::pin(gateway.registry.hosts.run(&gateway.broker));
+        let mut maintenance = Box::pin(gateway.registry.hosts.run(&gateway.broker));
         let mut accepted = pin!(acceptor.into_stream());
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {
                 Some(accepted) = accepted.next() => {
                     if let Ok(connection) = accepted {
-                        let line = connection.line().clone();
-                        connections.spawn(serve_connection(Arc::clone(&gateway), connection, line));
+                        let peer = connection.peer_info().clone();
+                        connections.spawn(serve_connection(Arc::clone(&gateway), connection, peer));
                     }
                 }
                 // Finished connections stay in the set until they are joined.
                 Some(_) = connections.join_next() => {}
-                () = &mut upkeep => break,
+                () = &mut maintenance => break,
                 // A dropped sender also means stop.
                 _ = stop.wait_for(|stop| *stop) => break,
             }
         }
-        drop(upkeep);
+        drop(maintenance);
         while connections.join_next().await.is_some() {}
     })
 }

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_are_valid_and_a_setting_out_of_range_is_named() {
+    fn defaults_are_valid_and_out_of_range_setting_is_reported() {
         assert_eq!(Options::default().validate(), Ok(()));
         let options = Options { channels_max: 0, ..Options::default() };
         let error = options.validate().expect_err("a connection needs a channel");

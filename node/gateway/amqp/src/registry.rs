@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use amq_protocol::types::FieldTable;
 use tokio::sync::watch;
 
-use crate::topology::{Hosts, Refusal};
+use crate::topology::{AmqpError, Hosts};
 use crate::wire::method::Fault;
 
 /// An open connection.
@@ -69,20 +69,20 @@ pub struct ConsumerInfo {
     pub exclusive: bool,
     /// The arguments of `basic.consume`.
     pub arguments: FieldTable,
-    pub(crate) _indexed: Option<Arc<Indexed>>,
+    pub(crate) _indexed: Option<Arc<IndexGuard>>,
 }
 
 /// The number of consumers by virtual host, queue and connection name.
-type Index = Arc<Mutex<BTreeMap<(String, String, String), usize>>>;
+type ConsumerIndex = Arc<Mutex<BTreeMap<(String, String, String), usize>>>;
 
 /// Guard that keeps a consumer in the index until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Indexed {
-    index: Index,
+pub(crate) struct IndexGuard {
+    index: ConsumerIndex,
     key: (String, String, String),
 }
 
-impl Drop for Indexed {
+impl Drop for IndexGuard {
     fn drop(&mut self) {
         let mut index = lock(&self.index);
         let Some(count) = index.get_mut(&self.key) else { return };
@@ -99,18 +99,18 @@ pub struct Registry {
     /// The virtual hosts that these connections have open.
     pub hosts: Hosts,
     entries: Entries,
-    index: Index,
+    index: ConsumerIndex,
 }
 
-type Entries = Arc<Mutex<BTreeMap<String, Arc<Entry>>>>;
+type Entries = Arc<Mutex<BTreeMap<String, Arc<RegistryEntry>>>>;
 
-struct Entry {
+struct RegistryEntry {
     info: Mutex<ConnectionInfo>,
     /// The close reason, set when an operator or a channel closes the connection.
     closed: watch::Sender<Option<Fault>>,
 }
 
-impl Entry {
+impl RegistryEntry {
     /// Requests a close. If called more than once, the first reason wins.
     fn close(&self, fault: Fault) {
         self.closed.send_modify(|closed| *closed = closed.take().or(Some(fault)));
@@ -118,10 +118,10 @@ impl Entry {
 }
 
 /// Guard that keeps a connection in the registry until it is dropped.
-pub(crate) struct Registered {
+pub(crate) struct Registration {
     entries: Entries,
-    index: Index,
-    entry: Arc<Entry>,
+    index: ConsumerIndex,
+    entry: Arc<RegistryEntry>,
 }
 
 impl Registry {
@@ -147,29 +147,30 @@ impl Registry {
     /// Closes a connection with 320 CONNECTION_FORCED. Returns false if it does not exist.
     pub fn close(&self, name: &str, reason: &str) -> bool {
         let entry = lock(&self.entries).get(name).cloned();
-        entry.map(|entry| entry.close(Fault::new(Refusal::CONNECTION_FORCED, reason))).is_some()
+        entry.map(|entry| entry.close(Fault::new(AmqpError::CONNECTION_FORCED, reason))).is_some()
     }
 
-    pub(crate) fn add(&self, mut info: ConnectionInfo) -> Registered {
+    pub(crate) fn add(&self, mut info: ConnectionInfo) -> Registration {
         let mut entries = lock(&self.entries);
         // An earlier connection from the same address and port may still be closing.
         while entries.contains_key(&info.name) {
             info.name.push('+');
         }
         let name = info.name.clone();
-        let entry = Arc::new(Entry { info: Mutex::new(info), closed: watch::Sender::new(None) });
+        let entry =
+            Arc::new(RegistryEntry { info: Mutex::new(info), closed: watch::Sender::new(None) });
         entries.insert(name, Arc::clone(&entry));
-        Registered { entries: Arc::clone(&self.entries), index: Arc::clone(&self.index), entry }
+        Registration { entries: Arc::clone(&self.entries), index: Arc::clone(&self.index), entry }
     }
 }
 
-impl Registered {
+impl Registration {
     /// Adds this connection to the index of a queue's consumers.
-    pub(crate) fn index(&self, queue: &str) -> Arc<Indexed> {
+    pub(crate) fn index(&self, queue: &str) -> Arc<IndexGuard> {
         let info = self.info();
         let key = (info.vhost.clone(), queue.to_owned(), info.name.clone());
         *lock(&self.index).entry(key.clone()).or_default() += 1;
-        Arc::new(Indexed { index: Arc::clone(&self.index), key })
+        Arc::new(IndexGuard { index: Arc::clone(&self.index), key })
     }
 
     pub(crate) fn info(&self) -> MutexGuard<'_, ConnectionInfo> {
@@ -192,7 +193,7 @@ impl Registered {
     }
 }
 
-impl Drop for Registered {
+impl Drop for Registration {
     fn drop(&mut self) {
         lock(&self.entries).remove(&self.info().name);
     }
@@ -207,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_consumers_of_a_queue_are_read() {
+    fn index_returns_only_connections_that_consume_from_the_queue() {
         let registry = Registry::default();
         let add = |name: &str| {
             let (name, vhost) = (name.to_owned(), "/".to_owned());

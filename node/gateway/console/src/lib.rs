@@ -13,18 +13,18 @@
 //! | `views` | the data of each page, as JSON at `/api/NAME` |
 //! | `list` | server-side search, sorting and pagination |
 //!
-//! A console page consists of a file in `files/pages`, an entry in `shell::PAGES` and a view. All
+//! A console page consists of a file in `files/pages`, an entry in `assets::PAGES` and a view. All
 //! pages share one script, which binds the view's fields to the elements that name them.
 
+mod assets;
+mod endpoint;
+mod errors;
 mod list;
-mod pages;
-mod refusal;
 mod serve;
-mod shell;
 mod views;
 
 #[cfg(test)]
 mod tests;
 
-pub use self::pages::{Pages, Ready};
+pub use self::endpoint::{HttpEndpoint, ReadinessCheck};
 pub use self::serve::{Limits, serve};

@@ -15,12 +15,12 @@ const SIZE_MAX: usize = 200;
 
 /// Search, sort and pagination parameters of a list request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Query {
+pub(crate) struct ListQuery {
     /// Substring to search for in names, in lowercase.
     search: String,
     /// The column to sort by; `None` sorts by name.
     sort: Option<String>,
-    falling: bool,
+    descending: bool,
     /// Page number, starting at 1.
     page: usize,
     size: usize,
@@ -28,7 +28,7 @@ pub(crate) struct Query {
 
 /// The rows of one page.
 #[derive(Debug, Serialize)]
-pub(crate) struct List<T> {
+pub(crate) struct ListPage<T> {
     pub(crate) rows: Vec<T>,
     /// Number of rows before searching; `found` is the number that match.
     pub(crate) total: usize,
@@ -41,18 +41,23 @@ pub(crate) struct List<T> {
 /// A sortable column: its name and its sort key.
 pub(crate) type Column<T> = (&'static str, fn(&T) -> f64);
 
-impl Query {
+impl ListQuery {
     /// Parses a query string. Unknown parameters are ignored.
     ///
     /// # Errors
     /// Returns the first invalid parameter.
-    pub(crate) fn read(text: &str) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         if text.len() > QUERY_BYTES_MAX {
             let expected = format!("at most {QUERY_BYTES_MAX}");
             return Err(Error::invalid("query length", text.len(), &expected));
         }
-        let mut query =
-            Self { search: String::new(), sort: None, falling: false, page: 1, size: SIZE_DEFAULT };
+        let mut query = Self {
+            search: String::new(),
+            sort: None,
+            descending: false,
+            page: 1,
+            size: SIZE_DEFAULT,
+        };
         for (key, value) in form_urlencoded::parse(text.as_bytes()) {
             match &*key {
                 "search" if value.len() > SEARCH_BYTES_MAX => {
@@ -62,7 +67,7 @@ impl Query {
                 "search" => query.search = value.trim().to_lowercase(),
                 "sort" => {
                     let column = value.strip_prefix('-');
-                    query.falling = column.is_some();
+                    query.descending = column.is_some();
                     query.sort = Some(column.unwrap_or(&value).to_owned());
                 }
                 "page" => query.page = number("page", &value, usize::MAX)?,
@@ -83,20 +88,20 @@ impl Query {
         rows: impl Iterator<Item = &'a T>,
         name: impl Fn(&T) -> &str,
         columns: &[Column<T>],
-        show: impl Fn(&'a T) -> R,
-    ) -> Result<List<R>, Error> {
+        to_row: impl Fn(&'a T) -> R,
+    ) -> Result<ListPage<R>, Error> {
         let mut total = 0;
         let rows = rows.inspect(|_| total += 1);
         let mut found: Vec<&T> = rows.filter(|row| contains(name(row), &self.search)).collect();
         match self.sort.as_deref() {
-            None | Some("name") if self.falling => found.reverse(),
+            None | Some("name") if self.descending => found.reverse(),
             None | Some("name") => {}
             Some(sort) => {
                 let column = columns.iter().find(|(name, _)| *name == sort);
-                let (_, value) = column.ok_or_else(|| no_column(sort, columns))?;
+                let (_, value) = column.ok_or_else(|| unknown_column(sort, columns))?;
                 let order = |one: &&T, other: &&T| -> Ordering {
                     let order = value(one).total_cmp(&value(other));
-                    if self.falling { order.reverse() } else { order }
+                    if self.descending { order.reverse() } else { order }
                 };
                 // The sort is stable, so ties stay ordered by name.
                 found.sort_by(order);
@@ -105,8 +110,8 @@ impl Query {
         let pages = found.len().div_ceil(self.size).max(1);
         let page = self.page.min(pages);
         let rows = found.iter().skip((page - 1) * self.size).take(self.size);
-        let rows = rows.map(|row| show(row)).collect();
-        Ok(List { rows, total, found: found.len(), page, pages })
+        let rows = rows.map(|row| to_row(row)).collect();
+        Ok(ListPage { rows, total, found: found.len(), page, pages })
     }
 }
 
@@ -117,7 +122,7 @@ fn number(field: &str, text: &str, max: usize) -> Result<usize, Error> {
     number.ok_or_else(|| Error::invalid(field, format!("{text:?}"), &expected()))
 }
 
-fn no_column<T>(sort: &str, columns: &[Column<T>]) -> Error {
+fn unknown_column<T>(sort: &str, columns: &[Column<T>]) -> Error {
     let names: Vec<&str> = columns.iter().map(|(name, _)| *name).collect();
     let expected = format!("one of name, {}, optionally prefixed with -", names.join(", "));
     Error::invalid("sort", format!("{sort:?}"), &expected)

@@ -5,9 +5,9 @@ use super::*;
 const ALL: [(&str, f64); 5] =
     [("Anna", 3.0), ("Bert", 1.0), ("anton", 3.0), ("carla", 9.0), ("dora", 0.0)];
 
-fn select(query: &str) -> Result<List<&'static str>, Error> {
+fn select(query: &str) -> Result<ListPage<&'static str>, Error> {
     let columns: &[Column<(&str, f64)>] = &[("size", |row| row.1)];
-    Query::read(query)?.select(ALL.iter(), |row| row.0, columns, |row| row.0)
+    ListQuery::parse(query)?.select(ALL.iter(), |row| row.0, columns, |row| row.0)
 }
 
 fn names(query: &str) -> Vec<&'static str> {
@@ -15,7 +15,7 @@ fn names(query: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn lists_are_searched_sorted_and_cut() {
+fn lists_are_searched_sorted_and_paginated() {
     assert_eq!(names(""), ["Anna", "Bert", "anton", "carla", "dora"]);
     assert_eq!(names("search=AN"), ["Anna", "anton"]);
     assert_eq!(names("search=+an%20"), ["Anna", "anton"]);
@@ -29,7 +29,7 @@ fn lists_are_searched_sorted_and_cut() {
 }
 
 #[test]
-fn whatever_a_query_says_the_answer_is_small() {
+fn extreme_queries_are_clamped_or_rejected() {
     assert_eq!(
         select("page=18446744073709551615&size=2").expect("the last page is returned").rows,
         ["dora"]
@@ -56,11 +56,11 @@ fn whatever_a_query_says_the_answer_is_small() {
 }
 
 #[test]
-fn any_name_is_found() {
+fn search_matches_long_and_non_ascii_names() {
     let longest = "ü".repeat(512);
     let all = ["Aufträge/ÜBERSEE", &longest];
     for (search, found) in [("%C3%BCbersee".to_owned(), all[0]), ("%C3%9C".repeat(512), all[1])] {
-        let query = Query::read(&format!("search={search}")).unwrap();
+        let query = ListQuery::parse(&format!("search={search}")).unwrap();
         assert_eq!(query.select(all.iter(), |row| *row, &[], |row| *row).unwrap().rows, [found]);
     }
 }

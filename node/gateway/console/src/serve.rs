@@ -8,7 +8,7 @@ use kontiki_gateway::accept::Acceptor;
 use kontiki_gateway::http::{Handler, Incoming, Peer, ResponseFuture};
 use tokio::sync::watch;
 
-use crate::pages::Pages;
+use crate::endpoint::HttpEndpoint;
 
 /// Limits of one request.
 #[derive(Debug, Clone, Copy)]
@@ -20,7 +20,12 @@ pub struct Limits {
 }
 
 /// Serves requests until `stop` is true or its sender is dropped.
-pub async fn serve(acceptor: Acceptor, pages: Pages, limits: Limits, stop: watch::Receiver<bool>) {
+pub async fn serve(
+    acceptor: Acceptor,
+    endpoint: HttpEndpoint,
+    limits: Limits,
+    stop: watch::Receiver<bool>,
+) {
     let limits = kontiki_gateway::http::Limits {
         header_bytes_max: limits.header_bytes_max,
         header_timeout: Some(limits.header_timeout),
@@ -28,11 +33,11 @@ pub async fn serve(acceptor: Acceptor, pages: Pages, limits: Limits, stop: watch
         shutdown_timeout: Duration::from_secs(1),
         memory: None,
     };
-    kontiki_gateway::http::serve(acceptor, Arc::new(pages), limits, stop).await;
+    kontiki_gateway::http::serve(acceptor, Arc::new(endpoint), limits, stop).await;
 }
 
-impl Handler for Pages {
+impl Handler for HttpEndpoint {
     fn handle<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> ResponseFuture<'a> {
-        Box::pin(async move { self.answer(&request, &peer.line).await.map(Into::into) })
+        Box::pin(async move { self.respond(&request, &peer.info).await.map(Into::into) })
     }
 }

@@ -2,7 +2,8 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::access::{
-    Kind, Names, NewUser, Quota, QuotaChange, Right, Rights, Rule, RuleRow, User, UserChange, Who,
+    Kind, NewUser, Quota, QuotaChange, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject,
+    User, UserChange,
 };
 use kontiki_proto::v1;
 use kontiki_proto::v1::access_server::Access;
@@ -12,11 +13,11 @@ use tonic::{Request, Response, Status};
 use super::Service;
 use super::deadline::Deadline;
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 impl Service {
     /// Awaits a catalog change until the deadline, and converts its error to a gRPC status.
-    async fn changed<T>(
+    async fn await_change<T>(
         &self,
         (deadline, call): (Deadline, &'static str),
         change: impl Future<Output = Result<T, Error>>,
@@ -27,7 +28,7 @@ impl Service {
 
 #[tonic::async_trait]
 impl Access for Service {
-    async fn who_am_i(&self, _: Request<v1::WhoAmIRequest>) -> Answer<v1::WhoAmIResponse> {
+    async fn who_am_i(&self, _: Request<v1::WhoAmIRequest>) -> RpcResult<v1::WhoAmIResponse> {
         self.session.who_am_i().map_err(|error| self.status(error))?;
         let client = self.session.client();
         let (name, roles) = (client.principal().name().to_owned(), client.roles().to_vec());
@@ -37,133 +38,142 @@ impl Access for Service {
     async fn create_user(
         &self,
         request: Request<v1::CreateUserRequest>,
-    ) -> Answer<v1::CreateUserResponse> {
-        let call = (Deadline::of(request.metadata()), "CreateUser");
+    ) -> RpcResult<v1::CreateUserResponse> {
+        let call = (Deadline::from_metadata(request.metadata()), "CreateUser");
         let v1::CreateUserRequest { name, password, roles, quota } = request.into_inner();
-        let new = NewUser { name, password, roles, quota: quota.map(understood_quota) };
-        self.changed(call, self.session.create_user(new)).await?;
+        let new = NewUser { name, password, roles, quota: quota.map(quota_from_wire) };
+        self.await_change(call, self.session.create_user(new)).await?;
         Ok(Response::new(v1::CreateUserResponse {}))
     }
 
     async fn alter_user(
         &self,
         request: Request<v1::AlterUserRequest>,
-    ) -> Answer<v1::AlterUserResponse> {
-        let call = (Deadline::of(request.metadata()), "AlterUser");
+    ) -> RpcResult<v1::AlterUserResponse> {
+        let call = (Deadline::from_metadata(request.metadata()), "AlterUser");
         let v1::AlterUserRequest { name, password, roles, disabled, quota } = request.into_inner();
-        let (roles, quota) = (roles.map(|roles| roles.names), quota.map(understood_quota));
+        let (roles, quota) = (roles.map(|roles| roles.names), quota.map(quota_from_wire));
         let change = UserChange { name, password, roles, disabled, quota };
-        self.changed(call, self.session.alter_user(change)).await?;
+        self.await_change(call, self.session.alter_user(change)).await?;
         Ok(Response::new(v1::AlterUserResponse {}))
     }
 
     async fn alter_user_limits(
         &self,
         request: Request<v1::AlterUserLimitsRequest>,
-    ) -> Answer<v1::AlterUserLimitsResponse> {
-        let call = (Deadline::of(request.metadata()), "AlterUserLimits");
+    ) -> RpcResult<v1::AlterUserLimitsResponse> {
+        let call = (Deadline::from_metadata(request.metadata()), "AlterUserLimits");
         let v1::AlterUserLimitsRequest { name, connections, requests_per_s, bytes_per_s, .. } =
             request.into_inner();
         let change = QuotaChange { connections, requests_per_s, bytes_per_s };
-        self.changed(call, self.session.alter_user_limits(name, change)).await?;
+        self.await_change(call, self.session.alter_user_limits(name, change)).await?;
         Ok(Response::new(v1::AlterUserLimitsResponse::default()))
     }
 
     async fn delete_user(
         &self,
         request: Request<v1::DeleteUserRequest>,
-    ) -> Answer<v1::DeleteUserResponse> {
-        let call = (Deadline::of(request.metadata()), "DeleteUser");
-        self.changed(call, self.session.delete_user(request.into_inner().name)).await?;
+    ) -> RpcResult<v1::DeleteUserResponse> {
+        let call = (Deadline::from_metadata(request.metadata()), "DeleteUser");
+        self.await_change(call, self.session.delete_user(request.into_inner().name)).await?;
         Ok(Response::new(v1::DeleteUserResponse {}))
     }
 
     async fn list_users(
         &self,
         request: Request<v1::ListUsersRequest>,
-    ) -> Answer<v1::ListUsersResponse> {
+    ) -> RpcResult<v1::ListUsersResponse> {
         let v1::ListUsersRequest { after, limit } = request.into_inner();
         let listed = self.session.list_users(&after, limit);
         let (users, more) = listed.map_err(|error| self.status(error))?;
-        let users = users.iter().map(|user| shown_user(user)).collect();
+        let users = users.iter().map(|user| user_to_wire(user)).collect();
         Ok(Response::new(v1::ListUsersResponse { users, more }))
     }
 
     async fn create_access_key(
         &self,
         request: Request<v1::CreateAccessKeyRequest>,
-    ) -> Answer<v1::CreateAccessKeyResponse> {
-        let call = (Deadline::of(request.metadata()), "CreateAccessKey");
+    ) -> RpcResult<v1::CreateAccessKeyResponse> {
+        let call = (Deadline::from_metadata(request.metadata()), "CreateAccessKey");
         let created = self.session.create_access_key(request.into_inner().user);
-        let (id, secret) = self.changed(call, created).await?;
+        let (id, secret) = self.await_change(call, created).await?;
         Ok(Response::new(v1::CreateAccessKeyResponse { id, secret }))
     }
 
     async fn delete_access_key(
         &self,
         request: Request<v1::DeleteAccessKeyRequest>,
-    ) -> Answer<v1::DeleteAccessKeyResponse> {
-        let call = (Deadline::of(request.metadata()), "DeleteAccessKey");
+    ) -> RpcResult<v1::DeleteAccessKeyResponse> {
+        let call = (Deadline::from_metadata(request.metadata()), "DeleteAccessKey");
         let v1::DeleteAccessKeyRequest { user, id } = request.into_inner();
-        self.changed(call, self.session.delete_access_key(user, id)).await?;
+        self.await_change(call, self.session.delete_access_key(user, id)).await?;
         Ok(Response::new(v1::DeleteAccessKeyResponse {}))
     }
 
     async fn create_role(
         &self,
         request: Request<v1::CreateRoleRequest>,
-    ) -> Answer<v1::CreateRoleResponse> {
-        let call = (Deadline::of(request.metadata()), "CreateRole");
-        self.changed(call, self.session.create_role(request.into_inner().name)).await?;
+    ) -> RpcResult<v1::CreateRoleResponse> {
+        let call = (Deadline::from_metadata(request.metadata()), "CreateRole");
+        self.await_change(call, self.session.create_role(request.into_inner().name)).await?;
         Ok(Response::new(v1::CreateRoleResponse {}))
     }
 
     async fn delete_role(
         &self,
         request: Request<v1::DeleteRoleRequest>,
-    ) -> Answer<v1::DeleteRoleResponse> {
-        let call = (Deadline::of(request.metadata()), "DeleteRole");
-        self.changed(call, self.session.delete_role(request.into_inner().name)).await?;
+    ) -> RpcResult<v1::DeleteRoleResponse> {
+        let call = (Deadline::from_metadata(request.metadata()), "DeleteRole");
+        self.await_change(call, self.session.delete_role(request.into_inner().name)).await?;
         Ok(Response::new(v1::DeleteRoleResponse {}))
     }
 
-    async fn list_roles(&self, _: Request<v1::ListRolesRequest>) -> Answer<v1::ListRolesResponse> {
+    async fn list_roles(
+        &self,
+        _: Request<v1::ListRolesRequest>,
+    ) -> RpcResult<v1::ListRolesResponse> {
         let created = self.session.list_roles().map_err(|error| self.status(error))?;
-        let always = ROLES.map(str::to_owned).into_iter();
-        let names = always.chain(created.into_iter().map(|role| role.name)).collect();
+        let built_in = ROLES.map(str::to_owned).into_iter();
+        let names = built_in.chain(created.into_iter().map(|role| role.name)).collect();
         Ok(Response::new(v1::ListRolesResponse { names }))
     }
 
-    async fn add_rule(&self, request: Request<v1::AddRuleRequest>) -> Answer<v1::AddRuleResponse> {
-        let call = (Deadline::of(request.metadata()), "AddRule");
+    async fn add_rule(
+        &self,
+        request: Request<v1::AddRuleRequest>,
+    ) -> RpcResult<v1::AddRuleResponse> {
+        let call = (Deadline::from_metadata(request.metadata()), "AddRule");
         let rule = request.into_inner().rule.unwrap_or_default();
-        let rule = understood_rule(rule).map_err(|error| self.status(error))?;
-        let (rule_id, existed) = self.changed(call, self.session.add_rule(rule)).await?;
+        let rule = rule_from_wire(rule).map_err(|error| self.status(error))?;
+        let (rule_id, existed) = self.await_change(call, self.session.add_rule(rule)).await?;
         Ok(Response::new(v1::AddRuleResponse { rule_id, existed }))
     }
 
     async fn delete_rule(
         &self,
         request: Request<v1::DeleteRuleRequest>,
-    ) -> Answer<v1::DeleteRuleResponse> {
-        let call = (Deadline::of(request.metadata()), "DeleteRule");
-        self.changed(call, self.session.delete_rule(request.into_inner().rule_id)).await?;
+    ) -> RpcResult<v1::DeleteRuleResponse> {
+        let call = (Deadline::from_metadata(request.metadata()), "DeleteRule");
+        self.await_change(call, self.session.delete_rule(request.into_inner().rule_id)).await?;
         Ok(Response::new(v1::DeleteRuleResponse {}))
     }
 
-    async fn list_rules(&self, _: Request<v1::ListRulesRequest>) -> Answer<v1::ListRulesResponse> {
+    async fn list_rules(
+        &self,
+        _: Request<v1::ListRulesRequest>,
+    ) -> RpcResult<v1::ListRulesResponse> {
         let rules = self.session.list_rules().map_err(|error| self.status(error))?;
-        let rules = rules.iter().map(|row| shown_rule(row)).collect();
+        let rules = rules.iter().map(|row| rule_to_wire(row)).collect();
         Ok(Response::new(v1::ListRulesResponse { rules }))
     }
 }
 
-fn understood_quota(quota: v1::Quota) -> Quota {
+fn quota_from_wire(quota: v1::Quota) -> Quota {
     let v1::Quota { connections, requests_per_s, bytes_per_s } = quota;
     Quota { connections, requests_per_s, bytes_per_s }
 }
 
-fn shown_user(user: &User) -> v1::UserDescription {
+fn user_to_wire(user: &User) -> v1::UserDescription {
     let key = |key: &kontiki_state::catalog::access::AccessKey| v1::AccessKeyDescription {
         id: key.id.clone(),
         created_ms: key.created_ms,
@@ -204,11 +214,11 @@ const KINDS: [(v1::ThingKind, Kind); 7] = [
     (v1::ThingKind::Access, Kind::Access),
 ];
 
-fn understood_rule(rule: v1::Rule) -> Result<Rule, Error> {
-    let (wanted, kind) = (rule.rights().collect::<Vec<_>>(), rule.kind);
+fn rule_from_wire(rule: v1::Rule) -> Result<Rule, Error> {
+    let (requested, kind) = (rule.rights().collect::<Vec<_>>(), rule.kind);
     let v1::Rule { who, deny, name, prefix, .. } = rule;
     let mut rights = Rights::default();
-    for right in wanted {
+    for right in requested {
         let known = RIGHTS.iter().find(|(wire, _)| *wire == right);
         rights = match known {
             Some((_, right)) => rights.with(*right),
@@ -226,32 +236,32 @@ fn understood_rule(rule: v1::Rule) -> Result<Rule, Error> {
         }
     };
     let who = match who {
-        Some(v1::rule::Who::User(name)) => Who::User(name),
-        Some(v1::rule::Who::Role(name)) => Who::Role(name),
-        None => Who::Everybody,
+        Some(v1::rule::Who::User(name)) => RuleSubject::User(name),
+        Some(v1::rule::Who::Role(name)) => RuleSubject::Role(name),
+        None => RuleSubject::AllUsers,
     };
-    let names = if prefix { Names::Prefix(name) } else { Names::Exactly(name) };
-    Ok(Rule { who, allow: !deny, rights, kind, names })
+    let names = if prefix { ResourceNames::Prefix(name) } else { ResourceNames::Exact(name) };
+    Ok(Rule { subject: who, allow: !deny, rights, kind, names })
 }
 
-fn shown_rule(row: &RuleRow) -> v1::list_rules_response::Numbered {
-    let Rule { who, allow, rights, kind, names } = &row.rule;
+fn rule_to_wire(row: &RuleRow) -> v1::list_rules_response::Numbered {
+    let Rule { subject: who, allow, rights, kind, names } = &row.rule;
     let rights = if *rights == Rights::ALL {
         vec![v1::Right::All.into()]
     } else {
-        let among = RIGHTS.iter().filter(|(_, right)| rights.has(*right));
-        among.map(|(wire, _)| (*wire).into()).collect()
+        let granted = RIGHTS.iter().filter(|(_, right)| rights.has(*right));
+        granted.map(|(wire, _)| (*wire).into()).collect()
     };
     let wire = KINDS.iter().find(|(_, known)| Some(*known) == *kind).map(|(wire, _)| *wire);
     let (name, prefix) = match names {
-        Names::Exactly(name) => (name.clone(), false),
-        Names::Prefix(name) => (name.clone(), true),
+        ResourceNames::Exact(name) => (name.clone(), false),
+        ResourceNames::Prefix(name) => (name.clone(), true),
     };
     let rule = v1::Rule {
         who: match who {
-            Who::User(name) => Some(v1::rule::Who::User(name.clone())),
-            Who::Role(name) => Some(v1::rule::Who::Role(name.clone())),
-            Who::Everybody => None,
+            RuleSubject::User(name) => Some(v1::rule::Who::User(name.clone())),
+            RuleSubject::Role(name) => Some(v1::rule::Who::Role(name.clone())),
+            RuleSubject::AllUsers => None,
         },
         deny: !allow,
         rights,
@@ -268,7 +278,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_is_shown_as_it_was_given() {
+    fn a_rule_round_trips() {
         let all = v1::Rule {
             who: Some(v1::rule::Who::Role("crew".to_owned())),
             deny: true,
@@ -286,16 +296,16 @@ mod tests {
             prefix: false,
         };
         for rule in [all, some] {
-            let understood = understood_rule(rule.clone()).expect("a valid rule");
-            let row = RuleRow { number: 7, rule: understood, created_ms: 5 };
-            assert_eq!(shown_rule(&row).rule, Some(rule));
+            let parsed = rule_from_wire(rule.clone()).expect("a valid rule");
+            let row = RuleRow { number: 7, rule: parsed, created_ms: 5 };
+            assert_eq!(rule_to_wire(&row).rule, Some(rule));
         }
     }
 
     #[test]
-    fn what_this_release_does_not_know_is_refused() {
+    fn unknown_permissions_and_resource_kinds_are_rejected() {
         let rule = |right, kind| v1::Rule { rights: vec![right], kind, ..Default::default() };
-        assert!(understood_rule(rule(0, 0)).is_err());
-        assert!(understood_rule(rule(1, 99)).is_err());
+        assert!(rule_from_wire(rule(0, 0)).is_err());
+        assert!(rule_from_wire(rule(1, 99)).is_err());
     }
 }

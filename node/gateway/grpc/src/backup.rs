@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_broker::Error;
-use kontiki_broker::backup::{BackupId, Begun, Contents, Part, Restored, Row};
+use kontiki_broker::backup::{
+    BackupContents, BackupId, BackupInfo, BackupPart, RestoreStatus, Row,
+};
 use kontiki_proto::v1;
 use kontiki_proto::v1::backup_server::Backup;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -15,7 +17,7 @@ use tonic::{Request, Response, Status};
 use super::deadline::Deadline;
 use super::{Service, fields};
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 type PartStream = futures_util::stream::BoxStream<'static, Result<v1::BackupPart, Status>>;
 
 #[tonic::async_trait]
@@ -23,20 +25,21 @@ impl Backup for Service {
     async fn begin_backup(
         &self,
         request: Request<v1::BeginBackupRequest>,
-    ) -> Answer<v1::BeginBackupResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::BeginBackupResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let begun = deadline.within("BeginBackup", self.session.begin_backup()).await;
-        Ok(Response::new(wire(begun.map_err(|error| self.status(error))?)))
+        Ok(Response::new(begin_response(begun.map_err(|error| self.status(error))?)))
     }
 
     async fn keep_backup(
         &self,
         request: Request<v1::KeepBackupRequest>,
-    ) -> Answer<v1::KeepBackupResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::KeepBackupResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let v1::KeepBackupRequest { backup_id, node_ids } = request.into_inner();
         let kept = async {
-            let kept = self.session.keep_backup(backup(&backup_id)?, nodes(node_ids)?);
+            let kept =
+                self.session.keep_backup(parse_backup_id(&backup_id)?, parse_node_ids(node_ids)?);
             deadline.within("KeepBackup", kept).await
         };
         kept.await.map_err(|error| self.status(error))?;
@@ -48,19 +51,19 @@ impl Backup for Service {
     async fn read_backup(
         &self,
         request: Request<v1::ReadBackupRequest>,
-    ) -> Answer<Self::ReadBackupStream> {
+    ) -> RpcResult<Self::ReadBackupStream> {
         let v1::ReadBackupRequest { backup_id, shard, node_id, after } = request.into_inner();
         let parts = async {
-            let of = (ShardId(shard), fields::node("node_id", node_id)?);
-            self.session.read_backup(backup(&backup_id)?, of, after).await
+            let of = (ShardId(shard), fields::node_id("node_id", node_id)?);
+            self.session.read_backup(parse_backup_id(&backup_id)?, of, after).await
         };
         let parts = parts.await.map_err(|error| self.status(error))?;
         let service = self.clone();
         let parts = ReceiverStream::new(parts).map(move |part| match part {
             Ok(_) if !service.session.client().is_current() => {
-                Err(service.status(Error::rights_changed()))
+                Err(service.status(Error::permissions_changed()))
             }
-            Ok(part) => Ok(part_out(part)),
+            Ok(part) => Ok(part_to_wire(part)),
             Err(error) => Err(service.status(error)),
         });
         Ok(Response::new(Box::pin(parts)))
@@ -69,10 +72,11 @@ impl Backup for Service {
     async fn end_backup(
         &self,
         request: Request<v1::EndBackupRequest>,
-    ) -> Answer<v1::EndBackupResponse> {
+    ) -> RpcResult<v1::EndBackupResponse> {
         let v1::EndBackupRequest { backup_id, node_ids } = request.into_inner();
-        let named = backup(&backup_id).and_then(|backup| Ok((backup, nodes(node_ids)?)));
-        let (backup, nodes) = named.map_err(|error| self.status(error))?;
+        let parsed =
+            parse_backup_id(&backup_id).and_then(|backup| Ok((backup, parse_node_ids(node_ids)?)));
+        let (backup, nodes) = parsed.map_err(|error| self.status(error))?;
         let ended = self.session.end_backup(backup, nodes).await;
         ended.map_err(|error| self.status(error))?;
         Ok(Response::new(v1::EndBackupResponse {}))
@@ -81,17 +85,17 @@ impl Backup for Service {
     async fn begin_restore(
         &self,
         request: Request<v1::BeginRestoreRequest>,
-    ) -> Answer<v1::BeginRestoreResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::BeginRestoreResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let v1::BeginRestoreRequest { backup_id, shard_count, feature_level } =
             request.into_inner();
         let begun = async {
-            let backup = backup(&backup_id)?;
-            let contents = Contents { backup, shard_count, feature_level };
+            let backup = parse_backup_id(&backup_id)?;
+            let contents = BackupContents { backup, shard_count, feature_level };
             deadline.within("BeginRestore", self.session.begin_restore(contents)).await
         };
         let begun = begun.await.map_err(|error| self.status(error))?;
-        let shard = |(shard, done): (ShardId, Restored)| v1::RestoredShard {
+        let shard = |(shard, done): (ShardId, RestoreStatus)| v1::RestoredShard {
             shard: shard.0,
             parts: done.parts,
             finished: done.finished,
@@ -103,29 +107,29 @@ impl Backup for Service {
     async fn restore_part(
         &self,
         request: Request<v1::RestorePartRequest>,
-    ) -> Answer<v1::RestorePartResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::RestorePartResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let v1::RestorePartRequest { backup_id, shard, part, rows, crc } = request.into_inner();
-        let taken = async {
-            let rows = rows.into_iter().map(row_in).collect();
+        let restored = async {
+            let rows = rows.into_iter().map(row_from_wire).collect();
             let of = (ShardId(shard), part);
-            let taken = self.session.restore_part(backup(&backup_id)?, of, rows, crc);
-            deadline.within("RestorePart", taken).await
+            let restored = self.session.restore_part(parse_backup_id(&backup_id)?, of, rows, crc);
+            deadline.within("RestorePart", restored).await
         };
-        let done = taken.await.map_err(|error| self.status(error))?;
+        let done = restored.await.map_err(|error| self.status(error))?;
         Ok(Response::new(v1::RestorePartResponse { parts: done.parts }))
     }
 
     async fn finish_restore(
         &self,
         request: Request<v1::FinishRestoreRequest>,
-    ) -> Answer<v1::FinishRestoreResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::FinishRestoreResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let v1::FinishRestoreRequest { backup_id, shards } = request.into_inner();
         let finished = async {
             let parts: BTreeMap<ShardId, u64> =
                 shards.into_iter().map(|one| (ShardId(one.shard), one.parts)).collect();
-            let finished = self.session.finish_restore(backup(&backup_id)?, parts);
+            let finished = self.session.finish_restore(parse_backup_id(&backup_id)?, parts);
             deadline.within("FinishRestore", finished).await
         };
         finished.await.map_err(|error| self.status(error))?;
@@ -133,19 +137,19 @@ impl Backup for Service {
     }
 }
 
-fn backup(id: &Bytes) -> Result<BackupId, Error> {
-    let known = <[u8; 16]>::try_from(id.as_ref());
-    known.map(BackupId).map_err(|_| {
+fn parse_backup_id(id: &Bytes) -> Result<BackupId, Error> {
+    let bytes = <[u8; 16]>::try_from(id.as_ref());
+    bytes.map(BackupId).map_err(|_| {
         let value = format!("{} bytes long", id.len());
         Error::invalid("backup_id", value, "the 16-byte ID returned by BeginBackup")
     })
 }
 
-fn nodes(ids: Vec<u32>) -> Result<Vec<NodeId>, Error> {
-    ids.into_iter().map(|id| fields::node("node_ids", id)).collect()
+fn parse_node_ids(ids: Vec<u32>) -> Result<Vec<NodeId>, Error> {
+    ids.into_iter().map(|id| fields::node_id("node_ids", id)).collect()
 }
 
-fn wire(begun: Begun) -> v1::BeginBackupResponse {
+fn begin_response(begun: BackupInfo) -> v1::BeginBackupResponse {
     let shard =
         |(shard, node): (ShardId, NodeId)| v1::BackupShard { shard: shard.0, node_id: node.0 };
     v1::BeginBackupResponse {
@@ -159,13 +163,13 @@ fn wire(begun: Begun) -> v1::BeginBackupResponse {
     }
 }
 
-fn part_out(part: Part) -> v1::BackupPart {
+fn part_to_wire(part: BackupPart) -> v1::BackupPart {
     let row = |Row { key, value, payload }| v1::BackupRow { key, value, payload };
-    let Part { rows, crc, last } = part;
+    let BackupPart { rows, crc, last } = part;
     v1::BackupPart { rows: rows.into_iter().map(row).collect(), crc, last }
 }
 
-fn row_in(row: v1::BackupRow) -> Row {
+fn row_from_wire(row: v1::BackupRow) -> Row {
     let v1::BackupRow { key, value, payload } = row;
     Row { key, value, payload }
 }
@@ -175,10 +179,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_has_16_bytes() {
-        assert_eq!(backup(&vec![3; 16].into()), Ok(BackupId([3; 16])));
-        let error = backup(&vec![3; 15].into()).expect_err("too short");
+    fn a_backup_id_has_16_bytes() {
+        assert_eq!(parse_backup_id(&vec![3; 16].into()), Ok(BackupId([3; 16])));
+        let error = parse_backup_id(&vec![3; 15].into()).expect_err("too short");
         assert!(error.detail.starts_with("backup_id is 15 bytes long"), "{error}");
-        assert!(nodes(vec![1, 0]).is_err());
+        assert!(parse_node_ids(vec![1, 0]).is_err());
     }
 }

@@ -15,26 +15,29 @@ use tonic::{Request, Response, Status};
 use super::deadline::Deadline;
 use super::{Service, fields};
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Cluster for Service {
     async fn describe_cluster(
         &self,
         request: Request<v1::DescribeClusterRequest>,
-    ) -> Answer<v1::DescribeClusterResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::DescribeClusterResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let described = self.session.describe_cluster();
         let described = deadline.within("DescribeCluster", described).await;
-        Ok(Response::new(description(described.map_err(|error| self.status(error))?)))
+        Ok(Response::new(description_to_wire(described.map_err(|error| self.status(error))?)))
     }
 
-    async fn add_node(&self, request: Request<v1::AddNodeRequest>) -> Answer<v1::AddNodeResponse> {
-        let deadline = Deadline::of(request.metadata());
+    async fn add_node(
+        &self,
+        request: Request<v1::AddNodeRequest>,
+    ) -> RpcResult<v1::AddNodeResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let request = request.into_inner();
         let added = async {
-            let node = fields::node("node_id", request.node_id)?;
-            fields::address("peer_address", &request.peer_address)?;
+            let node = fields::node_id("node_id", request.node_id)?;
+            fields::check_address("peer_address", &request.peer_address)?;
             // The node reports its client address itself when it joins.
             let added = self.session.add_node(node, &request.peer_address);
             deadline.within("AddNode", added).await
@@ -46,10 +49,10 @@ impl Cluster for Service {
     async fn remove_node(
         &self,
         request: Request<v1::RemoveNodeRequest>,
-    ) -> Answer<v1::RemoveNodeResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::RemoveNodeResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let removed = async {
-            let node = fields::node("node_id", request.into_inner().node_id)?;
+            let node = fields::node_id("node_id", request.into_inner().node_id)?;
             deadline.within("RemoveNode", self.session.remove_node(node)).await
         };
         let shards = removed.await.map_err(|error| self.status(error))?;
@@ -60,10 +63,10 @@ impl Cluster for Service {
     async fn keep_node(
         &self,
         request: Request<v1::KeepNodeRequest>,
-    ) -> Answer<v1::KeepNodeResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::KeepNodeResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let kept = async {
-            let node = fields::node("node_id", request.into_inner().node_id)?;
+            let node = fields::node_id("node_id", request.into_inner().node_id)?;
             deadline.within("KeepNode", self.session.keep_node(node)).await
         };
         kept.await.map_err(|error| self.status(error))?;
@@ -73,11 +76,11 @@ impl Cluster for Service {
     async fn move_shard(
         &self,
         request: Request<v1::MoveShardRequest>,
-    ) -> Answer<v1::MoveShardResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::MoveShardResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let v1::MoveShardRequest { shard, nodes } = request.into_inner();
         let moved = async {
-            let nodes = replicas(nodes)?;
+            let nodes = parse_replicas(nodes)?;
             let moved = self.session.move_shard(ShardId(shard), nodes);
             deadline.within("MoveShard", moved).await
         };
@@ -88,11 +91,11 @@ impl Cluster for Service {
     async fn transfer_leadership(
         &self,
         request: Request<v1::TransferLeadershipRequest>,
-    ) -> Answer<v1::TransferLeadershipResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::TransferLeadershipResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let v1::TransferLeadershipRequest { shard, to_node } = request.into_inner();
         let transferred = async {
-            let to = fields::node("to_node", to_node)?;
+            let to = fields::node_id("to_node", to_node)?;
             let transferred = self.session.transfer_leadership(ShardId(shard), to);
             deadline.within("TransferLeadership", transferred).await
         };
@@ -103,18 +106,18 @@ impl Cluster for Service {
     async fn rebalance(
         &self,
         request: Request<v1::RebalanceRequest>,
-    ) -> Answer<v1::RebalanceResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::RebalanceResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let dry_run = request.into_inner().dry_run;
         let begun = deadline.within("Rebalance", self.session.rebalance(dry_run)).await;
-        Ok(Response::new(rebalance(begun.map_err(|error| self.status(error))?)))
+        Ok(Response::new(rebalance_to_wire(begun.map_err(|error| self.status(error))?)))
     }
 
     async fn raise_feature_level(
         &self,
         request: Request<v1::RaiseFeatureLevelRequest>,
-    ) -> Answer<v1::RaiseFeatureLevelResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::RaiseFeatureLevelResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let level = request.into_inner().level;
         let raised = self.session.raise_feature_level((level != 0).then_some(level));
         let raised = deadline.within("RaiseFeatureLevel", raised).await;
@@ -124,7 +127,7 @@ impl Cluster for Service {
 }
 
 /// Validates the target nodes of a shard move: at least one, and no duplicates.
-fn replicas(nodes: Vec<u32>) -> Result<Vec<NodeId>, Error> {
+fn parse_replicas(nodes: Vec<u32>) -> Result<Vec<NodeId>, Error> {
     if nodes.is_empty() {
         return Err(Error::invalid("nodes", "empty", "at least one node ID"));
     }
@@ -134,14 +137,14 @@ fn replicas(nodes: Vec<u32>) -> Result<Vec<NodeId>, Error> {
         let expected = "distinct node IDs (a node holds at most one replica of a shard)";
         return Err(Error::invalid("nodes", format_args!("{} (listed twice)", twice[0]), expected));
     }
-    nodes.into_iter().map(|node| fields::node("nodes", node)).collect()
+    nodes.into_iter().map(|node| fields::node_id("nodes", node)).collect()
 }
 
-fn numbers(nodes: Vec<NodeId>) -> Vec<u32> {
+fn node_ids_to_wire(nodes: Vec<NodeId>) -> Vec<u32> {
     nodes.into_iter().map(|node| node.0).collect()
 }
 
-fn state(state: NodeState) -> v1::NodeState {
+fn node_state_to_wire(state: NodeState) -> v1::NodeState {
     match state {
         NodeState::Active => v1::NodeState::Active,
         NodeState::Draining => v1::NodeState::Draining,
@@ -149,12 +152,12 @@ fn state(state: NodeState) -> v1::NodeState {
     }
 }
 
-fn description(described: ClusterDescription) -> v1::DescribeClusterResponse {
+fn description_to_wire(described: ClusterDescription) -> v1::DescribeClusterResponse {
     let node = |node: NodeDescription| v1::NodeDescription {
         node_id: node.node.0,
         client_address: node.client_address,
         peer_address: node.peer_address,
-        state: state(node.state).into(),
+        state: node_state_to_wire(node.state).into(),
         replicas: node.replicas,
         leaders: node.leaders,
         reachable: node.reachable,
@@ -165,17 +168,17 @@ fn description(described: ClusterDescription) -> v1::DescribeClusterResponse {
         disk_total_bytes: node.disk.map_or(0, |disk| disk.total_bytes),
     };
     let shard = |shard: ShardDescription| v1::ShardDescription {
-        health: Some(shard_health(&shard)),
+        health: Some(shard_health_to_wire(&shard)),
         shard: shard.shard.0,
         leader: shard.leader.map_or(0, |leader| leader.0),
         term: shard.term,
-        voters: numbers(shard.voters),
-        moving: numbers(shard.moving),
+        voters: node_ids_to_wire(shard.voters),
+        moving: node_ids_to_wire(shard.moving),
         partitions: shard.partitions,
     };
     let health = v1::ClusterHealth {
-        whole: described.is_whole(),
-        problems: described.problems.into_iter().map(problem).collect(),
+        whole: described.is_healthy(),
+        problems: described.problems.into_iter().map(problem_to_wire).collect(),
         time_ms: described.time_ms,
     };
     v1::DescribeClusterResponse {
@@ -189,7 +192,7 @@ fn description(described: ClusterDescription) -> v1::DescribeClusterResponse {
     }
 }
 
-fn shard_health(shard: &ShardDescription) -> v1::ShardHealth {
+fn shard_health_to_wire(shard: &ShardDescription) -> v1::ShardHealth {
     let replica = |replica: &ReplicaDescription| {
         let (state, behind_entries) = match replica.state {
             ReplicaState::CaughtUp => (v1::ReplicaState::CaughtUp, 0),
@@ -208,7 +211,7 @@ fn shard_health(shard: &ShardDescription) -> v1::ShardHealth {
     }
 }
 
-fn problem(problem: Problem) -> v1::Problem {
+fn problem_to_wire(problem: Problem) -> v1::Problem {
     let severity = match problem.kind.severity() {
         Severity::Notice => v1::Severity::Notice,
         Severity::Warning => v1::Severity::Warning,
@@ -220,16 +223,16 @@ fn problem(problem: Problem) -> v1::Problem {
         text: problem.text,
         advice: problem.advice,
         since_ms: problem.since_ms,
-        nodes: numbers(problem.nodes),
+        nodes: node_ids_to_wire(problem.nodes),
         shards: problem.shards.into_iter().map(|shard| shard.0).collect(),
     }
 }
 
-fn rebalance(begun: Rebalance) -> v1::RebalanceResponse {
+fn rebalance_to_wire(begun: Rebalance) -> v1::RebalanceResponse {
     let moves = begun.moves.into_iter().map(|moved| Move {
         shard: moved.shard.0,
-        from: numbers(moved.from),
-        to: numbers(moved.to),
+        from: node_ids_to_wire(moved.from),
+        to: node_ids_to_wire(moved.to),
     });
     let transfers = begun.transfers.into_iter().map(|transfer| Transfer {
         shard: transfer.shard.0,
@@ -246,16 +249,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_is_moved_to_nodes_that_differ() {
-        assert_eq!(replicas(vec![3, 1]), Ok(vec![NodeId(3), NodeId(1)]));
-        assert!(replicas(vec![]).is_err());
-        assert!(replicas(vec![1, 0]).is_err());
-        let twice = replicas(vec![2, 1, 2]).expect_err("node 2 is listed twice");
+    fn move_targets_must_be_distinct_nodes() {
+        assert_eq!(parse_replicas(vec![3, 1]), Ok(vec![NodeId(3), NodeId(1)]));
+        assert!(parse_replicas(vec![]).is_err());
+        assert!(parse_replicas(vec![1, 0]).is_err());
+        let twice = parse_replicas(vec![2, 1, 2]).expect_err("node 2 is listed twice");
         assert!(twice.detail.starts_with("nodes is 2 (listed twice)"), "{twice}");
     }
 
     #[test]
-    fn a_shard_without_a_leader_says_0() {
+    fn a_shard_without_a_leader_reports_leader_0() {
         let shard = |leader| ShardDescription {
             shard: ShardId(4),
             leader,
@@ -294,7 +297,7 @@ mod tests {
             nodes: Vec::new(),
             shards: vec![ShardId(4)],
         };
-        let answer = description(ClusterDescription {
+        let response = description_to_wire(ClusterDescription {
             cluster_id: "c".to_owned(),
             feature_level: 1,
             nodes: vec![node],
@@ -303,14 +306,14 @@ mod tests {
             problems: vec![problem],
             time_ms: 9,
         });
-        assert_eq!(answer.shards.iter().map(|s| s.leader).collect::<Vec<_>>(), [0, 2]);
-        assert_eq!(answer.nodes[0].state(), v1::NodeState::Draining);
-        assert_eq!(answer.nodes[0].clock_offset_ms, Some(-7));
-        assert_eq!(answer.version, env!("CARGO_PKG_VERSION"));
-        let health = answer.health.expect("health is set");
+        assert_eq!(response.shards.iter().map(|s| s.leader).collect::<Vec<_>>(), [0, 2]);
+        assert_eq!(response.nodes[0].state(), v1::NodeState::Draining);
+        assert_eq!(response.nodes[0].clock_offset_ms, Some(-7));
+        assert_eq!(response.version, env!("CARGO_PKG_VERSION"));
+        let health = response.health.expect("health is set");
         assert!(!health.whole);
         assert_eq!(health.problems[0].severity(), v1::Severity::Critical);
-        let of_shard = answer.shards[0].health.as_ref().expect("health is set");
+        let of_shard = response.shards[0].health.as_ref().expect("health is set");
         assert_eq!(of_shard.replicas[0].state(), v1::ReplicaState::Behind);
         assert_eq!(of_shard.replicas[0].behind_entries, 5_000);
     }

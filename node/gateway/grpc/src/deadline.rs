@@ -11,7 +11,7 @@ use tonic::metadata::MetadataMap;
 
 /// Time reserved for the response to reach the client: a tenth of the timeout, at most 50 ms.
 const MARGIN_MAX: Duration = Duration::from_millis(50);
-const MARGIN_PART: u32 = 10;
+const MARGIN_DIVISOR: u32 = 10;
 
 /// The time by which the node must respond; `None` if the client set no timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,18 +20,18 @@ pub(super) struct Deadline(Option<Instant>);
 impl Deadline {
     /// Returns the deadline of a call that has just arrived. An invalid header is ignored, as in
     /// the gRPC libraries.
-    pub(super) fn of(metadata: &MetadataMap) -> Self {
+    pub(super) fn from_metadata(metadata: &MetadataMap) -> Self {
         let header = metadata.get("grpc-timeout").and_then(|value| value.to_str().ok());
         let timeout = header.and_then(parse);
-        let answer = |timeout: Duration| timeout - (timeout / MARGIN_PART).min(MARGIN_MAX);
-        Self(timeout.and_then(|timeout| Instant::now().checked_add(answer(timeout))))
+        let minus_margin = |timeout: Duration| timeout - (timeout / MARGIN_DIVISOR).min(MARGIN_MAX);
+        Self(timeout.and_then(|timeout| Instant::now().checked_add(minus_margin(timeout))))
     }
 
     /// Limits a timeout to the time left until the deadline, which counts as at least 1 ms.
-    pub(super) fn bounds(self, wanted: Duration) -> Duration {
-        let Some(deadline) = self.0 else { return wanted };
+    pub(super) fn limit(self, timeout: Duration) -> Duration {
+        let Some(deadline) = self.0 else { return timeout };
         let left = deadline.saturating_duration_since(Instant::now());
-        wanted.min(left.max(Duration::from_millis(1)))
+        timeout.min(left.max(Duration::from_millis(1)))
     }
 
     /// Awaits `outcome` until the deadline.
@@ -40,12 +40,12 @@ impl Deadline {
     /// The error of `outcome`, or an "outcome unknown" error if the deadline passes first.
     pub(super) async fn within<T>(
         self,
-        verb: &str,
+        method: &str,
         outcome: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let Some(deadline) = self.0 else { return outcome.await };
-        let late = |_| Error::outcome_unknown(verb);
-        tokio::time::timeout_at(deadline, outcome).await.map_err(late)?
+        let timed_out = |_| Error::outcome_unknown(method);
+        tokio::time::timeout_at(deadline, outcome).await.map_err(timed_out)?
     }
 }
 
@@ -77,11 +77,11 @@ mod tests {
     fn deadline(header: &'static str) -> Deadline {
         let mut metadata = MetadataMap::new();
         metadata.insert("grpc-timeout", tonic::metadata::MetadataValue::from_static(header));
-        Deadline::of(&metadata)
+        Deadline::from_metadata(&metadata)
     }
 
     #[test]
-    fn all_units_are_read() {
+    fn all_units_are_parsed() {
         assert_eq!(parse("3H"), Some(Duration::from_secs(10_800)));
         assert_eq!(parse("2M"), Some(Duration::from_secs(120)));
         assert_eq!(parse("10S"), Some(Duration::from_secs(10)));
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_timeout_is_passed_over() {
+    fn an_invalid_timeout_is_ignored() {
         for header in ["", "S", "10", "10s", "+1S", "-1S", "1 S", "123456789S", "1.5S", "é", "1é"]
         {
             assert_eq!(parse(header), None, "{header:?}");
@@ -101,14 +101,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_nearer_time_wins() {
+    async fn the_shorter_timeout_applies() {
         let minute = Duration::from_secs(60);
-        assert_eq!(Deadline::of(&MetadataMap::new()).bounds(minute), minute);
-        assert_eq!(deadline("90S").bounds(minute), minute);
-        assert_eq!(deadline("10S").bounds(minute), Duration::from_millis(9_950));
-        assert_eq!(deadline("100m").bounds(minute), Duration::from_millis(90));
-        assert_eq!(deadline("0S").bounds(minute), Duration::from_millis(1));
-        assert_eq!(deadline("soon").bounds(minute), minute);
+        assert_eq!(Deadline::from_metadata(&MetadataMap::new()).limit(minute), minute);
+        assert_eq!(deadline("90S").limit(minute), minute);
+        assert_eq!(deadline("10S").limit(minute), Duration::from_millis(9_950));
+        assert_eq!(deadline("100m").limit(minute), Duration::from_millis(90));
+        assert_eq!(deadline("0S").limit(minute), Duration::from_millis(1));
+        assert_eq!(deadline("soon").limit(minute), minute);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,6 +1,6 @@
 //! Converts the broker's errors to gRPC statuses and error messages, for all methods.
 
-use kontiki_broker::{Code as Number, Error, Kind, Session};
+use kontiki_broker::{Code as ErrorCode, Error, Kind, Session};
 use kontiki_proto::{details, v1};
 use kontiki_storage::id::NodeId;
 use tonic::{Code, Status};
@@ -28,27 +28,27 @@ pub(super) fn codes(kind: Kind) -> (Code, v1::ErrorKind) {
 }
 
 /// Converts an error to its protobuf message. `address` returns the client address of a node.
-pub(super) fn wire(error: Error, address: impl FnOnce(NodeId) -> Option<String>) -> v1::Error {
+pub(super) fn to_wire(error: Error, address: impl FnOnce(NodeId) -> Option<String>) -> v1::Error {
     let Error { kind, code, detail, leader, retry_after_ms } = error;
     let leader = leader
         .map(|node| v1::LeaderHint { node_id: node.0, address: address(node).unwrap_or_default() });
     v1::Error {
         kind: codes(kind).1.into(),
         code: code.0,
-        message: shortened(detail),
+        message: truncate_message(detail),
         leader,
         retry_after_ms,
     }
 }
 
-/// Converts an error to a gRPC status, with the result of [`wire`] in its details.
+/// Converts an error to a gRPC status, with the result of [`to_wire`] in its details.
 pub(super) fn status(error: Error, address: impl FnOnce(NodeId) -> Option<String>) -> Status {
     let code = match error.code {
         // gRPC has a dedicated status code for failed authentication.
-        Number::NOT_AUTHENTICATED => Code::Unauthenticated,
+        ErrorCode::NOT_AUTHENTICATED => Code::Unauthenticated,
         _ => codes(error.kind).0,
     };
-    details::status(code, &wire(error, address))
+    details::status(code, &to_wire(error, address))
 }
 
 /// Like [`status`], for errors without a leader hint.
@@ -61,7 +61,7 @@ pub(super) async fn stopped(session: &Session) -> Status {
     plain_status(session.ended().await)
 }
 
-fn shortened(mut message: String) -> String {
+fn truncate_message(mut message: String) -> String {
     if message.len() > MESSAGE_BYTES_MAX {
         let end = message.floor_char_boundary(MESSAGE_BYTES_MAX);
         message.truncate(end);
@@ -90,7 +90,7 @@ mod tests {
     ];
 
     #[test]
-    fn every_kind_has_the_codes_of_the_contract() {
+    fn every_kind_maps_to_its_documented_codes() {
         assert_eq!(TABLE.map(|(kind, ..)| kind), Kind::ALL);
         for (kind, code, name) in TABLE {
             let (got, wire) = codes(kind);
@@ -104,24 +104,24 @@ mod tests {
         let error = Error::not_leader("shard 3", Some(NodeId(2)));
         let status = status(error, |node| (node == NodeId(2)).then(|| "b:7400".to_owned()));
         assert_eq!(status.code(), Code::Unavailable);
-        let carried = details::error(&status).expect("the status has details");
-        assert_eq!(carried.kind(), v1::ErrorKind::NotLeader);
-        assert_eq!(carried.code, Number::NOT_LEADER.0);
-        assert_eq!(carried.message, status.message());
+        let detail = details::error(&status).expect("the status has details");
+        assert_eq!(detail.kind(), v1::ErrorKind::NotLeader);
+        assert_eq!(detail.code, ErrorCode::NOT_LEADER.0);
+        assert_eq!(detail.message, status.message());
         let hint = v1::LeaderHint { node_id: 2, address: "b:7400".to_owned() };
-        assert_eq!(carried.leader, Some(hint));
+        assert_eq!(detail.leader, Some(hint));
     }
 
     #[test]
-    fn a_throttled_client_is_told_when_to_come_back() {
-        let carried = wire(Error::throttled("x_max", 5, 250), |_| None);
-        assert_eq!((carried.retry_after_ms, carried.leader), (250, None));
+    fn a_throttling_error_carries_the_retry_delay() {
+        let detail = to_wire(Error::throttled("x_max", 5, 250), |_| None);
+        assert_eq!((detail.retry_after_ms, detail.leader), (250, None));
     }
 
     #[test]
-    fn what_a_client_sent_does_not_make_trailers_too_long() {
+    fn long_client_input_is_truncated_in_the_message() {
         let error = Error::unknown_topic(&"ü".repeat(100_000));
-        let message = wire(error, |_| None).message;
+        let message = to_wire(error, |_| None).message;
         assert!(message.starts_with("topic üü") && message.ends_with(" [...]"));
         assert!(message.len() <= MESSAGE_BYTES_MAX + 6);
     }

@@ -12,7 +12,7 @@ use kontiki_storage::id::NodeId;
 const ENUM_VALUES: i32 = 32;
 
 /// Checks that the number of partitions, queries or targets is at least 1 and within the limit.
-pub(super) fn count(field: &str, count: usize) -> Result<(), Error> {
+pub(super) fn check_count(field: &str, count: usize) -> Result<(), Error> {
     if (1..=bounds::PARTITIONS_MAX).contains(&count) {
         return Ok(());
     }
@@ -21,7 +21,7 @@ pub(super) fn count(field: &str, count: usize) -> Result<(), Error> {
 }
 
 /// Checks that a required string is not empty.
-pub(super) fn present(field: impl Display, text: &str) -> Result<(), Error> {
+pub(super) fn non_empty(field: impl Display, text: &str) -> Result<(), Error> {
     if text.is_empty() {
         return Err(Error::invalid(&field.to_string(), "empty", "a name or address"));
     }
@@ -29,7 +29,7 @@ pub(super) fn present(field: impl Display, text: &str) -> Result<(), Error> {
 }
 
 /// Parses an enum value. `name` returns the protobuf name of a value, for the error message.
-pub(super) fn known<E: TryFrom<i32>>(
+pub(super) fn parse_enum<E: TryFrom<i32>>(
     field: impl Display,
     value: i32,
     name: impl Fn(&E) -> &'static str,
@@ -46,25 +46,25 @@ pub(super) fn known<E: TryFrom<i32>>(
 
 /// Parses the `routing` field, which selects whether a request is forwarded to the leader.
 pub(super) fn routing(value: i32) -> Result<Routing, Error> {
-    Ok(match known("routing", value, v1::Routing::as_str_name)? {
+    Ok(match parse_enum("routing", value, v1::Routing::as_str_name)? {
         v1::Routing::Forward => Routing::Forward,
         v1::Routing::LeaderOnly => Routing::LeaderOnly,
     })
 }
 
 /// Converts a number to its storage type, and checks that it does not exceed `max`.
-pub(super) fn fits<T, U>(field: impl Display, value: T, max: U) -> Result<U, Error>
+pub(super) fn in_range<T, U>(field: impl Display, value: T, max: U) -> Result<U, Error>
 where
     T: TryInto<U> + Display + Copy,
     U: Display + PartialOrd,
 {
     let expected = || Error::invalid(&field.to_string(), value, &format!("0 to {max}"));
-    let fitting = value.try_into().map_err(|_| expected())?;
-    if fitting > max { Err(expected()) } else { Ok(fitting) }
+    let converted = value.try_into().map_err(|_| expected())?;
+    if converted > max { Err(expected()) } else { Ok(converted) }
 }
 
 /// Parses a node ID; 0 is invalid.
-pub(super) fn node(field: &str, node: u32) -> Result<NodeId, Error> {
+pub(super) fn node_id(field: &str, node: u32) -> Result<NodeId, Error> {
     if node == 0 {
         return Err(Error::invalid(field, node, "a node ID of at least 1"));
     }
@@ -72,7 +72,7 @@ pub(super) fn node(field: &str, node: u32) -> Result<NodeId, Error> {
 }
 
 /// Checks that an address has the form `host:port`.
-pub(super) fn address(field: &str, address: &str) -> Result<(), Error> {
+pub(super) fn check_address(field: &str, address: &str) -> Result<(), Error> {
     let parts = address.rsplit_once(':');
     if parts.is_some_and(|(host, port)| !host.is_empty() && u16::from_str(port).is_ok()) {
         return Ok(());
@@ -88,10 +88,10 @@ mod tests {
 
     #[test]
     fn counts_are_bounded() {
-        assert_eq!(count("queries", 1), Ok(()));
-        assert_eq!(count("queries", 1_024), Ok(()));
+        assert_eq!(check_count("queries", 1), Ok(()));
+        assert_eq!(check_count("queries", 1_024), Ok(()));
         for wrong in [0, 1_025] {
-            let error = count("queries", wrong).expect_err("out of bounds");
+            let error = check_count("queries", wrong).expect_err("out of bounds");
             assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
             assert!(error.detail.contains("queries is"), "{error}");
         }
@@ -107,24 +107,24 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_to_fit() {
-        assert_eq!(fits("epoch", 32_767_u32, i16::MAX), Ok(32_767_i16));
-        assert!(fits("epoch", 32_768_u32, i16::MAX).is_err());
-        assert!(fits("timeout_ms", 300_001_u32, 300_000_u32).is_err());
+    fn numbers_must_be_in_range() {
+        assert_eq!(in_range("epoch", 32_767_u32, i16::MAX), Ok(32_767_i16));
+        assert!(in_range("epoch", 32_768_u32, i16::MAX).is_err());
+        assert!(in_range("timeout_ms", 300_001_u32, 300_000_u32).is_err());
     }
 
     #[test]
-    fn addresses_have_a_port() {
-        assert!(address("peer_address", "a:7401").is_ok());
-        assert!(address("peer_address", "[::1]:7401").is_ok());
+    fn addresses_need_a_port() {
+        assert!(check_address("peer_address", "a:7401").is_ok());
+        assert!(check_address("peer_address", "[::1]:7401").is_ok());
         for wrong in ["", "a", "a:", ":7401", "a:99999", "a:b"] {
-            assert!(address("peer_address", wrong).is_err(), "{wrong:?}");
+            assert!(check_address("peer_address", wrong).is_err(), "{wrong:?}");
         }
     }
 
     #[test]
-    fn nodes_count_from_1() {
-        assert_eq!(node("to_node", 1), Ok(NodeId(1)));
-        assert!(node("to_node", 0).is_err());
+    fn node_ids_start_at_1() {
+        assert_eq!(node_id("to_node", 1), Ok(NodeId(1)));
+        assert!(node_id("to_node", 0).is_err());
     }
 }

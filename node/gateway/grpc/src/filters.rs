@@ -6,7 +6,7 @@ use kontiki_proto::v1;
 use v1::content_filter::Filter;
 
 /// Converts a filter for the broker. An empty filter is an error; an absent one matches everything.
-pub(super) fn text(
+pub(super) fn from_wire(
     field: &str,
     filter: Option<v1::ContentFilter>,
 ) -> Result<Option<FilterText>, Error> {
@@ -25,7 +25,7 @@ pub(super) fn text(
 }
 
 /// Converts a filter to its protobuf message.
-pub(super) fn shown(filter: Option<FilterText>) -> Option<v1::ContentFilter> {
+pub(super) fn to_wire(filter: Option<FilterText>) -> Option<v1::ContentFilter> {
     let FilterText { language, text } = filter?;
     let filter = match language {
         Language::Cel => Filter::Cel(text),
@@ -40,12 +40,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_is_what_was_said() {
+    fn filters_round_trip() {
         for language in [Language::Cel, Language::PolicyOnHeaders, Language::PolicyOnBody] {
-            let said = Some(FilterText { language, text: "{}".to_owned() });
-            assert_eq!(text("filter", shown(said.clone())), Ok(said));
+            let original = Some(FilterText { language, text: "{}".to_owned() });
+            assert_eq!(from_wire("filter", to_wire(original.clone())), Ok(original));
         }
-        assert_eq!(text("filter", None), Ok(None));
-        assert!(text("filter", Some(v1::ContentFilter { filter: None })).is_err());
+        assert_eq!(from_wire("filter", None), Ok(None));
+        assert!(from_wire("filter", Some(v1::ContentFilter { filter: None })).is_err());
     }
 }

@@ -39,24 +39,28 @@ const NAMES: [&str; 10] = [
 ];
 
 /// Resolves when the node is about to stop.
-pub(super) type Stopped = BoxFuture<'static, ()>;
-type Ready = Arc<dyn Fn() -> bool + Send + Sync>;
-type OnStop = Arc<dyn Fn() -> Stopped + Send + Sync>;
+pub(super) type StopFuture = BoxFuture<'static, ()>;
+type ReadyCheck = Arc<dyn Fn() -> bool + Send + Sync>;
+type OnStop = Arc<dyn Fn() -> StopFuture + Send + Sync>;
 
-/// Creates the health service. `watched` is the interval at which `Watch` calls poll the status.
-pub(super) fn service(ready: Ready, stopped: OnStop, watched: Duration) -> HealthServer<Readiness> {
-    HealthServer::new(Readiness { ready, stopped, watched })
+/// Creates the health service. `poll_interval` is the interval at which `Watch` calls poll the status.
+pub(super) fn service(
+    ready: ReadyCheck,
+    stopped: OnStop,
+    poll_interval: Duration,
+) -> HealthServer<Readiness> {
+    HealthServer::new(Readiness { ready, stopped, poll_interval })
 }
 
 /// The health service, which reports the node's readiness.
 pub(super) struct Readiness {
-    ready: Ready,
+    ready: ReadyCheck,
     stopped: OnStop,
-    watched: Duration,
+    poll_interval: Duration,
 }
 
 impl Readiness {
-    fn status(ready: &Ready, service: &str) -> ServingStatus {
+    fn status(ready: &ReadyCheck, service: &str) -> ServingStatus {
         if !NAMES.contains(&service) {
             return ServingStatus::ServiceUnknown;
         }
@@ -66,11 +70,11 @@ impl Readiness {
 
 /// The state of one `Watch` call.
 struct Watch {
-    ready: Ready,
+    ready: ReadyCheck,
     service: String,
-    seen: Option<ServingStatus>,
-    stopped: Option<Stopped>,
-    watched: Duration,
+    last_status: Option<ServingStatus>,
+    stopped: Option<StopFuture>,
+    poll_interval: Duration,
 }
 
 impl Watch {
@@ -78,13 +82,13 @@ impl Watch {
     async fn next(mut self) -> Option<(Result<HealthCheckResponse, Status>, Self)> {
         loop {
             let now = Readiness::status(&self.ready, &self.service);
-            if self.seen != Some(now) {
-                self.seen = Some(now);
+            if self.last_status != Some(now) {
+                self.last_status = Some(now);
                 return Some((Ok(HealthCheckResponse { status: now.into() }), self));
             }
             let stopped = self.stopped.as_mut()?;
             tokio::select! {
-                () = tokio::time::sleep(self.watched) => {}
+                () = tokio::time::sleep(self.poll_interval) => {}
                 // Check once more, to send the final status.
                 () = stopped => self.stopped = None,
             }
@@ -122,9 +126,9 @@ impl Health for Readiness {
         let watch = Watch {
             ready: Arc::clone(&self.ready),
             service: request.into_inner().service,
-            seen: None,
+            last_status: None,
             stopped: Some((self.stopped)()),
-            watched: self.watched,
+            poll_interval: self.poll_interval,
         };
         Ok(Response::new(Box::pin(futures_util::stream::unfold(watch, Watch::next))))
     }
@@ -140,47 +144,47 @@ mod tests {
 
     use super::*;
 
-    struct Node {
+    struct Fixture {
         ready: Arc<AtomicBool>,
         stop: Arc<Notify>,
         health: Readiness,
     }
 
-    fn node() -> Node {
+    fn fixture() -> Fixture {
         let ready = Arc::new(AtomicBool::new(false));
         let stop = Arc::new(Notify::new());
         let (is_ready, on_stop) = (Arc::clone(&ready), Arc::clone(&stop));
         let health = Readiness {
             ready: Arc::new(move || is_ready.load(Ordering::SeqCst)),
             stopped: Arc::new(move || Box::pin(Arc::clone(&on_stop).notified_owned())),
-            watched: Duration::from_secs(1),
+            poll_interval: Duration::from_secs(1),
         };
-        Node { ready, stop, health }
+        Fixture { ready, stop, health }
     }
 
-    fn about(service: &str) -> Request<HealthCheckRequest> {
+    fn request(service: &str) -> Request<HealthCheckRequest> {
         Request::new(HealthCheckRequest { service: service.to_owned() })
     }
 
     #[tokio::test]
-    async fn a_check_says_what_is_true_now() {
-        let Node { ready, health, .. } = node();
+    async fn a_check_reports_the_current_status() {
+        let Fixture { ready, health, .. } = fixture();
         for name in ["", "kontiki.v1.Log", "kontiki.v1.Topics", "kontiki.v1.Cluster"] {
             for (is, status) in [(false, ServingStatus::NotServing), (true, ServingStatus::Serving)]
             {
                 ready.store(is, Ordering::SeqCst);
-                let answer = health.check(about(name)).await.expect("a known service");
-                assert_eq!(answer.into_inner().status(), status, "{name}");
+                let response = health.check(request(name)).await.expect("a known service");
+                assert_eq!(response.into_inner().status(), status, "{name}");
             }
         }
-        let unknown = health.check(about("kontiki.v1.Logs")).await.expect_err("unknown");
+        let unknown = health.check(request("kontiki.v1.Logs")).await.expect_err("unknown");
         assert_eq!(unknown.code(), Code::NotFound);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_tells_changes_and_ends_with_the_node() {
-        let Node { ready, stop, health } = node();
-        let mut watch = health.watch(about("")).await.expect("the watch starts").into_inner();
+    async fn a_watch_reports_changes_and_ends_when_the_node_stops() {
+        let Fixture { ready, stop, health } = fixture();
+        let mut watch = health.watch(request("")).await.expect("the watch starts").into_inner();
         let first = watch.next().await.expect("a first status").expect("a status");
         assert_eq!(first.status(), ServingStatus::NotServing);
         ready.store(true, Ordering::SeqCst);
@@ -196,8 +200,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_unknown_service_can_be_watched() {
-        let Node { health, .. } = node();
-        let mut watch = health.watch(about("x")).await.expect("the watch starts").into_inner();
+        let Fixture { health, .. } = fixture();
+        let mut watch = health.watch(request("x")).await.expect("the watch starts").into_inner();
         let first = watch.next().await.expect("a first status").expect("a status");
         assert_eq!(first.status(), ServingStatus::ServiceUnknown);
     }

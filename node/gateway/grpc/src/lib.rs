@@ -25,6 +25,7 @@
 #![recursion_limit = "256"]
 
 mod access;
+mod authentication;
 mod backup;
 mod cluster;
 mod deadline;
@@ -32,11 +33,10 @@ mod error;
 mod exchange;
 mod fields;
 mod filters;
-mod gate;
 mod groups;
 mod health;
-mod held;
 mod log;
+mod metering;
 pub mod options;
 mod pubsub;
 mod queue;
@@ -68,17 +68,17 @@ struct Service {
     session: Session,
     options: Arc<Options>,
     /// Counts fetches, to rotate the partition that is served first.
-    turn: Arc<AtomicUsize>,
+    fetch_count: Arc<AtomicUsize>,
 }
 
 impl Service {
-    fn turn(&self) -> usize {
-        self.turn.fetch_add(1, Ordering::Relaxed)
+    fn next_rotation(&self) -> usize {
+        self.fetch_count.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Converts an error for embedding in a response.
-    fn error(&self, error: Error) -> v1::Error {
-        error::wire(error, |node| self.session.client_address(node))
+    fn wire_error(&self, error: Error) -> v1::Error {
+        error::to_wire(error, |node| self.session.client_address(node))
     }
 
     /// Converts an error to the status of the whole call.

@@ -87,13 +87,13 @@ const WINDOW_BYTES_MIN: u32 = 65_535;
 impl Options {
     /// Caps the flow-control windows at a small fraction of `memory_bytes`, the client memory
     /// budget.
-    pub fn fit(&mut self, memory_bytes: usize) {
-        let fitted = |window: u32, part: usize| {
-            let most = u32::try_from(memory_bytes / part).unwrap_or(u32::MAX);
-            window.min(most.max(WINDOW_BYTES_MIN))
+    pub fn cap_windows(&mut self, memory_bytes: usize) {
+        let capped = |window: u32, divisor: usize| {
+            let cap = u32::try_from(memory_bytes / divisor).unwrap_or(u32::MAX);
+            window.min(cap.max(WINDOW_BYTES_MIN))
         };
-        self.stream_window_bytes = fitted(self.stream_window_bytes, 128);
-        self.connection_window_bytes = fitted(self.connection_window_bytes, 64);
+        self.stream_window_bytes = capped(self.stream_window_bytes, 128);
+        self.connection_window_bytes = capped(self.connection_window_bytes, 64);
     }
 
     /// Checks every setting against its documented range.
@@ -145,15 +145,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn windows_are_small_beside_the_memory_for_clients() {
-        let fitted = |memory_bytes| {
+    fn windows_are_capped_by_the_memory_budget() {
+        let capped = |memory_bytes| {
             let mut options = Options::default();
-            options.fit(memory_bytes);
+            options.cap_windows(memory_bytes);
             (options.stream_window_bytes, options.connection_window_bytes)
         };
-        assert_eq!(fitted(1 << 30), (1 << 20, 4 << 20));
-        assert_eq!(fitted(64 << 20), (512 << 10, 1 << 20));
-        assert_eq!(fitted(1), (65_535, 65_535));
+        assert_eq!(capped(1 << 30), (1 << 20, 4 << 20));
+        assert_eq!(capped(64 << 20), (512 << 10, 1 << 20));
+        assert_eq!(capped(1), (65_535, 65_535));
     }
 
     #[test]

@@ -15,13 +15,13 @@ use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_reflection::pb::{v1, v1alpha};
 
-use crate::gate::{Entrance, Gate};
+use crate::authentication::{CallAuthenticator, Gate};
 
 const PUBLIC_PACKAGE: &str = "kontiki.v1";
-const WHY_IT_CANNOT_FAIL: &str = "the descriptors are generated with the code";
+const DESCRIPTORS_ARE_VALID: &str = "the descriptors are generated with the code";
 
 /// Adds both reflection services to the routes.
-pub(super) fn add(routes: Routes, gate: &Arc<Entrance>) -> Routes {
+pub(super) fn add(routes: Routes, gate: &Arc<CallAuthenticator>) -> Routes {
     let (v1, alpha) = services();
     let v1 = Gate::new(gate, move |_| v1.clone());
     routes.add_service(Gate::new(gate, move |_| alpha.clone())).add_service(v1)
@@ -31,15 +31,15 @@ type V1 = v1::server_reflection_server::ServerReflectionServer<Reflection>;
 type V1Alpha = v1alpha::server_reflection_server::ServerReflectionServer<Reflection>;
 
 fn services() -> (V1, V1Alpha) {
-    let reflection = Reflection(Arc::new(Files::new(&shown())));
+    let reflection = Reflection(Arc::new(Files::new(&public_files())));
     (V1::new(reflection.clone()), V1Alpha::new(reflection))
 }
 
 /// Returns the file descriptors of the public API and of the health service.
-fn shown() -> Vec<FileDescriptorProto> {
-    let set = |encoded| FileDescriptorSet::decode(encoded).expect(WHY_IT_CANNOT_FAIL).file;
-    let ours = set(kontiki_proto::DESCRIPTORS).into_iter();
-    let public = ours.filter(|file| file.package() == PUBLIC_PACKAGE);
+fn public_files() -> Vec<FileDescriptorProto> {
+    let set = |encoded| FileDescriptorSet::decode(encoded).expect(DESCRIPTORS_ARE_VALID).file;
+    let own_files = set(kontiki_proto::DESCRIPTORS).into_iter();
+    let public = own_files.filter(|file| file.package() == PUBLIC_PACKAGE);
     public.chain(set(tonic_health::pb::FILE_DESCRIPTOR_SET)).collect()
 }
 
@@ -197,8 +197,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_public_contract_is_shown_and_it_is_complete() {
-        let files = shown();
+    fn exactly_the_public_api_is_exposed() {
+        let files = public_files();
         let known = Files::new(&files);
         let mut services = known.services;
         services.sort_unstable();
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_goes_on_after_what_is_not_known() {
+    async fn the_stream_continues_after_an_unknown_symbol() {
         let asked = [
             Asked::FileContainingSymbol("kontiki.v1.Nothing".to_owned()),
             Asked::FileByFilename("nothing.proto".to_owned()),
@@ -242,7 +242,7 @@ mod tests {
         let mut client = ServerReflectionClient::new(services().0);
         let answers = client.server_reflection_info(tokio_stream::iter(requests)).await;
         let answers: Vec<_> = answers.expect("the call succeeds").into_inner().collect().await;
-        let said: Vec<String> = answers
+        let summaries: Vec<String> = answers
             .into_iter()
             .map(|answer| match answer.expect("the stream continues").message_response {
                 Some(Answer::ErrorResponse(error)) => {
@@ -257,7 +257,7 @@ mod tests {
             })
             .collect();
         assert_eq!(
-            said,
+            summaries,
             [
                 "5: symbol \"kontiki.v1.Nothing\" not found",
                 "5: file \"nothing.proto\" not found",

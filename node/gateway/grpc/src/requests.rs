@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use kontiki_broker::Error;
 use kontiki_broker::options::bounds;
-use kontiki_broker::queues::Outgoing;
+use kontiki_broker::queues::NewMessage;
 use kontiki_broker::requests::{Reply, Request};
 use kontiki_proto::v1;
 use kontiki_proto::v1::requests_server::Requests;
 use tonic::{Response, Status};
 
 use super::deadline::Deadline;
-use super::held::Charges;
-use super::queue::{headers_of, shown_headers};
+use super::metering::Reservations;
+use super::queue::{headers_from_wire, headers_to_wire};
 use super::{Service, fields};
 
 #[tonic::async_trait]
@@ -22,18 +22,20 @@ impl Requests for Service {
         &self,
         request: tonic::Request<v1::RequestRequest>,
     ) -> Result<Response<v1::RequestResponse>, Status> {
-        let deadline = Deadline::of(request.metadata());
-        let room = Charges::of(request.extensions()).next();
-        let answered = async {
-            let request = understood(request.into_inner(), deadline)?;
-            self.session.request(Request { room: room.map(Arc::new), ..request }).await
+        let deadline = Deadline::from_metadata(request.metadata());
+        let reservation = Reservations::from_extensions(request.extensions()).next();
+        let replied = async {
+            let request = parse_request(request.into_inner(), deadline)?;
+            self.session
+                .request(Request { reservation: reservation.map(Arc::new), ..request })
+                .await
         };
-        let answer = answered.await.map_err(|error| self.status(error))?;
+        let reply = replied.await.map_err(|error| self.status(error))?;
         Ok(Response::new(v1::RequestResponse {
-            body: answer.body,
-            headers: shown_headers(answer.headers),
-            error: answer.error,
-            correlation_id: answer.correlation_id,
+            body: reply.body,
+            headers: headers_to_wire(reply.headers),
+            error: reply.error,
+            correlation_id: reply.correlation_id,
         }))
     }
 
@@ -41,12 +43,12 @@ impl Requests for Service {
         &self,
         request: tonic::Request<v1::ReplyRequest>,
     ) -> Result<Response<v1::ReplyResponse>, Status> {
-        let deadline = Deadline::of(request.metadata());
+        let deadline = Deadline::from_metadata(request.metadata());
         let v1::ReplyRequest { reply_to, body, headers, error, correlation_id } =
             request.into_inner();
         let replied = async {
-            fields::present("reply_to", &reply_to)?;
-            let headers = headers_of(headers);
+            fields::non_empty("reply_to", &reply_to)?;
+            let headers = headers_from_wire(headers);
             let reply = Reply { reply_to, body, headers, error, correlation_id };
             deadline.within("Reply", self.session.reply(reply)).await
         };
@@ -55,24 +57,24 @@ impl Requests for Service {
     }
 }
 
-fn understood(request: v1::RequestRequest, deadline: Deadline) -> Result<Request, Error> {
+fn parse_request(request: v1::RequestRequest, deadline: Deadline) -> Result<Request, Error> {
     let v1::RequestRequest { queue, body, key, headers, timeout_ms, priority, group } = request;
-    fields::present("queue", &queue)?;
+    fields::non_empty("queue", &queue)?;
     let timeout_ms = match timeout_ms {
         0 => bounds::TIMEOUT_MS_DEFAULT,
-        timeout_ms => fields::fits("timeout_ms", timeout_ms, bounds::TIMEOUT_MS_MAX)?,
+        timeout_ms => fields::in_range("timeout_ms", timeout_ms, bounds::TIMEOUT_MS_MAX)?,
     };
-    let message = Outgoing {
+    let message = NewMessage {
         key,
         body,
-        headers: headers_of(headers),
-        priority: fields::fits("priority", priority, u8::MAX)?,
+        headers: headers_from_wire(headers),
+        priority: fields::in_range("priority", priority, u8::MAX)?,
         group,
-        ..Outgoing::default()
+        ..NewMessage::default()
     };
     // Limit the timeout to the deadline, so that the request expires once the client stops waiting.
-    let timeout = deadline.bounds(Duration::from_millis(timeout_ms.into()));
-    Ok(Request { queue, message, timeout, room: None })
+    let timeout = deadline.limit(Duration::from_millis(timeout_ms.into()));
+    Ok(Request { queue, message, timeout, reservation: None })
 }
 
 #[cfg(test)]
@@ -86,29 +88,30 @@ mod tests {
     }
 
     #[test]
-    fn a_request_waits_as_long_as_it_says_and_its_caller_does() {
-        let patient = Deadline::of(&MetadataMap::new());
+    fn the_timeout_is_limited_to_the_deadline() {
+        let no_deadline = Deadline::from_metadata(&MetadataMap::new());
         let timeout = |timeout_ms, deadline| {
-            understood(v1::RequestRequest { timeout_ms, ..request() }, deadline).unwrap().timeout
+            parse_request(v1::RequestRequest { timeout_ms, ..request() }, deadline).unwrap().timeout
         };
-        assert_eq!(timeout(0, patient), Duration::from_secs(30));
-        assert_eq!(timeout(300_000, patient), Duration::from_secs(300));
+        assert_eq!(timeout(0, no_deadline), Duration::from_secs(30));
+        assert_eq!(timeout(300_000, no_deadline), Duration::from_secs(300));
         let mut metadata = MetadataMap::new();
         metadata.insert("grpc-timeout", MetadataValue::from_static("1S"));
-        assert!(timeout(5_000, Deadline::of(&metadata)) < Duration::from_secs(1));
+        assert!(timeout(5_000, Deadline::from_metadata(&metadata)) < Duration::from_secs(1));
     }
 
     #[test]
-    fn what_is_out_of_bounds_is_named() {
+    fn errors_name_the_invalid_field() {
         let wrong = [
             (v1::RequestRequest::default(), "queue is empty"),
             (v1::RequestRequest { timeout_ms: 300_001, ..request() }, "timeout_ms is 300001"),
             (v1::RequestRequest { priority: 256, ..request() }, "priority is 256"),
         ];
-        for (request, told) in wrong {
-            let error = understood(request, Deadline::of(&MetadataMap::new())).unwrap_err();
+        for (request, expected) in wrong {
+            let error =
+                parse_request(request, Deadline::from_metadata(&MetadataMap::new())).unwrap_err();
             assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
-            assert!(error.detail.starts_with(told), "{error}");
+            assert!(error.detail.starts_with(expected), "{error}");
         }
     }
 }

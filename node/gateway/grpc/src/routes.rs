@@ -16,15 +16,15 @@ use kontiki_proto::v1::requests_server::RequestsServer;
 use kontiki_proto::v1::topics_server::TopicsServer;
 use tonic::service::Routes;
 
-use crate::gate::{Entrance, Gate};
-use crate::held::{Costs, Metered};
+use crate::authentication::{CallAuthenticator, Gate};
+use crate::metering::{DecodeCosts, Metered};
 use crate::{Options, health, reflection};
 
 /// State that all services of one listener share.
 struct Layers {
     broker: Broker,
-    gate: Arc<Entrance>,
-    costs: Arc<Costs>,
+    gate: Arc<CallAuthenticator>,
+    costs: Arc<DecodeCosts>,
 }
 
 /// A service behind authentication and memory accounting, with a limit on the request size.
@@ -45,8 +45,8 @@ macro_rules! service {
 #[must_use]
 pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Routes {
     let listener = Listener { protocol: Protocol::Grpc, name: listener.map(Arc::from) };
-    let gate = Entrance::new(broker.clone(), listener, options);
-    let layers = Layers { broker, gate, costs: Arc::new(Costs::new()) };
+    let gate = CallAuthenticator::new(broker.clone(), listener, options);
+    let layers = Layers { broker, gate, costs: Arc::new(DecodeCosts::new()) };
     let admin_bytes_max = options.admin_message_bytes_max;
     let routes = data_routes(&layers, options)
         .add_service(service!(layers, TopicsServer, admin_bytes_max))
@@ -77,11 +77,14 @@ fn add_standard_services(routes: Routes, layers: &Layers, options: &Options) -> 
         let broker = layers.broker.clone();
         Arc::new(move || {
             let broker = broker.clone();
-            Box::pin(async move { broker.stopped().await }) as health::Stopped
+            Box::pin(async move { broker.stopped().await }) as health::StopFuture
         })
     };
-    let watched = Duration::from_millis(options.health_watch_ms);
-    reflection::add(routes.add_service(health::service(ready, stopped, watched)), &layers.gate)
+    let poll_interval = Duration::from_millis(options.health_watch_ms);
+    reflection::add(
+        routes.add_service(health::service(ready, stopped, poll_interval)),
+        &layers.gate,
+    )
 }
 
 /// The services for other nodes.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use kontiki_broker::Error;
 use kontiki_broker::options::bounds;
-use kontiki_broker::topics::{Create, Description, PartitionDescription};
+use kontiki_broker::topics::{NewTopic, PartitionDescription, TopicDescription};
 use kontiki_proto::v1;
 use kontiki_proto::v1::list_topics_response::Topic;
 use kontiki_proto::v1::topics_server::Topics;
@@ -14,17 +14,17 @@ use super::deadline::Deadline;
 use super::log::partition_info;
 use super::{Service, fields, size};
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Topics for Service {
     async fn create_topic(
         &self,
         request: Request<v1::CreateTopicRequest>,
-    ) -> Answer<v1::CreateTopicResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::CreateTopicResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let created = async {
-            let create = create(request.into_inner())?;
+            let create = parse_create(request.into_inner())?;
             deadline.within("CreateTopic", self.session.create_topic(create)).await
         };
         let (topic_id, partitions) = created.await.map_err(|error| self.status(error))?;
@@ -34,13 +34,13 @@ impl Topics for Service {
     async fn alter_topic(
         &self,
         request: Request<v1::AlterTopicRequest>,
-    ) -> Answer<v1::AlterTopicResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::AlterTopicResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let v1::AlterTopicRequest { topic, set, reset, validate_only } = request.into_inner();
         let altered = async {
-            fields::present("topic", &topic)?;
-            let set = settings("set", set)?;
-            names("reset", reset.len())?;
+            fields::non_empty("topic", &topic)?;
+            let set = parse_settings("set", set)?;
+            check_setting_count("reset", reset.len())?;
             let altered = self.session.alter_topic(&topic, set, reset, validate_only);
             deadline.within("AlterTopic", altered).await
         };
@@ -52,21 +52,21 @@ impl Topics for Service {
     async fn describe_topic(
         &self,
         request: Request<v1::DescribeTopicRequest>,
-    ) -> Answer<v1::DescribeTopicResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::DescribeTopicResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let topic = request.into_inner().topic;
         let described = async {
-            fields::present("topic", &topic)?;
+            fields::non_empty("topic", &topic)?;
             deadline.within("DescribeTopic", self.session.describe_topic(&topic)).await
         };
         let description = described.await.map_err(|error| self.status(error))?;
-        Ok(Response::new(self::description(topic, description)))
+        Ok(Response::new(self::description_to_wire(topic, description)))
     }
 
     async fn list_topics(
         &self,
         request: Request<v1::ListTopicsRequest>,
-    ) -> Answer<v1::ListTopicsResponse> {
+    ) -> RpcResult<v1::ListTopicsResponse> {
         let v1::ListTopicsRequest { prefix, after, limit } = request.into_inner();
         let listed = self.session.list_topics(&prefix, &after, limit);
         let (topics, more) = listed.map_err(|error| self.status(error))?;
@@ -79,18 +79,18 @@ impl Topics for Service {
                 is_queue: listed.is_queue,
             })
             .collect();
-        let (topics, cut) = size::page(topics, self.options.answer_bytes_max);
-        Ok(Response::new(v1::ListTopicsResponse { topics, more: more || cut }))
+        let (topics, truncated) = size::page(topics, self.options.answer_bytes_max);
+        Ok(Response::new(v1::ListTopicsResponse { topics, more: more || truncated }))
     }
 
     async fn delete_topic(
         &self,
         request: Request<v1::DeleteTopicRequest>,
-    ) -> Answer<v1::DeleteTopicResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::DeleteTopicResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let topic = request.into_inner().topic;
         let deleted = async {
-            fields::present("topic", &topic)?;
+            fields::non_empty("topic", &topic)?;
             deadline.within("DeleteTopic", self.session.delete_topic(&topic)).await
         };
         deleted.await.map_err(|error| self.status(error))?;
@@ -100,11 +100,11 @@ impl Topics for Service {
     async fn add_partitions(
         &self,
         request: Request<v1::AddPartitionsRequest>,
-    ) -> Answer<v1::AddPartitionsResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::AddPartitionsResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let v1::AddPartitionsRequest { topic, partitions } = request.into_inner();
         let added = async {
-            fields::present("topic", &topic)?;
+            fields::non_empty("topic", &topic)?;
             let added = self.session.add_partitions(&topic, partitions, false);
             deadline.within("AddPartitions", added).await
         };
@@ -113,23 +113,23 @@ impl Topics for Service {
     }
 }
 
-fn create(request: v1::CreateTopicRequest) -> Result<Create, Error> {
+fn parse_create(request: v1::CreateTopicRequest) -> Result<NewTopic, Error> {
     let v1::CreateTopicRequest { topic, partitions, settings, validate_only, if_not_exists } =
         request;
-    fields::present("topic", &topic)?;
-    let settings = self::settings("settings", settings)?;
-    Ok(Create { topic, partitions, settings, validate_only, if_not_exists, queue: None })
+    fields::non_empty("topic", &topic)?;
+    let settings = self::parse_settings("settings", settings)?;
+    Ok(NewTopic { topic, partitions, settings, validate_only, if_not_exists, queue: None })
 }
 
-fn settings(
+fn parse_settings(
     field: &str,
     settings: HashMap<String, String>,
 ) -> Result<BTreeMap<String, String>, Error> {
-    names(field, settings.len())?;
+    check_setting_count(field, settings.len())?;
     Ok(settings.into_iter().collect())
 }
 
-fn names(field: &str, count: usize) -> Result<(), Error> {
+fn check_setting_count(field: &str, count: usize) -> Result<(), Error> {
     if count > bounds::SETTINGS_MAX {
         let expected = format!("at most {}", bounds::SETTINGS_MAX);
         return Err(Error::invalid(&format!("the number of names in {field}"), count, &expected));
@@ -137,10 +137,10 @@ fn names(field: &str, count: usize) -> Result<(), Error> {
     Ok(())
 }
 
-fn description(topic: String, description: Description) -> v1::DescribeTopicResponse {
+fn description_to_wire(topic: String, description: TopicDescription) -> v1::DescribeTopicResponse {
     let partition = |described: PartitionDescription| {
-        let known = described.known.is_some();
-        let size = described.known.unwrap_or_default();
+        let known = described.size.is_some();
+        let size = described.size.unwrap_or_default();
         v1::PartitionDescription {
             info: Some(partition_info(described.info)),
             log_start_offset: size.log_start_offset,
@@ -165,13 +165,13 @@ mod tests {
     use kontiki_broker::topics::PartitionSize;
 
     #[test]
-    fn a_topic_without_a_name_is_refused() {
-        let error = create(v1::CreateTopicRequest::default()).expect_err("no name");
+    fn a_topic_without_a_name_is_rejected() {
+        let error = parse_create(v1::CreateTopicRequest::default()).expect_err("no name");
         assert!(error.detail.starts_with("topic is empty"), "{error}");
     }
 
     #[test]
-    fn a_topic_to_be_created_is_passed_on() {
+    fn a_create_request_is_converted() {
         let request = v1::CreateTopicRequest {
             topic: "t".to_owned(),
             partitions: 3,
@@ -179,20 +179,20 @@ mod tests {
             validate_only: true,
             if_not_exists: false,
         };
-        let create = create(request).expect("valid");
+        let create = parse_create(request).expect("valid");
         assert_eq!((create.topic.as_str(), create.partitions), ("t", 3));
         assert_eq!(create.settings["retention_ms"], "-1");
         assert!(create.validate_only && !create.if_not_exists);
     }
 
     #[test]
-    fn too_many_settings_are_refused() {
+    fn too_many_settings_are_rejected() {
         let many: HashMap<_, _> = (0..65).map(|n| (n.to_string(), String::new())).collect();
-        assert!(settings("set", many).expect_err("65").detail.contains("names in set is 65"));
+        assert!(parse_settings("set", many).expect_err("65").detail.contains("names in set is 65"));
     }
 
     #[test]
-    fn sizes_that_nobody_knows_are_0() {
+    fn unknown_sizes_are_reported_as_0() {
         let info = PartitionInfo {
             partition: 1,
             shard: 2,
@@ -202,14 +202,19 @@ mod tests {
         };
         let size = PartitionSize { log_start_offset: 4, high_watermark: 9, bytes: 100 };
         let partitions = vec![
-            PartitionDescription { info: info.clone(), known: Some(size) },
-            PartitionDescription { info, known: None },
+            PartitionDescription { info: info.clone(), size: Some(size) },
+            PartitionDescription { info, size: None },
         ];
-        let answer = description(
+        let response = description_to_wire(
             "t".to_owned(),
-            Description { topic_id: 7, settings: BTreeMap::new(), is_queue: false, partitions },
+            TopicDescription {
+                topic_id: 7,
+                settings: BTreeMap::new(),
+                is_queue: false,
+                partitions,
+            },
         );
-        let [known, unknown] = &answer.partitions[..] else { panic!("two") };
+        let [known, unknown] = &response.partitions[..] else { panic!("two") };
         assert!(known.known && !unknown.known);
         assert_eq!((known.log_start_offset, known.high_watermark, known.bytes), (4, 9, 100));
         assert_eq!((unknown.log_start_offset, unknown.high_watermark, unknown.bytes), (0, 0, 0));

@@ -11,13 +11,13 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use kontiki_broker::Session;
 use uuid::Uuid;
 
-use crate::connection::Ended;
-use crate::frame::{Frame, Outgoing};
+use crate::connection::CloseReason;
+use crate::frame::{EncodedResponse, Frame};
 use crate::topic_id::ClusterId;
 use crate::{Options, admin, data, decode, groups, login};
 
 /// The API tables, one per module.
-const TABLES: [&[Row]; 4] = [login::APIS, data::APIS, groups::APIS, admin::APIS];
+const TABLES: [&[ApiEntry]; 4] = [login::APIS, data::APIS, groups::APIS, admin::APIS];
 
 /// The handler of one API, implemented by a file in `data`, `groups` or `admin`. It must be listed
 /// in the `APIS` table of its module.
@@ -27,30 +27,30 @@ pub(crate) trait Api: 'static {
     /// The minimum and maximum advertised versions.
     const VERSIONS: (i16, i16);
     /// Whether requests run serially or concurrently.
-    const ORDER: Order = Order::InTurn;
+    const SCHEDULING: Scheduling = Scheduling::Serial;
     /// The request type.
     type Request: Decodable;
     /// The response type.
-    type Answer: Answer;
+    type Response: WriteResponse;
 
-    /// Handles a request. With [`Order::AtOnce`], the calls are made in request order.
-    fn call(
-        call: Call,
+    /// Handles a request. With [`Scheduling::Concurrent`], the calls are made in request order.
+    fn handle(
+        call: RequestContext,
         request: Self::Request,
-    ) -> impl Future<Output = Self::Answer> + Send + 'static;
+    ) -> impl Future<Output = Self::Response> + Send + 'static;
 }
 
 /// Scheduling of a request on its connection. Responses are always sent in request order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum Scheduling {
     /// Starts after all earlier serial requests have completed.
-    InTurn,
+    Serial,
     /// Starts on arrival.
-    AtOnce,
+    Concurrent,
 }
 
 /// The context of a request.
-pub(crate) struct Call {
+pub(crate) struct RequestContext {
     /// The client's identity and permissions.
     pub(crate) session: Session,
     /// Limits and settings.
@@ -60,7 +60,7 @@ pub(crate) struct Call {
     /// The `client.id` from the request header.
     pub(crate) client_id: Option<StrBytes>,
     /// The client's address.
-    pub(crate) from: Option<SocketAddr>,
+    pub(crate) peer_address: Option<SocketAddr>,
     /// The cluster ID, which converts between topic numbers and Kafka topic IDs.
     pub(crate) cluster: ClusterId,
     /// The time for which the client must back off: `throttle_time_ms` in the response.
@@ -69,15 +69,15 @@ pub(crate) struct Call {
     pub(crate) correlation_id: i32,
 }
 
-impl Call {
+impl RequestContext {
     /// Returns the name of the topic with this ID, if it exists.
     pub(crate) fn topic_name(&self, id: Uuid) -> Option<String> {
-        self.session.topic_name(self.cluster.number(id)?)
+        self.session.topic_name(self.cluster.topic_number(id)?)
     }
 }
 
 /// A response that can be encoded into a frame.
-pub(crate) trait Answer: Send {
+pub(crate) trait WriteResponse: Send {
     /// Encodes the response. Returns `false` if the client expects no response.
     ///
     /// # Errors
@@ -85,7 +85,7 @@ pub(crate) trait Answer: Send {
     fn write(self, version: i16, frame: &mut Frame) -> Result<bool, String>;
 }
 
-impl<T: Encodable + Send> Answer for T {
+impl<T: Encodable + Send> WriteResponse for T {
     fn write(self, version: i16, frame: &mut Frame) -> Result<bool, String> {
         let written = self.encode(frame.fields(), version);
         written.map(|()| true).map_err(|error| format!("failed to encode the response: {error}"))
@@ -93,56 +93,61 @@ impl<T: Encodable + Send> Answer for T {
 }
 
 /// A pending response. Resolves to `None` if the client expects no response.
-pub(crate) type Answering = BoxFuture<'static, Result<Option<Outgoing>, Ended>>;
+pub(crate) type ResponseFuture = BoxFuture<'static, Result<Option<EncodedResponse>, CloseReason>>;
 
 /// Decodes a request and starts its handler.
-type Begin = fn(Call, &Bytes) -> Result<Answering, String>;
+type DispatchFn = fn(RequestContext, &Bytes) -> Result<ResponseFuture, String>;
 
 /// An entry of the API table.
-pub(crate) struct Row {
+pub(crate) struct ApiEntry {
     pub(crate) key: ApiKey,
     /// The minimum and maximum advertised versions.
     pub(crate) versions: (i16, i16),
-    pub(crate) order: Order,
+    pub(crate) scheduling: Scheduling,
     /// `None` for the SASL APIs, which the `login` module handles directly.
-    pub(crate) begin: Option<Begin>,
+    pub(crate) dispatch: Option<DispatchFn>,
 }
 
-impl Row {
+impl ApiEntry {
     /// Creates the table entry of an API.
     pub(crate) const fn of<A: Api>() -> Self {
-        Self { key: A::KEY, versions: A::VERSIONS, order: A::ORDER, begin: Some(begin::<A>) }
+        Self {
+            key: A::KEY,
+            versions: A::VERSIONS,
+            scheduling: A::SCHEDULING,
+            dispatch: Some(dispatch::<A>),
+        }
     }
 
     /// Creates the table entry of a SASL API.
-    pub(crate) const fn of_login(key: ApiKey, versions: (i16, i16)) -> Self {
-        Self { key, versions, order: Order::InTurn, begin: None }
+    pub(crate) const fn sasl(key: ApiKey, versions: (i16, i16)) -> Self {
+        Self { key, versions, scheduling: Scheduling::Serial, dispatch: None }
     }
 }
 
-fn begin<A: Api>(call: Call, bytes: &Bytes) -> Result<Answering, String> {
+fn dispatch<A: Api>(call: RequestContext, bytes: &Bytes) -> Result<ResponseFuture, String> {
     let (version, correlation_id) = (call.version, call.correlation_id);
     let request = decode::message(bytes, version, A::KEY.request_header_version(version) >= 2)?;
-    let answer = A::call(call, request);
+    let response = A::handle(call, request);
     Ok(Box::pin(async move {
-        let answer = answer.await;
+        let response = response.await;
         let mut frame = Frame::new(correlation_id, A::KEY.response_header_version(version));
-        match answer.write(version, &mut frame) {
+        match response.write(version, &mut frame) {
             Ok(expected) => Ok(expected.then(|| frame.finish())),
-            Err(why) => Err(Ended(format!("{:?} version {version}: {why}", A::KEY))),
+            Err(reason) => Err(CloseReason(format!("{:?} version {version}: {reason}", A::KEY))),
         }
     }))
 }
 
 /// Returns all table entries, sorted by API key.
-pub(crate) fn all() -> Vec<&'static Row> {
-    let mut all: Vec<&Row> = TABLES.into_iter().flatten().collect();
+pub(crate) fn all() -> Vec<&'static ApiEntry> {
+    let mut all: Vec<&ApiEntry> = TABLES.into_iter().flatten().collect();
     all.sort_unstable_by_key(|row| row.key as i16);
     all
 }
 
 /// Looks up a table entry by API key.
-pub(crate) fn find(key: i16) -> Option<&'static Row> {
+pub(crate) fn find(key: i16) -> Option<&'static ApiEntry> {
     TABLES.into_iter().flatten().find(|row| row.key as i16 == key)
 }
 
@@ -151,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_api_is_there_once() {
+    fn api_keys_are_unique_and_version_ranges_are_valid() {
         let keys: Vec<i16> = all().iter().map(|row| row.key as i16).collect();
         assert!(keys.is_sorted_by(|one, next| one < next), "{keys:?}");
         assert!(all().iter().all(|row| row.versions.0 <= row.versions.1));

@@ -1,7 +1,7 @@
 //! Decodes requests from untrusted bytes.
 //!
 //! The codec preallocates memory for an array's declared length. It therefore reads through
-//! [`Checked`], which rejects lengths that exceed the remaining bytes.
+//! [`GuardedBuf`], which rejects lengths that exceed the remaining bytes.
 
 use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::messages::RequestHeader;
@@ -9,7 +9,7 @@ use kafka_protocol::protocol::Decodable;
 use kafka_protocol::protocol::buf::ByteBuf;
 
 /// Array lengths up to this value are always accepted: the allocation is small and short-lived.
-const CLAIM_MIN: usize = 4_096;
+const UNCHECKED_LENGTH_MAX: usize = 4_096;
 /// Maximum number of fields per request. Even an almost empty field takes memory when decoded.
 const READS_MAX: u32 = 1_000_000;
 
@@ -22,16 +22,16 @@ pub(crate) fn message<T: Decodable>(
     version: i16,
     compact: bool,
 ) -> Result<T, String> {
-    let mut checked = Checked::new(bytes.clone(), compact);
-    let decoded = T::decode(&mut checked, version).map_err(|error| error.to_string());
-    if !checked.doubted {
+    let mut guarded = GuardedBuf::new(bytes.clone(), compact);
+    let decoded = T::decode(&mut guarded, version).map_err(|error| error.to_string());
+    if !guarded.substituted {
         return decoded;
     }
     // Suspicious integers were replaced by an invalid array length. If decoding succeeded anyway,
     // none of them was a length, so it is safe to decode again with the real values.
-    decoded.map_err(|why| format!("array length exceeds the request size ({why})"))?;
-    checked = Checked { trusting: true, ..Checked::new(bytes.clone(), compact) };
-    T::decode(&mut checked, version).map_err(|error| error.to_string())
+    decoded.map_err(|reason| format!("array length exceeds the request size ({reason})"))?;
+    guarded = GuardedBuf { unchecked: true, ..GuardedBuf::new(bytes.clone(), compact) };
+    T::decode(&mut guarded, version).map_err(|error| error.to_string())
 }
 
 /// Decodes a request header. Returns it with the remaining bytes.
@@ -40,37 +40,37 @@ pub(crate) fn message<T: Decodable>(
 /// The reason why the bytes are not a valid header.
 pub(crate) fn header(bytes: Bytes, version: i16) -> Result<(RequestHeader, Bytes), String> {
     // The header contains no arrays.
-    let mut checked = Checked { trusting: true, ..Checked::new(bytes, version >= 2) };
-    let header = RequestHeader::decode(&mut checked, version).map_err(|error| error.to_string())?;
-    Ok((header, checked.bytes))
+    let mut guarded = GuardedBuf { unchecked: true, ..GuardedBuf::new(bytes, version >= 2) };
+    let header = RequestHeader::decode(&mut guarded, version).map_err(|error| error.to_string())?;
+    Ok((header, guarded.bytes))
 }
 
 /// A buffer that guards the codec against oversized array lengths.
-struct Checked {
+struct GuardedBuf {
     bytes: Bytes,
     compact: bool,
     /// Whether 32-bit integers are returned unchecked.
-    trusting: bool,
+    unchecked: bool,
     /// Whether an integer was replaced because it could be an oversized array length.
-    doubted: bool,
+    substituted: bool,
     /// The value and bit count of the partially read varint.
     varint: (u64, u32),
     reads_left: u32,
 }
 
-impl Checked {
+impl GuardedBuf {
     fn new(bytes: Bytes, compact: bool) -> Self {
         let varint = (0, 0);
-        Self { bytes, compact, trusting: false, doubted: false, varint, reads_left: READS_MAX }
+        Self { bytes, compact, unchecked: false, substituted: false, varint, reads_left: READS_MAX }
     }
 
     /// Whether an array of `items` elements is too long for the remaining bytes.
-    fn is_too_many(&self, items: u64) -> bool {
-        items > self.bytes.len().max(CLAIM_MIN) as u64
+    fn is_oversized(&self, items: u64) -> bool {
+        items > self.bytes.len().max(UNCHECKED_LENGTH_MAX) as u64
     }
 }
 
-impl Buf for Checked {
+impl Buf for GuardedBuf {
     fn remaining(&self) -> usize {
         if self.reads_left == 0 { 0 } else { self.bytes.len() }
     }
@@ -96,7 +96,7 @@ impl Buf for Checked {
         let value = value | u64::from(byte & 0x7f) << bits.min(63);
         self.varint = if byte < 0x80 { (0, 0) } else { (value, bits + 7) };
         // Compact lengths are encoded as length + 1.
-        if self.compact && byte < 0x80 && self.is_too_many(value.saturating_sub(1)) {
+        if self.compact && byte < 0x80 && self.is_oversized(value.saturating_sub(1)) {
             let requested = usize::try_from(value).unwrap_or(usize::MAX);
             return Err(TryGetError { requested, available: self.bytes.len() });
         }
@@ -110,16 +110,16 @@ impl Buf for Checked {
         let first = first.ok_or(TryGetError { requested: 4, available })?;
         self.advance(4);
         let value = i32::from_be_bytes(first);
-        let may_be_length = !self.compact && !self.trusting;
-        if may_be_length && u64::try_from(value).is_ok_and(|value| self.is_too_many(value)) {
-            self.doubted = true;
+        let may_be_length = !self.compact && !self.unchecked;
+        if may_be_length && u64::try_from(value).is_ok_and(|value| self.is_oversized(value)) {
+            self.substituted = true;
             return Ok(i32::MIN);
         }
         Ok(value)
     }
 }
 
-impl ByteBuf for Checked {
+impl ByteBuf for GuardedBuf {
     fn peek_bytes(&mut self, range: std::ops::Range<usize>) -> Bytes {
         self.bytes.slice(range)
     }
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_writes_is_read() {
+    fn valid_requests_round_trip() {
         let topic = MetadataRequestTopic::default()
             .with_name(Some(StrBytes::from_static_str("orders").into()));
         let request = MetadataRequest::default().with_topics(Some(vec![topic; 3]));
@@ -161,12 +161,12 @@ mod tests {
     }
 
     #[test]
-    fn an_array_that_claims_more_than_there_is_takes_no_memory() {
-        let claims = i32::MAX.to_be_bytes();
-        let error = message::<MetadataRequest>(&Bytes::copy_from_slice(&claims), 4, false);
+    fn an_oversized_array_length_is_rejected_without_allocating() {
+        let length = i32::MAX.to_be_bytes();
+        let error = message::<MetadataRequest>(&Bytes::copy_from_slice(&length), 4, false);
         assert!(error.expect_err("the array has no elements").contains("array length exceeds"));
-        let claims = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
-        assert!(message::<MetadataRequest>(&claims, 12, true).is_err());
+        let length = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
+        assert!(message::<MetadataRequest>(&length, 12, true).is_err());
         // The same applies to an array that is not the first field.
         let mut bytes = BytesMut::new();
         bytes.put_i32(-1);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_has_only_so_many_fields() {
+    fn the_field_count_of_a_request_is_limited() {
         let mut bytes = BytesMut::new();
         bytes.put_i32(3_000_000);
         // Empty topic names.

@@ -1,11 +1,11 @@
 //! Maps broker errors to Kafka error codes, for all APIs.
 
 use kafka_protocol::ResponseError;
-use kontiki_broker::access::Kind as Thing;
+use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::{Code, Error, Kind};
 
 /// Codes of the state machine rejections that have a specific Kafka error code.
-mod refusal {
+mod rejection {
     use kontiki_broker::Code;
 
     pub(super) const RECORD_TOO_LARGE: Code = Code(103);
@@ -19,41 +19,47 @@ mod refusal {
     pub(super) const TOPIC_NAME: Code = Code(222);
     pub(super) const NAME_COLLISION: Code = Code(223);
     pub(super) const TOPIC_PARTITIONS: Code = Code(225);
-    pub(super) const PARTITIONS_FALL: Code = Code(227);
+    pub(super) const PARTITIONS_DECREASED: Code = Code(227);
 }
 
 /// The error code for transactional requests. librdkafka treats every other code as transient and
 /// retries indefinitely.
 pub(crate) const NO_TRANSACTIONS: ResponseError = ResponseError::TransactionalIdAuthorizationFailed;
 
-/// Returns the Kafka error code for a broker error. `thing` is the kind of resource concerned,
+/// Returns the Kafka error code for a broker error. `resource` is the kind of resource concerned,
 /// which selects among the not-found and authorization codes.
-pub(crate) fn code(error: &Error, thing: Thing) -> ResponseError {
+pub(crate) fn code(error: &Error, resource: ResourceKind) -> ResponseError {
     match error.kind {
         Kind::Invalid => invalid(error.code),
-        Kind::NotFound => match (error.code, thing) {
-            (Code::OFFSET_OUT_OF_RANGE | refusal::OFFSET_OUT_OF_RANGE, _) => {
+        Kind::NotFound => match (error.code, resource) {
+            (Code::OFFSET_OUT_OF_RANGE | rejection::OFFSET_OUT_OF_RANGE, _) => {
                 ResponseError::OffsetOutOfRange
             }
-            (_, Thing::Group) => ResponseError::GroupIdNotFound,
+            (_, ResourceKind::Group) => ResponseError::GroupIdNotFound,
             _ => ResponseError::UnknownTopicOrPartition,
         },
         Kind::Exists => match error.code {
-            refusal::NAME_COLLISION => ResponseError::InvalidTopicException,
+            rejection::NAME_COLLISION => ResponseError::InvalidTopicException,
             _ => ResponseError::TopicAlreadyExists,
         },
-        Kind::Denied => match (error.code, thing) {
+        Kind::Denied => match (error.code, resource) {
             (Code::NOT_AUTHENTICATED, _) => ResponseError::SaslAuthenticationFailed,
-            (_, Thing::Topic | Thing::Queue | Thing::Exchange | Thing::Subscription) => {
-                ResponseError::TopicAuthorizationFailed
+            (
+                _,
+                ResourceKind::Topic
+                | ResourceKind::Queue
+                | ResourceKind::Exchange
+                | ResourceKind::Subscription,
+            ) => ResponseError::TopicAuthorizationFailed,
+            (_, ResourceKind::Group) => ResponseError::GroupAuthorizationFailed,
+            (_, ResourceKind::Cluster | ResourceKind::Access) => {
+                ResponseError::ClusterAuthorizationFailed
             }
-            (_, Thing::Group) => ResponseError::GroupAuthorizationFailed,
-            (_, Thing::Cluster | Thing::Access) => ResponseError::ClusterAuthorizationFailed,
         },
         Kind::Fenced => ResponseError::InvalidProducerEpoch,
         Kind::Conflict => match error.code {
-            refusal::UNKNOWN_PRODUCER => ResponseError::UnknownProducerId,
-            refusal::LEADER_CHANGED => ResponseError::NotLeaderOrFollower,
+            rejection::UNKNOWN_PRODUCER => ResponseError::UnknownProducerId,
+            rejection::LEADER_CHANGED => ResponseError::NotLeaderOrFollower,
             _ => ResponseError::OutOfOrderSequenceNumber,
         },
         Kind::NotLeader => ResponseError::NotLeaderOrFollower,
@@ -70,16 +76,18 @@ pub(crate) fn code(error: &Error, thing: Thing) -> ResponseError {
 
 fn invalid(code: Code) -> ResponseError {
     match code {
-        Code::BATCH_TOO_LARGE | refusal::RECORD_TOO_LARGE => ResponseError::MessageTooLarge,
-        Code::DAMAGED_BATCH => ResponseError::CorruptMessage,
-        Code::INVALID_BATCH | refusal::INVALID_RECORD => ResponseError::InvalidRecord,
-        refusal::OFFSET_OUT_OF_RANGE => ResponseError::OffsetOutOfRange,
-        refusal::POLICY => ResponseError::PolicyViolation,
-        refusal::TRANSACTIONS => ResponseError::UnsupportedVersion,
-        Code::NOT_A_TOPIC | refusal::IS_A_QUEUE | refusal::TOPIC_NAME => {
+        Code::BATCH_TOO_LARGE | rejection::RECORD_TOO_LARGE => ResponseError::MessageTooLarge,
+        Code::CORRUPT_BATCH => ResponseError::CorruptMessage,
+        Code::INVALID_BATCH | rejection::INVALID_RECORD => ResponseError::InvalidRecord,
+        rejection::OFFSET_OUT_OF_RANGE => ResponseError::OffsetOutOfRange,
+        rejection::POLICY => ResponseError::PolicyViolation,
+        rejection::TRANSACTIONS => ResponseError::UnsupportedVersion,
+        Code::NOT_A_TOPIC | rejection::IS_A_QUEUE | rejection::TOPIC_NAME => {
             ResponseError::InvalidTopicException
         }
-        refusal::TOPIC_PARTITIONS | refusal::PARTITIONS_FALL => ResponseError::InvalidPartitions,
+        rejection::TOPIC_PARTITIONS | rejection::PARTITIONS_DECREASED => {
+            ResponseError::InvalidPartitions
+        }
         _ => ResponseError::InvalidRequest,
     }
 }
@@ -89,20 +97,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_has_a_code_that_clients_know() {
-        let told = |kind| code(&Error::new(kind, Code(0), ""), Thing::Topic).code();
-        let codes = Kind::ALL.map(told);
+    fn every_error_kind_maps_to_a_kafka_code() {
+        let kafka_code = |kind| code(&Error::new(kind, Code(0), ""), ResourceKind::Topic).code();
+        let codes = Kind::ALL.map(kafka_code);
         assert_eq!(codes, [42, 3, 36, 29, 47, 45, 6, 89, 6, 7, -1]);
     }
 
     #[test]
-    fn what_a_client_can_do_something_about_is_told_apart() {
-        let told = |kind, number| code(&Error::new(kind, number, ""), Thing::Topic).code();
-        assert_eq!(told(Kind::Invalid, Code::DAMAGED_BATCH), 2);
-        assert_eq!(told(Kind::Invalid, Code::BATCH_TOO_LARGE), 10);
-        assert_eq!(told(Kind::Invalid, refusal::IS_A_QUEUE), 17);
-        assert_eq!(told(Kind::NotFound, Code::OFFSET_OUT_OF_RANGE), 1);
-        assert_eq!(told(Kind::Conflict, refusal::UNKNOWN_PRODUCER), 59);
-        assert_eq!(told(Kind::Denied, Code::NOT_AUTHENTICATED), 58);
+    fn actionable_errors_have_specific_codes() {
+        let kafka_code =
+            |kind, number| code(&Error::new(kind, number, ""), ResourceKind::Topic).code();
+        assert_eq!(kafka_code(Kind::Invalid, Code::CORRUPT_BATCH), 2);
+        assert_eq!(kafka_code(Kind::Invalid, Code::BATCH_TOO_LARGE), 10);
+        assert_eq!(kafka_code(Kind::Invalid, rejection::IS_A_QUEUE), 17);
+        assert_eq!(kafka_code(Kind::NotFound, Code::OFFSET_OUT_OF_RANGE), 1);
+        assert_eq!(kafka_code(Kind::Conflict, rejection::UNKNOWN_PRODUCER), 59);
+        assert_eq!(kafka_code(Kind::Denied, Code::NOT_AUTHENTICATED), 58);
     }
 }

@@ -14,69 +14,69 @@ const SIZE_BYTES: usize = 4;
 #[derive(Debug)]
 pub(crate) struct Frame {
     parts: VecDeque<Bytes>,
-    open: BytesMut,
+    tail: BytesMut,
 }
 
 impl Frame {
     /// Starts the response for `correlation_id`. Header version 1 adds an empty set of tagged
     /// fields.
     pub(crate) fn new(correlation_id: i32, header_version: i16) -> Self {
-        let mut open = BytesMut::with_capacity(256);
-        open.put_u32(0);
-        open.put_i32(correlation_id);
+        let mut tail = BytesMut::with_capacity(256);
+        tail.put_u32(0);
+        tail.put_i32(correlation_id);
         if header_version >= 1 {
-            open.put_u8(0);
+            tail.put_u8(0);
         }
-        Self { parts: VecDeque::new(), open }
+        Self { parts: VecDeque::new(), tail }
     }
 
     /// Returns the buffer to which fields are appended.
     pub(crate) fn fields(&mut self) -> &mut BytesMut {
-        &mut self.open
+        &mut self.tail
     }
 
     /// Appends `bytes`, without a copy unless they are small.
-    pub(crate) fn share(&mut self, bytes: Bytes) {
+    pub(crate) fn put_shared(&mut self, bytes: Bytes) {
         if bytes.len() < SHARED_BYTES_MIN {
-            self.open.extend_from_slice(&bytes);
+            self.tail.extend_from_slice(&bytes);
             return;
         }
-        self.parts.push_back(self.open.split().freeze());
+        self.parts.push_back(self.tail.split().freeze());
         self.parts.push_back(bytes);
     }
 
     /// Fills in the size prefix and returns the complete frame.
-    pub(crate) fn finish(mut self) -> Outgoing {
+    pub(crate) fn finish(mut self) -> EncodedResponse {
         let before: usize = self.parts.iter().map(Bytes::len).sum();
-        let bytes = before + self.open.len();
+        let bytes = before + self.tail.len();
         let size =
             u32::try_from(bytes - SIZE_BYTES).expect("the response size is limited").to_be_bytes();
         match self.parts.front_mut() {
-            None => self.open[..SIZE_BYTES].copy_from_slice(&size),
+            None => self.tail[..SIZE_BYTES].copy_from_slice(&size),
             Some(first) => {
                 first.advance(SIZE_BYTES);
                 self.parts.push_front(Bytes::copy_from_slice(&size));
             }
         }
-        self.parts.push_back(self.open.freeze());
-        Outgoing { parts: self.parts, bytes }
+        self.parts.push_back(self.tail.freeze());
+        EncodedResponse { parts: self.parts, bytes }
     }
 }
 
 /// One or more complete response frames.
 #[derive(Debug, Default)]
-pub(crate) struct Outgoing {
+pub(crate) struct EncodedResponse {
     parts: VecDeque<Bytes>,
     bytes: usize,
 }
 
-impl Outgoing {
+impl EncodedResponse {
     /// Creates a size-prefixed frame without a header, as used for SASL tokens after
     /// `SaslHandshake` version 0.
     pub(crate) fn raw(bytes: &[u8]) -> Self {
-        let mut frame = Frame { parts: VecDeque::new(), open: BytesMut::new() };
-        frame.open.put_u32(0);
-        frame.open.extend_from_slice(bytes);
+        let mut frame = Frame { parts: VecDeque::new(), tail: BytesMut::new() };
+        frame.tail.put_u32(0);
+        frame.tail.extend_from_slice(bytes);
         frame.finish()
     }
 
@@ -87,7 +87,7 @@ impl Outgoing {
     }
 }
 
-impl Buf for Outgoing {
+impl Buf for EncodedResponse {
     fn remaining(&self) -> usize {
         self.bytes
     }
@@ -120,24 +120,24 @@ impl Buf for Outgoing {
 mod tests {
     use super::*;
 
-    fn all(mut outgoing: Outgoing) -> Bytes {
+    fn all(mut outgoing: EncodedResponse) -> Bytes {
         outgoing.copy_to_bytes(outgoing.remaining())
     }
 
     #[test]
-    fn an_answer_has_its_size_in_front() {
+    fn a_frame_starts_with_its_size() {
         let mut frame = Frame::new(7, 1);
         frame.fields().put_u8(9);
         assert_eq!(all(frame.finish())[..], [0, 0, 0, 6, 0, 0, 0, 7, 0, 9]);
-        assert_eq!(all(Outgoing::raw(b"ab"))[..], [0, 0, 0, 2, b'a', b'b']);
+        assert_eq!(all(EncodedResponse::raw(b"ab"))[..], [0, 0, 0, 2, b'a', b'b']);
     }
 
     #[test]
-    fn records_are_in_it_as_they_are() {
+    fn large_buffers_are_not_copied() {
         let large = Bytes::from(vec![5; SHARED_BYTES_MIN]);
         let mut frame = Frame::new(1, 0);
-        frame.share(large.clone());
-        frame.share(Bytes::from_static(b"small"));
+        frame.put_shared(large.clone());
+        frame.put_shared(Bytes::from_static(b"small"));
         frame.fields().put_u8(1);
         let mut outgoing = frame.finish();
         assert!(outgoing.parts.iter().any(|part| part.as_ptr() == large.as_ptr()), "not copied");
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(outgoing.chunks_vectored(&mut slices), 4);
         let size = SHARED_BYTES_MIN + 4 + 5 + 1;
         assert_eq!(outgoing.get_u32() as usize, size);
-        outgoing.append(Outgoing::raw(b"next"));
+        outgoing.append(EncodedResponse::raw(b"next"));
         let bytes = all(outgoing);
         assert_eq!(bytes.len(), size + 8);
         assert_eq!(bytes[4..5], [5]);

@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_may_do_everything_has_all_bits_of_a_topic() {
+    fn an_unrestricted_client_has_all_topic_operations() {
         let all = allowed(&Client::anonymous(), Kind::Topic, "t");
         assert_eq!(all, 0b1101_1111_1000);
     }

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_are_valid_and_a_setting_out_of_range_is_named() {
+    fn defaults_are_valid_and_errors_name_the_setting() {
         assert_eq!(Options::default().validate(), Ok(()));
         let options = Options { partitions: 0, ..Options::default() };
         let error = options.validate().expect_err("a topic needs at least one partition");

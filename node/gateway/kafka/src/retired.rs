@@ -7,10 +7,10 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
 use self::Field::{Fixed, Records, Text};
-use crate::frame::{Frame, Outgoing};
+use crate::frame::{EncodedResponse, Frame};
 
 /// Size limit of the response, which may be larger than the request.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// An offset or timestamp of -1.
 const UNKNOWN: &[u8] = &[0xff; 8];
 /// An empty array, an empty record set, or a throttle time of 0.
@@ -42,18 +42,18 @@ pub(crate) struct Layout {
 impl Layout {
     /// Returns the layout of a removed version, or `None` for any other version.
     pub(crate) fn of(key: ApiKey, version: i16) -> Option<Self> {
-        let pause = if version >= 1 { ZERO } else { &[] };
+        let throttle = if version >= 1 { ZERO } else { &[] };
         let plain = Self::default();
         Some(match (key, version) {
             (ApiKey::Produce, 0..=2) => Self {
                 request: (&[Fixed(4)], &[Records]),
-                around_topics: (&[], pause),
+                around_topics: (&[], throttle),
                 around_code: (&[], if version == 2 { &[UNKNOWN, UNKNOWN] } else { &[UNKNOWN] }),
                 has_acks: true,
             },
             (ApiKey::Fetch, 0..=3) => Self {
                 request: (if version == 3 { &[Fixed(16)] } else { &[Fixed(12)] }, &[Fixed(12)]),
-                around_topics: (pause, &[]),
+                around_topics: (throttle, &[]),
                 around_code: (&[], &[UNKNOWN, ZERO]),
                 ..plain
             },
@@ -75,7 +75,11 @@ impl Layout {
 
     /// Builds the error response. Returns `None` if the request is malformed or the client expects
     /// no response.
-    pub(crate) fn refuse(&self, correlation_id: i32, mut request: &[u8]) -> Option<Outgoing> {
+    pub(crate) fn reject(
+        &self,
+        correlation_id: i32,
+        mut request: &[u8],
+    ) -> Option<EncodedResponse> {
         let request = &mut request;
         skip(request, &[Fixed(8), Text])?;
         if self.has_acks && request.try_get_i16().ok()? == 0 {
@@ -83,27 +87,27 @@ impl Layout {
         }
         skip(request, self.request.0)?;
         let mut frame = Frame::new(correlation_id, 0);
-        let answer = frame.fields();
-        answer.put_slice(self.around_topics.0);
-        for _ in 0..copy_number(request, answer)? {
-            answer.put_slice(skip(request, &[Text])?);
-            for _ in 0..copy_number(request, answer)? {
-                copy_number(request, answer)?;
+        let response = frame.fields();
+        response.put_slice(self.around_topics.0);
+        for _ in 0..copy_i32(request, response)? {
+            response.put_slice(skip(request, &[Text])?);
+            for _ in 0..copy_i32(request, response)? {
+                copy_i32(request, response)?;
                 skip(request, self.request.1)?;
-                self.around_code.0.iter().for_each(|field| answer.put_slice(field));
-                answer.put_i16(ResponseError::UnsupportedVersion.code());
-                self.around_code.1.iter().for_each(|field| answer.put_slice(field));
+                self.around_code.0.iter().for_each(|field| response.put_slice(field));
+                response.put_i16(ResponseError::UnsupportedVersion.code());
+                self.around_code.1.iter().for_each(|field| response.put_slice(field));
             }
         }
-        answer.put_slice(self.around_topics.1);
+        response.put_slice(self.around_topics.1);
         Some(frame.finish())
     }
 }
 
-fn copy_number(request: &mut &[u8], answer: &mut BytesMut) -> Option<i32> {
+fn copy_i32(request: &mut &[u8], response: &mut BytesMut) -> Option<i32> {
     let number = request.try_get_i32().ok()?;
-    answer.put_i32(number);
-    (answer.len() <= ANSWER_BYTES_MAX).then_some(number)
+    response.put_i32(number);
+    (response.len() <= RESPONSE_BYTES_MAX).then_some(number)
 }
 
 /// Skips `fields` and returns their bytes.
@@ -126,14 +130,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_that_is_cut_off_or_wants_no_answer_gets_none() {
+    fn truncated_and_acks_0_requests_get_no_response() {
         let layout = Layout::of(ApiKey::Produce, 0).expect("the version is retired");
         let partition = [0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 5];
         let request = |acks| [&[0; 11][..], &[acks], ZERO, &partition, &[0, 0, 0, 1, 9]].concat();
-        let mut answer = layout.refuse(0, &request(1)).expect("the request is complete");
-        let answer = answer.copy_to_bytes(answer.remaining());
-        assert_eq!(answer[8..], [&partition[..], &[0, 35], UNKNOWN].concat());
-        assert!((0..request(1).len()).all(|end| layout.refuse(0, &request(1)[..end]).is_none()));
-        assert!(layout.refuse(0, &request(0)).is_none());
+        let mut response = layout.reject(0, &request(1)).expect("the request is complete");
+        let response = response.copy_to_bytes(response.remaining());
+        assert_eq!(response[8..], [&partition[..], &[0, 35], UNKNOWN].concat());
+        assert!((0..request(1).len()).all(|end| layout.reject(0, &request(1)[..end]).is_none()));
+        assert!(layout.reject(0, &request(0)).is_none());
     }
 }

@@ -21,17 +21,17 @@ impl ClusterId {
     }
 
     /// Returns the Kafka topic ID for a topic number.
-    pub(crate) fn topic(self, number: u64) -> Uuid {
-        Uuid::from_u64_pair(self.half(), number)
+    pub(crate) fn topic_id(self, number: u64) -> Uuid {
+        Uuid::from_u64_pair(self.prefix(), number)
     }
 
     /// Returns the topic number in `id`, or `None` if `id` belongs to another cluster.
-    pub(crate) fn number(self, id: Uuid) -> Option<u64> {
-        let (half, number) = id.as_u64_pair();
-        (half == self.half()).then_some(number)
+    pub(crate) fn topic_number(self, id: Uuid) -> Option<u64> {
+        let (prefix, number) = id.as_u64_pair();
+        (prefix == self.prefix()).then_some(number)
     }
 
-    fn half(self) -> u64 {
+    fn prefix(self) -> u64 {
         (self.0 >> 64) as u64
     }
 }
@@ -41,12 +41,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_is_found_again_and_one_of_another_cluster_is_not() {
+    fn topic_ids_round_trip_only_within_their_cluster() {
         let cluster = ClusterId::new("00000000000000ab00000000000000cd");
-        let id = cluster.topic(7);
-        assert_eq!(cluster.number(id), Some(7));
-        assert_ne!(id, cluster.topic(8));
-        assert_eq!(ClusterId::new("1").number(id), None);
+        let id = cluster.topic_id(7);
+        assert_eq!(cluster.topic_number(id), Some(7));
+        assert_ne!(id, cluster.topic_id(8));
+        assert_eq!(ClusterId::new("1").topic_number(id), None);
         assert_eq!(cluster.text().len(), 22);
     }
 }

@@ -7,25 +7,25 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, Failure, Result};
-use crate::call::Call;
+use crate::call::RequestContext;
 use crate::exchanges;
 use crate::fields::{self, merged};
+use crate::response::{ApiError, ApiResponse, Result};
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
 
 /// A source exchange and a destination. Several bindings can connect the same pair.
-pub(crate) struct Ends {
+pub(crate) struct BindingEndpoints {
     source: String,
     destination: Destination,
 }
 
-impl Ends {
+impl BindingEndpoints {
     pub(crate) fn new(source: &str, kind: &str, destination: &str) -> Result<Self> {
         let destination = match kind {
             "q" | "queue" => Destination::Queue(destination.to_owned()),
             "e" | "exchange" => Destination::Exchange(exchanges::name(destination).to_owned()),
-            _ => return Err(Failure::bad("destination_type: expected queue or exchange")),
+            _ => return Err(ApiError::bad_request("destination_type: expected queue or exchange")),
         };
         Ok(Self { source: exchanges::name(source).to_owned(), destination })
     }
@@ -35,7 +35,7 @@ impl Ends {
     }
 
     pub(crate) fn get(&self, host: &VirtualHost, key: &str) -> Result<Value> {
-        Ok(shown(host, &self.find(host, key)?))
+        Ok(to_json(host, &self.find(host, key)?))
     }
 
     pub(crate) async fn bind(self, host: &VirtualHost, body: &Value) -> Result {
@@ -46,7 +46,7 @@ impl Ends {
         let (Destination::Queue(name) | Destination::Exchange(name)) = &binding.destination;
         let path = format!("{}/{}", escaped(name), escaped(&properties_key(&binding)));
         host.bind(binding).await?;
-        Ok(Answer::CreatedAt(path))
+        Ok(ApiResponse::CreatedAt(path))
     }
 
     pub(crate) async fn unbind(&self, host: &VirtualHost, key: &str) -> Result<()> {
@@ -62,13 +62,13 @@ impl Ends {
             .find(|one| properties_key(one) == key)
             .or_else(plain)
             .cloned()
-            .ok_or_else(Failure::not_found)
+            .ok_or_else(ApiError::not_found)
     }
 }
 
-pub(crate) fn list(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
+pub(crate) fn list(call: &RequestContext, host: Option<&str>) -> Result<Vec<Value>> {
     let mut all = Vec::new();
-    for host in call.all_viewed(host)? {
+    for host in call.readable_hosts(host)? {
         all.extend(matching(&host, None, None)?);
     }
     Ok(all)
@@ -128,10 +128,10 @@ fn matching(
     source: Option<&str>,
     destination: Option<&Destination>,
 ) -> Result<Vec<Value>> {
-    Ok(between(host, source, destination)?.iter().map(|one| shown(host, one)).collect())
+    Ok(between(host, source, destination)?.iter().map(|one| to_json(host, one)).collect())
 }
 
-fn shown(host: &VirtualHost, binding: &Binding) -> Value {
+fn to_json(host: &VirtualHost, binding: &Binding) -> Value {
     merged(definition(host, binding), json!({ "properties_key": properties_key(binding) }))
 }
 

@@ -10,7 +10,7 @@ use kontiki_broker::{Broker, Client, Component, Listener, Protocol, Session, hos
 use percent_encoding::percent_decode_str;
 
 use crate::Port;
-use crate::answer::{Failure, Result};
+use crate::response::{ApiError, Result};
 
 pub(crate) type Query = BTreeMap<String, String>;
 
@@ -35,7 +35,7 @@ impl Tag {
     }
 }
 
-pub(crate) struct Call {
+pub(crate) struct RequestContext {
     pub(crate) broker: Broker,
     pub(crate) session: Session,
     pub(crate) ports: Arc<[Port]>,
@@ -47,27 +47,27 @@ pub(crate) struct Call {
     pub(crate) reason: Option<String>,
 }
 
-impl Call {
+impl RequestContext {
     pub(crate) fn user(&self) -> &str {
         self.session.client().principal().name()
     }
 
-    pub(crate) fn has(&self, tag: Tag) -> bool {
+    pub(crate) fn has_tag(&self, tag: Tag) -> bool {
         let (client, (_, roles)) = (self.session.client(), tag.roles());
         client.may_do_everything() || client.roles().iter().any(|it| roles.contains(&&**it))
     }
 
     /// Fails with 401 unless the user has the tag.
-    pub(crate) fn needs(&self, tag: Tag) -> Result<()> {
-        if self.has(tag) {
+    pub(crate) fn require_tag(&self, tag: Tag) -> Result<()> {
+        if self.has_tag(tag) {
             return Ok(());
         }
         // Keep the password in the path of `auth/hash_password` out of the audit log.
         let path = self.uri.path();
         let is_secret = percent_decode_str(path).decode_utf8_lossy().contains("hash_password");
         let path = if is_secret { "/api/auth/hash_password" } else { path };
-        self.session.audit_refusal(self.method.as_str(), "path", path);
-        Err(Failure::new(StatusCode::UNAUTHORIZED, format!("Not {} user", tag.roles().0)))
+        self.session.audit_denial(self.method.as_str(), "path", path);
+        Err(ApiError::new(StatusCode::UNAUTHORIZED, format!("Not {} user", tag.roles().0)))
     }
 
     /// Fails if this node's catalog may be stale, because a response could then be incomplete.
@@ -76,7 +76,7 @@ impl Call {
     }
 
     /// Whether a query parameter is `true`.
-    pub(crate) fn asks(&self, name: &str) -> bool {
+    pub(crate) fn query_flag(&self, name: &str) -> bool {
         self.query.get(name).is_some_and(|value| value == "true")
     }
 
@@ -85,31 +85,31 @@ impl Call {
     }
 
     /// Opens a virtual host for reading only.
-    pub(crate) fn viewed(&self, name: &str) -> Result<VirtualHost> {
-        Ok(VirtualHost::open(&self.broker, self.viewer(), name)?)
+    pub(crate) fn readable_host(&self, name: &str) -> Result<VirtualHost> {
+        Ok(VirtualHost::open(&self.broker, self.read_session(), name)?)
     }
 
     /// Opens the named virtual host for reading, or all that the user can see.
-    pub(crate) fn all_viewed(&self, name: Option<&str>) -> Result<Vec<VirtualHost>> {
+    pub(crate) fn readable_hosts(&self, name: Option<&str>) -> Result<Vec<VirtualHost>> {
         if let Some(name) = name {
-            return Ok(vec![self.viewed(name)?]);
+            return Ok(vec![self.readable_host(name)?]);
         }
         self.require_current()?;
-        let viewer = self.viewer();
+        let viewer = self.read_session();
         let rows = viewer.parameters(Component::Host, None);
-        let default = viewer.client().may_enter(host::DEFAULT).then_some(host::DEFAULT);
+        let default = viewer.client().may_access_host(host::DEFAULT).then_some(host::DEFAULT);
         let names: BTreeSet<&str> = rows.iter().map(|row| &*row.key.host).chain(default).collect();
-        names.into_iter().map(|name| self.viewed(name)).collect()
+        names.into_iter().map(|name| self.readable_host(name)).collect()
     }
 
     /// Returns a session without access restrictions. Must be used only for reads.
     pub(crate) fn unrestricted(&self) -> Session {
-        self.broker.session(Listener::own(Protocol::Amqp), Client::anonymous())
+        self.broker.session(Listener::unnamed(Protocol::Amqp), Client::anonymous())
     }
 
     /// Returns the session for reads. Users with the `monitoring` tag see names and counts in every
     /// virtual host.
-    fn viewer(&self) -> Session {
-        if self.has(Tag::Monitoring) { self.unrestricted() } else { self.session.clone() }
+    fn read_session(&self) -> Session {
+        if self.has_tag(Tag::Monitoring) { self.unrestricted() } else { self.session.clone() }
     }
 }

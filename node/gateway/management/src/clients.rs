@@ -8,14 +8,14 @@ use kontiki_broker::Broker;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::call::{Call, Tag};
+use crate::call::{RequestContext, Tag};
 
 pub(crate) fn node_name(node: u32) -> String {
     format!("kontiki@node-{node}")
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) enum Rows {
+pub(crate) enum RowKind {
     Connections,
     Channels,
     Consumers,
@@ -25,8 +25,8 @@ pub(crate) enum Rows {
 
 /// A query for a node's clients. It is sent between nodes, so fields may only be added.
 #[derive(Serialize, Deserialize)]
-struct Question {
-    rows: Rows,
+struct ClientQuery {
+    rows: RowKind,
     /// If set, only this user's connections match.
     user: Option<String>,
     /// Pairs of a JSON pointer and the string that a row must have there.
@@ -35,54 +35,59 @@ struct Question {
     close: Option<String>,
 }
 
-pub(crate) async fn list(call: &Call, rows: Rows, filter: &[(&str, &str)]) -> Vec<Value> {
-    ask(call, rows, filter, None).await
+pub(crate) async fn list(
+    call: &RequestContext,
+    rows: RowKind,
+    filter: &[(&str, &str)],
+) -> Vec<Value> {
+    query_nodes(call, rows, filter, None).await
 }
 
 /// Closes the matching connections and returns them.
-pub(crate) async fn close(call: &Call, filter: (&str, &str)) -> Vec<Value> {
+pub(crate) async fn close(call: &RequestContext, filter: (&str, &str)) -> Vec<Value> {
     let reason = call.reason.as_deref().unwrap_or("Closed via management plugin");
-    let closed = ask(call, Rows::Connections, &[filter], Some(reason.to_owned())).await;
+    let closed = query_nodes(call, RowKind::Connections, &[filter], Some(reason.to_owned())).await;
     for name in closed.iter().filter_map(|connection| connection["name"].as_str()) {
         call.session.audit_change("close_connection", "connection", name);
     }
     closed
 }
 
-async fn ask(
-    call: &Call,
-    rows: Rows,
+async fn query_nodes(
+    call: &RequestContext,
+    rows: RowKind,
     filter: &[(&str, &str)],
     close: Option<String>,
 ) -> Vec<Value> {
-    let of_others = if close.is_some() { Tag::Administrator } else { Tag::Monitoring };
-    let user = (!call.has(of_others)).then(|| call.user().to_owned());
+    let required_tag = if close.is_some() { Tag::Administrator } else { Tag::Monitoring };
+    let user = (!call.has_tag(required_tag)).then(|| call.user().to_owned());
     let filter = filter.iter().map(|(at, text)| ((*at).to_owned(), (*text).to_owned())).collect();
-    let question = json!(Question { rows, user, filter, close }).to_string();
-    let answers = Box::pin(call.broker.ask_gateways(question.into())).await;
-    let answers = answers.iter().filter_map(|one| serde_json::from_slice::<Vec<Value>>(one).ok());
-    let mut all: Vec<Value> = answers.flatten().collect();
+    let query = json!(ClientQuery { rows, user, filter, close }).to_string();
+    let responses = Box::pin(call.broker.query_gateways(query.into())).await;
+    let responses =
+        responses.iter().filter_map(|one| serde_json::from_slice::<Vec<Value>>(one).ok());
+    let mut all: Vec<Value> = responses.flatten().collect();
     all.sort_by(|one, other| one["name"].as_str().cmp(&other["name"].as_str()));
     all
 }
 
 /// Registers this node's handler for client queries.
-pub(crate) fn answer_from(broker: &Broker, registry: Registry) {
+pub(crate) fn register_handler(broker: &Broker, registry: Registry) {
     let node = node_name(broker.overview().answered_by.0);
-    broker.answer_gateways(move |question| {
-        let question = serde_json::from_slice::<Question>(question);
-        let rows = question.map(|question| question.answer(&registry, &node)).unwrap_or_default();
+    broker.set_gateway_responder(move |query| {
+        let query = serde_json::from_slice::<ClientQuery>(query);
+        let rows = query.map(|query| query.execute(&registry, &node)).unwrap_or_default();
         format!("[{}]", rows.join(",")).into()
     });
 }
 
-impl Question {
+impl ClientQuery {
     /// Executes the query and returns each row as JSON.
-    fn answer(&self, registry: &Registry, node: &str) -> Vec<String> {
+    fn execute(&self, registry: &Registry, node: &str) -> Vec<String> {
         let mut all = Vec::new();
-        let wanted = |pointer: &str| self.filter.iter().find(|(at, _)| at == pointer);
-        let candidates = match (self.rows, wanted("/queue/vhost"), wanted("/queue/name")) {
-            (Rows::Consumers, Some((_, vhost)), Some((_, queue))) => {
+        let filter_at = |pointer: &str| self.filter.iter().find(|(at, _)| at == pointer);
+        let candidates = match (self.rows, filter_at("/queue/vhost"), filter_at("/queue/name")) {
+            (RowKind::Consumers, Some((_, vhost)), Some((_, queue))) => {
                 registry.consuming(vhost, queue)
             }
             _ => registry.connections(),
@@ -92,10 +97,10 @@ impl Question {
                 continue;
             }
             let mut rows = match self.rows {
-                Rows::Connections => vec![connection(&info, node)],
-                Rows::Channels => channels(&info, node),
-                Rows::Consumers => consumers(&info, node),
-                Rows::Counts => {
+                RowKind::Connections => vec![connection(&info, node)],
+                RowKind::Channels => channels(&info, node),
+                RowKind::Consumers => consumers(&info, node),
+                RowKind::Counts => {
                     let consumers: usize =
                         info.channels.values().map(|it| it.consumers.len()).sum();
                     vec![json!([info.channels.len(), consumers])]
@@ -129,7 +134,7 @@ fn connection(info: &ConnectionInfo, node: &str) -> Value {
 
 fn channels(info: &ConnectionInfo, node: &str) -> Vec<Value> {
     let (host, port) = info.from.map(|from| (from.ip(), from.port())).unzip();
-    let shown = info.channels.iter().map(|(number, channel)| {
+    let rows = info.channels.iter().map(|(number, channel)| {
         json!({
             "name": format!("{} ({number})", info.name), "number": number, "node": node,
             "vhost": info.vhost, "user": info.user, "state": "running",
@@ -140,7 +145,7 @@ fn channels(info: &ConnectionInfo, node: &str) -> Vec<Value> {
             "messages_unconfirmed": channel.unconfirmed, "consumer_count": channel.consumers.len(),
         })
     });
-    shown.collect()
+    rows.collect()
 }
 
 fn consumers(info: &ConnectionInfo, node: &str) -> Vec<Value> {

@@ -4,9 +4,9 @@ use kontiki_amqp::topology::DeclareExchange;
 use kontiki_broker::{Component, ParameterKey};
 use serde_json::{Value, json};
 
-use crate::answer::Result;
-use crate::call::{Call, Tag};
-use crate::clients::{self, Rows, node_name};
+use crate::call::{RequestContext, Tag};
+use crate::clients::{self, RowKind, node_name};
+use crate::response::Result;
 use crate::{exchanges, health, parameters, queues};
 
 /// The RabbitMQ version whose API is emulated. Tools choose their requests based on it.
@@ -14,15 +14,15 @@ pub(crate) const RABBITMQ_VERSION: &str = "4.1.0";
 /// The global parameter that stores the cluster name.
 pub(crate) const NAME: &str = "cluster_name";
 
-pub(crate) fn name(call: &Call) -> Result<Value> {
+pub(crate) fn name(call: &RequestContext) -> Result<Value> {
     call.require_current()?;
     let row = call.unrestricted().parameter(&ParameterKey::new(Component::Global, "/", NAME));
     Ok(row.map_or_else(|| call.session.cluster_id().into(), |row| parameters::document(&row)))
 }
 
-pub(crate) async fn overview(call: &Call) -> Result<Value> {
+pub(crate) async fn overview(call: &RequestContext) -> Result<Value> {
     let queues = queues::list(call, None).await?;
-    let connections = clients::list(call, Rows::Counts, &[]).await;
+    let connections = clients::list(call, RowKind::Counts, &[]).await;
     let sum = |at: usize| connections.iter().filter_map(|counts| counts[at].as_u64()).sum::<u64>();
     let kinds = DeclareExchange::kinds().map(|name| json!({ "name": name, "enabled": true }));
     let node = node_name(call.session.node().0);
@@ -43,10 +43,10 @@ pub(crate) async fn overview(call: &Call) -> Result<Value> {
     }))
 }
 
-pub(crate) fn nodes(call: &Call) -> Result<Vec<Value>> {
-    call.needs(Tag::Monitoring)?;
+pub(crate) fn nodes(call: &RequestContext) -> Result<Vec<Value>> {
+    call.require_tag(Tag::Monitoring)?;
     let cluster = call.broker.overview();
-    let shown = cluster.nodes.iter().filter(|node| !node.is_removed()).map(|node| {
+    let rows = cluster.nodes.iter().filter(|node| !node.is_removed()).map(|node| {
         json!({
             "name": node_name(node.node.0), "type": "disc", "running": node.reachable,
             "being_drained": node.is_leaving(), "partitions": [], "mem_alarm": false,
@@ -54,5 +54,5 @@ pub(crate) fn nodes(call: &Call) -> Result<Vec<Value>> {
             "disk_free_alarm": health::has_alarm(node),
         })
     });
-    Ok(shown.collect())
+    Ok(rows.collect())
 }

@@ -3,26 +3,26 @@
 use kontiki_amqp::topology::{DeclareExchange, Policies, VirtualHost};
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, Result};
-use crate::call::Call;
+use crate::call::RequestContext;
 use crate::fields::{self, merged};
+use crate::response::{ApiResponse, Result};
 
 /// Maps an exchange name in a URL path to its AMQP name: `amq.default` is the default exchange.
 pub(crate) fn name(in_path: &str) -> &str {
     if in_path == "amq.default" { "" } else { in_path }
 }
 
-pub(crate) fn list(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
+pub(crate) fn list(call: &RequestContext, host: Option<&str>) -> Result<Vec<Value>> {
     let mut all = Vec::new();
-    for host in call.all_viewed(host)? {
+    for host in call.readable_hosts(host)? {
         let policies = host.policies();
-        all.extend(host.exchanges()?.iter().map(|exchange| shown(&host, exchange, &policies)));
+        all.extend(host.exchanges()?.iter().map(|exchange| to_json(&host, exchange, &policies)));
     }
     Ok(all)
 }
 
 pub(crate) fn get(host: &VirtualHost, exchange: &str) -> Result<Value> {
-    Ok(shown(host, &host.exchange(name(exchange))?, &host.policies()))
+    Ok(to_json(host, &host.exchange(name(exchange))?, &host.policies()))
 }
 
 pub(crate) async fn put(host: &VirtualHost, exchange: &str, body: &Value) -> Result {
@@ -37,7 +37,7 @@ pub(crate) async fn put(host: &VirtualHost, exchange: &str, body: &Value) -> Res
     };
     let existed = host.exchange(&declare.name).is_ok();
     host.declare_exchange(declare).await?;
-    Ok(Answer::put(existed))
+    Ok(ApiResponse::put(existed))
 }
 
 pub(crate) fn definition(host: &VirtualHost, exchange: &DeclareExchange) -> Value {
@@ -48,7 +48,7 @@ pub(crate) fn definition(host: &VirtualHost, exchange: &DeclareExchange) -> Valu
     })
 }
 
-fn shown(host: &VirtualHost, exchange: &DeclareExchange, policies: &Policies) -> Value {
+fn to_json(host: &VirtualHost, exchange: &DeclareExchange, policies: &Policies) -> Value {
     let policy = policies.of_exchange(&exchange.name).policy.filter(|_| !exchange.name.is_empty());
     merged(definition(host, exchange), policy.map(|name| json!({ "policy": name })).into())
 }

@@ -6,14 +6,14 @@ use kontiki_amqp::topology::Destination;
 use kontiki_broker::Component;
 use serde_json::{Value, json};
 
-use crate::answer::Result;
-use crate::call::{Call, Tag};
+use crate::call::{RequestContext, Tag};
 use crate::cluster::RABBITMQ_VERSION;
+use crate::response::Result;
 use crate::{bindings, exchanges, hosts, parameters, queues, users};
 
-pub(crate) fn export(call: &Call, only: Option<&str>) -> Result<Value> {
-    call.needs(Tag::Administrator)?;
-    let hosts = call.all_viewed(only)?;
+pub(crate) fn export(call: &RequestContext, only: Option<&str>) -> Result<Value> {
+    call.require_tag(Tag::Administrator)?;
+    let hosts = call.readable_hosts(only)?;
     let (mut all_queues, mut all_exchanges, mut all_bindings) =
         (Vec::new(), Vec::new(), Vec::new());
     for host in &hosts {

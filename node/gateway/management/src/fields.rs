@@ -4,10 +4,10 @@
 use kontiki_amqp::topology::Arguments;
 use serde_json::Value;
 
-use crate::answer::{Failure, Result};
+use crate::response::{ApiError, Result};
 
-fn expected(name: &str, what: &str) -> Failure {
-    Failure::bad(format!("field {name}: expected {what}"))
+fn expected(name: &str, expected_type: &str) -> ApiError {
+    ApiError::bad_request(format!("field {name}: expected {expected_type}"))
 }
 
 pub(crate) fn text<'a>(body: &'a Value, name: &str) -> Result<&'a str> {

@@ -5,16 +5,16 @@ use kontiki_broker::{Component, Parameter, ParameterKey};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use crate::answer::{Failure, Result};
-use crate::call::Call;
+use crate::call::RequestContext;
 use crate::fields::{self, merged};
+use crate::response::{ApiError, Result};
 use crate::{parameters, queues};
 
 const QUEUE_TYPE: &str = "default_queue_type";
 
-pub(crate) async fn list(call: &Call, name: Option<&str>) -> Result<Vec<Value>> {
+pub(crate) async fn list(call: &RequestContext, name: Option<&str>) -> Result<Vec<Value>> {
     let mut all = Vec::new();
-    for host in call.all_viewed(name)? {
+    for host in call.readable_hosts(name)? {
         let definition = merged(definition(&host), json!({ "tracing": false }));
         all.push(merged(definition, queues::totals(&queues::of_host(&host).await?)));
     }
@@ -40,7 +40,8 @@ pub(crate) fn metadata(before: Option<&Parameter>, body: &Value) -> Result<Value
     }
     if fields::text_or(body, QUEUE_TYPE, "undefined")? != "undefined" {
         let kind = QueueType::deserialize(&body[QUEUE_TYPE]);
-        let kind = kind.map_err(|why| Failure::bad(format!("field {QUEUE_TYPE}: {why}")))?;
+        let kind =
+            kind.map_err(|error| ApiError::bad_request(format!("field {QUEUE_TYPE}: {error}")))?;
         metadata[QUEUE_TYPE] = kind.name().into();
     }
     Ok(metadata)

@@ -16,7 +16,6 @@
 
 #![recursion_limit = "256"]
 
-mod answer;
 mod bindings;
 mod call;
 mod clients;
@@ -35,6 +34,7 @@ mod parameters;
 mod ports;
 mod properties;
 mod queues;
+mod response;
 mod routes;
 #[cfg(test)]
 mod tests;
@@ -58,7 +58,7 @@ struct Gateway {
     listener: Listener,
     options: Options,
     ports: Arc<[Port]>,
-    turns: Semaphore,
+    request_permits: Semaphore,
 }
 
 /// Accepts and serves connections until `stop` is true, then waits for the open ones to close.
@@ -72,10 +72,11 @@ pub async fn serve(
     ports: Arc<[Port]>,
     stop: watch::Receiver<bool>,
 ) {
-    clients::answer_from(&broker, registry);
+    clients::register_handler(&broker, registry);
     let listener = Listener { protocol: Protocol::Amqp, name: listener.map(Arc::from) };
-    let turns = Semaphore::new(options.requests_max);
-    let gateway = Arc::new(Gateway { broker, listener, options: options.clone(), ports, turns });
+    let request_permits = Semaphore::new(options.requests_max);
+    let gateway =
+        Arc::new(Gateway { broker, listener, options: options.clone(), ports, request_permits });
     let limits = Limits {
         header_bytes_max: 32 << 10,
         header_timeout: Some(Duration::from_millis(options.read_timeout_ms)),

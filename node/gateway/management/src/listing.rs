@@ -6,51 +6,51 @@ use std::cmp::Ordering;
 use kontiki_broker::access::Pattern;
 use serde_json::{Map, Value, json};
 
-use crate::answer::{Failure, Result};
 use crate::call::Query;
+use crate::response::{ApiError, Result};
 
 const PAGE_SIZE: usize = 100;
 const PAGE_SIZE_MAX: usize = 500;
 
-pub(crate) fn shape(answer: Value, query: &Query) -> Result<Value> {
-    let given = |name: &str| query.get(name).map(String::as_str).filter(|it| !it.is_empty());
-    let columns: Option<Vec<&str>> = given("columns").map(|all| all.split(',').collect());
-    let narrow = |item| match &columns {
+pub(crate) fn apply_query(response: Value, query: &Query) -> Result<Value> {
+    let parameter = |name: &str| query.get(name).map(String::as_str).filter(|it| !it.is_empty());
+    let columns: Option<Vec<&str>> = parameter("columns").map(|all| all.split(',').collect());
+    let project = |item| match &columns {
         Some(columns) => select(item, columns),
         None => item,
     };
-    let Value::Array(mut items) = answer else { return Ok(narrow(answer)) };
+    let Value::Array(mut items) = response else { return Ok(project(response)) };
     let total = items.len();
-    if let Some(wanted) = given("name") {
+    if let Some(search) = parameter("name") {
         let pattern =
-            (given("use_regex") == Some("true")).then(|| Pattern::new(wanted)).transpose()?;
-        let wanted = wanted.to_lowercase();
+            (parameter("use_regex") == Some("true")).then(|| Pattern::new(search)).transpose()?;
+        let search = search.to_lowercase();
         items.retain(|item| {
             let name = item["name"].as_str().unwrap_or_default();
             pattern
                 .as_ref()
-                .map_or_else(|| name.to_lowercase().contains(&wanted), |it| it.matches(name))
+                .map_or_else(|| name.to_lowercase().contains(&search), |it| it.matches(name))
         });
     }
-    if let Some(column) = given("sort") {
-        items.sort_by(|one, other| compare(at(one, column), at(other, column)));
+    if let Some(column) = parameter("sort") {
+        items.sort_by(|one, other| compare(column_value(one, column), column_value(other, column)));
     }
-    if given("sort_reverse") == Some("true") {
+    if parameter("sort_reverse") == Some("true") {
         items.reverse();
     }
-    let Some(page) = given("page") else { return Ok(items.into_iter().map(narrow).collect()) };
-    let size = given("page_size").map_or(Ok(PAGE_SIZE), str::parse);
+    let Some(page) = parameter("page") else { return Ok(items.into_iter().map(project).collect()) };
+    let size = parameter("page_size").map_or(Ok(PAGE_SIZE), str::parse);
     let (Ok(page @ 1..), Ok(size @ 1..=PAGE_SIZE_MAX)) = (page.parse::<usize>(), size) else {
-        return Err(Failure::bad(format!(
+        return Err(ApiError::bad_request(format!(
             "page must be at least 1, and page_size from 1 to {PAGE_SIZE_MAX}"
         )));
     };
     let (filtered, pages) = (items.len(), items.len().div_ceil(size));
     if page > pages.max(1) {
-        return Err(Failure::bad("page_out_of_range"));
+        return Err(ApiError::bad_request("page_out_of_range"));
     }
     let items: Vec<Value> =
-        items.into_iter().skip((page - 1) * size).take(size).map(narrow).collect();
+        items.into_iter().skip((page - 1) * size).take(size).map(project).collect();
     Ok(json!({
         "total_count": total, "filtered_count": filtered, "item_count": items.len(),
         "page": page, "page_size": size, "page_count": pages, "items": items,
@@ -58,7 +58,7 @@ pub(crate) fn shape(answer: Value, query: &Query) -> Result<Value> {
 }
 
 /// Returns the value at a dotted column path, such as `arguments.x-expires`.
-fn at<'a>(item: &'a Value, column: &str) -> &'a Value {
+fn column_value<'a>(item: &'a Value, column: &str) -> &'a Value {
     column.split('.').fold(item, |value, name| &value[name])
 }
 
@@ -87,24 +87,24 @@ fn select(item: Value, columns: &[&str]) -> Value {
 mod tests {
     use super::*;
 
-    fn shaped(query: &str) -> Result<Value> {
+    fn run_query(query: &str) -> Result<Value> {
         let all = [("a1", 10), ("b", 5), ("A2", 9), ("a3", 100)];
         let all = all.map(|(name, n)| json!({ "name": name, "x": { "n": n, "other": 1 } }));
-        shape(json!(all), &form_urlencoded::parse(query.as_bytes()).into_owned().collect())
+        apply_query(json!(all), &form_urlencoded::parse(query.as_bytes()).into_owned().collect())
     }
 
     #[test]
-    fn a_page_is_cut_from_the_filtered_and_sorted_list() {
+    fn pagination_applies_after_filtering_and_sorting() {
         let page =
-            shaped("name=a&sort=x.n&sort_reverse=true&page=2&page_size=2&columns=x.n").unwrap();
+            run_query("name=a&sort=x.n&sort_reverse=true&page=2&page_size=2&columns=x.n").unwrap();
         assert_eq!(page["items"], json!([{ "x": { "n": 9 } }]));
         assert_eq!(json!([page["total_count"], page["filtered_count"]]), json!([4, 3]));
     }
 
     #[test]
-    fn impossible_pages_are_refused() {
+    fn invalid_pages_are_rejected() {
         for query in ["page=0", "page=2", "page=1&page_size=0", "page=x", "name=(&use_regex=true"] {
-            assert_eq!(shaped(query).unwrap_err().status, 400, "{query}");
+            assert_eq!(run_query(query).unwrap_err().status, 400, "{query}");
         }
     }
 }

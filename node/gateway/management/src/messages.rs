@@ -11,7 +11,7 @@ use kontiki_broker::exchanges::Publish;
 use kontiki_broker::queues::{Action, MESSAGES_MAX, Message, Receive, Settle};
 use serde_json::{Value, json};
 
-use crate::answer::{Failure, Result};
+use crate::response::{ApiError, Result};
 use crate::{exchanges, fields, properties};
 
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,16 +24,16 @@ pub(crate) async fn publish(host: &VirtualHost, exchange: &str, body: &Value) ->
     let payload = fields::text(body, "payload")?;
     let payload = match fields::text(body, "payload_encoding")? {
         "string" => payload.as_bytes().to_vec(),
-        "base64" => {
-            STANDARD.decode(payload).map_err(|_| Failure::bad("payload is not valid Base64"))?
-        }
-        _ => return Err(Failure::bad("payload_encoding: expected string or base64")),
+        "base64" => STANDARD
+            .decode(payload)
+            .map_err(|_| ApiError::bad_request("payload is not valid Base64"))?,
+        _ => return Err(ApiError::bad_request("payload_encoding: expected string or base64")),
     };
     let properties = properties::read(body)?;
     if let Principal::User(user) = host.session().client().principal()
         && let Some(named) = properties.user_id().as_ref().filter(|it| it.as_str() != &**user)
     {
-        return Err(Failure::bad(format!(
+        return Err(ApiError::bad_request(format!(
             "user_id property set to '{named}' but authenticated user was '{user}'"
         )));
     }
@@ -41,7 +41,7 @@ pub(crate) async fn publish(host: &VirtualHost, exchange: &str, body: &Value) ->
     let messages = vec![message::publication(key, &properties, payload.into())?];
     let publish = Publish { exchange: host.native(exchange), messages, timeout: PUBLISH_TIMEOUT };
     let published = Box::pin(host.session().publish(publish)).await;
-    let mut published = published.map_err(|error| host.exchange_refusal(exchange, error))?;
+    let mut published = published.map_err(|error| host.exchange_error(exchange, error))?;
     let routed = published.pop().transpose()?.is_some_and(|one| !one.copies.is_empty());
     Ok(json!({ "routed": routed }))
 }
@@ -49,7 +49,7 @@ pub(crate) async fn publish(host: &VirtualHost, exchange: &str, body: &Value) ->
 pub(crate) async fn get(host: &VirtualHost, name: &str, body: &Value) -> Result<Vec<Value>> {
     let queue = host.queue(name)?;
     if queue.kind == QueueType::Stream {
-        return Err(Failure::bad("get is not supported for streams: use a consumer"));
+        return Err(ApiError::bad_request("get is not supported for streams: use a consumer"));
     }
     let action = match fields::text(body, "ackmode")? {
         "ack_requeue_true" | "reject_requeue_true" => {
@@ -57,24 +57,28 @@ pub(crate) async fn get(host: &VirtualHost, name: &str, body: &Value) -> Result<
         }
         "ack_requeue_false" => Action::Acknowledge,
         "reject_requeue_false" => Action::Reject,
-        _ => return Err(Failure::bad("ackmode: expected {ack,reject}_requeue_{true,false}")),
+        _ => {
+            return Err(ApiError::bad_request(
+                "ackmode: expected {ack,reject}_requeue_{true,false}",
+            ));
+        }
     };
     let as_text = match fields::text(body, "encoding")? {
         "auto" => true,
         "base64" => false,
-        _ => return Err(Failure::bad("encoding: expected auto or base64")),
+        _ => return Err(ApiError::bad_request("encoding: expected auto or base64")),
     };
     let truncate =
         if body["truncate"].is_null() { usize::MAX } else { fields::number(body, "truncate")? };
-    let messages = take(host, &queue, fields::number(body, "count")?).await?;
+    let messages = receive_messages(host, &queue, fields::number(body, "count")?).await?;
     if messages.is_empty() {
         return Ok(Vec::new());
     }
-    let (left, _) = Box::pin(host.counts(&queue)).await?;
-    let settle = |one: &Message| Settle { receipt: one.receipt.clone(), action, said: None };
+    let (remaining, _) = Box::pin(host.counts(&queue)).await?;
+    let settle = |one: &Message| Settle { receipt: one.receipt.clone(), action, cause: None };
     // A message that cannot be settled is redelivered when its lease expires.
     Box::pin(host.session().settle(&queue.native, messages.iter().map(settle).collect())).await?;
-    let shown = messages.iter().zip((0..messages.len()).rev()).map(|(message, behind)| {
+    let rows = messages.iter().zip((0..messages.len()).rev()).map(|(message, behind)| {
         let delivery = message::delivery(message);
         let bytes = &delivery.body[..delivery.body.len().min(truncate)];
         let (payload, encoding) = match std::str::from_utf8(bytes) {
@@ -84,26 +88,26 @@ pub(crate) async fn get(host: &VirtualHost, name: &str, body: &Value) -> Result<
         json!({
             "exchange": delivery.exchange,
             "routing_key": delivery.routing_key.as_deref().unwrap_or(name),
-            "redelivered": delivery.redelivered, "message_count": left as usize + behind,
-            "properties": properties::show(&delivery.properties),
+            "redelivered": delivery.redelivered, "message_count": remaining as usize + behind,
+            "properties": properties::to_json(&delivery.properties),
             "payload": payload, "payload_encoding": encoding, "payload_bytes": delivery.body.len(),
         })
     });
-    Ok(shown.collect())
+    Ok(rows.collect())
 }
 
-async fn take(host: &VirtualHost, queue: &Queue, count: usize) -> Result<Vec<Message>> {
+async fn receive_messages(host: &VirtualHost, queue: &Queue, count: usize) -> Result<Vec<Message>> {
     let (count, mut all, mut bytes) = (count.min(MESSAGES_MAX), Vec::new(), 0);
     while all.len() < count && bytes < GET_BYTES_MAX {
         let max = u32::try_from(count - all.len()).expect("at most MESSAGES_MAX");
         let receive = Receive { queue: queue.native.clone(), max, ..Receive::default() };
-        let some = Box::pin(host.session().receive(receive)).await;
-        let some = some.map_err(|error| host.queue_refusal(&queue.name, error))?;
-        if some.is_empty() {
+        let batch = Box::pin(host.session().receive(receive)).await;
+        let batch = batch.map_err(|error| host.queue_error(&queue.name, error))?;
+        if batch.is_empty() {
             break;
         }
-        bytes += some.iter().map(|message| message.body.len()).sum::<usize>();
-        all.extend(some);
+        bytes += batch.iter().map(|message| message.body.len()).sum::<usize>();
+        all.extend(batch);
     }
     Ok(all)
 }

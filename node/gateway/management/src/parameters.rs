@@ -8,10 +8,10 @@ use kontiki_broker::{Component, Parameter, ParameterKey};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, Failure, Result};
-use crate::call::{Call, Tag};
+use crate::call::{RequestContext, Tag};
 use crate::fields::{self, merged};
 use crate::hosts;
+use crate::response::{ApiError, ApiResponse, Result};
 
 const LIMITS: [&str; 2] = ["max-connections", "max-queues"];
 
@@ -19,7 +19,7 @@ pub(crate) fn document(row: &Parameter) -> Value {
     serde_json::from_str(&row.value).unwrap_or_default()
 }
 
-fn shown(row: &Parameter) -> Value {
+fn to_json(row: &Parameter) -> Value {
     let ParameterKey { component, host, name } = &row.key;
     match component {
         Component::Permission => merged(document(row), json!({ "vhost": host, "user": name })),
@@ -32,28 +32,37 @@ fn shown(row: &Parameter) -> Value {
     }
 }
 
-fn may_read(call: &Call, component: Component, host: Option<&str>) -> Result<()> {
+fn check_read(call: &RequestContext, component: Component, host: Option<&str>) -> Result<()> {
     if matches!(component, Component::Permission | Component::Global) {
-        call.needs(Tag::Administrator)?;
+        call.require_tag(Tag::Administrator)?;
     }
     call.require_current()?;
     host.map_or(Ok(()), |host| call.host(host).map(drop))
 }
 
-pub(crate) fn list(call: &Call, component: Component, host: Option<&str>) -> Result<Vec<Value>> {
-    may_read(call, component, host)?;
-    Ok(call.session.parameters(component, host).iter().map(|row| shown(row)).collect())
+pub(crate) fn list(
+    call: &RequestContext,
+    component: Component,
+    host: Option<&str>,
+) -> Result<Vec<Value>> {
+    check_read(call, component, host)?;
+    Ok(call.session.parameters(component, host).iter().map(|row| to_json(row)).collect())
 }
 
-pub(crate) fn get(call: &Call, component: Component, host: &str, name: &str) -> Result<Value> {
-    may_read(call, component, Some(host))?;
+pub(crate) fn get(
+    call: &RequestContext,
+    component: Component,
+    host: &str,
+    name: &str,
+) -> Result<Value> {
+    check_read(call, component, Some(host))?;
     let row = call.session.parameter(&ParameterKey::new(component, host, name));
-    row.map(|row| shown(&row)).ok_or_else(Failure::not_found)
+    row.map(|row| to_json(&row)).ok_or_else(ApiError::not_found)
 }
 
 /// Lists the limits of each virtual host that has any.
-pub(crate) fn limits(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
-    may_read(call, Component::Limit, host)?;
+pub(crate) fn limits(call: &RequestContext, host: Option<&str>) -> Result<Vec<Value>> {
+    check_read(call, Component::Limit, host)?;
     let mut hosts: BTreeMap<String, Value> = BTreeMap::new();
     for row in call.session.parameters(Component::Limit, host) {
         hosts.entry(row.key.host.clone()).or_default()[&row.key.name] = document(&row);
@@ -62,8 +71,8 @@ pub(crate) fn limits(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
 }
 
 /// Lists limits and operator policies in the format of RabbitMQ's runtime parameters.
-pub(crate) fn runtime(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
-    call.needs(Tag::Policymaker)?;
+pub(crate) fn runtime(call: &RequestContext, host: Option<&str>) -> Result<Vec<Value>> {
+    call.require_tag(Tag::Policymaker)?;
     // Called first, because it also checks the virtual host and that the catalog is current.
     let of_hosts = limits(call, host)?;
     let named = |one| merged(one, json!({ "component": "vhost-limits", "name": "limits" }));
@@ -79,14 +88,14 @@ pub(crate) fn runtime_component(name: &str) -> Result<Component> {
     match name {
         "operator_policy" => Ok(Component::OperatorPolicy),
         "vhost-limits" => Ok(Component::Limit),
-        _ => Err(Failure::bad(format!(
+        _ => Err(ApiError::bad_request(format!(
             "component {name} is not supported: expected operator_policy or vhost-limits"
         ))),
     }
 }
 
 pub(crate) async fn put_runtime(
-    call: &Call,
+    call: &RequestContext,
     component: &str,
     host: &str,
     name: &str,
@@ -105,11 +114,11 @@ pub(crate) async fn put_runtime(
             call.session.clear_parameter(ParameterKey::new(component, host, name)).await?;
         }
     }
-    Ok(Answer::Done)
+    Ok(ApiResponse::NoContent)
 }
 
 pub(crate) async fn put(
-    call: &Call,
+    call: &RequestContext,
     component: Component,
     host: &str,
     name: &str,
@@ -130,19 +139,22 @@ pub(crate) async fn put(
         }),
         Component::Limit if LIMITS.contains(&name) => fields::number::<i64>(body, "value")?.into(),
         Component::Limit => {
-            return Err(Failure::bad(format!("limit {name}: expected {}", LIMITS.join(" or "))));
+            return Err(ApiError::bad_request(format!(
+                "limit {name}: expected {}",
+                LIMITS.join(" or ")
+            )));
         }
         Component::Global => body["value"].clone(),
-        Component::Stream => return Err(Failure::not_found()),
+        Component::Stream => return Err(ApiError::not_found()),
     };
     call.session.set_parameter(Parameter { key, value: value.to_string() }).await?;
     apply(call, component, host).await?;
     let is_default_host = component == Component::Host && host == "/";
-    Ok(Answer::put(before.is_some() || is_default_host || component == Component::Limit))
+    Ok(ApiResponse::put(before.is_some() || is_default_host || component == Component::Limit))
 }
 
 pub(crate) async fn delete(
-    call: &Call,
+    call: &RequestContext,
     component: Component,
     host: &str,
     name: &str,
@@ -161,17 +173,18 @@ pub(crate) fn policy(component: Component, body: &Value) -> Result<Value> {
     let mut fields = body.as_object().cloned().unwrap_or_default();
     fields.retain(|_, value| !value.is_null());
     let policy = Policy::deserialize(Value::from(fields));
-    let policy = policy.map_err(|why| Failure::bad(format!("invalid policy: {why}")))?;
+    let policy =
+        policy.map_err(|error| ApiError::bad_request(format!("invalid policy: {error}")))?;
     policy.check(component)?;
     Ok(json!(policy))
 }
 
 /// Applies a policy change, so that it is in effect when the response is sent.
-async fn apply(call: &Call, component: Component, host: &str) -> Result<()> {
+async fn apply(call: &RequestContext, component: Component, host: &str) -> Result<()> {
     if matches!(component, Component::Policy | Component::OperatorPolicy) {
-        Box::pin(call.host(host)?.apply_policies()).await.map_err(|why| {
-            Failure::unavailable(format!(
-                "the change is stored but not applied yet, and will be retried: {why}"
+        Box::pin(call.host(host)?.apply_policies()).await.map_err(|error| {
+            ApiError::unavailable(format!(
+                "the change is stored but not applied yet, and will be retried: {error}"
             ))
         })?;
     }

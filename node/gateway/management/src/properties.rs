@@ -5,8 +5,8 @@ use amq_protocol::types::ShortString;
 use kontiki_amqp::topology::{arguments, table};
 use serde_json::{Value, json};
 
-use crate::answer::{Failure, Result};
 use crate::fields;
+use crate::response::{ApiError, Result};
 
 /// Parses the field `properties`. Unknown properties are ignored, as in RabbitMQ.
 pub(crate) fn read(body: &Value) -> Result<BasicProperties> {
@@ -14,7 +14,7 @@ pub(crate) fn read(body: &Value) -> Result<BasicProperties> {
     for name in fields::object(body, "properties")?.keys().filter(|name| !given[*name].is_null()) {
         let short = || {
             ShortString::try_new(fields::text(given, name)?)
-                .map_err(|_| Failure::bad(format!("property {name} exceeds 255 bytes")))
+                .map_err(|_| ApiError::bad_request(format!("property {name} exceeds 255 bytes")))
         };
         all = match name.as_str() {
             "content_type" => all.with_content_type(short()?),
@@ -37,7 +37,7 @@ pub(crate) fn read(body: &Value) -> Result<BasicProperties> {
     Ok(all)
 }
 
-pub(crate) fn show(all: &BasicProperties) -> Value {
+pub(crate) fn to_json(all: &BasicProperties) -> Value {
     let named = [
         ("content_type", json!(all.content_type())),
         ("content_encoding", json!(all.content_encoding())),

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_amqp::topology::{DeclareQueue, Effective, Policies, Queue, QueueType, VirtualHost};
+use kontiki_amqp::topology::{
+    DeclareQueue, EffectivePolicy, Policies, Queue, QueueType, VirtualHost,
+};
 use kontiki_broker::queues::{Counts, List};
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, Failure, Result};
-use crate::call::Call;
-use crate::clients::{self, Rows, node_name};
+use crate::call::RequestContext;
+use crate::clients::{self, RowKind, node_name};
 use crate::fields::{self, merged};
+use crate::response::{ApiError, ApiResponse, Result};
 
-pub(crate) async fn list(call: &Call, host: Option<&str>) -> Result<Vec<Value>> {
+pub(crate) async fn list(call: &RequestContext, host: Option<&str>) -> Result<Vec<Value>> {
     let mut all = Vec::new();
-    for host in call.all_viewed(host)? {
+    for host in call.readable_hosts(host)? {
         all.extend(of_host(&host).await?);
     }
     Ok(all)
@@ -32,21 +34,21 @@ pub(crate) async fn of_host(host: &VirtualHost) -> Result<Vec<Value>> {
     for queue in &queues {
         let counts = match queue.kind {
             QueueType::Classic | QueueType::Quorum => counts.remove(&queue.id),
-            QueueType::Stream => of_stream(host, queue).await,
+            QueueType::Stream => stream_counts(host, queue).await,
         };
-        all.push(shown(host, queue, &policies, counts));
+        all.push(to_json(host, queue, &policies, counts));
     }
     Ok(all)
 }
 
-pub(crate) async fn get(call: &Call, host: &str, name: &str) -> Result<Value> {
+pub(crate) async fn get(call: &RequestContext, host: &str, name: &str) -> Result<Value> {
     let filter = [("/queue/vhost", host), ("/queue/name", name)];
-    let host = call.viewed(host)?;
+    let host = call.readable_host(host)?;
     let queue = host.inspect_queue(name)?;
     let mut details =
-        json!({ "consumer_details": clients::list(call, Rows::Consumers, &filter).await });
+        json!({ "consumer_details": clients::list(call, RowKind::Consumers, &filter).await });
     let counts = if queue.kind == QueueType::Stream {
-        of_stream(&host, &queue).await
+        stream_counts(&host, &queue).await
     } else {
         let it = Box::pin(host.session().describe_queue(&queue.native)).await?;
         details["message_bytes"] = it.bytes.into();
@@ -58,12 +60,12 @@ pub(crate) async fn get(call: &Call, host: &str, name: &str) -> Result<Value> {
         let (available, leased, scheduled) = (it.available, it.leased, it.scheduled);
         Some(Counts { available, leased, scheduled, moving: it.moving, consumers: it.consumers })
     };
-    Ok(merged(shown(&host, &queue, &host.policies(), counts), details))
+    Ok(merged(to_json(&host, &queue, &host.policies(), counts), details))
 }
 
 pub(crate) async fn put(host: &VirtualHost, name: &str, body: &Value) -> Result {
     if name.is_empty() {
-        return Err(Failure::bad("queue name must not be empty"));
+        return Err(ApiError::bad_request("queue name must not be empty"));
     }
     let existed = host.inspect_queue(name).is_ok();
     let mut arguments = fields::object(body, "arguments")?;
@@ -80,7 +82,7 @@ pub(crate) async fn put(host: &VirtualHost, name: &str, body: &Value) -> Result 
         ..DeclareQueue::default()
     };
     host.declare_queue(declare).await?;
-    Ok(Answer::put(existed))
+    Ok(ApiResponse::put(existed))
 }
 
 pub(crate) fn definition(host: &VirtualHost, queue: &Queue) -> Value {
@@ -96,18 +98,24 @@ pub(crate) fn totals(queues: &[Value]) -> Value {
     ["messages", "messages_ready", "messages_unacknowledged"].into_iter().map(sum).collect()
 }
 
-async fn of_stream(host: &VirtualHost, stream: &Queue) -> Option<Counts> {
+async fn stream_counts(host: &VirtualHost, stream: &Queue) -> Option<Counts> {
     let (messages, _) = Box::pin(host.counts(stream)).await.ok()?;
     Some(Counts { available: messages.into(), ..Counts::default() })
 }
 
-fn shown(host: &VirtualHost, queue: &Queue, policies: &Policies, counts: Option<Counts>) -> Value {
+fn to_json(
+    host: &VirtualHost,
+    queue: &Queue,
+    policies: &Policies,
+    counts: Option<Counts>,
+) -> Value {
     let effective = queue.is_declared().then(|| policies.of_queue(&queue.name, queue.kind));
-    let Effective { policy, operator_policy, definition: in_force } = effective.unwrap_or_default();
+    let EffectivePolicy { policy, operator_policy, definition: effective_definition } =
+        effective.unwrap_or_default();
     let more = json!({
         "exclusive": queue.exclusive, "node": node_name(host.session().node().0), "state": "down",
         "policy": policy, "operator_policy": operator_policy,
-        "effective_policy_definition": in_force,
+        "effective_policy_definition": effective_definition,
     });
     // Omit unknown counts instead of reporting 0, which an autoscaler would act on.
     let counts = counts.map(|Counts { available, leased, scheduled, consumers, .. }| {

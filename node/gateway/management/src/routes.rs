@@ -4,16 +4,16 @@ use kontiki_broker::Component::{Global, Host, Limit, OperatorPolicy, Permission,
 use kontiki_broker::access::rabbitmq_hash;
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, Failure, Result};
-use crate::bindings::Ends;
-use crate::call::{Call, Tag};
-use crate::clients::Rows::{Channels, Connections, Consumers};
+use crate::bindings::BindingEndpoints;
+use crate::call::{RequestContext, Tag};
+use crate::clients::RowKind::{Channels, Connections, Consumers};
+use crate::response::{ApiError, ApiResponse, Result};
 use crate::{
     bindings, clients, cluster, exchanges, export, fields, health, hosts, import, messages,
     parameters, queues, users,
 };
 
-pub(crate) async fn get(call: &Call, path: &[&str]) -> Result<Value> {
+pub(crate) async fn get(call: &RequestContext, path: &[&str]) -> Result<Value> {
     let second = path.get(1).copied();
     let list = match *path {
         ["overview"] => return cluster::overview(call).await,
@@ -23,31 +23,31 @@ pub(crate) async fn get(call: &Call, path: &[&str]) -> Result<Value> {
         ["aliveness-test", host] => return health::aliveness(&call.host(host)?).await,
         ["definitions"] | ["definitions", _] => return export::export(call, second),
         ["nodes"] => cluster::nodes(call)?,
-        ["nodes", name] => return named(cluster::nodes(call)?, name),
+        ["nodes", name] => return find_by_name(cluster::nodes(call)?, name),
         ["vhosts"] => hosts::list(call, None).await?,
-        ["vhosts", host] => return named(hosts::list(call, second).await?, host),
+        ["vhosts", host] => return find_by_name(hosts::list(call, second).await?, host),
         ["queues"] | ["queues", "detailed"] => queues::list(call, None).await?,
         ["queues", _] => queues::list(call, second).await?,
         ["queues", host, name] => return queues::get(call, host, name).await,
-        ["queues", host, name, "bindings"] => bindings::of_queue(&call.viewed(host)?, name)?,
+        ["queues", host, name, "bindings"] => bindings::of_queue(&call.readable_host(host)?, name)?,
         ["exchanges"] | ["exchanges", _] => exchanges::list(call, second)?,
-        ["exchanges", host, name] => return exchanges::get(&call.viewed(host)?, name),
+        ["exchanges", host, name] => return exchanges::get(&call.readable_host(host)?, name),
         ["exchanges", host, name, "bindings", end @ ("source" | "destination")] => {
-            bindings::of_exchange(&call.viewed(host)?, name, end == "source")?
+            bindings::of_exchange(&call.readable_host(host)?, name, end == "source")?
         }
         ["bindings"] | ["bindings", _] => bindings::list(call, second)?,
         ["bindings", host, "e", from, kind, to] => {
-            Ends::new(from, kind, to)?.list(&call.viewed(host)?)?
+            BindingEndpoints::new(from, kind, to)?.list(&call.readable_host(host)?)?
         }
         ["bindings", host, "e", from, kind, to, key] => {
-            return Ends::new(from, kind, to)?.get(&call.viewed(host)?, key);
+            return BindingEndpoints::new(from, kind, to)?.get(&call.readable_host(host)?, key);
         }
         ["connections"] => clients::list(call, Connections, &[]).await,
         ["connections", "username", user] => {
             clients::list(call, Connections, &[("/user", user)]).await
         }
         ["connections", name] => {
-            return named(clients::list(call, Connections, &[("/name", name)]).await, name);
+            return find_by_name(clients::list(call, Connections, &[("/name", name)]).await, name);
         }
         ["connections", name, "channels"] => {
             clients::list(call, Channels, &[("/connection_details/name", name)]).await
@@ -58,7 +58,7 @@ pub(crate) async fn get(call: &Call, path: &[&str]) -> Result<Value> {
         ["vhosts", host, "channels"] => clients::list(call, Channels, &[("/vhost", host)]).await,
         ["channels"] => clients::list(call, Channels, &[]).await,
         ["channels", name] => {
-            return named(clients::list(call, Channels, &[("/name", name)]).await, name);
+            return find_by_name(clients::list(call, Channels, &[("/name", name)]).await, name);
         }
         ["consumers"] => clients::list(call, Consumers, &[]).await,
         ["consumers", host] => clients::list(call, Consumers, &[("/queue/vhost", host)]).await,
@@ -67,14 +67,14 @@ pub(crate) async fn get(call: &Call, path: &[&str]) -> Result<Value> {
     Ok(list.into())
 }
 
-fn get_setting(call: &Call, path: &[&str]) -> Result<Value> {
+fn get_setting(call: &RequestContext, path: &[&str]) -> Result<Value> {
     let second = path.get(1).copied();
     let list = match *path {
         ["users"] => users::list(call)?,
         ["users", name] => return users::get(call, name),
         ["users", name, "permissions"] => {
             users::get(call, name)?;
-            having(parameters::list(call, Permission, None)?, "user", name)
+            filter_by(parameters::list(call, Permission, None)?, "user", name)
         }
         ["permissions"] | ["vhosts", _, "permissions"] => {
             parameters::list(call, Permission, second)?
@@ -93,20 +93,20 @@ fn get_setting(call: &Call, path: &[&str]) -> Result<Value> {
         ["vhost-limits"] | ["vhost-limits", _] => parameters::limits(call, second)?,
         ["parameters"] => parameters::runtime(call, None)?,
         ["parameters", component] | ["parameters", component, _] => {
-            having(parameters::runtime(call, path.get(2).copied())?, "component", component)
+            filter_by(parameters::runtime(call, path.get(2).copied())?, "component", component)
         }
         ["parameters", component, host, name] => {
             let all = parameters::runtime(call, Some(host))?;
-            return named(having(all, "component", component), name);
+            return find_by_name(filter_by(all, "component", component), name);
         }
         // Unsupported features that tools query anyway: return empty lists.
         ["topic-permissions" | "feature-flags" | "extensions"] => Vec::new(),
-        _ => return Err(Failure::not_found()),
+        _ => return Err(ApiError::not_found()),
     };
     Ok(list.into())
 }
 
-pub(crate) async fn put(call: &Call, path: &[&str], body: &Value) -> Result {
+pub(crate) async fn put(call: &RequestContext, path: &[&str], body: &Value) -> Result {
     let (component, host, name) = match *path {
         ["queues", host, name] => return queues::put(&call.host(host)?, name, body).await,
         ["exchanges", host, name] => return exchanges::put(&call.host(host)?, name, body).await,
@@ -118,37 +118,38 @@ pub(crate) async fn put(call: &Call, path: &[&str], body: &Value) -> Result {
             let body = json!({ "value": fields::text(body, "name")? });
             return parameters::put(call, Global, "/", cluster::NAME, &body)
                 .await
-                .map(|_| Answer::Done);
+                .map(|_| ApiResponse::NoContent);
         }
         _ => parameter_at(path)?,
     };
     parameters::put(call, component, host, name, body).await
 }
 
-pub(crate) async fn post(call: &Call, path: &[&str], body: &Value) -> Result {
+pub(crate) async fn post(call: &RequestContext, path: &[&str], body: &Value) -> Result {
     match *path {
         ["definitions"] | ["definitions", _] => {
             import::import(call, path.get(1).copied(), body).await
         }
         ["bindings", host, "e", from, kind, to] => {
-            Ends::new(from, kind, to)?.bind(&call.host(host)?, body).await
+            BindingEndpoints::new(from, kind, to)?.bind(&call.host(host)?, body).await
         }
         ["exchanges", host, name, "publish"] => {
-            messages::publish(&call.host(host)?, name, body).await.map(Answer::Json)
+            messages::publish(&call.host(host)?, name, body).await.map(ApiResponse::Json)
         }
-        ["queues", host, name, "get"] => {
-            messages::get(&call.host(host)?, name, body).await.map(|all| Answer::Json(all.into()))
-        }
-        _ => Err(Failure::not_found()),
+        ["queues", host, name, "get"] => messages::get(&call.host(host)?, name, body)
+            .await
+            .map(|all| ApiResponse::Json(all.into())),
+        _ => Err(ApiError::not_found()),
     }
 }
 
-pub(crate) async fn delete(call: &Call, path: &[&str]) -> Result<()> {
+pub(crate) async fn delete(call: &RequestContext, path: &[&str]) -> Result<()> {
     match *path {
         ["queues", host, name] => {
             let host = call.host(host)?;
             host.inspect_queue(name)?;
-            host.delete_queue(name, call.asks("if-unused"), call.asks("if-empty")).await?;
+            host.delete_queue(name, call.query_flag("if-unused"), call.query_flag("if-empty"))
+                .await?;
         }
         ["queues", host, name, "contents"] => {
             call.host(host)?.purge_queue(name).await?;
@@ -156,19 +157,19 @@ pub(crate) async fn delete(call: &Call, path: &[&str]) -> Result<()> {
         ["exchanges", host, name] => {
             let (host, name) = (call.host(host)?, exchanges::name(name));
             host.exchange(name)?;
-            host.delete_exchange(name, call.asks("if-unused")).await?;
+            host.delete_exchange(name, call.query_flag("if-unused")).await?;
         }
         ["bindings", host, "e", from, kind, to, key] => {
-            Ends::new(from, kind, to)?.unbind(&call.host(host)?, key).await?
+            BindingEndpoints::new(from, kind, to)?.unbind(&call.host(host)?, key).await?
         }
         ["connections", "username", user] => {
             clients::close(call, ("/user", user)).await;
         }
         ["connections", name] => {
-            named(clients::close(call, ("/name", name)).await, name)?;
+            find_by_name(clients::close(call, ("/name", name)).await, name)?;
         }
         ["users", name] => {
-            call.needs(Tag::Administrator)?;
+            call.require_tag(Tag::Administrator)?;
             call.session.delete_user(name.to_owned()).await?;
         }
         ["parameters", "vhost-limits", host, name] => {
@@ -192,15 +193,15 @@ fn parameter_at<'a>(path: &[&'a str]) -> Result<(kontiki_broker::Component, &'a 
         }
         ["vhost-limits", host, name] => Ok((Limit, host, name)),
         ["global-parameters", name] => Ok((Global, "/", name)),
-        _ => Err(Failure::not_found()),
+        _ => Err(ApiError::not_found()),
     }
 }
 
-fn having(mut all: Vec<Value>, field: &str, value: &str) -> Vec<Value> {
+fn filter_by(mut all: Vec<Value>, field: &str, value: &str) -> Vec<Value> {
     all.retain(|one| one[field] == value);
     all
 }
 
-fn named(all: Vec<Value>, name: &str) -> Result<Value> {
-    having(all, "name", name).pop().ok_or_else(Failure::not_found)
+fn find_by_name(all: Vec<Value>, name: &str) -> Result<Value> {
+    filter_by(all, "name", name).pop().ok_or_else(ApiError::not_found)
 }

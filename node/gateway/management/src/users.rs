@@ -8,43 +8,43 @@ use kontiki_broker::Kind;
 use kontiki_broker::access::{NewUser, User, UserChange};
 use serde_json::{Value, json};
 
-use crate::answer::{Answer, Failure, Result};
-use crate::call::{Call, Tag};
+use crate::call::{RequestContext, Tag};
 use crate::fields;
+use crate::response::{ApiError, ApiResponse, Result};
 
-pub(crate) fn whoami(call: &Call) -> Value {
+pub(crate) fn whoami(call: &RequestContext) -> Value {
     let client = call.session.client();
     let is_open = client.roles().is_empty() && client.may_do_everything();
     let tags = if is_open { json!(["administrator"]) } else { json!(client.roles()) };
     json!({ "name": call.user(), "tags": tags })
 }
 
-pub(crate) fn list(call: &Call) -> Result<Vec<Value>> {
-    Ok(all(call)?.iter().map(|user| shown(user)).collect())
+pub(crate) fn list(call: &RequestContext) -> Result<Vec<Value>> {
+    Ok(all(call)?.iter().map(|user| to_json(user)).collect())
 }
 
-pub(crate) fn get(call: &Call, name: &str) -> Result<Value> {
-    find(call, name)?.map(|user| shown(&user)).ok_or_else(Failure::not_found)
+pub(crate) fn get(call: &RequestContext, name: &str) -> Result<Value> {
+    find(call, name)?.map(|user| to_json(&user)).ok_or_else(ApiError::not_found)
 }
 
-pub(crate) async fn put(call: &Call, name: &str, body: &Value) -> Result {
-    let known = find(call, name)?;
+pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Result {
+    let existing = find(call, name)?;
     let password = fields::text_or(body, "password", "")?.to_owned();
     let hash = fields::text_or(body, "password_hash", "")?;
     if !password.is_empty() && !hash.is_empty() {
-        return Err(Failure::bad("specify either password or password_hash, not both"));
+        return Err(ApiError::bad_request("specify either password or password_hash, not both"));
     }
     check_hash(hash)?;
     if !hash.is_empty() {
         // Check first; otherwise the user would be stored before the hash is rejected.
         let permitted = call.session.client().may_create_credentials(name);
-        permitted.inspect_err(|_| call.session.audit_refusal("alter_user", "user", name))?;
+        permitted.inspect_err(|_| call.session.audit_denial("alter_user", "user", name))?;
     }
     let removes = password.is_empty()
         && hash.is_empty()
         && (body["password"] == "" || body["password_hash"] == "");
-    if removes && known.as_ref().is_some_and(|user| user.password.is_some()) {
-        return Err(Failure::bad(
+    if removes && existing.as_ref().is_some_and(|user| user.password.is_some()) {
+        return Err(ApiError::bad_request(
             "a password cannot be removed: set a new one, or delete the user",
         ));
     }
@@ -56,7 +56,7 @@ pub(crate) async fn put(call: &Call, name: &str, body: &Value) -> Result {
             return Err(error.into());
         }
     }
-    if known.is_some() {
+    if existing.is_some() {
         let password = Some(password).filter(|password| !password.is_empty());
         let roles = Some(roles).filter(|_| !body["tags"].is_null());
         session
@@ -68,7 +68,7 @@ pub(crate) async fn put(call: &Call, name: &str, body: &Value) -> Result {
     if !hash.is_empty() {
         session.import_password(name, hash).await?;
     }
-    Ok(Answer::put(known.is_some()))
+    Ok(ApiResponse::put(existing.is_some()))
 }
 
 pub(crate) fn check_hash(hash: &str) -> Result<()> {
@@ -76,15 +76,17 @@ pub(crate) fn check_hash(hash: &str) -> Result<()> {
     if STANDARD.decode(hash).is_ok_and(|bytes| [0, 4 + 32, 4 + 64].contains(&bytes.len())) {
         return Ok(());
     }
-    Err(Failure::bad("password_hash: expected a RabbitMQ SHA-256 or SHA-512 password hash"))
+    Err(ApiError::bad_request(
+        "password_hash: expected a RabbitMQ SHA-256 or SHA-512 password hash",
+    ))
 }
 
-fn find(call: &Call, name: &str) -> Result<Option<Arc<User>>> {
+fn find(call: &RequestContext, name: &str) -> Result<Option<Arc<User>>> {
     Ok(all(call)?.into_iter().find(|user| user.name == name))
 }
 
-fn all(call: &Call) -> Result<Vec<Arc<User>>> {
-    call.needs(Tag::Administrator)?;
+fn all(call: &RequestContext) -> Result<Vec<Arc<User>>> {
+    call.require_tag(Tag::Administrator)?;
     call.require_current()?;
     let mut all: Vec<Arc<User>> = Vec::new();
     loop {
@@ -96,7 +98,7 @@ fn all(call: &Call) -> Result<Vec<Arc<User>>> {
     }
 }
 
-fn shown(user: &User) -> Value {
+fn to_json(user: &User) -> Value {
     json!({
         "name": user.name, "tags": user.roles, "limits": {},
         "password_hash": "", "hashing_algorithm": "rabbit_password_hashing_sha256",

@@ -1,20 +1,20 @@
 //! Shared code of the SQS and SNS batch actions: entries with IDs, and one outcome per entry.
 
 use crate::fault::{Code, Fault};
-use crate::names::is_plain;
+use crate::names::is_identifier;
 use crate::wire::{Input, Member, Writer};
 
 const ENTRIES_MAX: usize = 10;
 const ID_BYTES_MAX: usize = 80;
 
 /// The member names of a batch action's request and result lists.
-pub(crate) struct Batch {
+pub(crate) struct BatchMembers {
     pub entries: Member,
     pub successful: Member,
     pub failed: Member,
 }
 
-impl Batch {
+impl BatchMembers {
     /// Describes an SQS batch action, given its element names in the Query protocol.
     pub(crate) const fn of_sqs(request: &'static str, result: &'static str) -> Self {
         Self {
@@ -43,7 +43,7 @@ impl Batch {
         let mut ids = Vec::with_capacity(count);
         for entry in &entries {
             let id = entry.text("Id")?.unwrap_or_default();
-            if !is_plain(id, ID_BYTES_MAX) {
+            if !is_identifier(id, ID_BYTES_MAX) {
                 return Err(Code::InvalidBatchEntryId.with(format!(
                     "A batch entry id can only contain alphanumeric characters, hyphens and \
                      underscores. It can be at most {ID_BYTES_MAX} letters long."
@@ -75,7 +75,7 @@ impl Batch {
         let failed = all().filter_map(|(id, outcome)| Some((id, outcome.as_ref().err()?)));
         out.list(self.failed, failed, |out, (id, fault)| {
             out.text("Id", id);
-            out.literal("SenderFault", fault.code.is_senders());
+            out.literal("SenderFault", fault.code.is_sender_fault());
             out.text("Code", fault.code.name(out.service()));
             out.text("Message", &fault.message);
         });

@@ -14,19 +14,19 @@ use crate::action::{Action, Sqs};
 use crate::fault::{Code, Fault};
 use crate::gateway::Gateway;
 use crate::options::Options;
-use crate::policy::{Effect, Question};
+use crate::policy::{AccessRequest, Effect};
 use crate::wire::Input;
 
 /// Timeout of a send or publish. The protocol has no parameter for it.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS_DEFAULT as u64);
 
 /// Actions that a policy cannot deny to an administrator, so that a bad policy can be fixed.
-const REPAIRS: [Sqs; 4] =
+const POLICY_REPAIR_ACTIONS: [Sqs; 4] =
     [Sqs::GetQueueUrl, Sqs::GetQueueAttributes, Sqs::SetQueueAttributes, Sqs::RemovePermission];
 
 /// An authenticated request with its parsed action and parameters.
 #[derive(Clone, Copy)]
-pub(crate) struct Call<'a> {
+pub(crate) struct RequestContext<'a> {
     pub gateway: &'a Gateway,
     pub session: &'a Session,
     pub head: &'a Parts,
@@ -36,13 +36,13 @@ pub(crate) struct Call<'a> {
 }
 
 /// A queue on which the caller is authorized to perform one action.
-pub(crate) struct Queue<'a> {
+pub(crate) struct AuthorizedQueue<'a> {
     pub info: QueueInfo,
     /// The caller's session, including any permission that the queue's policy grants.
     pub session: Cow<'a, Session>,
 }
 
-impl<'a> Call<'a> {
+impl<'a> RequestContext<'a> {
     pub(crate) fn options(&self) -> &'a Options {
         &self.gateway.options
     }
@@ -50,16 +50,17 @@ impl<'a> Call<'a> {
     /// Returns the scheme and host that the client used to reach this node.
     pub(crate) fn origin(&self) -> Result<String, Fault> {
         let header = |name| self.head.headers.get(name).and_then(|value| value.to_str().ok());
-        let of_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
-        let is_host = |host: &&str| (1..=260).contains(&host.len()) && host.bytes().all(of_host);
-        let wrong = || Code::InvalidAddress.with("The Host header must be HOST or HOST:PORT.");
-        let host = header(HOST.as_str()).filter(is_host).ok_or_else(wrong)?;
+        let is_host_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
+        let is_host =
+            |host: &&str| (1..=260).contains(&host.len()) && host.bytes().all(is_host_byte);
+        let invalid = || Code::InvalidAddress.with("The Host header must be HOST or HOST:PORT.");
+        let host = header(HOST.as_str()).filter(is_host).ok_or_else(invalid)?;
         let is_secure = self.is_encrypted || header("x-forwarded-proto") == Some("https");
         Ok(format!("{}://{host}", if is_secure { "https" } else { "http" }))
     }
 
     /// Authorizes `action` on the queue named by `QueueUrl`, or else by the request path.
-    pub(crate) fn queue(&self, action: Sqs) -> Result<Queue<'a>, Fault> {
+    pub(crate) fn queue(&self, action: Sqs) -> Result<AuthorizedQueue<'a>, Fault> {
         let path = Some(self.head.uri.path()).filter(|path| *path != "/");
         let url =
             self.input.text("QueueUrl")?.or(path).ok_or_else(|| Fault::missing("QueueUrl"))?;
@@ -73,34 +74,35 @@ impl<'a> Call<'a> {
         name: &str,
         action: Sqs,
         topic: Option<&str>,
-    ) -> Result<Queue<'a>, Fault> {
+    ) -> Result<AuthorizedQueue<'a>, Fault> {
         let Gateway { broker, listener, catalog, .. } = self.gateway;
-        let (client, right) = (self.session.client(), Action::Sqs(action).right());
+        let (client, permission) = (self.session.client(), Action::Sqs(action).right());
         let info = catalog.queue_info(name);
         let user = client.principal().name();
-        let is_repair = client.may_do_everything() && REPAIRS.contains(&action);
-        let session = match info.as_ref().ok().and_then(|info| self.effect(info, action, topic)) {
-            Some(Effect::Deny) if !is_repair => {
-                self.session.audit_refusal(self.action.name(), Kind::Queue.name(), name);
-                return Err(Code::AccessDenied.with(format!(
-                    "{user} is not authorized to perform sqs:{} on {name}: the queue's policy \
+        let is_repair = client.may_do_everything() && POLICY_REPAIR_ACTIONS.contains(&action);
+        let session =
+            match info.as_ref().ok().and_then(|info| self.policy_effect(info, action, topic)) {
+                Some(Effect::Deny) if !is_repair => {
+                    self.session.audit_denial(self.action.name(), Kind::Queue.name(), name);
+                    return Err(Code::AccessDenied.with(format!(
+                        "{user} is not authorized to perform sqs:{} on {name}: the queue's policy \
                      denies it.",
-                    action.permission()
-                )));
-            }
-            Some(Effect::Allow) if !client.allowed(right, Kind::Queue, name) => {
-                let client = client.with_right(right, Kind::Queue, name);
-                Cow::Owned(broker.session(listener.clone(), client))
-            }
-            Some(Effect::Allow | Effect::Deny) | None => Cow::Borrowed(self.session),
-        };
+                        action.permission()
+                    )));
+                }
+                Some(Effect::Allow) if !client.allowed(permission, Kind::Queue, name) => {
+                    let client = client.with_right(permission, Kind::Queue, name);
+                    Cow::Owned(broker.session(listener.clone(), client))
+                }
+                Some(Effect::Allow | Effect::Deny) | None => Cow::Borrowed(self.session),
+            };
         // Authorize before using `info`, so that unauthorized callers cannot probe for queues.
-        self.check(&session, right, Kind::Queue, name)?;
-        Ok(Queue { info: info?, session })
+        self.authorize(&session, permission, Kind::Queue, name)?;
+        Ok(AuthorizedQueue { info: info?, session })
     }
 
     /// Evaluates a queue's policy for the caller. Returns `None` if no statement applies.
-    pub(crate) fn effect(
+    pub(crate) fn policy_effect(
         &self,
         queue: &QueueInfo,
         action: Sqs,
@@ -108,18 +110,19 @@ impl<'a> Call<'a> {
     ) -> Option<Effect> {
         let (client, options) = (self.session.client(), self.options());
         let (user, roles) = (client.principal().name(), client.roles());
-        let question = Question { user, roles, action, topic, account: &options.account };
-        self.gateway.policies.of(queue, options)?.decide(&question)
+        let access_request =
+            AccessRequest { user, roles, action, topic, account: &options.account };
+        self.gateway.policies.get_or_compile(queue, options)?.evaluate(&access_request)
     }
 
     /// Checks a permission before the catalog is read on the caller's behalf.
-    pub(crate) fn check(
+    pub(crate) fn authorize(
         &self,
         session: &Session,
-        right: Right,
+        permission: Right,
         kind: Kind,
         name: &str,
     ) -> Result<(), Fault> {
-        Ok(session.authorize(self.action.name(), right, kind, name)?)
+        Ok(session.authorize(self.action.name(), permission, kind, name)?)
     }
 }

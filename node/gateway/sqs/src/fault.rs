@@ -4,12 +4,12 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
-use kontiki_broker::{Code as Native, Error, Kind};
+use kontiki_broker::{Code as BrokerCode, Error, Kind};
 
 use crate::action::Service;
 
 /// Maximum number of characters of client input that an error message quotes.
-const SHOWN_MAX: usize = 300;
+const QUOTED_CHARS_MAX: usize = 300;
 
 macro_rules! codes {
     ($($code:ident $status:literal $($column:ident $text:literal)*,)*) => {
@@ -91,13 +91,13 @@ impl Code {
         self.spelled("shape")
     }
 
-    pub(crate) fn is_senders(self) -> bool {
+    pub(crate) fn is_sender_fault(self) -> bool {
         self.status() < 500
     }
 
     /// Returns the error type: `Sender` or `Receiver`.
-    pub(crate) fn side(self) -> &'static str {
-        if self.is_senders() { "Sender" } else { "Receiver" }
+    pub(crate) fn error_type(self) -> &'static str {
+        if self.is_sender_fault() { "Sender" } else { "Receiver" }
     }
 }
 
@@ -118,21 +118,25 @@ impl Fault {
     }
 
     /// Creates the error for an invalid parameter value.
-    pub(crate) fn value(parameter: &str, value: impl Display, reason: impl Display) -> Self {
+    pub(crate) fn invalid_value(
+        parameter: &str,
+        value: impl Display,
+        reason: impl Display,
+    ) -> Self {
         let value = value.to_string();
-        let value = shown(&value);
+        let value = truncated(&value);
         Self::invalid(format!(
             "Value {value} for parameter {parameter} is invalid. Reason: {reason}."
         ))
     }
 
     /// Creates the error for an invalid queue attribute value.
-    pub(crate) fn attribute(name: &str, reason: impl Display) -> Self {
+    pub(crate) fn invalid_attribute(name: &str, reason: impl Display) -> Self {
         let message = format!("Invalid value for the parameter {name}. Reason: {reason}.");
         Code::InvalidAttributeValue.with(message)
     }
 
-    pub(crate) fn no_queue() -> Self {
+    pub(crate) fn queue_does_not_exist() -> Self {
         Code::QueueDoesNotExist.with("The specified queue does not exist.")
     }
 }
@@ -140,10 +144,12 @@ impl Fault {
 impl From<Error> for Fault {
     fn from(error: Error) -> Self {
         let code = match (error.code, error.kind) {
-            (Native::UNKNOWN_QUEUE | Native::NOT_A_QUEUE, _) => return Self::no_queue(),
-            (Native::INVALID_RECEIPT, _) => Code::ReceiptHandleIsInvalid,
-            (Native::IN_FLIGHT_LIMIT, _) => Code::OverLimit,
-            (Native::NOT_OFFERED, _) => Code::UnsupportedOperation,
+            (BrokerCode::UNKNOWN_QUEUE | BrokerCode::NOT_A_QUEUE, _) => {
+                return Self::queue_does_not_exist();
+            }
+            (BrokerCode::INVALID_RECEIPT, _) => Code::ReceiptHandleIsInvalid,
+            (BrokerCode::IN_FLIGHT_LIMIT, _) => Code::OverLimit,
+            (BrokerCode::UNSUPPORTED, _) => Code::UnsupportedOperation,
             (_, Kind::Invalid | Kind::Conflict | Kind::Fenced) => Code::InvalidParameterValue,
             (_, Kind::NotFound) => Code::ResourceNotFoundException,
             (_, Kind::Exists) => Code::QueueNameExists,
@@ -157,8 +163,8 @@ impl From<Error> for Fault {
 }
 
 /// Truncates client input for quoting in an error message.
-pub(crate) fn shown(text: &str) -> Cow<'_, str> {
-    match text.char_indices().nth(SHOWN_MAX) {
+pub(crate) fn truncated(text: &str) -> Cow<'_, str> {
+    match text.char_indices().nth(QUOTED_CHARS_MAX) {
         Some((end, _)) => format!("{}...", &text[..end]).into(),
         None => text.into(),
     }

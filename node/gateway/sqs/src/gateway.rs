@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::names;
 use crate::options::{Auth, Options};
-use crate::policy::Policies;
+use crate::policy::PolicyCache;
 
 /// The SQS and SNS gateway of one listener.
 pub(crate) struct Gateway {
@@ -22,9 +22,9 @@ pub(crate) struct Gateway {
     /// A session with all permissions, only for reading the catalog and the source queues of
     /// dead-lettered messages. A queue's policy must be read before the caller can be authorized.
     pub catalog: Session,
-    pub policies: Policies,
+    pub policies: PolicyCache,
     /// Serializes read-modify-write updates of policies and subscriptions.
-    pub editing: Mutex<()>,
+    pub edit_lock: Mutex<()>,
     cluster: OnceLock<String>,
     seed: [u8; 16],
     ids: AtomicU64,
@@ -40,8 +40,8 @@ impl Gateway {
             broker,
             listener,
             options,
-            policies: Policies::default(),
-            editing: Mutex::default(),
+            policies: PolicyCache::default(),
+            edit_lock: Mutex::default(),
             cluster: OnceLock::new(),
             seed,
             ids: AtomicU64::new(0),
@@ -50,7 +50,7 @@ impl Gateway {
 
     /// Whether requests must be signed. Always true if access control is enabled.
     pub(crate) fn needs_signatures(&self) -> bool {
-        self.options.auth == Auth::Sigv4 || self.broker.door().is_closed()
+        self.options.auth == Auth::Sigv4 || self.broker.authenticator().is_enabled()
     }
 
     /// Returns a unique ID for a request or notification.

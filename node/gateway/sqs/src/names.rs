@@ -6,26 +6,26 @@ use md5::{Digest as _, Md5};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use uuid::Uuid;
 
-use crate::fault::{Code, Fault, shown};
+use crate::fault::{Code, Fault, truncated};
 use crate::options::Options;
 
 /// The name suffix of FIFO queues and topics.
-pub(crate) const FIFO: &str = ".fifo";
+pub(crate) const FIFO_SUFFIX: &str = ".fifo";
 /// All characters except the unreserved ones of RFC 3986.
 pub(crate) const RESERVED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// Whether `name` consists of 1 to `max` letters, digits, hyphens and underscores.
-pub(crate) fn is_plain(name: &str, max: usize) -> bool {
+pub(crate) fn is_identifier(name: &str, max: usize) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     (1..=max).contains(&name.len()) && name.bytes().all(allowed)
 }
 
 /// Whether `name` is valid and has the `.fifo` suffix if and only if `fifo` is set. The suffix
 /// counts toward `max`.
-pub(crate) fn is_name(name: &str, fifo: bool, max: usize) -> bool {
-    let stem = if fifo { name.strip_suffix(FIFO) } else { Some(name) };
-    name.len() <= max && stem.is_some_and(|stem| is_plain(stem, max))
+pub(crate) fn is_valid_name(name: &str, fifo: bool, max: usize) -> bool {
+    let stem = if fifo { name.strip_suffix(FIFO_SUFFIX) } else { Some(name) };
+    name.len() <= max && stem.is_some_and(|stem| is_identifier(stem, max))
 }
 
 pub(crate) fn is_account(text: &str) -> bool {
@@ -33,8 +33,8 @@ pub(crate) fn is_account(text: &str) -> bool {
 }
 
 /// Derives a deterministic UUID from a namespace and a name.
-pub(crate) fn uuid(space: &[u8], name: &[u8]) -> Uuid {
-    let digest = Md5::new().chain_update(space).chain_update([0]).chain_update(name).finalize();
+pub(crate) fn uuid(namespace: &[u8], name: &[u8]) -> Uuid {
+    let digest = Md5::new().chain_update(namespace).chain_update([0]).chain_update(name).finalize();
     uuid::Builder::from_md5_bytes(digest.into()).into_uuid()
 }
 
@@ -69,15 +69,15 @@ impl Options {
         let mut segments = path.trim_end_matches('/').rsplit('/');
         let name = percent_decode_str(segments.next().unwrap_or_default()).decode_utf8();
         if segments.next().is_some_and(|owner| is_account(owner) && owner != self.account) {
-            return Err(self.other_account());
+            return Err(self.wrong_account_error());
         }
         name.ok().filter(|name| !name.is_empty()).ok_or_else(|| {
-            let url = shown(url);
+            let url = truncated(url);
             Code::InvalidAddress.with(format!("The address {url} is not valid for this endpoint."))
         })
     }
 
-    pub(crate) fn other_account(&self) -> Fault {
+    pub(crate) fn wrong_account_error(&self) -> Fault {
         Code::QueueDoesNotExist.with(format!(
             "The specified queue does not exist. All queues are in account {} (sqs.account).",
             self.account

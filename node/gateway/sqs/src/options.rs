@@ -80,8 +80,8 @@ impl Options {
             ("idle_ms", self.idle_ms, 60_000, 86_400_000),
         ];
         check_ranges("sqs", &rows)?;
-        let of_region = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
-        if !(1..=32).contains(&self.region.len()) || !self.region.bytes().all(of_region) {
+        let is_region_byte = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+        if !(1..=32).contains(&self.region.len()) || !self.region.bytes().all(is_region_byte) {
             let expected = "1 to 32 characters of a-z 0-9 -";
             return Err(invalid_text("region", &self.region, expected));
         }
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_are_valid_and_a_wrong_setting_is_named() {
+    fn defaults_are_valid_and_errors_name_the_setting() {
         assert_eq!(Options::default().validate(), Ok(()));
         let options = Options { account: "1".to_owned(), auth: Auth::Off, ..Options::default() };
         let error = options.validate().unwrap_err();

@@ -14,38 +14,43 @@ use kontiki_gateway::http::{
 use md5::{Digest as _, Md5};
 
 use crate::action::{Action, Service, Sns, Sqs};
-use crate::call::Call;
-use crate::fault::{Code, Fault, shown};
+use crate::call::RequestContext;
+use crate::fault::{Code, Fault, truncated};
 use crate::gateway::Gateway;
 use crate::options::Options;
 use crate::signature::Signature;
-use crate::wire::{self, Form, Input, Writer};
+use crate::wire::{self, Input, WireProtocol, Writer};
 use crate::{sns, sqs};
 
 const TARGET: &str = "x-amz-target";
 
 impl Handler for Gateway {
     fn handle<'a>(&'a self, request: Request<Incoming>, peer: &'a Peer) -> ResponseFuture<'a> {
-        Box::pin(answer(self, peer, request))
+        Box::pin(handle_request(self, peer, request))
     }
 }
 
-async fn answer(gateway: &Gateway, peer: &Peer, request: Request<Incoming>) -> Response<Bytes> {
+async fn handle_request(
+    gateway: &Gateway,
+    peer: &Peer,
+    request: Request<Incoming>,
+) -> Response<Bytes> {
     let (head, body) = request.into_parts();
-    let form = if head.headers.contains_key(TARGET) { Form::Json } else { Form::Query };
-    let mut out = Writer::new(form);
-    let done = perform(gateway, peer, &head, body, &mut out).await;
+    let protocol =
+        if head.headers.contains_key(TARGET) { WireProtocol::Json } else { WireProtocol::Query };
+    let mut out = Writer::new(protocol);
+    let result = execute(gateway, peer, &head, body, &mut out).await;
     let id = gateway.unique_id().to_string();
     // Response headers never echo client input.
     let mut response = Response::builder()
-        .header(header::CONTENT_TYPE, form.content_type())
+        .header(header::CONTENT_TYPE, protocol.content_type())
         .header("x-amzn-requestid", &id);
-    let bytes = match done {
+    let bytes = match result {
         Ok(()) => out.finish(&id),
         Err(fault) => {
             response = response.status(fault.code.status());
-            if form == Form::Json {
-                let (code, side) = (fault.code.name(Service::Sqs), fault.code.side());
+            if protocol == WireProtocol::Json {
+                let (code, side) = (fault.code.name(Service::Sqs), fault.code.error_type());
                 response = response.header("x-amzn-query-error", format!("{code};{side}"));
             }
             out.fail(&fault, &id)
@@ -55,7 +60,7 @@ async fn answer(gateway: &Gateway, peer: &Peer, request: Request<Incoming>) -> R
     response.body(body).expect("the status and headers contain no client input")
 }
 
-async fn perform(
+async fn execute(
     gateway: &Gateway,
     peer: &Peer,
     head: &Parts,
@@ -77,19 +82,20 @@ async fn perform(
     let (body, _body_share) = body.map_err(|error| body_fault(error, &gateway.options))?;
     let client = authenticate(gateway, peer, head, &body)?;
     check_digest(head, &body)?;
-    let (parameters, values) = match out.form() {
-        Form::Json => wire::json::parse(&body)?,
-        Form::Query => wire::query::parse(head.uri.query().unwrap_or_default(), &body)?,
+    let (parameters, values) = match out.protocol() {
+        WireProtocol::Json => wire::json::parse(&body)?,
+        WireProtocol::Query => wire::query::parse(head.uri.query().unwrap_or_default(), &body)?,
     };
-    let _tree_share = wire::room_for(values, &gateway.memory)?;
-    let input = Input::new(&parameters, out.form());
-    let action = action(head, input)?;
+    let _tree_share = wire::reserve_values(values, &gateway.memory)?;
+    let input = Input::new(&parameters, out.protocol());
+    let action = parse_action(head, input)?;
     out.begin(action);
     let session = &gateway.broker.session(gateway.listener.clone(), client);
-    let call = &Call { gateway, session, head, is_encrypted: peer.is_encrypted, action, input };
+    let call =
+        &RequestContext { gateway, session, head, is_encrypted: peer.is_encrypted, action, input };
     match action {
-        Action::Sqs(action) => sqs::perform(action, call, out).await,
-        Action::Sns(action) => sns::perform(action, call, out).await,
+        Action::Sqs(action) => sqs::dispatch(action, call, out).await,
+        Action::Sns(action) => sns::dispatch(action, call, out).await,
     }
 }
 
@@ -117,25 +123,31 @@ fn authenticate(
     if !gateway.needs_signatures() {
         return Ok(gateway.catalog.client().clone());
     }
-    let from = peer.line.from().map(|address| address.ip());
-    let door = gateway.broker.door().via(gateway.listener.protocol.name());
-    let signature = Signature::of(head).inspect_err(|_| door.note_invalid_signature("", from))?;
+    let from = peer.info.remote_address().map(|address| address.ip());
+    let authenticator =
+        gateway.broker.authenticator().with_protocol(gateway.listener.protocol.name());
+    let signature = Signature::from_request(head)
+        .inspect_err(|_| authenticator.record_invalid_signature("", from))?;
     let in_scope = signature.check_scope(gateway.catalog.wall_ms());
-    in_scope.inspect_err(|_| door.note_invalid_signature(signature.key(), from))?;
-    let mut is_wrong = false;
-    let entered = door.enter_signed(signature.key(), from, |secret| {
-        is_wrong = !signature.matches(head, body, secret);
-        !is_wrong
-    });
-    let client = entered.map_err(|error| match (is_wrong, error.kind == Kind::Denied) {
+    in_scope
+        .inspect_err(|_| authenticator.record_invalid_signature(signature.access_key_id(), from))?;
+    let mut is_mismatch = false;
+    let authenticated =
+        authenticator.authenticate_signed(signature.access_key_id(), from, |secret| {
+            is_mismatch = !signature.matches(head, body, secret);
+            !is_mismatch
+        });
+    let client = authenticated.map_err(|error| {
+        match (is_mismatch, error.kind == Kind::Denied) {
         (true, _) => Code::SignatureDoesNotMatch.with(
             "The request signature we calculated does not match the signature you provided. Check \
              your secret access key, and that no proxy changes a signed header such as Host.",
         ),
         (false, true) => Code::InvalidClientTokenId.with(error.detail),
         (false, false) => error.into(),
+    }
     })?;
-    peer.line.belongs_to(&client)?;
+    peer.info.charge_to(&client)?;
     Ok(client)
 }
 
@@ -149,7 +161,7 @@ fn check_digest(head: &Parts, body: &[u8]) -> Result<(), Fault> {
     }
 }
 
-fn action(head: &Parts, input: Input<'_>) -> Result<Action, Fault> {
+fn parse_action(head: &Parts, input: Input<'_>) -> Result<Action, Fault> {
     let sqs = |name| Sqs::named(name).map(Action::Sqs);
     let sns = |name| Sns::named(name).map(Action::Sns);
     let (name, action) = if let Some(target) = head.headers.get(TARGET) {
@@ -164,7 +176,7 @@ fn action(head: &Parts, input: Input<'_>) -> Result<Action, Fault> {
         (name, if is_sns { sns(name) } else { sqs(name).or_else(|| sns(name)) })
     };
     action.ok_or_else(|| {
-        let name = shown(name);
+        let name = truncated(name);
         Code::InvalidAction.with(format!("The action {name} is not valid for this endpoint."))
     })
 }

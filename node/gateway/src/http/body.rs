@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
-use kontiki_broker::memory::{Memory, Purpose, Share, Unread};
+use kontiki_broker::memory::{Memory, Purpose, Share, UnreadResponse};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -57,7 +57,7 @@ pub async fn read_body(
         return Err(BodyError::TooLarge);
     }
     let collect = async move {
-        let (mut all, mut share) = (Vec::new(), memory.hold(0));
+        let (mut all, mut share) = (Vec::new(), memory.force_reserve(0));
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame.map_err(BodyError::Read)?.into_data() else { continue };
             let bytes = all.len() + data.len();
@@ -67,7 +67,7 @@ pub async fn read_body(
             // Memory is reserved as bytes arrive, not for the declared length.
             let purpose = if bytes <= limits.small_bytes { Purpose::Small } else { Purpose::Write };
             if !share.grow(limits.memory_factor * data.len(), purpose) {
-                let error = memory.refusal(limits.memory_factor * bytes, purpose);
+                let error = memory.limit_error(limits.memory_factor * bytes, purpose);
                 return Err(BodyError::Memory(error));
             }
             if all.is_empty() && body.is_end_stream() {
@@ -83,7 +83,7 @@ pub async fn read_body(
 /// Returns a response body that counts against `memory` until it is written.
 #[must_use]
 pub fn counted(bytes: Vec<u8>, memory: &Arc<Memory>) -> Bytes {
-    Bytes::from_owner(Counted { _reservation: memory.hold(bytes.len()), bytes })
+    Bytes::from_owner(Counted { _reservation: memory.force_reserve(bytes.len()), bytes })
 }
 
 /// Like [`counted`], but closes the connection if the body stays unread while memory is low.
@@ -93,7 +93,7 @@ pub fn evictable(bytes: Vec<u8>, memory: &Arc<Memory>, peer: &Peer) -> Bytes {
     if bytes.len() <= BUFFERED_BYTES {
         return bytes.into();
     }
-    let (share, close) = (memory.hold(bytes.capacity()), Arc::clone(&peer.close));
+    let (share, close) = (memory.force_reserve(bytes.capacity()), Arc::clone(&peer.close));
     let pending = Arc::new(PendingResponse { share, since: Instant::now(), close });
     memory.watch(Arc::downgrade(&pending) as _);
     Bytes::from_owner(Counted { bytes, _reservation: pending })
@@ -116,12 +116,12 @@ struct PendingResponse {
     close: Arc<Notify>,
 }
 
-impl Unread for PendingResponse {
-    fn waits(&self) -> Option<(usize, Instant)> {
+impl UnreadResponse for PendingResponse {
+    fn pending(&self) -> Option<(usize, Instant)> {
         Some((self.share.bytes(), self.since))
     }
 
-    fn give_up(&self) {
+    fn abort(&self) {
         self.close.notify_one();
     }
 }

@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 pub use self::body::{BodyError, BodyLimits, counted, evictable, read_body};
 use crate::accept::Acceptor;
 use crate::connection::Connection;
-use crate::line::Line;
+use crate::peer_info::PeerInfo;
 
 /// Memory for hyper's buffers and a pending request, in addition to what the acceptor counts.
 const CONNECTION_BYTES: usize = 16 << 10;
@@ -47,7 +47,7 @@ pub trait Handler: Send + Sync {
 #[derive(Debug, Default)]
 pub struct Peer {
     /// The client's address, certificate and quota.
-    pub line: Line,
+    pub info: PeerInfo,
     /// Whether the connection uses TLS.
     pub is_encrypted: bool,
     close: Arc<Notify>,
@@ -99,9 +99,9 @@ async fn serve_connection(
     limits: Limits,
     mut stop: watch::Receiver<bool>,
 ) {
-    let _share = limits.memory.as_ref().map(|memory| memory.hold(CONNECTION_BYTES));
-    let (line, is_encrypted) = (connection.line().clone(), connection.is_encrypted());
-    let peer = &Peer { line, is_encrypted, close: Arc::default() };
+    let _share = limits.memory.as_ref().map(|memory| memory.force_reserve(CONNECTION_BYTES));
+    let (info, is_encrypted) = (connection.peer_info().clone(), connection.is_encrypted());
+    let peer = &Peer { info, is_encrypted, close: Arc::default() };
     let (handler, active) = (&*handler, &AtomicBool::new(false));
     let service = service_fn(move |request| async move {
         active.store(true, Ordering::Relaxed);

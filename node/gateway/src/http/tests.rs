@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 
 use super::*;
 use crate::accept::AcceptOptions;
-use crate::connections::Connections;
+use crate::connections::ConnectionMetrics;
 
 const LONG: Duration = Duration::from_secs(3_600);
 const SHORT: Duration = Duration::from_millis(500);
@@ -24,7 +24,7 @@ impl Handler for Echo {
 /// Starts a server, and a request whose handler waits for a body of four bytes.
 async fn start(idle: Duration, shutdown_timeout: Duration) -> (TcpStream, watch::Sender<bool>) {
     let options = AcceptOptions { connections_max: 1, first_byte: LONG };
-    let acceptor = Acceptor::bind("test", "127.0.0.1:0", options, Connections::default());
+    let acceptor = Acceptor::bind("test", "127.0.0.1:0", options, ConnectionMetrics::default());
     let acceptor = acceptor.await.unwrap();
     let mut client = TcpStream::connect(acceptor.address().unwrap()).await.unwrap();
     let head = b"PUT / HTTP/1.1\r\nexpect: 100-continue\r\ncontent-length: 4\r\n\r\n";
@@ -69,6 +69,6 @@ async fn an_unread_response_is_evicted_when_memory_is_low() {
     let options = MemoryOptions { client_bytes_max: 1 << 20, unread_ms: 0, ..Default::default() };
     let (memory, peer) = (Memory::new(options), Peer::default());
     let _body = evictable(vec![0; 1 << 20], &memory, &peer);
-    assert!(memory.take(1, Purpose::Read).is_none());
+    assert!(memory.try_reserve(1, Purpose::Read).is_none());
     assert!(peer.close.notified().now_or_never().is_some());
 }

@@ -7,11 +7,11 @@ use x509_parser::parse_x509_certificate;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Certificate {
     /// The common name. Falls back to the first email or URI name, then to the first of `names`.
-    pub(super) owner: Option<String>,
+    pub(super) subject: Option<String>,
     /// The DNS names and IP addresses among the subject alternative names, in lower case.
     pub(super) names: Vec<String>,
     /// Expiry time, in seconds since the Unix epoch.
-    pub(super) until: i64,
+    pub(super) expires_s: i64,
 }
 
 impl Certificate {
@@ -19,7 +19,7 @@ impl Certificate {
     ///
     /// # Errors
     /// The bytes are not a valid certificate.
-    pub(super) fn read(der: &[u8]) -> Result<Self, String> {
+    pub(super) fn parse(der: &[u8]) -> Result<Self, String> {
         let (_, certificate) = parse_x509_certificate(der).map_err(|error| error.to_string())?;
         let mut names = Vec::new();
         let mut other = None;
@@ -42,14 +42,14 @@ impl Certificate {
         }
         let common = certificate.subject().iter_common_name().next();
         let common = common.and_then(|name| name.as_str().ok()).filter(|name| !name.is_empty());
-        let owner = common.map(str::to_owned).or(other).or_else(|| names.first().cloned());
-        Ok(Self { owner, names, until: certificate.validity().not_after.timestamp() })
+        let subject = common.map(str::to_owned).or(other).or_else(|| names.first().cloned());
+        Ok(Self { subject, names, expires_s: certificate.validity().not_after.timestamp() })
     }
 
     /// Whether any of the certificate's names matches one of these patterns, such as
     /// `*.example.com`.
-    pub(super) fn has_one_of(&self, wanted: &[String]) -> bool {
-        wanted.iter().any(|wanted| self.names.iter().any(|name| fits(name, wanted)))
+    pub(super) fn matches_any(&self, patterns: &[String]) -> bool {
+        patterns.iter().any(|wanted| self.names.iter().any(|name| matches_pattern(name, wanted)))
     }
 }
 
@@ -60,8 +60,8 @@ fn address(bytes: &[u8]) -> Option<String> {
 }
 
 /// Whether a name matches a pattern. A leading `*` matches exactly one DNS label.
-fn fits(name: &str, wanted: &str) -> bool {
-    let wanted = wanted.to_ascii_lowercase();
+fn matches_pattern(name: &str, pattern: &str) -> bool {
+    let wanted = pattern.to_ascii_lowercase();
     name == wanted
         || wanted
             .strip_prefix('*')
@@ -73,28 +73,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_is_one_word() {
-        assert!(fits("one.kontiki.example", "*.Kontiki.example"));
-        assert!(fits("*.kontiki.example", "*.kontiki.example"));
-        assert!(!fits("kontiki.example", "*.kontiki.example"));
-        assert!(!fits("a.one.kontiki.example", "*.kontiki.example"));
-        assert!(!fits("two.example", "one.example"));
+    fn a_wildcard_matches_one_label() {
+        assert!(matches_pattern("one.kontiki.example", "*.Kontiki.example"));
+        assert!(matches_pattern("*.kontiki.example", "*.kontiki.example"));
+        assert!(!matches_pattern("kontiki.example", "*.kontiki.example"));
+        assert!(!matches_pattern("a.one.kontiki.example", "*.kontiki.example"));
+        assert!(!matches_pattern("two.example", "one.example"));
     }
 
     #[test]
-    fn it_says_whose_it_is() {
+    fn subject_names_and_expiry_are_parsed() {
         let names = ["One.example", "127.0.0.1"].map(str::to_owned);
-        let mut wanted = rcgen::CertificateParams::new(names).unwrap();
-        wanted.distinguished_name.push(rcgen::DnType::CommonName, "ann");
-        wanted.not_after = rcgen::date_time_ymd(2040, 1, 1);
+        let mut params = rcgen::CertificateParams::new(names).unwrap();
+        params.distinguished_name.push(rcgen::DnType::CommonName, "ann");
+        params.not_after = rcgen::date_time_ymd(2040, 1, 1);
         let key = rcgen::KeyPair::generate().unwrap();
-        let made = wanted.self_signed(&key).unwrap();
-        let read = Certificate::read(made.der()).expect("a valid certificate");
+        let signed = params.self_signed(&key).unwrap();
+        let read = Certificate::parse(signed.der()).expect("a valid certificate");
         let names = vec!["one.example".to_owned(), "127.0.0.1".to_owned()];
         assert_eq!(
             read,
-            Certificate { owner: Some("ann".to_owned()), names, until: 2_208_988_800 }
+            Certificate { subject: Some("ann".to_owned()), names, expires_s: 2_208_988_800 }
         );
-        assert!(Certificate::read(b"nothing").is_err());
+        assert!(Certificate::parse(b"nothing").is_err());
     }
 }

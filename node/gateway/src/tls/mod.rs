@@ -23,15 +23,15 @@ use self::certificate::Certificate;
 pub use self::options::{PlainText, TlsOptions};
 
 /// Interval at which the certificate files are checked for changes.
-const FILES: Duration = Duration::from_secs(5);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The kind of listener, which determines client authentication and ALPN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub enum ListenerKind {
     /// For clients, which may present a certificate.
     Clients,
     /// For the console and other HTTP endpoints. No client certificate is requested.
-    Pages,
+    Http,
     /// For other nodes, which must present a certificate if `tls.authority_file` is set.
     Nodes,
 }
@@ -40,16 +40,16 @@ pub enum Purpose {
 #[derive(Debug)]
 pub struct Tls {
     options: TlsOptions,
-    read: Mutex<Vec<Vec<u8>>>,
-    now: RwLock<Arc<Loaded>>,
+    contents: Mutex<Vec<Vec<u8>>>,
+    current: RwLock<Arc<TlsConfigs>>,
     expires: Gauge<i64, AtomicI64>,
 }
 
 /// The TLS configurations built from the current files.
 #[derive(Debug)]
-struct Loaded {
+struct TlsConfigs {
     clients: Arc<ServerConfig>,
-    pages: Arc<ServerConfig>,
+    http: Arc<ServerConfig>,
     nodes: Arc<ServerConfig>,
     dial: Arc<ClientConfig>,
     own: Certificate,
@@ -61,14 +61,14 @@ impl Tls {
     /// # Errors
     /// A file is unreadable or invalid. The message names its setting.
     pub fn load(options: &TlsOptions) -> Result<Option<Arc<Self>>, String> {
-        let Some(files) = files(options)? else { return Ok(None) };
-        let loaded = Loaded::new(options, &files)?;
+        let Some(files) = read_files(options)? else { return Ok(None) };
+        let loaded = TlsConfigs::new(options, &files)?;
         let expires = Gauge::default();
-        expires.set(loaded.own.until);
+        expires.set(loaded.own.expires_s);
         Ok(Some(Arc::new(Self {
             options: options.clone(),
-            read: Mutex::new(files),
-            now: RwLock::new(Arc::new(loaded)),
+            contents: Mutex::new(files),
+            current: RwLock::new(Arc::new(loaded)),
             expires,
         })))
     }
@@ -86,21 +86,21 @@ impl Tls {
     }
 
     /// Periodically reloads the certificate files if they have changed. Never returns.
-    pub async fn follow(&self) {
-        let mut trouble = String::new();
+    pub async fn watch_files(&self) {
+        let mut last_error = String::new();
         loop {
-            tokio::time::sleep(FILES).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
             match self.reload() {
                 Ok(true) => {
-                    trouble.clear();
-                    let until = self.loaded().own.until;
+                    last_error.clear();
+                    let until = self.configs().own.expires_s;
                     tracing::info!(expires_s = until, "reloaded TLS certificate");
                 }
                 Ok(false) => {}
-                Err(why) if why == trouble => {}
+                Err(why) if why == last_error => {}
                 Err(why) => {
                     tracing::error!(%why, "TLS certificate reload failed; keeping the old one");
-                    trouble = why;
+                    last_error = why;
                 }
             }
         }
@@ -108,37 +108,37 @@ impl Tls {
 
     /// Reloads the files, and returns whether they had changed.
     fn reload(&self) -> Result<bool, String> {
-        let files = files(&self.options)?.ok_or("no certificate is configured")?;
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-        if *read == files {
+        let files = read_files(&self.options)?.ok_or("no certificate is configured")?;
+        let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
+        if *contents == files {
             return Ok(false);
         }
-        let loaded = Loaded::new(&self.options, &files)?;
-        self.expires.set(loaded.own.until);
-        *self.now.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(loaded);
-        *read = files;
+        let loaded = TlsConfigs::new(&self.options, &files)?;
+        self.expires.set(loaded.own.expires_s);
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(loaded);
+        *contents = files;
         Ok(true)
     }
 
-    fn loaded(&self) -> Arc<Loaded> {
-        Arc::clone(&self.now.read().unwrap_or_else(PoisonError::into_inner))
+    fn configs(&self) -> Arc<TlsConfigs> {
+        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns an acceptor for incoming connections, with the current certificate.
     #[must_use]
-    pub fn acceptor(&self, purpose: Purpose) -> TlsAcceptor {
-        let now = self.loaded();
-        TlsAcceptor::from(Arc::clone(match purpose {
-            Purpose::Clients => &now.clients,
-            Purpose::Pages => &now.pages,
-            Purpose::Nodes => &now.nodes,
+    pub fn acceptor(&self, kind: ListenerKind) -> TlsAcceptor {
+        let current = self.configs();
+        TlsAcceptor::from(Arc::clone(match kind {
+            ListenerKind::Clients => &current.clients,
+            ListenerKind::Http => &current.http,
+            ListenerKind::Nodes => &current.nodes,
         }))
     }
 
     /// Returns a connector for connections to other nodes, with the current certificate.
     #[must_use]
     pub fn connector(&self) -> TlsConnector {
-        TlsConnector::from(Arc::clone(&self.loaded().dial))
+        TlsConnector::from(Arc::clone(&self.configs().dial))
     }
 
     /// Returns the policy for plain-text connections.
@@ -148,16 +148,16 @@ impl Tls {
     }
 
     /// Returns the subject name of a client certificate.
-    pub(crate) fn owner(der: &CertificateDer<'_>) -> Option<String> {
-        Certificate::read(der).ok()?.owner
+    pub(crate) fn subject(der: &CertificateDer<'_>) -> Option<String> {
+        Certificate::parse(der).ok()?.subject
     }
 
     /// Time until a certificate expires.
     pub(crate) fn valid_for(der: &CertificateDer<'_>) -> Option<Duration> {
-        let until_s = u64::try_from(Certificate::read(der).ok()?.until).unwrap_or_default();
-        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let until_s = u64::try_from(Certificate::parse(der).ok()?.expires_s).unwrap_or_default();
+        let now_since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         // The last second is still valid (RFC 5280, 4.1.2.5).
-        Some(Duration::from_secs(until_s + 1).saturating_sub(now))
+        Some(Duration::from_secs(until_s + 1).saturating_sub(now_since_epoch))
     }
 
     /// Checks that a certificate belongs to a node of this cluster.
@@ -165,29 +165,29 @@ impl Tls {
     /// # Errors
     /// None of its names is a node name. The message lists both sets of names.
     pub(crate) fn check_node(&self, der: &CertificateDer<'_>) -> Result<(), String> {
-        let other = Certificate::read(der)?;
-        let loaded = self.loaded();
+        let other = Certificate::parse(der)?;
+        let loaded = self.configs();
         let configured = &self.options.node_names;
-        let wanted = if configured.is_empty() { &loaded.own.names } else { configured };
-        if other.has_one_of(wanted) {
+        let node_names = if configured.is_empty() { &loaded.own.names } else { configured };
+        if other.matches_any(node_names) {
             return Ok(());
         }
         Err(format!(
             "peer certificate is for {}, but node certificates must be for {}: if the peer is a \
              node, add its name to tls.node_names",
             other.names.join(", "),
-            wanted.join(", ")
+            node_names.join(", ")
         ))
     }
 }
 
 /// Reads the certificate, key and authority files, in that order.
-fn files(options: &TlsOptions) -> Result<Option<Vec<Vec<u8>>>, String> {
+fn read_files(options: &TlsOptions) -> Result<Option<Vec<Vec<u8>>>, String> {
     let (Some(certificate), Some(key)) = (&options.certificate_file, &options.key_file) else {
         return Ok(None);
     };
     let read = |name: &str, path: &PathBuf| {
-        std::fs::read(path).map_err(|error| wrong(name, path, &error.to_string()))
+        std::fs::read(path).map_err(|error| setting_error(name, path, &error.to_string()))
     };
     let mut files = vec![read("certificate_file", certificate)?, read("key_file", key)?];
     if let Some(authority) = &options.authority_file {
@@ -196,57 +196,64 @@ fn files(options: &TlsOptions) -> Result<Option<Vec<Vec<u8>>>, String> {
     Ok(Some(files))
 }
 
-fn wrong(name: &str, path: &Path, why: &str) -> String {
+fn setting_error(name: &str, path: &Path, why: &str) -> String {
     format!("tls.{name} = {}: {why}", path.display())
 }
 
-impl Loaded {
+impl TlsConfigs {
     fn new(options: &TlsOptions, files: &[Vec<u8>]) -> Result<Self, String> {
-        let nowhere = PathBuf::new();
-        let path = |path: &Option<PathBuf>| path.clone().unwrap_or_else(|| nowhere.clone());
+        let no_path = PathBuf::new();
+        let path = |path: &Option<PathBuf>| path.clone().unwrap_or_else(|| no_path.clone());
         let at = path(&options.certificate_file);
-        let chain = certificates(&files[0]).map_err(|why| wrong("certificate_file", &at, &why))?;
-        let own =
-            Certificate::read(&chain[0]).map_err(|why| wrong("certificate_file", &at, &why))?;
+        let chain = parse_certificates(&files[0])
+            .map_err(|why| setting_error("certificate_file", &at, &why))?;
+        let own = Certificate::parse(&chain[0])
+            .map_err(|why| setting_error("certificate_file", &at, &why))?;
         let at = path(&options.key_file);
         let key = PrivateKeyDer::from_pem_slice(&files[1])
-            .map_err(|error| wrong("key_file", &at, &error.to_string()))?;
+            .map_err(|error| setting_error("key_file", &at, &error.to_string()))?;
         let trusted = match files.get(2) {
             Some(file) => {
                 let at = path(&options.authority_file);
-                Some(authorities(file).map_err(|why| wrong("authority_file", &at, &why))?)
+                Some(
+                    parse_authorities(file)
+                        .map_err(|why| setting_error("authority_file", &at, &why))?,
+                )
             }
             None => None,
         };
-        let unfit = |error: rustls::Error| {
-            wrong("key_file", &at, &format!("key does not match the certificate: {error}"))
+        let key_mismatch = |error: rustls::Error| {
+            setting_error("key_file", &at, &format!("key does not match the certificate: {error}"))
         };
-        let server = |purpose: Purpose, protocol: &[u8]| {
+        let server = |kind: ListenerKind, protocol: &[u8]| {
             let builder = server_builder();
-            let builder = match (&trusted, purpose) {
-                (None, _) | (Some(_), Purpose::Pages) => builder.with_no_client_auth(),
-                (Some(roots), Purpose::Clients | Purpose::Nodes) => {
+            let builder = match (&trusted, kind) {
+                (None, _) | (Some(_), ListenerKind::Http) => builder.with_no_client_auth(),
+                (Some(roots), ListenerKind::Clients | ListenerKind::Nodes) => {
                     let verifier =
                         WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), provider());
-                    let verifier = match purpose {
-                        Purpose::Nodes => verifier,
-                        Purpose::Clients | Purpose::Pages => verifier.allow_unauthenticated(),
+                    let verifier = match kind {
+                        ListenerKind::Nodes => verifier,
+                        ListenerKind::Clients | ListenerKind::Http => {
+                            verifier.allow_unauthenticated()
+                        }
                     };
                     let verifier = verifier.build().map_err(|error| error.to_string())?;
                     builder.with_client_cert_verifier(verifier)
                 }
             };
-            let built = builder.with_single_cert(chain.clone(), key.clone_key()).map_err(unfit);
+            let built =
+                builder.with_single_cert(chain.clone(), key.clone_key()).map_err(key_mismatch);
             built.map(|mut config| {
                 config.alpn_protocols = vec![protocol.to_vec()];
                 Arc::new(config)
             })
         };
         Ok(Self {
-            clients: server(Purpose::Clients, b"h2")?,
-            pages: server(Purpose::Pages, b"http/1.1")?,
-            nodes: server(Purpose::Nodes, b"h2")?,
-            dial: dial(trusted.clone(), chain.clone(), key.clone_key())?,
+            clients: server(ListenerKind::Clients, b"h2")?,
+            http: server(ListenerKind::Http, b"http/1.1")?,
+            nodes: server(ListenerKind::Nodes, b"h2")?,
+            dial: client_config(trusted.clone(), chain.clone(), key.clone_key())?,
             own,
         })
     }
@@ -261,12 +268,12 @@ fn server_builder() -> rustls::ConfigBuilder<ServerConfig, rustls::WantsVerifier
     builder.with_safe_default_protocol_versions().expect("ring supports the default TLS versions")
 }
 
-fn dial(
+fn client_config(
     trusted: Option<Arc<RootCertStore>>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<Arc<ClientConfig>, String> {
-    let roots = trusted.unwrap_or_else(|| Arc::new(of_the_system()));
+    let roots = trusted.unwrap_or_else(|| Arc::new(system_roots()));
     let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
     let verifier = verifier
         .map_err(|error| format!("failed to load trusted certificate authorities: {error}"))?;
@@ -282,21 +289,21 @@ fn dial(
     Ok(Arc::new(config))
 }
 
-fn of_the_system() -> RootCertStore {
+fn system_roots() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     roots
 }
 
-fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+fn parse_certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let all = CertificateDer::pem_slice_iter(file).collect::<Result<Vec<_>, _>>();
     let all = all.map_err(|error| error.to_string())?;
     if all.is_empty() { Err("no PEM certificate found".to_owned()) } else { Ok(all) }
 }
 
-fn authorities(file: &[u8]) -> Result<Arc<RootCertStore>, String> {
+fn parse_authorities(file: &[u8]) -> Result<Arc<RootCertStore>, String> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(file)? {
+    for certificate in parse_certificates(file)? {
         roots.add(certificate).map_err(|error| error.to_string())?;
     }
     Ok(Arc::new(roots))

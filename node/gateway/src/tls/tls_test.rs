@@ -6,18 +6,19 @@ use super::*;
 
 /// A certificate authority that writes the certificates it issues to a temporary directory.
 struct Authority {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
     fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a temporary directory");
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().unwrap();
-        std::fs::write(folder.path().join("ca"), params.self_signed(&key).unwrap().pem()).unwrap();
-        Self { folder, issuer: Issuer::new(params, key) }
+        std::fs::write(directory.path().join("ca"), params.self_signed(&key).unwrap().pem())
+            .unwrap();
+        Self { directory, issuer: Issuer::new(params, key) }
     }
 
     /// Issues a certificate for these names, and returns options that use it.
@@ -27,14 +28,14 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, owner);
         params.not_after = rcgen::date_time_ymd(year, 1, 1);
         let key = KeyPair::generate().unwrap();
-        let path = |what: &str| self.folder.path().join(format!("{owner}.{what}"));
+        let path = |what: &str| self.directory.path().join(format!("{owner}.{what}"));
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         std::fs::write(path("crt"), certificate.pem()).unwrap();
         std::fs::write(path("key"), key.serialize_pem()).unwrap();
         TlsOptions {
             certificate_file: Some(path("crt")),
             key_file: Some(path("key")),
-            authority_file: Some(self.folder.path().join("ca")),
+            authority_file: Some(self.directory.path().join("ca")),
             ..TlsOptions::default()
         }
     }
@@ -44,9 +45,13 @@ fn load(options: &TlsOptions) -> Arc<Tls> {
     Tls::load(options).expect("the files are valid").expect("a certificate is configured")
 }
 
-type Both = (client::TlsStream<DuplexStream>, server::TlsStream<DuplexStream>);
+type StreamPair = (client::TlsStream<DuplexStream>, server::TlsStream<DuplexStream>);
 
-async fn meet(dialer: &Tls, listener: &Tls, purpose: Purpose) -> Result<Both, std::io::Error> {
+async fn handshake(
+    dialer: &Tls,
+    listener: &Tls,
+    purpose: ListenerKind,
+) -> Result<StreamPair, std::io::Error> {
     let (here, there) = tokio::io::duplex(64 << 10);
     let name = "one.example".try_into().expect("a valid server name");
     let dialed = dialer.connector().connect(name, here);
@@ -59,33 +64,34 @@ async fn meet(dialer: &Tls, listener: &Tls, purpose: Purpose) -> Result<Both, st
 }
 
 #[tokio::test]
-async fn nodes_of_one_authority_know_each_other() {
+async fn nodes_with_the_same_authority_authenticate() {
     let authority = Authority::new();
     let one = load(&authority.issue("one", &["one.example"], 2040));
     let two = load(&authority.issue("two", &["two.example", "one.example"], 2040));
-    let (_, accepted) = meet(&two, &one, Purpose::Nodes).await.expect("both trust the authority");
-    let shown = accepted.get_ref().1.peer_certificates().expect("a certificate")[0].clone();
-    assert_eq!(Tls::owner(&shown).as_deref(), Some("two"));
-    assert_eq!(one.check_node(&shown), Ok(()));
-    let stranger = load(&Authority::new().issue("one", &["one.example"], 2040));
-    assert!(meet(&stranger, &one, Purpose::Nodes).await.is_err());
+    let (_, accepted) =
+        handshake(&two, &one, ListenerKind::Nodes).await.expect("both trust the authority");
+    let presented = accepted.get_ref().1.peer_certificates().expect("a certificate")[0].clone();
+    assert_eq!(Tls::subject(&presented).as_deref(), Some("two"));
+    assert_eq!(one.check_node(&presented), Ok(()));
+    let untrusted = load(&Authority::new().issue("one", &["one.example"], 2040));
+    assert!(handshake(&untrusted, &one, ListenerKind::Nodes).await.is_err());
 }
 
 #[test]
-fn a_certificate_of_a_client_is_none_of_a_node() {
+fn a_client_certificate_is_not_a_node_certificate() {
     let authority = Authority::new();
     let node = authority.issue("one", &["one.example"], 2040);
     let client = authority.issue("ann", &["ann.example"], 2040);
     let file = std::fs::read(client.certificate_file.as_ref().unwrap()).unwrap();
-    let shown = CertificateDer::from_pem_slice(&file).unwrap();
-    let error = load(&node).check_node(&shown).expect_err("not a node name");
+    let presented = CertificateDer::from_pem_slice(&file).unwrap();
+    let error = load(&node).check_node(&presented).expect_err("not a node name");
     assert!(error.contains("ann.example") && error.contains("tls.node_names"), "{error}");
     let node_names = vec!["*.example".to_owned()];
-    assert_eq!(load(&TlsOptions { node_names, ..node }).check_node(&shown), Ok(()));
+    assert_eq!(load(&TlsOptions { node_names, ..node }).check_node(&presented), Ok(()));
 }
 
 #[test]
-fn a_new_certificate_counts_and_a_broken_one_does_not() {
+fn a_new_certificate_is_loaded_and_an_invalid_one_is_not() {
     let authority = Authority::new();
     let options = authority.issue("one", &["one.example"], 2040);
     let tls = load(&options);
@@ -105,24 +111,24 @@ fn a_new_certificate_counts_and_a_broken_one_does_not() {
 #[test]
 fn without_a_certificate_there_is_no_encryption() {
     assert!(Tls::load(&TlsOptions::default()).expect("TLS is optional").is_none());
-    let half = TlsOptions { key_file: Some(PathBuf::from("k")), ..TlsOptions::default() };
-    assert_eq!(half.validate().expect_err("a key without a certificate").0, "certificate_file");
+    let key_only = TlsOptions { key_file: Some(PathBuf::from("k")), ..TlsOptions::default() };
+    assert_eq!(key_only.validate().expect_err("a key without a certificate").0, "certificate_file");
 }
 
 #[tokio::test]
 async fn a_connection_ends_when_the_client_certificate_expires() {
-    use crate::accept::{AcceptOptions, Acceptor, Guard};
+    use crate::accept::{AcceptOptions, Acceptor, ListenerSecurity};
     const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
     let authority = Authority::new();
     let node = load(&authority.issue("one", &["one.example"], 2050));
     let client = load(&authority.issue("ann", &["ann.example"], 2040));
     let (options, counts) = (AcceptOptions::new(1, 60_000), Default::default());
     let acceptor = Acceptor::bind("test", "127.0.0.1:0", options, counts).await.unwrap();
-    let mut acceptor =
-        acceptor.guarded(Guard { tls: Some((node, Purpose::Clients)), secret: None });
+    let mut acceptor = acceptor
+        .with_security(ListenerSecurity { tls: Some((node, ListenerKind::Clients)), secret: None });
     let stream = tokio::net::TcpStream::connect(acceptor.address().unwrap()).await.unwrap();
     let dialed = client.connector().connect("one.example".try_into().unwrap(), stream);
-    let (dialed, accepted) = tokio::join!(dialed, Box::pin(acceptor.accept().await.prove()));
+    let (dialed, accepted) = tokio::join!(dialed, Box::pin(acceptor.accept().await.handshake()));
     let (mut dialed, mut accepted) = (dialed.unwrap(), accepted.unwrap());
     dialed.write_all(b"ab").await.unwrap();
     assert_eq!(accepted.read_u8().await.unwrap(), b'a');

@@ -7,8 +7,8 @@ use foldhash::fast::FixedState;
 use super::{Node, Table, Target};
 use crate::Error;
 use crate::arguments::Arguments;
-use crate::binding::{Binding, Destination, Place, QueueId, Record};
-use crate::exchange::Plan;
+use crate::binding::{Binding, Destination, IndexLocation, QueueId, StoredBinding};
+use crate::exchange::MatchRule;
 use crate::limits::{BINDINGS_MAX, KEY_BYTES_MAX};
 use crate::pattern::Syntax;
 use crate::ring::{exchange_identity, gate_identity, queue_identity};
@@ -25,8 +25,8 @@ struct Identity<'a> {
 }
 
 impl<'a> Identity<'a> {
-    fn of(record: &'a Record) -> Self {
-        let Record { source, target, syntax, key, arguments, .. } = record;
+    fn of(record: &'a StoredBinding) -> Self {
+        let StoredBinding { source, target, syntax, key, arguments, .. } = record;
         Self { source: *source, target: *target, syntax: *syntax, key, arguments }
     }
 
@@ -49,11 +49,14 @@ impl Table {
         }
         Error::check_length("binding key", binding.key, KEY_BYTES_MAX)?;
         let arguments = Arguments::new(binding.source, binding.arguments)?;
-        let plan = self.exchanges.get(source).index.plan(binding, &arguments)?;
+        let rule = self.exchanges.get(source).index.match_rule(binding, &arguments)?;
         let encoded = arguments.encoded();
-        let syntax = match plan {
-            Plan::Pattern(_) => binding.syntax,
-            Plan::Key(_) | Plan::Always | Plan::Headers(_) | Plan::Weight(_) => Syntax::Amqp,
+        let syntax = match rule {
+            MatchRule::Pattern(_) => binding.syntax,
+            MatchRule::Key(_)
+            | MatchRule::Always
+            | MatchRule::Headers(_)
+            | MatchRule::Weight(_) => Syntax::Amqp,
         };
         if let Some(target) = self.find_target(binding.destination) {
             let identity =
@@ -72,22 +75,27 @@ impl Table {
                 advice: "remove unused bindings",
             });
         }
-        let target = self.take_target(binding.destination);
-        let record = Record {
+        let target = self.find_or_create_target(binding.destination);
+        let record = StoredBinding {
             source,
             target,
             syntax,
             key: binding.key.into(),
             arguments: encoded,
-            at_source: 0,
-            at_target: 0,
-            place: Place::default(),
+            source_position: 0,
+            target_position: 0,
+            location: IndexLocation::default(),
         };
-        self.insert_binding(record, &plan, binding.destination);
+        self.insert_binding(record, &rule, binding.destination);
         Ok(true)
     }
 
-    fn insert_binding(&mut self, record: Record, plan: &Plan<'_>, destination: Destination<'_>) {
+    fn insert_binding(
+        &mut self,
+        record: StoredBinding,
+        rule: &MatchRule<'_>,
+        destination: Destination<'_>,
+    ) {
         let (source, target) = (record.source, record.target);
         let hash = Identity::of(&record).hash(&self.hasher);
         let id = self.bindings.insert(record);
@@ -96,7 +104,7 @@ impl Table {
 
         let incoming = &mut self.targets.get_mut(target).incoming;
         incoming.push(id);
-        let at_target = last_position(incoming);
+        let target_position = last_position(incoming);
 
         let identity = match destination {
             Destination::Queue(queue) => queue_identity(queue.0),
@@ -105,11 +113,12 @@ impl Table {
         };
         let exchange = self.exchanges.get_mut(source);
         exchange.outgoing.push(id);
-        let at_source = last_position(&exchange.outgoing);
-        let place = exchange.index.insert(plan, Sink { target, owner: id }, identity);
+        let source_position = last_position(&exchange.outgoing);
+        let location = exchange.index.insert(rule, Sink { target, owner: id }, identity);
 
         let record = self.bindings.get_mut(id);
-        (record.at_source, record.at_target, record.place) = (at_source, at_target, place);
+        (record.source_position, record.target_position, record.location) =
+            (source_position, target_position, location);
     }
 
     /// Removes a binding. Returns false if no identical binding exists.
@@ -145,24 +154,25 @@ impl Table {
         let record = self.bindings.remove(id);
 
         let exchange = self.exchanges.get_mut(record.source);
-        if let Some(moved) = take_out(&mut exchange.outgoing, record.at_source, id) {
-            self.bindings.get_mut(moved).at_source = record.at_source;
+        if let Some(moved) = swap_remove_binding(&mut exchange.outgoing, record.source_position, id)
+        {
+            self.bindings.get_mut(moved).source_position = record.source_position;
         }
         if let Some(moved) = exchange.index.remove(id, &record) {
-            self.bindings.get_mut(moved).place.position = record.place.position;
+            self.bindings.get_mut(moved).location.position = record.location.position;
         }
 
         let target = self.targets.get_mut(record.target);
-        if let Some(moved) = take_out(&mut target.incoming, record.at_target, id) {
-            self.bindings.get_mut(moved).at_target = record.at_target;
+        if let Some(moved) = swap_remove_binding(&mut target.incoming, record.target_position, id) {
+            self.bindings.get_mut(moved).target_position = record.target_position;
         }
-        let (node, is_bare) = (target.node, target.incoming.is_empty());
+        let (node, is_unused) = (target.node, target.incoming.is_empty());
         match node {
-            Node::Queue(queue) if is_bare => {
+            Node::Queue(queue) if is_unused => {
                 self.queues.remove(&queue);
                 self.targets.remove(record.target);
             }
-            Node::Gate { gate, exchange } if is_bare => {
+            Node::Gate { gate, exchange } if is_unused => {
                 self.gates.remove(&(gate, exchange));
                 self.exchanges.get_mut(exchange).gates.remove(&record.target);
                 self.targets.remove(record.target);
@@ -191,7 +201,7 @@ impl Table {
     }
 
     /// Returns the target ID of a destination, allocating one for a new queue or gate.
-    fn take_target(&mut self, destination: Destination<'_>) -> u32 {
+    fn find_or_create_target(&mut self, destination: Destination<'_>) -> u32 {
         match (self.find_target(destination), destination) {
             (Some(target), _) => target,
             (None, Destination::Queue(queue)) => {
@@ -220,7 +230,7 @@ fn last_position(list: &[u32]) -> u32 {
 }
 
 /// Removes binding `id` from `list`. Returns the binding that was moved into its position, if any.
-fn take_out(list: &mut Vec<u32>, position: u32, id: u32) -> Option<u32> {
+fn swap_remove_binding(list: &mut Vec<u32>, position: u32, id: u32) -> Option<u32> {
     let at = position as usize;
     assert_eq!(list.get(at), Some(&id), "the binding's stored position must be current");
     list.swap_remove(at);

@@ -5,7 +5,7 @@ use crate::Error;
 use crate::binding::{Candidate, Verdict};
 use crate::headers::Headers;
 use crate::limits::KEY_BYTES_MAX;
-use crate::routed::{Reached, Routed};
+use crate::output::{RouteOutput, Traversal};
 
 impl Table {
     /// Finds the destination queues of a message, without duplicates, and returns whether there are
@@ -23,9 +23,9 @@ impl Table {
         exchange: &str,
         key: &str,
         headers: &H,
-        routed: &mut Routed,
+        output: &mut RouteOutput,
     ) -> Result<bool, Error> {
-        self.route_keys(exchange, &[key], headers, routed)
+        self.route_keys(exchange, &[key], headers, output)
     }
 
     /// Like [`Table::route`], for a message with several routing keys (AMQP's CC and BCC headers).
@@ -39,9 +39,9 @@ impl Table {
         exchange: &str,
         keys: &[&str],
         headers: &H,
-        routed: &mut Routed,
+        output: &mut RouteOutput,
     ) -> Result<bool, Error> {
-        self.route_where(exchange, keys, headers, routed, |_| Verdict::Accepted)
+        self.route_where(exchange, keys, headers, output, |_| Verdict::Accepted)
     }
 
     /// Like [`Table::route_keys`], but routes to a queue or through a gate only if `accept` accepts
@@ -57,21 +57,21 @@ impl Table {
         exchange: &str,
         keys: &[&str],
         headers: &H,
-        routed: &mut Routed,
+        output: &mut RouteOutput,
         mut accept: impl FnMut(Candidate) -> Verdict,
     ) -> Result<bool, Error> {
-        let Routed { reached, scratch } = routed;
-        reached.queues.clear();
+        let RouteOutput { traversal, scratch } = output;
+        traversal.queues.clear();
         let first = self.find_exchange(exchange)?;
         for key in keys {
             Error::check_length("routing key", key, KEY_BYTES_MAX)?;
         }
-        reached.waiting.clear();
-        reached.seen.clear(self.targets.bound());
-        self.reach(self.exchanges.get(first).target, reached);
-        while let Some(id) = reached.waiting.pop() {
+        traversal.pending.clear();
+        traversal.visited.clear(self.targets.bound());
+        self.visit_target(self.exchanges.get(first).target, traversal);
+        while let Some(id) = traversal.pending.pop() {
             let exchange = self.exchanges.get(id);
-            let mut is_chosen = false;
+            let mut has_match = false;
             exchange.index.route(keys, headers, scratch, |target| {
                 let candidate = match self.targets.get(target).node {
                     Node::Queue(queue) => Some(Candidate::Queue(queue)),
@@ -79,32 +79,34 @@ impl Table {
                     Node::Exchange(_) => None,
                 };
                 let verdict = match candidate {
-                    Some(candidate) if !reached.seen.is_marked(target) => accept(candidate),
+                    Some(candidate) if !traversal.visited.is_marked(target) => accept(candidate),
                     _ => Verdict::Accepted,
                 };
-                is_chosen |= verdict != Verdict::Refused;
+                has_match |= verdict != Verdict::Rejected;
                 if verdict == Verdict::Accepted {
-                    self.reach(target, reached);
+                    self.visit_target(target, traversal);
                 }
             });
-            if !is_chosen
+            if !has_match
                 && let Some(name) = &exchange.declaration.alternate
                 && let Some(alternate) = self.names.get(name)
             {
-                self.reach(self.exchanges.get(*alternate).target, reached);
+                self.visit_target(self.exchanges.get(*alternate).target, traversal);
             }
         }
-        Ok(!reached.queues.is_empty())
+        Ok(!traversal.queues.is_empty())
     }
 
-    fn reach(&self, target: u32, reached: &mut Reached) {
-        if !reached.seen.mark(target) {
+    fn visit_target(&self, target: u32, traversal: &mut Traversal) {
+        if !traversal.visited.mark(target) {
             return;
         }
         match self.targets.get(target).node {
-            Node::Queue(queue) => reached.queues.push(queue),
-            Node::Exchange(exchange) => reached.waiting.push(exchange),
-            Node::Gate { exchange, .. } => self.reach(self.exchanges.get(exchange).target, reached),
+            Node::Queue(queue) => traversal.queues.push(queue),
+            Node::Exchange(exchange) => traversal.pending.push(exchange),
+            Node::Gate { exchange, .. } => {
+                self.visit_target(self.exchanges.get(exchange).target, traversal)
+            }
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use super::{bind, table};
 use crate::limits::{ARGUMENTS_MAX, BINDINGS_MAX};
-use crate::{Binding, Declaration, Error, Kind, Pattern, QueueId, Routed, Syntax, Table};
+use crate::{Binding, Declaration, Error, Kind, Pattern, QueueId, RouteOutput, Syntax, Table};
 
-fn refused(table: &mut Table, binding: &Binding<'_>) -> String {
+fn bind_error(table: &mut Table, binding: &Binding<'_>) -> String {
     let before = table.bindings_len();
     let message = table.bind(binding).unwrap_err().to_string();
     assert_eq!(table.bindings_len(), before, "a rejected binding must not change the table");
@@ -13,42 +13,42 @@ fn refused(table: &mut Table, binding: &Binding<'_>) -> String {
 }
 
 #[test]
-fn exchanges_that_are_not_there() {
+fn unknown_exchanges_are_rejected() {
     let mut table = table("t", Kind::Topic);
     let message = "exchange \"missing\" does not exist: declare it first";
-    assert_eq!(refused(&mut table, &Binding::to_queue("missing", QueueId(1), "")), message);
-    assert_eq!(refused(&mut table, &Binding::to_exchange("t", "missing", "")), message);
-    let mut routed = Routed::new();
+    assert_eq!(bind_error(&mut table, &Binding::to_queue("missing", QueueId(1), "")), message);
+    assert_eq!(bind_error(&mut table, &Binding::to_exchange("t", "missing", "")), message);
+    let mut output = RouteOutput::new();
     bind(&mut table, "t", 1, "#");
-    assert!(table.route("t", "", &(), &mut routed).unwrap());
-    let error = table.route("missing", "", &(), &mut routed).unwrap_err();
+    assert!(table.route("t", "", &(), &mut output).unwrap());
+    let error = table.route("missing", "", &(), &mut output).unwrap_err();
     assert_eq!(error.to_string(), message);
-    assert!(!routed.is_routed(), "the previous result must be cleared");
+    assert!(!output.is_routed(), "the previous result must be cleared");
     assert_eq!(table.set_alternate("missing", None).unwrap_err().to_string(), message);
 }
 
 #[test]
-fn the_default_exchange() {
+fn default_exchange_is_rejected() {
     let message = "the default exchange \"\" routes by queue name and cannot be declared, deleted, \
                    bound, used in routing or set as an alternate exchange: use a named exchange";
     let mut table = table("t", Kind::Topic);
-    assert_eq!(refused(&mut table, &Binding::to_queue("", QueueId(1), "")), message);
-    assert_eq!(refused(&mut table, &Binding::to_exchange("t", "", "")), message);
+    assert_eq!(bind_error(&mut table, &Binding::to_queue("", QueueId(1), "")), message);
+    assert_eq!(bind_error(&mut table, &Binding::to_exchange("t", "", "")), message);
     assert_eq!(table.delete_exchange("").unwrap_err().to_string(), message);
     let error = table.declare_exchange("", Declaration::new(Kind::Direct)).unwrap_err();
     assert_eq!(error.to_string(), message);
     let alternate = Declaration::new(Kind::Direct).with_alternate("");
     assert_eq!(table.declare_exchange("d", alternate), Err(Error::DefaultExchange));
     assert_eq!(table.set_alternate("t", Some("")), Err(Error::DefaultExchange));
-    assert_eq!(table.route("", "q", &(), &mut Routed::new()), Err(Error::DefaultExchange));
+    assert_eq!(table.route("", "q", &(), &mut RouteOutput::new()), Err(Error::DefaultExchange));
 }
 
 #[test]
-fn another_declaration() {
+fn inequivalent_redeclaration_is_rejected() {
     let mut table = Table::new(1);
     let first = Declaration { internal: true, ..Declaration::new(Kind::Topic) };
     table.declare_exchange("t", first.clone()).unwrap();
-    let mut refused = |declaration| {
+    let mut declare_error = |declaration| {
         let error = table.declare_exchange("t", declaration).unwrap_err().to_string();
         assert_eq!(table.exchange("t"), Some(&first));
         error
@@ -56,24 +56,24 @@ fn another_declaration() {
     let end = "declare it with the same properties, or delete it first";
     let hash = Kind::ConsistentHash { header: Some("h".into()) };
     assert_eq!(
-        refused(Declaration { kind: hash, ..first.clone() }),
+        declare_error(Declaration { kind: hash, ..first.clone() }),
         format!(
             "exchange \"t\" already exists with kind topic, not consistent-hash of header \"h\": \
              {end}"
         )
     );
     assert_eq!(
-        refused(Declaration { internal: false, ..first.clone() }),
+        declare_error(Declaration { internal: false, ..first.clone() }),
         format!("exchange \"t\" already exists with internal true, not false: {end}")
     );
     assert_eq!(
-        refused(first.clone().with_alternate("u")),
+        declare_error(first.clone().with_alternate("u")),
         format!("exchange \"t\" already exists with alternate exchange none, not \"u\": {end}")
     );
 }
 
 #[test]
-fn lengths() {
+fn overlong_names_and_keys_are_rejected() {
     let mut table = table("t", Kind::Topic);
     let long = "é".repeat(128);
     let name = "é".repeat(513);
@@ -81,7 +81,7 @@ fn lengths() {
     let fits = "e".repeat(255);
     let ending = format!("{:?}... of 256 bytes exceeds the limit of 255 bytes", &long[..48]);
     let binding = Binding::to_queue("t", QueueId(1), &long);
-    assert_eq!(refused(&mut table, &binding), format!("binding key {ending}"));
+    assert_eq!(bind_error(&mut table, &binding), format!("binding key {ending}"));
     let error = Pattern::compile(&long, Syntax::Amqp).unwrap_err();
     assert_eq!(error.to_string(), format!("pattern {ending}"));
     let error = table.declare_exchange(&name, Declaration::new(Kind::Direct)).unwrap_err();
@@ -94,18 +94,18 @@ fn lengths() {
     let hash = Kind::ConsistentHash { header: Some(long.as_str().into()) };
     let error = table.declare_exchange("d", Declaration::new(hash)).unwrap_err();
     assert_eq!(error.to_string(), format!("hash header name {ending}"));
-    let error = table.route("t", &long, &(), &mut Routed::new()).unwrap_err();
+    let error = table.route("t", &long, &(), &mut RouteOutput::new()).unwrap_err();
     assert_eq!(error.to_string(), format!("routing key {ending}"));
-    let error = table.route(&name, "", &(), &mut Routed::new()).unwrap_err();
+    let error = table.route(&name, "", &(), &mut RouteOutput::new()).unwrap_err();
     assert_eq!(error.to_string(), format!("exchange name {of_name}"));
 
     bind(&mut table, "t", 1, &fits);
-    table.route("t", &fits, &(), &mut Routed::new()).unwrap();
+    table.route("t", &fits, &(), &mut RouteOutput::new()).unwrap();
     table.declare_exchange(&fits, Declaration::new(Kind::Direct)).unwrap();
 }
 
 #[test]
-fn patterns() {
+fn invalid_patterns_are_rejected() {
     let mut table = table("t", Kind::Topic);
     let long = ["*"; 128].join(".");
     assert!(Pattern::compile(&long[2..], Syntax::Amqp).is_ok());
@@ -114,15 +114,15 @@ fn patterns() {
     let message = format!(
         "pattern {long:?} of 129 words exceeds the limit of 128 words: use # to match several words"
     );
-    assert_eq!(refused(&mut table, &Binding::to_queue("t", QueueId(1), &long)), message);
-    let binding = |pattern| Binding::to_queue("t", QueueId(1), pattern).in_syntax(Syntax::Nats);
+    assert_eq!(bind_error(&mut table, &Binding::to_queue("t", QueueId(1), &long)), message);
+    let binding = |pattern| Binding::to_queue("t", QueueId(1), pattern).with_syntax(Syntax::Nats);
     assert_eq!(
-        refused(&mut table, &binding("a.>.b")),
+        bind_error(&mut table, &binding("a.>.b")),
         "invalid pattern \"a.>.b\": `>` must be the last word; use `*` to match one word elsewhere"
     );
     for pattern in ["", "a.", ".a", "a..b", "a.."] {
         assert_eq!(
-            refused(&mut table, &binding(pattern)),
+            bind_error(&mut table, &binding(pattern)),
             format!(
                 "invalid pattern {pattern:?}: empty word; remove the extra dot, or use `*` to \
                  match any word"
@@ -132,46 +132,49 @@ fn patterns() {
 }
 
 #[test]
-fn arguments() {
+fn invalid_arguments_are_rejected() {
     let mut table = table("h", Kind::Headers);
     let binding = Binding::to_queue("h", QueueId(1), "");
     for mode in [&b"most"[..], b"", b"ALL"] {
         assert_eq!(
-            refused(&mut table, &binding.with(&[("x-match", Some(mode))])),
+            bind_error(&mut table, &binding.with_arguments(&[("x-match", Some(mode))])),
             "invalid argument \"x-match\" in a binding of exchange \"h\": must be all (the \
              default), any, all-with-x or any-with-x"
         );
     }
     assert_eq!(
-        refused(&mut table, &binding.with(&[("a", None), ("b", None), ("a", Some(b"1"))])),
+        bind_error(
+            &mut table,
+            &binding.with_arguments(&[("a", None), ("b", None), ("a", Some(b"1"))])
+        ),
         "invalid argument \"a\" in a binding of exchange \"h\": must not be specified more than \
          once"
     );
     let name = "n".repeat(256);
     assert_eq!(
-        refused(&mut table, &binding.with(&[(&name, None)])),
+        bind_error(&mut table, &binding.with_arguments(&[(&name, None)])),
         "argument name \"nnnnnnnnnnnnnnnnnnnnnnnn\"... of 256 bytes exceeds the limit of 255 bytes"
     );
     assert_eq!(
-        refused(&mut table, &binding.with(&[("a", Some(&[0; 4097]))])),
+        bind_error(&mut table, &binding.with_arguments(&[("a", Some(&[0; 4097]))])),
         "value of argument \"a\"... of 4097 bytes exceeds the limit of 4096 bytes"
     );
     let names: Vec<String> = (0..=ARGUMENTS_MAX).map(|index| index.to_string()).collect();
     let many: Vec<(&str, Option<&[u8]>)> = names.iter().map(|name| (name.as_str(), None)).collect();
     assert_eq!(
-        refused(&mut table, &binding.with(&many)),
+        bind_error(&mut table, &binding.with_arguments(&many)),
         "too many arguments (65) in a binding of exchange \"h\": the limit is 64; split them \
          across several bindings"
     );
-    table.bind(&binding.with(&many[1..])).unwrap();
+    table.bind(&binding.with_arguments(&many[1..])).unwrap();
 }
 
 #[test]
-fn weights() {
+fn invalid_weights_are_rejected() {
     let mut table = table("r", Kind::ConsistentHash { header: None });
     for key in ["", "0", "1001", "-1", "+1", "1.5", "ten", "65537", " 1"] {
         assert_eq!(
-            refused(&mut table, &Binding::to_queue("r", QueueId(1), key)),
+            bind_error(&mut table, &Binding::to_queue("r", QueueId(1), key)),
             format!(
                 "invalid binding key {key:?} for consistent-hash exchange \"r\": the key is the \
                  weight and must be an integer from 1 to 1000"
@@ -183,7 +186,7 @@ fn weights() {
 }
 
 #[test]
-fn full_tables() {
+fn full_table_error_names_the_limit() {
     // Filling a table would take too long, so this checks only the message format.
     let error = Error::TooMany {
         what: "too many bindings to add \"k\" to exchange \"t\"".to_owned(),

@@ -1,7 +1,7 @@
 //! Tests of direct and fanout exchanges, exchange-to-exchange bindings and alternate exchanges.
 
 use super::{bind, route, table};
-use crate::{Binding, Candidate, Declaration, Kind, QueueId, Routed, Table};
+use crate::{Binding, Candidate, Declaration, Kind, QueueId, RouteOutput, Table};
 
 fn exchanges(all: &[(&str, Kind)]) -> Table {
     let mut table = Table::new(1);
@@ -11,12 +11,12 @@ fn exchanges(all: &[(&str, Kind)]) -> Table {
     table
 }
 
-fn link(table: &mut Table, source: &str, destination: &str, key: &str) {
+fn bind_exchange(table: &mut Table, source: &str, destination: &str, key: &str) {
     assert!(table.bind(&Binding::to_exchange(source, destination, key)).unwrap());
 }
 
 #[test]
-fn direct_takes_the_key_literally_and_fanout_takes_everything() {
+fn direct_matches_the_exact_key_and_fanout_matches_all() {
     let mut table = exchanges(&[("d", Kind::Direct), ("f", Kind::Fanout)]);
     for (queue, key) in [(1, "a"), (2, "a"), (3, "b"), (4, "#"), (5, "")] {
         bind(&mut table, "d", queue, key);
@@ -30,14 +30,14 @@ fn direct_takes_the_key_literally_and_fanout_takes_everything() {
 }
 
 #[test]
-fn a_queue_gets_one_copy_however_many_ways_lead_to_it() {
+fn queue_gets_one_copy_when_several_bindings_match() {
     let mut table = exchanges(&[("t", Kind::Topic), ("f", Kind::Fanout), ("d", Kind::Direct)]);
     for key in ["#", "*.b", "a.*", "a.b"] {
         bind(&mut table, "t", 1, key);
     }
-    link(&mut table, "t", "f", "a.#");
-    link(&mut table, "t", "d", "a.#");
-    link(&mut table, "f", "d", "");
+    bind_exchange(&mut table, "t", "f", "a.#");
+    bind_exchange(&mut table, "t", "d", "a.#");
+    bind_exchange(&mut table, "f", "d", "");
     bind(&mut table, "f", 1, "");
     bind(&mut table, "d", 1, "a.b");
     bind(&mut table, "d", 2, "a.b");
@@ -46,7 +46,7 @@ fn a_queue_gets_one_copy_however_many_ways_lead_to_it() {
 }
 
 #[test]
-fn a_binding_that_is_not_accepted_is_not_chosen() {
+fn rejected_candidate_does_not_count_as_a_match() {
     let mut table = exchanges(&[("d", Kind::Direct), ("late", Kind::Fanout)]);
     table.set_alternate("d", Some("late")).unwrap();
     for queue in [1, 2] {
@@ -54,23 +54,24 @@ fn a_binding_that_is_not_accepted_is_not_chosen() {
     }
     bind(&mut table, "late", 2, "");
     bind(&mut table, "late", 3, "");
-    let mut routed = Routed::new();
-    let mut some = |refused: &[u64]| {
-        let accept =
-            |candidate| refused.iter().all(|id| candidate != Candidate::Queue(QueueId(*id))).into();
-        table.route_where("d", &["a"], &(), &mut routed, accept).unwrap();
-        let mut queues: Vec<u64> = routed.queues().iter().map(|queue| queue.0).collect();
+    let mut output = RouteOutput::new();
+    let mut route_except = |rejected: &[u64]| {
+        let accept = |candidate| {
+            rejected.iter().all(|id| candidate != Candidate::Queue(QueueId(*id))).into()
+        };
+        table.route_where("d", &["a"], &(), &mut output, accept).unwrap();
+        let mut queues: Vec<u64> = output.queues().iter().map(|queue| queue.0).collect();
         queues.sort_unstable();
         queues
     };
-    assert_eq!(some(&[]), [1, 2]);
-    assert_eq!(some(&[1]), [2]);
-    assert_eq!(some(&[1, 2]), [3], "the alternate exchange is used");
-    assert_eq!(some(&[1, 2, 3]), [0; 0]);
+    assert_eq!(route_except(&[]), [1, 2]);
+    assert_eq!(route_except(&[1]), [2]);
+    assert_eq!(route_except(&[1, 2]), [3], "the alternate exchange is used");
+    assert_eq!(route_except(&[1, 2, 3]), [0; 0]);
 }
 
 #[test]
-fn several_keys_lead_wherever_one_of_them_leads() {
+fn multiple_keys_route_to_the_union_of_their_queues() {
     let mut table = exchanges(&[("d", Kind::Direct), ("t", Kind::Topic), ("late", Kind::Fanout)]);
     bind(&mut table, "late", 9, "");
     for (queue, key) in [(1, "a"), (2, "b"), (3, "c")] {
@@ -78,20 +79,20 @@ fn several_keys_lead_wherever_one_of_them_leads() {
         bind(&mut table, "t", queue, key);
     }
     table.set_alternate("d", Some("late")).unwrap();
-    let mut routed = Routed::new();
+    let mut output = RouteOutput::new();
     for exchange in ["d", "t"] {
-        assert!(table.route_keys(exchange, &["a", "x", "b", "a"], &(), &mut routed).unwrap());
-        let mut queues = routed.queues().to_vec();
+        assert!(table.route_keys(exchange, &["a", "x", "b", "a"], &(), &mut output).unwrap());
+        let mut queues = output.queues().to_vec();
         queues.sort_unstable();
         assert_eq!(queues, [QueueId(1), QueueId(2)]);
     }
-    assert!(table.route_keys("d", &["x", "y"], &(), &mut routed).unwrap());
-    assert_eq!(routed.queues(), [QueueId(9)]);
-    assert!(!table.route_keys("t", &[], &(), &mut routed).unwrap());
+    assert!(table.route_keys("d", &["x", "y"], &(), &mut output).unwrap());
+    assert_eq!(output.queues(), [QueueId(9)]);
+    assert!(!table.route_keys("t", &[], &(), &mut output).unwrap());
 }
 
 #[test]
-fn an_alternate_exchange_gets_what_nobody_else_wants() {
+fn alternate_exchange_receives_unmatched_messages() {
     let mut table = table("first", Kind::Direct);
     let second = Declaration::new(Kind::Direct).with_alternate("third");
     table.declare_exchange("second", second).unwrap();
@@ -110,7 +111,7 @@ fn an_alternate_exchange_gets_what_nobody_else_wants() {
 }
 
 #[test]
-fn alternates_may_go_in_circles_and_messages_do_not() {
+fn cycle_of_alternate_exchanges_terminates() {
     let mut table = Table::new(1);
     for (name, alternate) in [("a", "b"), ("b", "c"), ("c", "a"), ("self", "self")] {
         let declaration = Declaration::new(Kind::Direct).with_alternate(alternate);
@@ -123,13 +124,13 @@ fn alternates_may_go_in_circles_and_messages_do_not() {
 }
 
 #[test]
-fn an_exchange_that_was_chosen_keeps_the_alternate_away() {
+fn matching_exchange_binding_skips_the_alternate_exchange() {
     // As in RabbitMQ, the alternate exchange is skipped if a binding matches, even if no queue is
     // reached.
     let mut table = exchanges(&[("f", Kind::Fanout), ("d", Kind::Direct), ("late", Kind::Fanout)]);
     bind(&mut table, "late", 9, "");
     table.set_alternate("f", Some("late")).unwrap();
-    link(&mut table, "f", "d", "");
+    bind_exchange(&mut table, "f", "d", "");
     assert_eq!(route(&table, "f", "key", &()), []);
     table.set_alternate("d", Some("late")).unwrap();
     assert_eq!(route(&table, "f", "key", &()), [9]);
@@ -139,7 +140,7 @@ fn an_exchange_that_was_chosen_keeps_the_alternate_away() {
 fn a_message_passes_each_exchange_of_a_loop_once() {
     let mut table = exchanges(&["a", "b"].map(|name| (name, Kind::Fanout)));
     for (source, destination) in [("a", "a"), ("a", "b"), ("b", "a")] {
-        link(&mut table, source, destination, "");
+        bind_exchange(&mut table, source, destination, "");
     }
     bind(&mut table, "a", 1, "");
     bind(&mut table, "b", 2, "");
@@ -155,11 +156,11 @@ fn random_and_modulus_exchanges_choose_evenly_whatever_the_order_of_bindings() {
             let mut table = exchanges(&[("x", kind.clone())]);
             queues.into_iter().for_each(|queue| bind(&mut table, "x", queue, ""));
             table.remove_queue(crate::QueueId(9));
-            let mut routed = crate::Routed::new();
+            let mut output = crate::RouteOutput::new();
             let chosen = (0..900).flat_map(|number| {
-                routed.draw(number);
-                table.route("x", &number.to_string(), &(), &mut routed).unwrap();
-                routed.queues().to_vec()
+                output.set_random_seed(number);
+                table.route("x", &number.to_string(), &(), &mut output).unwrap();
+                output.queues().to_vec()
             });
             chosen.collect::<Vec<_>>()
         });
@@ -171,7 +172,7 @@ fn random_and_modulus_exchanges_choose_evenly_whatever_the_order_of_bindings() {
 }
 
 #[test]
-fn a_chain_of_delays_as_celery_declares_it() {
+fn celery_delay_chain_routes_by_delay_bits() {
     // 28 levels. Bit n of the delay, encoded as a prefix of the key, routes a message either into
     // queue n or on to the next level.
     let mut table = Table::new(1);
@@ -185,7 +186,7 @@ fn a_chain_of_delays_as_celery_declares_it() {
         let stars = "*.".repeat(27 - level as usize);
         bind(&mut table, &name(level), level.into(), &format!("{stars}1.#"));
         let next = if level > 0 { name(level - 1) } else { "delivery".to_owned() };
-        link(&mut table, &name(level), &next, &format!("{stars}0.#"));
+        bind_exchange(&mut table, &name(level), &next, &format!("{stars}0.#"));
     }
     let key = |delay: u32| {
         let bits: Vec<String> = (0..28).rev().map(|bit| (delay >> bit & 1).to_string()).collect();
@@ -199,7 +200,7 @@ fn a_chain_of_delays_as_celery_declares_it() {
 }
 
 #[test]
-fn declarations_are_kept_and_compared() {
+fn declarations_are_stored_and_compared() {
     let mut table = Table::new(1);
     let declaration = Declaration { internal: true, ..Declaration::new(Kind::Topic) };
     assert_eq!(table.declare_exchange("t", declaration.clone()), Ok(true));

@@ -2,7 +2,7 @@
 
 use super::{bind, table};
 use crate::{
-    Binding, Candidate, Declaration, Error, GateId, Kind, QueueId, Routed, Table, Verdict,
+    Binding, Candidate, Declaration, Error, GateId, Kind, QueueId, RouteOutput, Table, Verdict,
 };
 
 fn exchanges(all: &[(&str, Kind)]) -> Table {
@@ -20,25 +20,25 @@ fn gate(table: &mut Table, source: &str, gate: u64, destination: &str, key: &str
 /// Routes a message with only the gates in `open` accepting it. Returns the sorted IDs of the
 /// queues reached and of the gates evaluated.
 fn route(table: &Table, exchange: &str, keys: &[&str], open: &[u64]) -> (Vec<u64>, Vec<u64>) {
-    let mut routed = Routed::new();
-    let mut asked = Vec::new();
+    let mut output = RouteOutput::new();
+    let mut evaluated = Vec::new();
     let accept = |candidate| match candidate {
         Candidate::Queue(_) => Verdict::Accepted,
         Candidate::Gate(gate) => {
-            asked.push(gate.0);
+            evaluated.push(gate.0);
             open.contains(&gate.0).into()
         }
     };
-    let is_routed = table.route_where(exchange, keys, &(), &mut routed, accept).unwrap();
-    assert_eq!(is_routed, routed.is_routed());
-    let mut queues: Vec<u64> = routed.queues().iter().map(|queue| queue.0).collect();
+    let is_routed = table.route_where(exchange, keys, &(), &mut output, accept).unwrap();
+    assert_eq!(is_routed, output.is_routed());
+    let mut queues: Vec<u64> = output.queues().iter().map(|queue| queue.0).collect();
     queues.sort_unstable();
-    asked.sort_unstable();
-    (queues, asked)
+    evaluated.sort_unstable();
+    (queues, evaluated)
 }
 
 #[test]
-fn a_gate_in_the_middle_lets_some_messages_through() {
+fn gate_forwards_only_accepted_messages() {
     let mut table = exchanges(&[("f", Kind::Fanout), ("t", Kind::Topic), ("d", Kind::Direct)]);
     bind(&mut table, "f", 1, "");
     gate(&mut table, "f", 10, "t", "");
@@ -55,7 +55,7 @@ fn a_gate_in_the_middle_lets_some_messages_through() {
 }
 
 #[test]
-fn a_gate_that_is_shut_is_no_way_and_leaves_it_to_the_alternate() {
+fn closed_gate_falls_back_to_the_alternate_exchange() {
     let mut table = exchanges(&[("a", Kind::Direct), ("b", Kind::Fanout), ("late", Kind::Fanout)]);
     table.set_alternate("a", Some("late")).unwrap();
     gate(&mut table, "a", 1, "b", "k");
@@ -70,7 +70,7 @@ fn a_gate_that_is_shut_is_no_way_and_leaves_it_to_the_alternate() {
 }
 
 #[test]
-fn while_a_gate_is_undecided_nobody_asks_the_alternate_exchange_or_what_is_behind_it() {
+fn undecided_gate_skips_its_exchange_and_the_alternate() {
     let names = ["a", "b", "c", "late"];
     let kinds = names.map(|name| (name, if name == "a" { Kind::Direct } else { Kind::Fanout }));
     let mut table = exchanges(&kinds);
@@ -78,29 +78,29 @@ fn while_a_gate_is_undecided_nobody_asks_the_alternate_exchange_or_what_is_behin
     gate(&mut table, "a", 1, "b", "k");
     gate(&mut table, "b", 2, "late", "");
     gate(&mut table, "late", 3, "c", "");
-    let mut routed = Routed::new();
-    let mut asked = Vec::new();
+    let mut output = RouteOutput::new();
+    let mut evaluated = Vec::new();
     let accept = |candidate| {
-        asked.push(candidate);
+        evaluated.push(candidate);
         Verdict::Undecided
     };
-    assert!(!table.route_where("a", &["k"], &(), &mut routed, accept).unwrap());
-    assert_eq!(asked, [Candidate::Gate(GateId(1))]);
+    assert!(!table.route_where("a", &["k"], &(), &mut output, accept).unwrap());
+    assert_eq!(evaluated, [Candidate::Gate(GateId(1))]);
 }
 
 #[test]
-fn a_ring_leads_to_a_gate_or_not_at_all() {
+fn consistent_hash_does_not_fall_back_from_a_closed_gate() {
     let mut table = table("r", Kind::ConsistentHash { header: None });
     table.declare_exchange("f", Declaration::new(Kind::Fanout)).unwrap();
     bind(&mut table, "f", 1, "");
     gate(&mut table, "r", 1, "f", "10");
     gate(&mut table, "r", 2, "f", "10");
     let keys: Vec<String> = (0..16).map(|key| format!("key-{key}")).collect();
-    let asked = keys.iter().map(|key| route(&table, "r", &[key], &[1]));
+    let evaluated = keys.iter().map(|key| route(&table, "r", &[key], &[1]));
     let mut owners = Vec::new();
-    for (queues, asked) in asked {
-        assert_eq!(queues, if asked == [1] { vec![1] } else { vec![] });
-        owners.extend(asked);
+    for (queues, evaluated) in evaluated {
+        assert_eq!(queues, if evaluated == [1] { vec![1] } else { vec![] });
+        owners.extend(evaluated);
     }
     // Pinned values: if this fails, an upgrade would route keys to different destinations.
     assert_eq!(owners, FROZEN);
@@ -109,7 +109,7 @@ fn a_ring_leads_to_a_gate_or_not_at_all() {
 const FROZEN: [u64; 16] = [2, 2, 1, 2, 2, 1, 1, 2, 1, 2, 1, 2, 1, 2, 2, 2];
 
 #[test]
-fn gates_are_what_their_number_and_their_exchange_say() {
+fn gates_are_identified_by_id_and_exchange() {
     let mut table = exchanges(&[("a", Kind::Direct), ("b", Kind::Fanout), ("c", Kind::Fanout)]);
     bind(&mut table, "b", 2, "");
     bind(&mut table, "c", 3, "");
@@ -128,7 +128,7 @@ fn gates_are_what_their_number_and_their_exchange_say() {
 }
 
 #[test]
-fn gates_go_with_what_they_join() {
+fn gates_are_removed_with_their_bindings_and_exchanges() {
     let all = ["a", "b", "c"].map(|name| (name, Kind::Fanout));
     let mut table = exchanges(&all);
     for key in ["1", "2"] {
@@ -144,5 +144,5 @@ fn gates_go_with_what_they_join() {
     gate(&mut table, "c", 1, "a", "");
     assert!(table.unbind(&Binding::to_gate("c", GateId(1), "a", "")));
     assert_eq!(table.remove_queue(QueueId(1)), 1);
-    table.assert_bare();
+    table.assert_no_bindings();
 }

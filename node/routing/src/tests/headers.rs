@@ -5,17 +5,17 @@ use crate::{Binding, Kind, QueueId, Table};
 
 type Arguments<'a> = &'a [(&'a str, Option<&'a [u8]>)];
 
-fn bound(all: &[Arguments<'_>]) -> Table {
+fn table_with_bindings(all: &[Arguments<'_>]) -> Table {
     let mut table = table("h", Kind::Headers);
     for (queue, arguments) in (1..).zip(all) {
-        table.bind(&Binding::to_queue("h", QueueId(queue), "").with(arguments)).unwrap();
+        table.bind(&Binding::to_queue("h", QueueId(queue), "").with_arguments(arguments)).unwrap();
     }
     table
 }
 
 #[test]
 fn all_needs_every_pair_and_any_needs_one() {
-    let table = bound(&[
+    let table = table_with_bindings(&[
         &[("format", Some(b"pdf")), ("type", Some(b"report")), ("x-match", Some(b"all"))],
         &[("format", Some(b"pdf")), ("type", Some(b"log")), ("x-match", Some(b"any"))],
         &[("format", Some(b"zip")), ("type", Some(b"report")), ("x-match", Some(b"all"))],
@@ -30,8 +30,8 @@ fn all_needs_every_pair_and_any_needs_one() {
 }
 
 #[test]
-fn no_value_asks_only_for_presence_and_an_empty_one_for_an_empty_one() {
-    let table = bound(&[
+fn missing_value_matches_presence_and_empty_value_matches_empty() {
+    let table = table_with_bindings(&[
         &[("a", None)],
         &[("a", Some(b""))],
         &[("a", None), ("b", Some(b"1"))],
@@ -44,9 +44,9 @@ fn no_value_asks_only_for_presence_and_an_empty_one_for_an_empty_one() {
 }
 
 #[test]
-fn names_with_x_count_only_if_the_mode_says_so() {
+fn x_prefixed_names_match_only_in_with_x_modes() {
     let pair: (&str, Option<&[u8]>) = ("x-a", Some(b"1"));
-    let table = bound(&[
+    let table = table_with_bindings(&[
         &[pair, ("x-match", Some(b"all"))],
         &[pair, ("x-match", Some(b"any"))],
         &[pair, ("x-match", Some(b"all-with-x"))],
@@ -61,30 +61,35 @@ fn names_with_x_count_only_if_the_mode_says_so() {
 }
 
 #[test]
-fn nothing_asked_is_all_there_and_not_any() {
-    let table = bound(&[&[], &[("x-match", Some(b"any"))], &[("x-match", Some(b"all-with-x"))]]);
+fn binding_without_pairs_matches_in_mode_all_but_not_any() {
+    let table = table_with_bindings(&[
+        &[],
+        &[("x-match", Some(b"any"))],
+        &[("x-match", Some(b"all-with-x"))],
+    ]);
     assert_eq!(route(&table, "h", "", &()), [1, 3]);
     assert_eq!(route(&table, "h", "", &[("a", "1")]), [1, 3]);
 }
 
 #[test]
-fn a_header_that_comes_twice_has_both_values() {
-    let table = bound(&[&[("a", Some(b"1"))], &[("a", Some(b"2"))], &[("a", Some(b"3"))]]);
+fn repeated_header_matches_each_of_its_values() {
+    let table =
+        table_with_bindings(&[&[("a", Some(b"1"))], &[("a", Some(b"2"))], &[("a", Some(b"3"))]]);
     assert_eq!(route(&table, "h", "", &[("a", "1"), ("a", "2"), ("a", "1")]), [1, 2]);
 }
 
 #[test]
-fn other_arguments_make_another_binding_also_where_they_mean_nothing() {
+fn arguments_distinguish_bindings_of_a_direct_exchange() {
     let mut table = table("d", Kind::Direct);
     bind(&mut table, "d", 1, "key");
     let plain = Binding::to_queue("d", QueueId(1), "key");
     let first: Arguments<'_> = &[("a", Some(b"1")), ("b", None)];
-    let turned: Arguments<'_> = &[("b", None), ("a", Some(b"1"))];
-    assert!(table.bind(&plain.with(first)).unwrap());
-    assert!(!table.bind(&plain.with(turned)).unwrap(), "argument order is irrelevant");
+    let reordered: Arguments<'_> = &[("b", None), ("a", Some(b"1"))];
+    assert!(table.bind(&plain.with_arguments(first)).unwrap());
+    assert!(!table.bind(&plain.with_arguments(reordered)).unwrap(), "argument order is irrelevant");
     assert_eq!(route(&table, "d", "key", &()), [1]);
     assert!(table.unbind(&plain));
     assert_eq!(route(&table, "d", "key", &()), [1]);
-    assert!(table.unbind(&plain.with(turned)));
+    assert!(table.unbind(&plain.with_arguments(reordered)));
     assert_eq!(route(&table, "d", "key", &()), []);
 }

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::model::{Bound, End, HeaderList, Model};
+use super::model::{HeaderList, Model, OwnedBinding, OwnedDestination};
 use crate::{
-    Candidate, Declaration, Error, Headers, Kind, QueueId, Routed, Syntax, Table, Verdict,
+    Candidate, Declaration, Error, Headers, Kind, QueueId, RouteOutput, Syntax, Table, Verdict,
 };
 
 /// Number of distinct gate IDs.
@@ -20,7 +20,7 @@ enum Step {
     Declare(String, Declaration),
     Alternate(String, Option<String>),
     Delete(String),
-    Bind(Bound),
+    Bind(OwnedBinding),
     Unbind(prop::sample::Index),
     RemoveQueue(u64),
 }
@@ -47,11 +47,11 @@ fn declaration() -> impl Strategy<Value = Declaration> {
     })
 }
 
-fn bound() -> impl Strategy<Value = Bound> {
+fn owned_binding() -> impl Strategy<Value = OwnedBinding> {
     let end = prop_oneof![
-        4 => (0..9u64).prop_map(End::Queue),
-        1 => name().prop_map(End::Exchange),
-        1 => (0..GATES, name()).prop_map(|(gate, name)| End::Gate(gate, name)),
+        4 => (0..9u64).prop_map(OwnedDestination::Queue),
+        1 => name().prop_map(OwnedDestination::Exchange),
+        1 => (0..GATES, name()).prop_map(|(gate, name)| OwnedDestination::Gate(gate, name)),
     ];
     // Keys for every exchange type. Some are valid as a word, a pattern and a weight.
     let key = select(&["1", "2", "3", "*.1", "#", "#.2", "a.#.b", "*", "a", "a.b", ">", "a.>"][..]);
@@ -66,7 +66,7 @@ fn bound() -> impl Strategy<Value = Bound> {
             if let Some(mode) = mode {
                 arguments.insert("x-match".to_owned(), Some(mode.as_bytes().to_vec()));
             }
-            Bound { source, end, key: key.to_owned(), syntax, arguments }
+            OwnedBinding { source, end, key: key.to_owned(), syntax, arguments }
         },
     )
 }
@@ -80,14 +80,14 @@ fn step() -> impl Strategy<Value = Step> {
         3 => (name(), declaration()).prop_map(|(name, d)| Step::Declare(name, d)),
         1 => (name(), prop::option::of(name())).prop_map(|(name, a)| Step::Alternate(name, a)),
         1 => name().prop_map(Step::Delete),
-        20 => bound().prop_map(Step::Bind),
+        20 => owned_binding().prop_map(Step::Bind),
         6 => any::<prop::sample::Index>().prop_map(Step::Unbind),
         1 => (0..9u64).prop_map(Step::RemoveQueue),
     ]
 }
 
 /// Applies `step` to the table and to the model, and compares the results.
-fn take(table: &mut Table, model: &mut Model, step: &Step) {
+fn apply_step(table: &mut Table, model: &mut Model, step: &Step) {
     match step {
         Step::Declare(name, declaration) => {
             let known = model.exchanges.get(name);
@@ -110,22 +110,22 @@ fn take(table: &mut Table, model: &mut Model, step: &Step) {
             }
         }
         Step::Delete(name) => {
-            let was_there = model.exchanges.remove(name).is_some();
-            assert_eq!(table.delete_exchange(name), Ok(was_there));
-            let leads_there = |bound: &Bound| bound.end.exchange() == Some(name);
-            model.bindings.retain(|bound| bound.source != *name && !leads_there(bound));
+            let existed = model.exchanges.remove(name).is_some();
+            assert_eq!(table.delete_exchange(name), Ok(existed));
+            let targets_exchange = |owned: &OwnedBinding| owned.end.exchange() == Some(name);
+            model.bindings.retain(|owned| owned.source != *name && !targets_exchange(owned));
         }
-        Step::Bind(bound) => bind(table, model, bound),
+        Step::Bind(owned) => bind(table, model, owned),
         Step::Unbind(index) => {
             if !model.bindings.is_empty() {
-                let bound = model.bindings.remove(index.index(model.bindings.len()));
-                assert!(bound.lend(|binding| table.unbind(binding)));
-                assert!(!bound.lend(|binding| table.unbind(binding)));
+                let owned = model.bindings.remove(index.index(model.bindings.len()));
+                assert!(owned.with_binding(|binding| table.unbind(binding)));
+                assert!(!owned.with_binding(|binding| table.unbind(binding)));
             }
         }
         Step::RemoveQueue(queue) => {
             let before = model.bindings.len();
-            model.bindings.retain(|bound| bound.end != End::Queue(*queue));
+            model.bindings.retain(|owned| owned.end != OwnedDestination::Queue(*queue));
             assert_eq!(table.remove_queue(QueueId(*queue)), before - model.bindings.len());
         }
     }
@@ -133,20 +133,20 @@ fn take(table: &mut Table, model: &mut Model, step: &Step) {
     assert_eq!(table.exchanges_len(), model.exchanges.len());
 }
 
-fn bind(table: &mut Table, model: &mut Model, bound: &Bound) {
-    let result = bound.lend(|binding| table.bind(binding));
-    let source = model.exchanges.get(&bound.source);
+fn bind(table: &mut Table, model: &mut Model, owned: &OwnedBinding) {
+    let result = owned.with_binding(|binding| table.bind(binding));
+    let source = model.exchanges.get(&owned.source);
     // The syntax is part of a binding's identity only for topic exchanges.
-    let mut bound = bound.clone();
+    let mut owned = owned.clone();
     if source.is_some_and(|source| source.kind != Kind::Topic) {
-        bound.syntax = Syntax::Amqp;
+        owned.syntax = Syntax::Amqp;
     }
-    let is_known = model.bindings.contains(&bound);
+    let is_known = model.bindings.contains(&owned);
     match result {
         Ok(is_new) => {
             assert_eq!(is_new, !is_known);
             if is_new {
-                model.bindings.push(bound);
+                model.bindings.push(owned);
             }
         }
         Err(Error::UnknownExchange { name }) => assert!(!model.exchanges.contains_key(&name)),
@@ -162,20 +162,20 @@ fn message() -> impl Strategy<Value = (String, HeaderList)> {
 }
 
 /// Routes a message and returns its sorted queue IDs. Only gates with IDs below `open` accept it.
-fn route_below<H: Headers + ?Sized>(
+fn route_with_open_gates<H: Headers + ?Sized>(
     table: &Table,
     exchange: &str,
     key: &str,
     headers: &H,
     open: u64,
 ) -> Vec<u64> {
-    let mut routed = Routed::new();
+    let mut output = RouteOutput::new();
     let accept = |candidate| match candidate {
         Candidate::Queue(_) => Verdict::Accepted,
         Candidate::Gate(gate) => (gate.0 < open).into(),
     };
-    table.route_where(exchange, &[key], headers, &mut routed, accept).unwrap();
-    let mut queues: Vec<u64> = routed.queues().iter().map(|queue| queue.0).collect();
+    table.route_where(exchange, &[key], headers, &mut output, accept).unwrap();
+    let mut queues: Vec<u64> = output.queues().iter().map(|queue| queue.0).collect();
     queues.sort_unstable();
     queues
 }
@@ -187,9 +187,9 @@ fn compare(table: &Table, model: &Model, messages: &[(String, HeaderList)]) {
             for open in [GATES / 2, GATES] {
                 let headers = &headers[..];
                 let expected = model.route(name, key, headers, open);
-                let found = route_below(table, name, key, headers, open);
+                let found = route_with_open_gates(table, name, key, headers, open);
                 assert_eq!(found, expected, "{name} {key} {headers:?}");
-                let found = route_below(&rebuilt, name, key, headers, open);
+                let found = route_with_open_gates(&rebuilt, name, key, headers, open);
                 assert_eq!(found, expected, "rebuilt, {name} {key}");
             }
         }
@@ -200,7 +200,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn a_changed_table_a_rebuilt_one_and_the_model_agree(
+    fn incremental_table_rebuilt_table_and_model_agree(
         first in prop::collection::vec(declaration(), NAMES.len()),
         steps in prop::collection::vec(step(), 0..120),
         messages in prop::collection::vec(message(), 8),
@@ -208,18 +208,18 @@ proptest! {
         let mut table = Table::new(5);
         let mut model = Model { exchanges: BTreeMap::new(), bindings: Vec::new() };
         for (name, declaration) in NAMES.iter().zip(first) {
-            take(&mut table, &mut model, &Step::Declare((*name).to_owned(), declaration));
+            apply_step(&mut table, &mut model, &Step::Declare((*name).to_owned(), declaration));
         }
         for (index, step) in steps.iter().enumerate() {
-            take(&mut table, &mut model, step);
+            apply_step(&mut table, &mut model, step);
             if index % 40 == 39 {
                 compare(&table, &model, &messages);
             }
         }
         compare(&table, &model, &messages);
-        while let Some(bound) = model.bindings.pop() {
-            prop_assert!(bound.lend(|binding| table.unbind(binding)));
+        while let Some(owned) = model.bindings.pop() {
+            prop_assert!(owned.with_binding(|binding| table.unbind(binding)));
         }
-        table.assert_bare();
+        table.assert_no_bindings();
     }
 }

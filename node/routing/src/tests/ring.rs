@@ -23,7 +23,7 @@ fn shares(owners: &[u64]) -> BTreeMap<u64, usize> {
 }
 
 #[test]
-fn keys_stay_with_their_queues_from_release_to_release() {
+fn key_assignment_is_stable_across_releases() {
     let mut table = table("r", RING);
     for queue in 1..=5 {
         bind(&mut table, "r", queue, "10");
@@ -38,7 +38,7 @@ fn keys_stay_with_their_queues_from_release_to_release() {
 const FROZEN: [u64; 16] = [2, 100, 2, 3, 4, 3, 5, 4, 3, 4, 1, 100, 4, 1, 1, 3];
 
 #[test]
-fn every_weight_gets_its_share() {
+fn keys_are_distributed_by_weight() {
     let mut table = table("r", RING);
     let weights = [(1, "50"), (2, "50"), (3, "100"), (4, "200")];
     for (queue, weight) in weights {
@@ -57,7 +57,7 @@ fn every_weight_gets_its_share() {
 }
 
 #[test]
-fn another_queue_takes_its_share_and_nothing_else_moves() {
+fn adding_or_removing_a_queue_moves_only_its_keys() {
     let mut table = table("r", RING);
     for queue in 1..=4 {
         bind(&mut table, "r", queue, "20");
@@ -119,7 +119,7 @@ fn a_header_may_be_hashed_instead_of_the_key() {
 }
 
 #[test]
-fn an_empty_ring_leads_nowhere() {
+fn empty_ring_routes_to_no_queue() {
     let table = table("r", RING);
     assert_eq!(route(&table, "r", "key", &()), []);
 }

@@ -54,7 +54,7 @@ const EXPECTED: [(&str, &[u64]); 11] = [
 ];
 
 #[test]
-fn the_cases_of_rabbitmq_also_after_some_bindings_are_gone() {
+fn rabbitmq_cases_pass_before_and_after_removing_bindings() {
     let mut table = table("t", Kind::Topic);
     for (queue, pattern) in (1..).zip(PATTERNS) {
         bind(&mut table, "t", queue, pattern);
@@ -62,18 +62,18 @@ fn the_cases_of_rabbitmq_also_after_some_bindings_are_gone() {
     for (key, queues) in EXPECTED {
         assert_eq!(route(&table, "t", key, &()), queues, "{key:?}");
     }
-    let gone = [1, 5, 11, 19, 21];
-    for queue in gone {
+    let removed = [1, 5, 11, 19, 21];
+    for queue in removed {
         assert_eq!(table.remove_queue(QueueId(queue)), 1);
     }
     for (key, queues) in EXPECTED {
-        let left: Vec<u64> = queues.iter().copied().filter(|q| !gone.contains(q)).collect();
-        assert_eq!(route(&table, "t", key, &()), left, "{key:?}");
+        let remaining: Vec<u64> = queues.iter().copied().filter(|q| !removed.contains(q)).collect();
+        assert_eq!(route(&table, "t", key, &()), remaining, "{key:?}");
     }
 }
 
 #[test]
-fn patterns_alone_agree_with_the_cases_of_rabbitmq() {
+fn standalone_patterns_pass_the_rabbitmq_cases() {
     for (key, queues) in EXPECTED {
         for (queue, pattern) in (1..).zip(PATTERNS) {
             let matches = Pattern::compile(pattern, Syntax::Amqp).unwrap().matches(key);
@@ -83,7 +83,7 @@ fn patterns_alone_agree_with_the_cases_of_rabbitmq() {
 }
 
 #[test]
-fn the_cases_of_nats() {
+fn nats_cases_pass() {
     let cases = [
         ("foo.bar", "foo.bar", true),
         ("foo.*", "foo.bar", true),
@@ -105,20 +105,20 @@ fn the_cases_of_nats() {
         ("foo.a*", "foo.ab", false),
     ];
     for (pattern, key, expected) in cases {
-        let alone = Pattern::compile(pattern, Syntax::Nats).unwrap();
-        assert_eq!(alone.matches(key), expected, "{pattern:?} {key:?}");
+        let standalone = Pattern::compile(pattern, Syntax::Nats).unwrap();
+        assert_eq!(standalone.matches(key), expected, "{pattern:?} {key:?}");
         let mut table = table("t", Kind::Topic);
-        let binding = Binding::to_queue("t", QueueId(1), pattern).in_syntax(Syntax::Nats);
+        let binding = Binding::to_queue("t", QueueId(1), pattern).with_syntax(Syntax::Nats);
         table.bind(&binding).unwrap();
         assert_eq!(!route(&table, "t", key, &()).is_empty(), expected, "{pattern:?} {key:?}");
     }
 }
 
 #[test]
-fn one_trie_holds_both_syntaxes_and_tells_their_bindings_apart() {
+fn bindings_that_differ_only_in_syntax_are_distinct() {
     let mut table = table("t", Kind::Topic);
     let amqp = Binding::to_queue("t", QueueId(1), "a.*");
-    let nats = amqp.in_syntax(Syntax::Nats);
+    let nats = amqp.with_syntax(Syntax::Nats);
     assert!(table.bind(&amqp).unwrap());
     assert!(table.bind(&nats).unwrap());
     assert!(!table.bind(&nats).unwrap());
@@ -130,7 +130,7 @@ fn one_trie_holds_both_syntaxes_and_tells_their_bindings_apart() {
 }
 
 #[test]
-fn empty_words_are_words() {
+fn empty_words_match_like_other_words() {
     let mut table = table("t", Kind::Topic);
     for (queue, pattern) in (1..).zip(["*.*", ".", "a.", "*.a", "#.a"]) {
         bind(&mut table, "t", queue, pattern);
@@ -142,7 +142,7 @@ fn empty_words_are_words() {
 }
 
 #[test]
-fn many_hashes_against_long_keys_take_no_time() {
+fn many_hash_wildcards_do_not_cause_exponential_matching() {
     // A matcher that tries every `#` at every word needs exponential time for these patterns.
     let mut table = table("t", Kind::Topic);
     let mut patterns = Vec::new();
@@ -157,12 +157,12 @@ fn many_hashes_against_long_keys_take_no_time() {
     }
     let keys = [["a"; 128].join("."), ["a", "b"].repeat(64).join("."), ".".repeat(255)];
     for key in &keys {
-        let alone = (1..)
+        let standalone = (1..)
             .zip(&patterns)
             .filter(|(_, pattern)| Pattern::compile(pattern, Syntax::Amqp).unwrap().matches(key));
-        let alone: Vec<u64> = alone.map(|(queue, _)| queue).collect();
-        assert_eq!(route(&table, "t", key, &()), alone, "{key}");
-        assert!(alone.contains(&11));
+        let standalone: Vec<u64> = standalone.map(|(queue, _)| queue).collect();
+        assert_eq!(route(&table, "t", key, &()), standalone, "{key}");
+        assert!(standalone.contains(&11));
     }
 }
 
@@ -180,7 +180,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn tries_and_patterns_match_what_the_definition_says(
+    fn trie_and_pattern_agree_with_the_naive_matcher(
         patterns in prop::collection::vec(text(&["*", "#", "#", ">"]), 1..12),
         nats in prop::collection::vec(text(&["*", "#", ">"]), 0..6),
         keys in prop::collection::vec(text(&["*", "#", ">"]), 1..12),
@@ -190,7 +190,7 @@ proptest! {
         let both = amqp.chain(nats.iter().map(|pattern| (pattern, Syntax::Nats)));
         let mut all = Vec::new();
         for (queue, (pattern, syntax)) in (1..).zip(both) {
-            let binding = Binding::to_queue("t", QueueId(queue), pattern).in_syntax(syntax);
+            let binding = Binding::to_queue("t", QueueId(queue), pattern).with_syntax(syntax);
             match table.bind(&binding) {
                 Ok(is_new) => prop_assert!(is_new),
                 Err(_) => continue,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::meaning::SECTIONS;
+use super::descriptions::SECTIONS;
 use super::*;
 
 fn file(text: &str) -> Result<Layer, ConfigError> {
@@ -25,7 +25,7 @@ fn the_defaults_are_valid() {
 }
 
 #[test]
-fn the_file_is_below_the_environment_and_that_below_flags() {
+fn flags_override_the_environment_which_overrides_the_file() {
     let text = "[raft]\nheartbeat_ms = 61\ntail_bytes_max = 2097152\nappend_window = 7\n";
     let mut layers = vec![file(text).unwrap()];
     layers.extend(
@@ -45,7 +45,7 @@ fn the_file_is_below_the_environment_and_that_below_flags() {
 }
 
 #[test]
-fn a_part_of_a_section_leaves_the_rest_of_it() {
+fn setting_one_key_keeps_the_other_defaults_of_its_section() {
     let config = load(&[file("[server.peer]\nconnections_max = 5\n").unwrap()]).unwrap();
     let default = ServerOptions::default();
     assert_eq!(config.server.peer.connections_max, 5);
@@ -54,7 +54,7 @@ fn a_part_of_a_section_leaves_the_rest_of_it() {
 }
 
 #[test]
-fn what_is_no_setting_is_refused_with_key_and_place() {
+fn invalid_settings_are_rejected_with_key_and_source() {
     let text = message(file("[raft]\nheartbeet_ms = 60\n"));
     assert!(text.contains("/etc/kontiki.toml"), "{text}");
     assert!(text.contains("heartbeet_ms") && text.contains("line 2"), "{text}");
@@ -91,9 +91,9 @@ fn times_and_sizes_may_have_units() {
 }
 
 #[test]
-fn a_file_from_windows_is_the_same() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("kontiki.toml");
+fn files_with_a_bom_crlf_or_utf16_are_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("kontiki.toml");
     let text = "\u{feff}[node]\r\nrack = \"Süd\"\r\n";
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.as_bytes(), &utf16] {
@@ -107,7 +107,7 @@ fn a_file_from_windows_is_the_same() {
 }
 
 #[test]
-fn a_value_that_cannot_work_is_traced_to_where_it_was_set() {
+fn validation_errors_name_the_source_of_the_value() {
     let mut layers = vec![file("[raft]\nheartbeat_ms = 3\n").unwrap()];
     let text = message(load(&layers));
     assert_eq!(text, "raft.heartbeat_ms = 3: at least 10 (from /etc/kontiki.toml)");
@@ -157,13 +157,13 @@ fn members_are_a_table_or_text_and_replaced_as_a_whole() {
         ("a:1", "1=host:port"),
     ] {
         let flag = Layer::setting("--initial-members", "node.initial_members", text);
-        let told = message(flag);
-        assert!(told.contains(word), "{text}: {told}");
+        let error_text = message(flag);
+        assert!(error_text.contains(word), "{text}: {error_text}");
     }
 }
 
 #[test]
-fn addresses_that_others_can_use() {
+fn advertised_addresses_must_be_routable() {
     let mut node = NodeOptions { id: 1, ..NodeOptions::default() };
     assert_eq!(node.validate_server(), Ok(()));
     assert_eq!(
@@ -172,9 +172,9 @@ fn addresses_that_others_can_use() {
     );
     node.peer_listen = "0.0.0.0:9641".to_owned();
     node.client_listen = "0.0.0.0:9640".to_owned();
-    let (key, why) = node.validate_server().expect_err("0.0.0.0 cannot be advertised");
+    let (key, reason) = node.validate_server().expect_err("0.0.0.0 cannot be advertised");
     assert_eq!(key, "peer_advertise");
-    assert!(why.contains("0.0.0.0:9641"), "{why}");
+    assert!(reason.contains("0.0.0.0:9641"), "{reason}");
     node.initial_members = "1=one:9641,2=two:9641".parse().unwrap();
     assert_eq!(node.validate_server(), Ok(()));
     assert_eq!(
@@ -200,7 +200,7 @@ fn listeners_have_names_and_addresses_of_their_own() {
     let printed = to_toml(&config);
     assert_eq!(load(&[file(&printed).expect(&printed)]).unwrap(), config, "{printed}");
 
-    for (text, told) in [
+    for (text, error_text) in [
         ("[listen.a]\n", "listen.a.address is not set: set it to the address to listen on"),
         ("[listen.peer]\naddress = \"a:1\"\n", "listen.peer uses a name reserved for"),
         ("[listen.\"a b\"]\naddress = \"a:1\"\n", "listen.a b has an invalid listener name"),
@@ -211,14 +211,14 @@ fn listeners_have_names_and_addresses_of_their_own() {
         ),
     ] {
         let text = message(load(&[file(text).unwrap()]));
-        assert!(text.starts_with(told), "{text}");
+        assert!(text.starts_with(error_text), "{text}");
     }
     let text = message(file("[listen.a]\nprotocol = \"smtp\"\n"));
     assert!(text.contains("unknown variant `smtp`, expected one of `grpc`"), "{text}");
 }
 
 #[test]
-fn what_is_printed_is_complete_explained_and_can_be_read_again() {
+fn the_printed_configuration_is_complete_documented_and_loadable() {
     let mut config = Config::default();
     config.node.initial_members = "1=a:1,2=b:2".parse().unwrap();
     config.node.labels.insert("tier".to_owned(), "fast".to_owned());
@@ -235,7 +235,7 @@ fn what_is_printed_is_complete_explained_and_can_be_read_again() {
         let setting = settings.iter().find(|setting| setting.name == name);
         let setting =
             setting.unwrap_or_else(|| panic!("{section}.{name} was not found in its source file"));
-        assert!(!setting.meaning.is_empty(), "{section}.{name} has no doc comment");
+        assert!(!setting.description.is_empty(), "{section}.{name} has no doc comment");
         found += 1;
     });
     assert!(found > 80, "{found} settings");
@@ -254,7 +254,7 @@ fn each_setting(section: &str, table: &toml::Table, visit: &mut dyn FnMut(&str, 
 }
 
 #[test]
-fn a_full_disk_is_noticed_by_raft_first() {
+fn raft_must_detect_a_full_disk_before_storage_does() {
     let layers = vec![file("[raft]\nfree_bytes_append_min = 1000000\n").unwrap()];
     let text =
         load(&layers).expect_err("storage would fail before Raft rejects writes").to_string();

@@ -72,7 +72,7 @@ impl Gateway {
 
     /// Returns the explicitly configured address, or `None` if the setting is unset or `off`.
     #[must_use]
-    pub fn chosen<'a>(&self, node: &'a NodeOptions) -> Option<&'a str> {
+    pub fn explicit_address<'a>(&self, node: &'a NodeOptions) -> Option<&'a str> {
         (self.setting)(node).filter(|address| *address != OFF)
     }
 
@@ -80,7 +80,7 @@ impl Gateway {
     #[must_use]
     pub fn address(&self, config: &Config) -> Option<String> {
         if (self.setting)(&config.node).is_some() {
-            return self.chosen(&config.node).map(str::to_owned);
+            return self.explicit_address(&config.node).map(str::to_owned);
         }
         let (host, _) = split(&config.node.client_listen).ok()?;
         // During a migration to TLS, plain-text clients keep their port.
@@ -93,15 +93,15 @@ mod tests {
     use super::*;
     use crate::{ConfigError, Layer, load};
 
-    fn with(settings: &[(&str, &str)]) -> Result<Config, ConfigError> {
+    fn load_settings(settings: &[(&str, &str)]) -> Result<Config, ConfigError> {
         let layer = |(key, value): &(&str, &str)| Layer::setting("--set", key, value).unwrap();
         load(&settings.iter().map(layer).collect::<Vec<_>>())
     }
 
     #[test]
-    fn gateways_listen_where_their_clients_look_for_them() {
+    fn gateways_listen_on_their_standard_ports() {
         let addresses = |settings: &[(&str, &str)]| {
-            let config = with(settings).unwrap();
+            let config = load_settings(settings).unwrap();
             GATEWAYS.iter().filter_map(|gateway| gateway.address(&config)).collect::<Vec<_>>()
         };
         let settings = [
@@ -116,25 +116,26 @@ mod tests {
     }
 
     #[test]
-    fn every_gateway_can_be_moved_or_switched_off_and_none_is_exposed_unnoticed() {
+    fn every_gateway_can_be_moved_or_disabled_and_is_checked_for_exposure() {
         for gateway in &GATEWAYS {
             let key = format!("node.{}", gateway.key);
-            let off = with(&[(&key, OFF)]).unwrap();
+            let off = load_settings(&[(&key, OFF)]).unwrap();
             assert_eq!((gateway.address(&off), off.check_exposure()), (None, Ok(())));
-            let open = with(&[(&key, "0.0.0.0:7")]).unwrap();
+            let open = load_settings(&[(&key, "0.0.0.0:7")]).unwrap();
             assert_eq!(gateway.address(&open).unwrap(), "0.0.0.0:7");
             assert_eq!(open.check_exposure().unwrap_err().key, key);
-            let wrong = with(&[(&key, "on")]).unwrap_err().to_string();
-            assert!(wrong.starts_with(&format!("{key} = \"on\": must be host:port")), "{wrong}");
-            let named = with(&[("listen.a.address", "a:1"), ("listen.a.protocol", gateway.name)]);
+            let error = load_settings(&[(&key, "on")]).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("{key} = \"on\": must be host:port")), "{error}");
+            let named =
+                load_settings(&[("listen.a.address", "a:1"), ("listen.a.protocol", gateway.name)]);
             assert_eq!(named.unwrap().listen["a"].protocol, gateway.protocol);
         }
     }
 
     #[test]
-    fn unchecked_signatures_are_no_way_around_users() {
-        assert!(with(&[("sqs.auth", "off")]).is_ok());
-        let both = with(&[("sqs.auth", "off"), ("access.enabled", "true")]);
+    fn sqs_authentication_cannot_be_disabled_while_access_control_is_enabled() {
+        assert!(load_settings(&[("sqs.auth", "off")]).is_ok());
+        let both = load_settings(&[("sqs.auth", "off"), ("access.enabled", "true")]);
         assert!(both.unwrap_err().to_string().starts_with("sqs.auth = \"off\""));
     }
 }

@@ -8,14 +8,14 @@ use serde::Deserialize;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
-use super::{Config, ConfigError, Invalid};
+use super::{Config, ConfigError, InvalidSetting};
 
 /// Prefix of the environment variables. Two underscores separate the parts of a key, as in
 /// `KONTIKI_RAFT__HEARTBEAT_MS`.
 const PREFIX: &str = "KONTIKI_";
 
 /// Tables with user-defined keys. A later layer replaces such a table instead of merging into it.
-const WHOLE: &[&str] = &["node.initial_members", "node.labels"];
+const REPLACED_TABLES: &[&str] = &["node.initial_members", "node.labels"];
 
 /// The settings from one source: a file, an environment variable or a flag.
 #[derive(Debug, Clone)]
@@ -33,7 +33,7 @@ impl Layer {
         let bytes = std::fs::read(path)
             .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
         let text = kontiki_text::decode(&bytes)
-            .map_err(|why| ConfigError::File { path: path.to_owned(), why })?;
+            .map_err(|reason| ConfigError::File { path: path.to_owned(), reason })?;
         Self::text(path, &text)
     }
 
@@ -42,14 +42,14 @@ impl Layer {
     /// # Errors
     /// The text is not valid TOML, or contains an unknown or mistyped setting.
     pub fn text(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let wrong = |error: toml::de::Error| ConfigError::File {
+        let file_error = |error: toml::de::Error| ConfigError::File {
             path: path.to_owned(),
-            why: error.to_string(),
+            reason: error.to_string(),
         };
-        let text = without_units(text).map_err(wrong)?;
+        let text = without_units(text).map_err(file_error)?;
         // Deserialized only to get errors with line and key. The values come from the table.
-        toml::from_str::<Config>(&text).map_err(wrong)?;
-        let table = text.parse::<Table>().map_err(wrong)?;
+        toml::from_str::<Config>(&text).map_err(file_error)?;
+        let table = text.parse::<Table>().map_err(file_error)?;
         Ok(Self { origin: path.display().to_string(), table })
     }
 
@@ -85,19 +85,19 @@ impl Layer {
         let unit = Unit::of(key);
         let quantity = unit.and_then(|unit| unit.parse(value)).map(Value::Integer);
         let text = Value::String(value.to_owned());
-        let mut why = String::new();
+        let mut reason = String::new();
         for candidate in parsed.into_iter().chain(quantity).chain([text]) {
             let table = nested(key, candidate);
             match Config::deserialize(table.clone()) {
                 Ok(_) => return Ok(Self { origin: origin.to_owned(), table }),
-                Err(error) if why.is_empty() => why = error.to_string().trim_end().to_owned(),
+                Err(error) if reason.is_empty() => reason = error.to_string().trim_end().to_owned(),
                 Err(_) => {}
             }
         }
         let unit = unit.map(|unit| format!("; expected {}", unit.examples())).unwrap_or_default();
-        Err(ConfigError::Text {
+        Err(ConfigError::Override {
             origin: origin.to_owned(),
-            why: format!("{key} = {value:?}: {why}{unit}"),
+            reason: format!("{key} = {value:?}: {reason}{unit}"),
         })
     }
 
@@ -114,10 +114,10 @@ fn without_units(text: &str) -> Result<String, toml::de::Error> {
     let mut quantities = Vec::new();
     find_quantities(DeTable::parse(text)?.get_ref(), "", &mut quantities);
     // Replace from last to first, so that the remaining spans stay valid.
-    quantities.sort_by_key(|(place, _)| std::cmp::Reverse(place.start));
+    quantities.sort_by_key(|(span, _)| std::cmp::Reverse(span.start));
     let mut text = text.to_owned();
-    for (place, number) in quantities {
-        text.replace_range(place, &number.to_string());
+    for (span, number) in quantities {
+        text.replace_range(span, &number.to_string());
     }
     Ok(text)
 }
@@ -126,7 +126,9 @@ fn find_quantities(table: &DeTable<'_>, path: &str, found: &mut Vec<(Range<usize
     for (key, value) in table {
         let name = key.get_ref();
         let path = if path.is_empty() { name.to_string() } else { format!("{path}.{name}") };
-        if let Some(inner) = value.get_ref().as_table().filter(|_| !WHOLE.contains(&&*path)) {
+        if let Some(inner) =
+            value.get_ref().as_table().filter(|_| !REPLACED_TABLES.contains(&&*path))
+        {
             find_quantities(inner, &path, found);
         }
         let text = value.get_ref().as_str();
@@ -155,14 +157,14 @@ pub fn load(layers: &[Layer]) -> Result<Config, ConfigError> {
     }
     let config = Config::deserialize(merged).map_err(|error| ConfigError::File {
         path: PathBuf::from("(merged from all sources)"),
-        why: error.to_string(),
+        reason: error.to_string(),
     })?;
-    config.validate().map_err(|invalid| blame(layers, invalid))?;
+    config.validate().map_err(|invalid| with_origin(layers, invalid))?;
     Ok(config)
 }
 
 /// Converts a validation error into a [`ConfigError`] that names the source of the value.
-pub fn blame(layers: &[Layer], invalid: Invalid) -> ConfigError {
+pub fn with_origin(layers: &[Layer], invalid: InvalidSetting) -> ConfigError {
     let origin = layers.iter().rev().find(|layer| layer.sets(&invalid.key));
     ConfigError::Invalid { text: invalid.text, origin: origin.map(|layer| layer.origin.clone()) }
 }
@@ -171,7 +173,9 @@ fn merge(into: &mut Table, from: &Table, path: &str) {
     for (key, value) in from {
         let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
         match (into.get_mut(key), value) {
-            (Some(Value::Table(below)), Value::Table(above)) if !WHOLE.contains(&path.as_str()) => {
+            (Some(Value::Table(below)), Value::Table(above))
+                if !REPLACED_TABLES.contains(&path.as_str()) =>
+            {
                 merge(below, above, &path);
             }
             (Some(_) | None, _) => {

@@ -2,12 +2,12 @@
 //! `KONTIKI_*` environment variables, flags. Each setting is documented once, on the field of its
 //! `Options` struct; `kontiki config print` shows that doc comment.
 
-mod exposed;
+mod descriptions;
+mod exposure;
 mod gateway;
 mod layers;
 mod listen;
 pub mod log_filter;
-mod meaning;
 mod node;
 mod print;
 mod server;
@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 pub use self::gateway::{GATEWAYS, Gateway, OFF};
-pub use self::layers::{Layer, blame, load};
+pub use self::layers::{Layer, load, with_origin};
 pub use self::listen::{ListenOptions, ListenProtocol};
 pub use self::node::NodeOptions;
 pub use self::print::to_toml;
@@ -76,23 +76,23 @@ pub enum ConfigError {
         source: std::io::Error,
     },
     /// The file is not valid TOML, or contains an unknown or mistyped setting.
-    #[error("configuration file {} is invalid: {why}", path.display())]
+    #[error("configuration file {} is invalid: {reason}", path.display())]
     File {
         /// Path of the file.
         path: PathBuf,
         /// Location and description of the problem.
-        why: String,
+        reason: String,
     },
     /// An environment variable or flag names an unknown setting or has an invalid value.
-    #[error("{origin}: {why}")]
-    Text {
+    #[error("{origin}: {reason}")]
+    Override {
         /// Name of the variable or flag.
         origin: String,
         /// Description of the problem.
-        why: String,
+        reason: String,
     },
     /// A setting failed validation.
-    #[error("{text}{}", whence(origin.as_deref()))]
+    #[error("{text}{}", origin_suffix(origin.as_deref()))]
     Invalid {
         /// The error message, which names the setting and its constraint.
         text: String,
@@ -101,13 +101,13 @@ pub enum ConfigError {
     },
 }
 
-fn whence(origin: Option<&str>) -> String {
+fn origin_suffix(origin: Option<&str>) -> String {
     origin.map(|origin| format!(" (from {origin})")).unwrap_or_default()
 }
 
 /// A setting that failed validation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Invalid {
+pub struct InvalidSetting {
     /// Full key, such as `raft.heartbeat_ms`.
     pub key: String,
     /// The error message, which includes the key.
@@ -119,40 +119,40 @@ impl Config {
     ///
     /// # Errors
     /// Returns the first invalid setting.
-    pub fn validate(&self) -> Result<(), Invalid> {
-        let joined = |section: &str, key: &str, why: &str| Invalid {
+    pub fn validate(&self) -> Result<(), InvalidSetting> {
+        let joined = |section: &str, key: &str, reason: &str| InvalidSetting {
             key: format!("{section}.{key}"),
-            text: format!("{section}.{key} {why}"),
+            text: format!("{section}.{key} {reason}"),
         };
-        self.node.validate().map_err(|(key, why)| joined("node", key, &why))?;
+        self.node.validate().map_err(|(key, reason)| joined("node", key, &reason))?;
         listen::validate(&self.listen, &self.node)
-            .map_err(|(key, why)| joined("listen", &key, &why))?;
-        self.server.validate().map_err(|(key, why)| joined("server", &key, &why))?;
-        self.tls.validate().map_err(|(key, why)| joined("tls", key, &why))?;
-        self.access.validate().map_err(|error| Invalid {
+            .map_err(|(key, reason)| joined("listen", &key, &reason))?;
+        self.server.validate().map_err(|(key, reason)| joined("server", &key, &reason))?;
+        self.tls.validate().map_err(|(key, reason)| joined("tls", key, &reason))?;
+        self.access.validate().map_err(|error| InvalidSetting {
             key: format!("access.{}", error.field),
             text: error.to_string().replacen("broker.", "access.", 1),
         })?;
-        self.telemetry.validate().map_err(|(key, why)| joined("telemetry", &key, &why))?;
-        self.cluster.validate().map_err(|error| Invalid {
+        self.telemetry.validate().map_err(|(key, reason)| joined("telemetry", &key, &reason))?;
+        self.cluster.validate().map_err(|error| InvalidSetting {
             // The field name already includes its section; the message has an extra `broker.`
             // prefix.
             key: error.field.to_owned(),
             text: error.to_string().trim_start_matches("broker.").to_owned(),
         })?;
-        self.broker.validate().map_err(|error| Invalid {
+        self.broker.validate().map_err(|error| InvalidSetting {
             key: format!("broker.{}", error.field),
             text: error.to_string(),
         })?;
-        self.raft.validate().map_err(|error| Invalid {
+        self.raft.validate().map_err(|error| InvalidSetting {
             key: format!("raft.{}", error.field),
             text: error.to_string(),
         })?;
-        self.storage.validate().map_err(|error| Invalid {
+        self.storage.validate().map_err(|error| InvalidSetting {
             key: format!("storage.{}", error.field),
             text: format!("storage.{error}"),
         })?;
-        self.segments.validate().map_err(|error| Invalid {
+        self.segments.validate().map_err(|error| InvalidSetting {
             key: format!("segments.{}", error.field),
             text: format!("segments.{error}"),
         })?;
@@ -160,36 +160,36 @@ impl Config {
         self.check_free_bytes()
     }
 
-    fn check_protocols(&self) -> Result<(), Invalid> {
-        let wrong = |section: &str, field: &str, error: &dyn std::error::Error| Invalid {
+    fn check_protocols(&self) -> Result<(), InvalidSetting> {
+        let invalid = |section: &str, field: &str, error: &dyn std::error::Error| InvalidSetting {
             key: format!("{section}.{field}"),
             text: error.to_string(),
         };
         for gateway in &GATEWAYS {
-            if let Some(Err(why)) = gateway.chosen(&self.node).map(node::split) {
+            if let Some(Err(reason)) = gateway.explicit_address(&self.node).map(node::split) {
                 let key = format!("node.{}", gateway.key);
-                return Err(Invalid { text: format!("{key} {why}, or {OFF}"), key });
+                return Err(InvalidSetting { text: format!("{key} {reason}, or {OFF}"), key });
             }
         }
-        self.grpc.validate().map_err(|error| wrong("grpc", error.field, &error))?;
-        self.kafka.validate().map_err(|error| wrong("kafka", error.field, &error))?;
-        self.amqp.validate().map_err(|error| wrong("amqp", error.field, &error))?;
-        self.management.validate().map_err(|error| wrong("management", error.field, &error))?;
-        self.sqs.validate().map_err(|error| wrong("sqs", error.field, &error))?;
+        self.grpc.validate().map_err(|error| invalid("grpc", error.field, &error))?;
+        self.kafka.validate().map_err(|error| invalid("kafka", error.field, &error))?;
+        self.amqp.validate().map_err(|error| invalid("amqp", error.field, &error))?;
+        self.management.validate().map_err(|error| invalid("management", error.field, &error))?;
+        self.sqs.validate().map_err(|error| invalid("sqs", error.field, &error))?;
         let signed = self.sqs.validate_with_access(self.access.enabled);
-        signed.map_err(|error| wrong("sqs", error.field, &error))
+        signed.map_err(|error| invalid("sqs", error.field, &error))
     }
 
     /// Checks that Raft detects a full disk first: Raft can reject writes, while storage can only
     /// stop the node.
-    fn check_free_bytes(&self) -> Result<(), Invalid> {
+    fn check_free_bytes(&self) -> Result<(), InvalidSetting> {
         let limit = self.raft.free_bytes_append_min;
         let segments = self.segments.free_bytes_min + self.segments.segment_bytes;
         let needed = segments.max(self.storage.free_bytes_min);
         if limit >= needed {
             return Ok(());
         }
-        Err(Invalid {
+        Err(InvalidSetting {
             key: "raft.free_bytes_append_min".to_owned(),
             text: format!(
                 "raft.free_bytes_append_min = {limit}: must be at least {needed}, the larger of \

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use kontiki_gateway::tls::{Purpose, TlsOptions};
+use kontiki_gateway::tls::{ListenerKind, TlsOptions};
 use serde::{Deserialize, Serialize};
 
-use super::node::{NodeOptions, is_everywhere, split};
+use super::node::{NodeOptions, is_wildcard, split};
 
 /// Maximum number of additional listeners.
 const LISTENERS_MAX: usize = 16;
 /// Names of the built-in listeners.
-const TAKEN: [&str; 3] = ["client", "peer", "http"];
+const RESERVED_NAMES: [&str; 3] = ["client", "peer", "http"];
 
 /// An additional client listener, for example for clients outside a private network that reach the
 /// nodes under other host names. The limits in `[server.client]` apply to each listener separately.
@@ -55,10 +55,10 @@ impl ListenProtocol {
     /// Returns the TLS purpose, which selects the ALPN protocols: HTTP/1.1 clients fail a handshake
     /// that offers only HTTP/2.
     #[must_use]
-    pub fn purpose(self) -> Purpose {
+    pub fn purpose(self) -> ListenerKind {
         match self {
-            Self::Grpc | Self::Kafka | Self::Amqp => Purpose::Clients,
-            Self::Sqs | Self::Management => Purpose::Pages,
+            Self::Grpc | Self::Kafka | Self::Amqp => ListenerKind::Clients,
+            Self::Sqs | Self::Management => ListenerKind::Http,
         }
     }
 }
@@ -78,7 +78,7 @@ impl ListenOptions {
     /// Returns the address advertised to this listener's clients.
     #[must_use]
     pub fn advertised(&self, node: &NodeOptions) -> String {
-        self.advertise.clone().unwrap_or_else(|| node.reachable(&self.address))
+        self.advertise.clone().unwrap_or_else(|| node.routable_address(&self.address))
     }
 }
 
@@ -91,43 +91,45 @@ pub fn validate(
     node: &NodeOptions,
 ) -> Result<(), (String, String)> {
     for (at, (name, listener)) in listeners.iter().enumerate() {
-        let letters = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
-        if name.is_empty() || name.len() > 32 || !name.chars().all(letters) {
-            let why =
+        let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
+        if name.is_empty() || name.len() > 32 || !name.chars().all(is_allowed) {
+            let reason =
                 "has an invalid listener name: use 1 to 32 characters from a-z, A-Z, 0-9, _ and -"
                     .to_owned();
-            return Err((name.clone(), why));
+            return Err((name.clone(), reason));
         }
-        if TAKEN.contains(&name.as_str()) {
-            let why = format!("uses a name reserved for node.{name}_listen: choose another name");
-            return Err((name.clone(), why));
+        if RESERVED_NAMES.contains(&name.as_str()) {
+            let reason =
+                format!("uses a name reserved for node.{name}_listen: choose another name");
+            return Err((name.clone(), reason));
         }
         if at == LISTENERS_MAX {
-            let why = format!("exceeds the limit of {LISTENERS_MAX} additional listeners");
-            return Err((name.clone(), why));
+            let reason = format!("exceeds the limit of {LISTENERS_MAX} additional listeners");
+            return Err((name.clone(), reason));
         }
         if listener.address.is_empty() {
-            let why =
+            let reason =
                 "is not set: set it to the address to listen on, such as 0.0.0.0:9650".to_owned();
-            return Err((format!("{name}.address"), why));
+            return Err((format!("{name}.address"), reason));
         }
         let pair =
             [("key_file", &listener.key_file), ("certificate_file", &listener.certificate_file)];
         if let [(missing, None), (_, Some(_))] | [(_, Some(_)), (missing, None)] = pair {
-            let why = "is not set: certificate_file and key_file must be set together".to_owned();
-            return Err((format!("{name}.{missing}"), why));
+            let reason =
+                "is not set: certificate_file and key_file must be set together".to_owned();
+            return Err((format!("{name}.{missing}"), reason));
         }
         let advertised = listener.advertised(node);
         for (key, address) in [("address", &listener.address), ("advertise", &advertised)] {
-            split(address).map_err(|why| (format!("{name}.{key}"), why))?;
+            split(address).map_err(|reason| (format!("{name}.{key}"), reason))?;
         }
         // Without a node id this is a shared template, and the peer address may be set later.
-        if is_everywhere(&advertised) && node.id != 0 {
-            let why = format!(
+        if is_wildcard(&advertised) && node.id != 0 {
+            let reason = format!(
                 "is not set, and clients cannot connect to {advertised}: set it to this machine's \
                  host name and port"
             );
-            return Err((format!("{name}.advertise"), why));
+            return Err((format!("{name}.advertise"), reason));
         }
     }
     Ok(())

@@ -8,7 +8,7 @@ use tracing_subscriber::filter::LevelFilter;
 pub enum FilterError {
     /// The filter has a syntax error.
     #[error(transparent)]
-    Form(#[from] tracing_subscriber::filter::ParseError),
+    Syntax(#[from] tracing_subscriber::filter::ParseError),
     /// An unknown level. `EnvFilter` would treat it as a module name and hide all other logs.
     #[error(
         "{0:?} is not a log level: use error, warn, info, debug, trace or off; to select a module, \
@@ -28,12 +28,12 @@ const MODULES: [&str; 7] = ["h2", "hyper", "kontiki", "openraft", "tokio", "toni
 /// level nor a module.
 pub fn filter(text: &str) -> Result<EnvFilter, FilterError> {
     // Accept the level names that other programs use.
-    let known = |word: &str| match word.trim().to_ascii_lowercase().as_str() {
+    let normalize = |word: &str| match word.trim().to_ascii_lowercase().as_str() {
         "warning" => "warn".to_owned(),
         "none" => "off".to_owned(),
         _ => word.to_owned(),
     };
-    let text = text.split(',').map(known).collect::<Vec<_>>().join(",");
+    let text = text.split(',').map(normalize).collect::<Vec<_>>().join(",");
     let filter = text.parse::<EnvFilter>()?;
     let words = || text.split(',').map(str::trim).filter(|word| !word.is_empty());
     if words().any(|word| word.parse::<LevelFilter>().is_ok()) {
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_is_a_level_or_a_module() {
+    fn a_bare_word_must_be_a_level_or_a_module() {
         for text in [
             "info",
             "WARN",
@@ -70,8 +70,8 @@ mod tests {
         }
         assert_eq!(filter("warning").unwrap().to_string(), "warn");
         for text in ["inof", "verbose,openraft=error", "critical"] {
-            let said = filter(text).expect_err(text).to_string();
-            assert!(said.contains("is not a log level: use error, warn, info"), "{said}");
+            let message = filter(text).expect_err(text).to_string();
+            assert!(message.contains("is not a log level: use error, warn, info"), "{message}");
         }
     }
 }

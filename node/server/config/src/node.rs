@@ -79,14 +79,14 @@ impl Default for NodeOptions {
 }
 
 /// The key of an invalid setting, and the error message.
-type Wrong = (&'static str, String);
+type SettingError = (&'static str, String);
 
 impl NodeOptions {
     /// Validates the addresses and the join settings, without accessing the file system or network.
     ///
     /// # Errors
     /// Returns the first invalid setting.
-    pub fn validate(&self) -> Result<(), Wrong> {
+    pub fn validate(&self) -> Result<(), SettingError> {
         for (key, address) in [
             ("client_listen", Some(&self.client_listen)),
             ("peer_listen", Some(&self.peer_listen)),
@@ -96,16 +96,16 @@ impl NodeOptions {
             ("peer_advertise", self.peer_advertise.as_ref()),
         ] {
             if let Some(address) = address {
-                split(address).map_err(|why| (key, why))?;
+                split(address).map_err(|reason| (key, reason))?;
             }
         }
         for address in &self.join {
-            split(address).map_err(|why| ("join", why))?;
+            split(address).map_err(|reason| ("join", reason))?;
         }
         if !self.join.is_empty() && self.initial_members.0.contains_key(&self.id) {
-            let why = "is set, but this node is also in node.initial_members: a node either \
+            let reason = "is set, but this node is also in node.initial_members: a node either \
                        bootstraps a cluster or joins one";
-            return Err(("join", why.to_owned()));
+            return Err(("join", reason.to_owned()));
         }
         Ok(())
     }
@@ -114,22 +114,22 @@ impl NodeOptions {
     ///
     /// # Errors
     /// Returns the missing setting.
-    pub fn validate_server(&self) -> Result<(), Wrong> {
+    pub fn validate_server(&self) -> Result<(), SettingError> {
         if self.id == 0 {
-            let why = "is not set: give each node a unique id (1 or higher) with --node-id, \
+            let reason = "is not set: give each node a unique id (1 or higher) with --node-id, \
                        KONTIKI_NODE_ID or `id` in [node]";
-            return Err(("id", why.to_owned()));
+            return Err(("id", reason.to_owned()));
         }
         let peer = self.peer_address();
         for (key, address) in
             [("peer_advertise", &peer), ("client_advertise", &self.client_address())]
         {
-            if is_everywhere(address) {
-                let why = format!(
+            if is_wildcard(address) {
+                let reason = format!(
                     "is not set, and other machines cannot connect to {address}: set it to this \
                      machine's host name and port"
                 );
-                return Err((key, why));
+                return Err((key, reason));
             }
         }
         Ok(())
@@ -145,7 +145,7 @@ impl NodeOptions {
     /// Returns the address advertised to gRPC clients.
     #[must_use]
     pub fn client_address(&self) -> String {
-        self.client_advertise.clone().unwrap_or_else(|| self.reachable(&self.client_listen))
+        self.client_advertise.clone().unwrap_or_else(|| self.routable_address(&self.client_listen))
     }
 
     /// Returns the address advertised to Kafka clients, given the Kafka listen address `listen`.
@@ -153,17 +153,17 @@ impl NodeOptions {
     pub fn kafka_address(&self, listen: &str) -> String {
         let public = self.client_advertise.as_deref().and_then(|address| split(address).ok());
         let default = match (public, split(listen)) {
-            (Some((host, _)), Ok((_, port))) if is_everywhere(listen) => format!("{host}:{port}"),
-            (_, _) => self.reachable(listen),
+            (Some((host, _)), Ok((_, port))) if is_wildcard(listen) => format!("{host}:{port}"),
+            (_, _) => self.routable_address(listen),
         };
         self.kafka_advertise.clone().unwrap_or(default)
     }
 
     /// Returns `listen` with a wildcard host (0.0.0.0) replaced by the host of the peer address.
-    pub fn reachable(&self, listen: &str) -> String {
+    pub fn routable_address(&self, listen: &str) -> String {
         let peer = self.peer_address();
         match (split(&peer), split(listen)) {
-            (Ok((host, _)), Ok((_, port))) if is_everywhere(listen) => format!("{host}:{port}"),
+            (Ok((host, _)), Ok((_, port))) if is_wildcard(listen) => format!("{host}:{port}"),
             (_, _) => listen.to_owned(),
         }
     }
@@ -171,17 +171,17 @@ impl NodeOptions {
 
 /// Splits an address into host and port.
 pub fn split(address: &str) -> Result<(&str, u16), String> {
-    let wrong = || format!("= {address:?}: must be host:port, such as 127.0.0.1:9640");
-    let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
+    let invalid = || format!("= {address:?}: must be host:port, such as 127.0.0.1:9640");
+    let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     if host.is_empty() || (bare.is_none() && host.contains(':')) {
-        return Err(wrong());
+        return Err(invalid());
     }
-    Ok((host, port.parse().map_err(|_| wrong())?))
+    Ok((host, port.parse().map_err(|_| invalid())?))
 }
 
 /// Whether the host of `address` is a wildcard, such as 0.0.0.0.
-pub fn is_everywhere(address: &str) -> bool {
+pub fn is_wildcard(address: &str) -> bool {
     matches!(split(address), Ok(("0.0.0.0" | "[::]" | "*", _)))
 }
 
@@ -195,16 +195,16 @@ impl FromStr for Members {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut members = BTreeMap::new();
         for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
-            let wrong = || format!("invalid member {entry:?}: expected 1=host:port,2=host:port");
-            let (id, address) = entry.split_once('=').ok_or_else(wrong)?;
-            add(&mut members, id.trim().parse().map_err(|_| wrong())?, address.trim())?;
+            let invalid = || format!("invalid member {entry:?}: expected 1=host:port,2=host:port");
+            let (id, address) = entry.split_once('=').ok_or_else(invalid)?;
+            add(&mut members, id.trim().parse().map_err(|_| invalid())?, address.trim())?;
         }
         Ok(Self(members))
     }
 }
 
 fn add(members: &mut BTreeMap<u32, String>, id: u32, address: &str) -> Result<(), String> {
-    split(address).map_err(|why| format!("node {id} {why}"))?;
+    split(address).map_err(|reason| format!("node {id} {reason}"))?;
     if id == 0 {
         return Err(format!("invalid member 0={address}: node ids start at 1"));
     }
@@ -237,13 +237,13 @@ impl<'de> Deserialize<'de> for Members {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged, expecting = "expected \"1=host:port,2=host:port\" or a table of nodes")]
-        enum Written {
+        enum RawValue {
             Text(String),
             Table(BTreeMap<String, String>),
         }
-        let parsed = match Written::deserialize(deserializer)? {
-            Written::Text(text) => text.parse(),
-            Written::Table(table) => {
+        let parsed = match RawValue::deserialize(deserializer)? {
+            RawValue::Text(text) => text.parse(),
+            RawValue::Table(table) => {
                 let mut members = BTreeMap::new();
                 let added = table.iter().try_for_each(|(id, address)| {
                     let id = id.parse().map_err(|_| format!("invalid node id {id:?}"))?;
@@ -259,16 +259,16 @@ impl<'de> Deserialize<'de> for Members {
 fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "expected a list of addresses, or \"host:port,host:port\"")]
-    enum Written {
+    enum RawValue {
         Text(String),
         List(Vec<String>),
     }
-    Ok(match Written::deserialize(deserializer)? {
-        Written::Text(text) => text
+    Ok(match RawValue::deserialize(deserializer)? {
+        RawValue::Text(text) => text
             .split(',')
             .map(|entry| entry.trim().to_owned())
             .filter(|entry| !entry.is_empty())
             .collect(),
-        Written::List(list) => list,
+        RawValue::List(list) => list,
     })
 }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use toml::{Table, Value};
 
 use super::Config;
-use super::meaning::{SECTIONS, Section};
+use super::descriptions::{SECTIONS, Section};
 
 /// Returns a valid configuration file with every setting, its value and its description.
 #[must_use]
@@ -46,7 +46,7 @@ fn print_section(text: &mut String, section: &Section, name: &str, values: Optio
     }
     write!(text, "\n[{name}]\n").expect("writing to a String cannot fail");
     for setting in settings.iter().filter(|setting| !is_section(setting.name)) {
-        for line in &setting.meaning {
+        for line in &setting.description {
             writeln!(text, "# {line}").expect("writing to a String cannot fail");
         }
         match values.and_then(|values| values.get(setting.name)) {

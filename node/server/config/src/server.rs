@@ -167,12 +167,12 @@ impl Default for DialOptions {
     }
 }
 
-const ANY: u64 = u64::MAX;
+const UNBOUNDED: u64 = u64::MAX;
 const WINDOW_MIN: u64 = 65_535;
 const WINDOW_MAX: u64 = (1 << 31) - 1;
 
 /// A setting's key, value, minimum and maximum.
-type Row = (&'static str, u64, u64, u64);
+type RangeCheck = (&'static str, u64, u64, u64);
 
 impl ServerOptions {
     /// Checks every setting against its documented range.
@@ -180,31 +180,31 @@ impl ServerOptions {
     /// # Errors
     /// Returns the key and error message of the first setting that is out of range.
     pub fn validate(&self) -> Result<(), (String, String)> {
-        let own: [Row; 2] = [
+        let own: [RangeCheck; 2] = [
             ("worker_threads", self.worker_threads as u64, 0, 1_024),
             ("stop_timeout_ms", self.stop_timeout_ms, 1_000, 600_000),
         ];
         in_range("", &own)?;
         let client = &self.client;
-        let clients: [Row; 3] = [
-            ("connections_max", client.connections_max as u64, 1, ANY),
-            ("first_byte_ms", client.first_byte_ms, 100, ANY),
-            ("resets_max", client.resets_max as u64, 1, ANY),
+        let clients: [RangeCheck; 3] = [
+            ("connections_max", client.connections_max as u64, 1, UNBOUNDED),
+            ("first_byte_ms", client.first_byte_ms, 100, UNBOUNDED),
+            ("resets_max", client.resets_max as u64, 1, UNBOUNDED),
         ];
         in_range("client.", &clients)?;
-        in_range("peer.", &self.peer.rows())?;
+        in_range("peer.", &self.peer.range_checks())?;
         let http = &self.http;
-        let pages: [Row; 3] = [
-            ("connections_max", http.connections_max as u64, 1, ANY),
-            ("header_timeout_ms", http.header_timeout_ms, 10, ANY),
-            ("header_bytes_max", http.header_bytes_max as u64, 8_192, ANY),
+        let pages: [RangeCheck; 3] = [
+            ("connections_max", http.connections_max as u64, 1, UNBOUNDED),
+            ("header_timeout_ms", http.header_timeout_ms, 10, UNBOUNDED),
+            ("header_bytes_max", http.header_bytes_max as u64, 8_192, UNBOUNDED),
         ];
         in_range("http.", &pages)?;
         let dial = &self.dial;
-        let dials: [Row; 6] = [
-            ("connect_timeout_ms", dial.connect_timeout_ms, 10, ANY),
-            ("keepalive_ms", dial.keepalive_ms, 100, ANY),
-            ("keepalive_timeout_ms", dial.keepalive_timeout_ms, 100, ANY),
+        let dials: [RangeCheck; 6] = [
+            ("connect_timeout_ms", dial.connect_timeout_ms, 10, UNBOUNDED),
+            ("keepalive_ms", dial.keepalive_ms, 100, UNBOUNDED),
+            ("keepalive_timeout_ms", dial.keepalive_timeout_ms, 100, UNBOUNDED),
             ("stream_window_bytes", dial.stream_window_bytes.into(), WINDOW_MIN, WINDOW_MAX),
             (
                 "connection_window_bytes",
@@ -212,7 +212,7 @@ impl ServerOptions {
                 WINDOW_MIN,
                 WINDOW_MAX,
             ),
-            ("addresses_max", dial.addresses_max as u64, 1, ANY),
+            ("addresses_max", dial.addresses_max as u64, 1, UNBOUNDED),
         ];
         in_range("dial.", &dials)
     }
@@ -249,11 +249,11 @@ impl PeerOptions {
         fitted
     }
 
-    fn rows(&self) -> [Row; 9] {
+    fn range_checks(&self) -> [RangeCheck; 9] {
         [
-            ("connections_max", self.connections_max as u64, 1, ANY),
-            ("first_byte_ms", self.first_byte_ms, 100, ANY),
-            ("streams_max", self.streams_max.into(), 1, ANY),
+            ("connections_max", self.connections_max as u64, 1, UNBOUNDED),
+            ("first_byte_ms", self.first_byte_ms, 100, UNBOUNDED),
+            ("streams_max", self.streams_max.into(), 1, UNBOUNDED),
             ("stream_window_bytes", self.stream_window_bytes.into(), WINDOW_MIN, WINDOW_MAX),
             (
                 "connection_window_bytes",
@@ -261,19 +261,20 @@ impl PeerOptions {
                 WINDOW_MIN,
                 WINDOW_MAX,
             ),
-            ("header_bytes_max", self.header_bytes_max.into(), 1_024, ANY),
-            ("resets_max", self.resets_max as u64, 1, ANY),
-            ("keepalive_ms", self.keepalive_ms, 100, ANY),
-            ("keepalive_timeout_ms", self.keepalive_timeout_ms, 100, ANY),
+            ("header_bytes_max", self.header_bytes_max.into(), 1_024, UNBOUNDED),
+            ("resets_max", self.resets_max as u64, 1, UNBOUNDED),
+            ("keepalive_ms", self.keepalive_ms, 100, UNBOUNDED),
+            ("keepalive_timeout_ms", self.keepalive_timeout_ms, 100, UNBOUNDED),
         ]
     }
 }
 
 /// Fails with the key and error message of the first setting that is out of range.
-pub fn in_range(prefix: &str, rows: &[Row]) -> Result<(), (String, String)> {
-    let wrong = rows.iter().find(|(_, value, low, high)| value < low || value > high);
-    let Some((key, value, low, high)) = wrong else { return Ok(()) };
-    let rule = if *high == ANY { format!("{low} or more") } else { format!("{low} to {high}") };
+pub fn in_range(prefix: &str, range_checks: &[RangeCheck]) -> Result<(), (String, String)> {
+    let violation = range_checks.iter().find(|(_, value, low, high)| value < low || value > high);
+    let Some((key, value, low, high)) = violation else { return Ok(()) };
+    let rule =
+        if *high == UNBOUNDED { format!("{low} or more") } else { format!("{low} to {high}") };
     Err((format!("{prefix}{key}"), format!("= {value}: must be {rule}")))
 }
 

@@ -57,18 +57,18 @@ impl TelemetryOptions {
     /// # Errors
     /// Returns the key and error message of the first invalid setting.
     pub fn validate(&self) -> Result<(), (String, String)> {
-        let wrong = |key: &str, why: String| Err((key.to_owned(), why));
+        let invalid = |key: &str, reason: String| Err((key.to_owned(), reason));
         if let Err(error) = crate::log_filter::filter(&self.log_filter) {
-            return wrong("log_filter", format!("= {:?}: {error}", self.log_filter));
+            return invalid("log_filter", format!("= {:?}: {error}", self.log_filter));
         }
         let endpoint = self.otlp_endpoint.as_deref();
         if let Some(endpoint) = endpoint.filter(|endpoint| !endpoint.starts_with("http://")) {
-            let why = format!("= {endpoint:?}: must be http://host:port (TLS is not supported)");
-            return wrong("otlp_endpoint", why);
+            let reason = format!("= {endpoint:?}: must be http://host:port (TLS is not supported)");
+            return invalid("otlp_endpoint", reason);
         }
         let ratio = self.otlp_sampling_ratio;
         if !(0.0..=1.0).contains(&ratio) {
-            return wrong("otlp_sampling_ratio", format!("= {ratio}: must be 0.0 to 1.0"));
+            return invalid("otlp_sampling_ratio", format!("= {ratio}: must be 0.0 to 1.0"));
         }
         crate::server::in_range(
             "",

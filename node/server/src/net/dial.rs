@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use kontiki_gateway::accept::Guard;
+use kontiki_gateway::accept::ListenerSecurity;
 use kontiki_gateway::secret::Secret;
 use kontiki_gateway::tls::{PlainText, Tls};
 use kontiki_raft::Dialer;
@@ -22,16 +22,16 @@ use crate::config::DialOptions;
 
 /// Opens and caches connections to other nodes.
 #[derive(Debug)]
-pub struct Peers {
+pub struct PeerDialer {
     options: DialOptions,
-    guard: Guard,
+    guard: ListenerSecurity,
     channels: Mutex<BTreeMap<String, Channel>>,
 }
 
-impl Peers {
+impl PeerDialer {
     /// Creates a dialer whose connections use the TLS settings and peer secret in `guard`.
     #[must_use]
-    pub fn new(options: DialOptions, guard: Guard) -> Self {
+    pub fn new(options: DialOptions, guard: ListenerSecurity) -> Self {
         Self { options, guard, channels: Mutex::default() }
     }
 
@@ -41,8 +41,9 @@ impl Peers {
         let tls = self.guard.tls.as_ref().map(|(tls, _)| Arc::clone(tls));
         let secret = self.guard.secret.clone();
         // Early in a migration to TLS, peers may support neither TLS nor the secret.
-        let is_early = tls.as_ref().is_some_and(|tls| tls.plain_text() == PlainText::Preferred);
-        let (tls, secret) = if is_early { (None, None) } else { (tls, secret) };
+        let dials_plain_text =
+            tls.as_ref().is_some_and(|tls| tls.plain_text() == PlainText::Preferred);
+        let (tls, secret) = if dials_plain_text { (None, None) } else { (tls, secret) };
         let timeout = Duration::from_millis(self.options.connect_timeout_ms);
         endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: http::Uri| {
             let (tls, secret) = (tls.clone(), secret.clone());
@@ -81,12 +82,13 @@ async fn open(
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
     let target = (host.clone(), uri.port_u16().unwrap_or_default());
     let lookup = async move { tokio::net::lookup_host(target).await.map(Vec::from_iter) };
-    let connect = move |address| protected(address, host.clone(), tls.clone(), secret.clone());
+    let connect =
+        move |address| connect_secured(address, host.clone(), tls.clone(), secret.clone());
     connect_any(lookup, timeout, connect).await
 }
 
 /// Connects, performs the TLS handshake and authenticates with the peer secret, as configured.
-async fn protected(
+async fn connect_secured(
     address: SocketAddr,
     host: String,
     tls: Option<Arc<Tls>>,
@@ -115,7 +117,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// A ping may be queued behind a full stream window: 4 MiB take this long at 140 kB/s.
 const SNAPSHOT_KEEPALIVE_TIMEOUT_MS: u64 = 30_000;
 
-impl Dialer for Peers {
+impl Dialer for PeerDialer {
     fn dial_dedicated(&self, address: &str) -> Channel {
         self.connect(address)
     }
@@ -140,7 +142,7 @@ impl Dialer for Peers {
         channel
     }
 
-    fn forget(&self, address: &str) {
+    fn evict(&self, address: &str) {
         self.channels.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
     }
 }
@@ -149,28 +151,28 @@ impl Dialer for Peers {
 mod tests {
     use super::*;
 
-    fn known(peers: &Peers) -> Vec<String> {
+    fn cached_addresses(peers: &PeerDialer) -> Vec<String> {
         peers.channels.lock().expect("the lock is not poisoned").keys().cloned().collect()
     }
 
     #[tokio::test]
-    async fn an_address_has_one_connection_and_the_number_of_them_is_limited() {
+    async fn connections_are_cached_per_address_up_to_a_limit() {
         let options = DialOptions { addresses_max: 2, ..DialOptions::default() };
-        let peers = Peers::new(options, Guard::default());
+        let peers = PeerDialer::new(options, ListenerSecurity::default());
         for address in ["a:1", "b:2", "a:1"] {
             peers.dial(address);
         }
-        assert_eq!(known(&peers), ["a:1", "b:2"]);
-        peers.forget("a:1");
-        assert_eq!(known(&peers), ["b:2"]);
+        assert_eq!(cached_addresses(&peers), ["a:1", "b:2"]);
+        peers.evict("a:1");
+        assert_eq!(cached_addresses(&peers), ["b:2"]);
         peers.dial("a:1");
         peers.dial("c:3");
-        assert_eq!(known(&peers), ["c:3"]);
+        assert_eq!(cached_addresses(&peers), ["c:3"]);
     }
 
     #[tokio::test]
-    async fn what_is_no_address_is_dialled_in_vain() {
-        let peers = Peers::new(DialOptions::default(), Guard::default());
+    async fn requests_to_an_invalid_address_fail() {
+        let peers = PeerDialer::new(DialOptions::default(), ListenerSecurity::default());
         let mut channel = peers.dial("no address");
         let ready = std::future::poll_fn(|cx| tower_ready(&mut channel, cx)).await;
         let called = match ready {
@@ -191,5 +193,5 @@ mod tests {
 }
 
 #[cfg(test)]
-#[path = "rounds_test.rs"]
+#[path = "tls_migration_test.rs"]
 mod rounds;

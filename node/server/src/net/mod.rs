@@ -1,8 +1,8 @@
 //! Outgoing connections to other nodes, and transport security.
 
 mod dial;
-mod guards;
 mod resolve;
+mod security;
 
-pub use self::dial::Peers;
-pub use self::guards::Guards;
+pub use self::dial::PeerDialer;
+pub use self::security::TransportSecurity;

@@ -3,19 +3,19 @@
 use anyhow::Context as _;
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
 use kontiki_gateway::budget::ConnectionBudget;
-use kontiki_gateway::connections::Connections;
-use kontiki_gateway::tls::Purpose;
+use kontiki_gateway::connections::ConnectionMetrics;
+use kontiki_gateway::tls::ListenerKind;
 
-use super::descriptors::{self, Shares};
+use super::descriptors::{self, DescriptorBudget};
 use crate::config::{Config, GATEWAYS, Gateway, ListenProtocol};
 use crate::exit::{Exit, Failure};
-use crate::net::Guards;
+use crate::net::TransportSecurity;
 use crate::telemetry::Metrics;
 
 /// The listeners of a node.
 pub struct Listeners {
     /// Client listeners of all protocols.
-    pub clients: Vec<ForClients>,
+    pub clients: Vec<ClientListener>,
     /// Address of the built-in Kafka listener, if it is bound.
     pub kafka: Option<String>,
     /// Listener for other nodes.
@@ -25,7 +25,7 @@ pub struct Listeners {
 }
 
 /// A listener for clients.
-pub struct ForClients {
+pub struct ClientListener {
     /// Name of the `[listen.NAME]` section, or `None` for a built-in listener.
     pub name: Option<String>,
     /// Protocol that the listener serves.
@@ -35,7 +35,7 @@ pub struct ForClients {
 }
 
 /// Binds listeners that share the connection metrics and the connection budget for clients.
-struct Binder(Connections, ConnectionBudget);
+struct Binder(ConnectionMetrics, ConnectionBudget);
 
 impl Binder {
     async fn bind(
@@ -47,7 +47,7 @@ impl Binder {
     ) -> Result<Acceptor, Failure> {
         let bound = Acceptor::bind(name, address, options, self.0.clone()).await;
         bound
-            .map(|acceptor| acceptor.within(self.1.clone()))
+            .map(|acceptor| acceptor.with_budget(self.1.clone()))
             .with_context(|| format!("failed to listen on {key} = {address}"))
             .map_err(|error| Failure::new(Exit::Address, error))
     }
@@ -68,7 +68,7 @@ impl Binder {
                 tracing::info!(protocol, address, advertised, "gateway listening");
                 Ok(Some(bound))
             }
-            Err(failure) if gateway.chosen(&config.node).is_some() => Err(failure),
+            Err(failure) if gateway.explicit_address(&config.node).is_some() => Err(failure),
             Err(failure) => {
                 tracing::warn!(
                     error = %failure,
@@ -88,12 +88,12 @@ impl Listeners {
     pub async fn bind(
         config: &Config,
         metrics: &Metrics,
-        guards: &Guards,
+        security: &TransportSecurity,
     ) -> Result<Self, Failure> {
-        let connections = Connections::default();
+        let connections = ConnectionMetrics::default();
         metrics.register(|registry| connections.register(registry));
         let limit = descriptors::limit();
-        let shares = Shares::of(config, limit);
+        let shares = DescriptorBudget::of(config, limit);
         tracing::info!(limit, ?shares, "file descriptor budget");
         let binder = Binder(connections, ConnectionBudget::new(shares.clients));
         let (node, server) = (&config.node, &config.server);
@@ -102,22 +102,23 @@ impl Listeners {
         let peer = binder.bind("peer", "node.peer_listen", &node.peer_listen, peer.into()).await?;
         let address = &node.client_listen;
         let own = binder.bind("client", "node.client_listen", address, client.into()).await?;
-        let own = own.guarded(guards.own(Purpose::Clients));
+        let own = own.with_security(security.default_guard(ListenerKind::Clients));
         let mut clients =
-            vec![ForClients { name: None, protocol: ListenProtocol::Grpc, acceptor: own }];
+            vec![ClientListener { name: None, protocol: ListenProtocol::Grpc, acceptor: own }];
         for (name, listener) in &config.listen {
             let key = format!("listen.{name}.address");
             let bound = binder.bind(name, &key, &listener.address, client.into()).await?;
-            let guard = guards.of(&listener.tls(&config.tls), listener.protocol.purpose());
-            clients.push(ForClients {
+            let guard =
+                security.listener_guard(&listener.tls(&config.tls), listener.protocol.purpose());
+            clients.push(ClientListener {
                 name: Some(name.clone()),
                 protocol: listener.protocol,
-                acceptor: bound.guarded(guard),
+                acceptor: bound.with_security(guard),
             });
         }
         // Bind explicit addresses first, so that they take precedence over default ports.
         let mut gateways = GATEWAYS.each_ref();
-        gateways.sort_by_key(|gateway| gateway.chosen(node).is_none());
+        gateways.sort_by_key(|gateway| gateway.explicit_address(node).is_none());
         let mut kafka = None;
         for gateway in gateways {
             let Some(bound) = binder.gateway(gateway, config).await? else { continue };
@@ -125,19 +126,19 @@ impl Listeners {
             if protocol == ListenProtocol::Kafka {
                 kafka = gateway.address(config);
             }
-            let acceptor = bound.guarded(guards.own(protocol.purpose()));
-            clients.push(ForClients { name: None, protocol, acceptor });
+            let acceptor = bound.with_security(security.default_guard(protocol.purpose()));
+            clients.push(ClientListener { name: None, protocol, acceptor });
         }
         Ok(Self {
             clients,
             kafka,
             // Separate budgets, so that clients cannot exhaust them.
             peer: peer
-                .within(ConnectionBudget::new(shares.peers))
-                .guarded(guards.own(Purpose::Nodes)),
+                .with_budget(ConnectionBudget::new(shares.peers))
+                .with_security(security.default_guard(ListenerKind::Nodes)),
             http: http
-                .within(ConnectionBudget::new(shares.pages))
-                .guarded(guards.own(Purpose::Pages)),
+                .with_budget(ConnectionBudget::new(shares.http))
+                .with_security(security.default_guard(ListenerKind::Http)),
         })
     }
 }

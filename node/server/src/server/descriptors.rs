@@ -17,7 +17,7 @@ const CLIENTS_MIN: usize = 8;
 
 /// The maximum number of file descriptors for each purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Shares {
+pub struct DescriptorBudget {
     /// RocksDB's SST files.
     pub rows: u32,
     /// Payload segments that are open for reads.
@@ -25,7 +25,7 @@ pub struct Shares {
     /// Connections from other nodes.
     pub peers: usize,
     /// Connections to the HTTP port.
-    pub pages: usize,
+    pub http: usize,
     /// Client connections, across all listeners.
     pub clients: usize,
 }
@@ -36,7 +36,7 @@ pub fn limit() -> usize {
     current.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
 }
 
-impl Shares {
+impl DescriptorBudget {
     /// Caps each configured maximum at a fraction of `limit`. Clients get the remainder.
     pub fn of(config: &Config, limit: usize) -> Self {
         let rows = (config.storage.open_files_max as usize).min((limit / 8).max(32));
@@ -44,11 +44,11 @@ impl Shares {
         // Each peer opens five connections, one more per 1,000 waiting consumers, and one per
         // snapshot. If this budget is exhausted, the Raft connection is rejected too.
         let peers = config.server.peer.connections_max.min((limit / 8).max(32));
-        let pages = config.server.http.connections_max.min((limit / 32).max(16));
-        let reserved = rows + segments + peers + peers.min(DIALED_MAX) + pages + OTHER;
+        let http = config.server.http.connections_max.min((limit / 32).max(16));
+        let reserved = rows + segments + peers + peers.min(DIALED_MAX) + http + OTHER;
         let clients = limit.saturating_sub(reserved).max(CLIENTS_MIN);
         let rows = u32::try_from(rows).expect("the value is capped by a u32 setting");
-        Self { rows, segments, peers, pages, clients }
+        Self { rows, segments, peers, http, clients }
     }
 }
 
@@ -57,27 +57,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_shares_fit_into_the_limit() {
+    fn the_budget_fits_into_the_limit() {
         for limit in [256, 512, 1_024, 4_096, 65_536] {
-            let Shares { rows, segments, peers, pages, clients } =
-                Shares::of(&Config::default(), limit);
-            assert!(rows as usize + segments + peers + pages + clients + OTHER < limit, "{limit}");
+            let DescriptorBudget { rows, segments, peers, http, clients } =
+                DescriptorBudget::of(&Config::default(), limit);
+            assert!(rows as usize + segments + peers + http + clients + OTHER < limit, "{limit}");
         }
-        assert_eq!(Shares::of(&Config::default(), 1_024).clients, 480);
+        assert_eq!(DescriptorBudget::of(&Config::default(), 1_024).clients, 480);
     }
 
     #[test]
     fn a_low_limit_admits_four_peers_with_fifteen_connections_each() {
-        assert!(Shares::of(&Config::default(), 512).peers >= 4 * 15);
+        assert!(DescriptorBudget::of(&Config::default(), 512).peers >= 4 * 15);
     }
 
     #[test]
-    fn a_high_limit_leaves_the_settings_alone() {
+    fn a_high_limit_keeps_the_configured_values() {
         let config = Config::default();
-        let shares = Shares::of(&config, 1 << 20);
+        let shares = DescriptorBudget::of(&config, 1 << 20);
         assert_eq!(shares.rows, config.storage.open_files_max);
         assert_eq!(shares.segments, config.segments.open_files_max);
         assert_eq!(shares.peers, config.server.peer.connections_max);
-        assert_eq!(shares.pages, config.server.http.connections_max);
+        assert_eq!(shares.http, config.server.http.connections_max);
     }
 }

@@ -8,13 +8,13 @@ use crate::config::{ClientOptions, PageOptions, PeerOptions};
 use crate::telemetry;
 
 /// Returns the limits of the HTTP server.
-pub fn for_pages(options: &PageOptions) -> kontiki_console::Limits {
+pub fn http_limits(options: &PageOptions) -> kontiki_console::Limits {
     let header_timeout = Duration::from_millis(options.header_timeout_ms);
     kontiki_console::Limits { header_timeout, header_bytes_max: options.header_bytes_max }
 }
 
 /// Builds the gRPC server for clients.
-pub fn for_clients(options: &ClientOptions, grpc: &kontiki_grpc::Options) -> Server {
+pub fn client_server(options: &ClientOptions, grpc: &kontiki_grpc::Options) -> Server {
     let server = kontiki_grpc::configure(Server::builder(), grpc);
     server
         .http2_max_pending_accept_reset_streams(Some(options.resets_max))
@@ -22,7 +22,7 @@ pub fn for_clients(options: &ClientOptions, grpc: &kontiki_grpc::Options) -> Ser
 }
 
 /// Builds the gRPC server for other nodes.
-pub fn for_peers(options: &PeerOptions) -> Server {
+pub fn peer_server(options: &PeerOptions) -> Server {
     Server::builder()
         .max_concurrent_streams(options.streams_max)
         .initial_stream_window_size(options.stream_window_bytes)

@@ -5,13 +5,13 @@
 //! threads.
 
 mod bind;
+mod components;
+mod data_dir;
 mod descriptors;
-mod folder;
-mod limit;
+mod lifecycle;
 mod listeners;
-mod parts;
+mod memory_limit;
 mod preflight;
-mod running;
 mod standby;
 
 use anyhow::Context as _;
@@ -26,9 +26,9 @@ use crate::exit::Failure;
 /// # Errors
 /// Startup failed or a fatal error occurred. The error includes the exit status.
 pub fn run(mut config: Config) -> Result<(), Failure> {
-    limit::fit(&mut config);
+    memory_limit::apply_defaults(&mut config);
     raise_open_files();
-    let shares = descriptors::Shares::of(&config, descriptors::limit());
+    let shares = descriptors::DescriptorBudget::of(&config, descriptors::limit());
     config.storage.open_files_max = shares.rows;
     config.segments.open_files_max = shares.segments;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -40,18 +40,18 @@ pub fn run(mut config: Config) -> Result<(), Failure> {
     let adapts = config.server.worker_threads == 0 && runtime.metrics().num_workers() > 1;
     let standby = adapts.then(|| standby::Standby::start(runtime.handle().clone())).transpose();
     let standby = standby.context("failed to start the standby thread")?;
-    let ended = runtime.block_on(running::run(config));
+    let result = runtime.block_on(lifecycle::run(config));
     drop(standby);
     // Stuck tasks, such as a client that is slow to disconnect, must not delay the exit.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
-    ended
+    result
 }
 
 /// Arranges for this process to receive SIGTERM when its parent exits.
 ///
 /// # Errors
 /// The parent has already exited, or the system call fails.
-pub fn end_with(parent: i32) -> Result<(), Failure> {
+pub fn exit_with_parent(parent: i32) -> Result<(), Failure> {
     rustix::process::set_parent_process_death_signal(Some(Signal::TERM))
         .context("failed to set the parent death signal")?;
     let now = rustix::process::getppid().map(rustix::process::Pid::as_raw_pid);

@@ -10,10 +10,10 @@ use rustix::fs::{Access, AtFlags, CWD};
 use rustix::io::Errno;
 use tonic::transport::Endpoint;
 
-use super::folder::FolderError;
+use super::data_dir::DataDirError;
 use crate::config::{Config, GATEWAYS};
 use crate::exit::{Exit, Failure};
-use crate::net::Guards;
+use crate::net::TransportSecurity;
 
 /// Runs the startup checks without starting a node. With `skip_files`, the files and directories
 /// named in the settings are not accessed.
@@ -25,28 +25,28 @@ pub fn check(config: &Config, skip_files: bool) -> Result<(), Failure> {
 }
 
 /// Runs all checks, and returns the loaded certificates and peer secret.
-pub(super) fn run(config: &Config) -> Result<Guards, Failure> {
+pub(super) fn run(config: &Config) -> Result<TransportSecurity, Failure> {
     check_addresses(config)?;
     let data_dir = &config.node.data_dir;
     check_data_dir(data_dir)
-        .map_err(|source| FolderError::Io { path: data_dir.clone(), source })?;
-    let usage = |why: String| Failure::new(Exit::Usage, anyhow!(why));
-    let guards = Guards::load(config).map_err(usage)?;
+        .map_err(|source| DataDirError::Io { path: data_dir.clone(), source })?;
+    let usage = |reason: String| Failure::new(Exit::Usage, anyhow!(reason));
+    let security = TransportSecurity::load(config).map_err(usage)?;
     config.access.check_files().map_err(usage)?;
     if let Some(path) = &config.access.audit_file {
         check_audit_file(path, data_dir).map_err(|error| {
             usage(format!("access.audit_file = {} is not writable: {error}", path.display()))
         })?;
     }
-    Ok(guards)
+    Ok(security)
 }
 
 fn check_addresses(config: &Config) -> Result<(), Failure> {
     if let Some(endpoint) = &config.telemetry.otlp_endpoint
         && let Err(error) = Endpoint::from_shared(endpoint.clone())
     {
-        let why = anyhow!("telemetry.otlp_endpoint = {endpoint:?}: {error}");
-        return Err(Failure::new(Exit::Usage, why));
+        let reason = anyhow!("telemetry.otlp_endpoint = {endpoint:?}: {error}");
+        return Err(Failure::new(Exit::Usage, reason));
     }
     let node = &config.node;
     let mut listeners = vec![
@@ -59,12 +59,13 @@ fn check_addresses(config: &Config) -> Result<(), Failure> {
     }
     // Skip gateways on default ports: a node starts without them if the port is in use.
     for gateway in &GATEWAYS {
-        listeners.extend(gateway.chosen(node).map(|it| (format!("node.{}", gateway.key), it)));
+        listeners
+            .extend(gateway.explicit_address(node).map(|it| (format!("node.{}", gateway.key), it)));
     }
     for (index, (key, address)) in listeners.iter().enumerate() {
         if let Some((other, _)) = listeners[..index].iter().find(|it| overlap(it.1, address)) {
-            let why = anyhow!("cannot listen on {key} = {address}: {other} uses the same port");
-            return Err(Failure::new(Exit::Address, why));
+            let reason = anyhow!("cannot listen on {key} = {address}: {other} uses the same port");
+            return Err(Failure::new(Exit::Address, reason));
         }
     }
     Ok(())

@@ -50,9 +50,9 @@ impl Sample {
 }
 
 /// Keeps all workers but one on standby until dropped.
-struct Hold(Arc<OnceLock<()>>);
+struct StandbyGuard(Arc<OnceLock<()>>);
 
-impl Hold {
+impl StandbyGuard {
     fn new(runtime: &Handle) -> Self {
         let hold = Self(Arc::default());
         for _ in 1..runtime.metrics().num_workers() {
@@ -63,19 +63,19 @@ impl Hold {
     }
 }
 
-impl Drop for Hold {
+impl Drop for StandbyGuard {
     fn drop(&mut self) {
         self.0.get_or_init(|| ());
     }
 }
 
 /// Monitors the load from a dedicated thread, so that it can detect a blocked worker.
-struct Watcher {
+struct LoadMonitor {
     runtime: Handle,
     stop: mpsc::Receiver<Infallible>,
 }
 
-impl Watcher {
+impl LoadMonitor {
     /// Sleeps for `pause`, then takes a sample. Returns `None` once [`Standby`] is dropped.
     fn sample_after(&self, pause: Duration) -> Option<Sample> {
         if self.stop.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
@@ -101,7 +101,7 @@ impl Watcher {
     }
 
     fn hold_while_light(&self, mut window: Sample) -> Option<()> {
-        let (_hold, mut last) = (Hold::new(&self.runtime), window);
+        let (_hold, mut last) = (StandbyGuard::new(&self.runtime), window);
         loop {
             let now = self.sample_after(CHECK)?;
             if now.ends_standby(last, window) {
@@ -119,8 +119,8 @@ impl Standby {
     /// The thread cannot be spawned.
     pub fn start(runtime: Handle) -> std::io::Result<Self> {
         let (sender, stop) = mpsc::sync_channel(0);
-        let watcher = Watcher { runtime, stop };
-        std::thread::Builder::new().name("standby".to_owned()).spawn(move || watcher.run())?;
+        let monitor = LoadMonitor { runtime, stop };
+        std::thread::Builder::new().name("standby".to_owned()).spawn(move || monitor.run())?;
         Ok(Self { _stop: sender })
     }
 }
@@ -156,16 +156,16 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-    async fn all_workers_are_back_when_the_one_is_stuck() {
+    async fn all_workers_resume_when_the_active_worker_blocks() {
         let (_running, stop) = mpsc::sync_channel(0);
-        let watcher = Watcher { runtime: Handle::current(), stop };
+        let monitor = LoadMonitor { runtime: Handle::current(), stop };
         let all = Arc::new(Barrier::new(3));
         let block = || {
             let all = Arc::clone(&all);
             tokio::spawn(async move { all.wait() })
         };
         let stuck = block();
-        assert_eq!(watcher.hold_while_light(watcher.sample_after(CHECK).unwrap()), Some(()));
+        assert_eq!(monitor.hold_while_light(monitor.sample_after(CHECK).unwrap()), Some(()));
         for task in [stuck, block(), block()] {
             task.await.unwrap();
         }

@@ -84,8 +84,8 @@ fn with_audit(filter: EnvFilter) -> EnvFilter {
 /// Sets up human-readable logging for CLI commands. The filter is `KONTIKI_LOG`, by default `warn`.
 pub fn install_for_commands() {
     // The benchmarks' AMQP client (lapin) logs errors whenever a benchmarked cluster stops.
-    let asked = std::env::var("KONTIKI_LOG").unwrap_or_else(|_| "warn,lapin=off".to_owned());
-    let filter = command_filter(&asked).unwrap_or_else(|error| {
+    let requested = std::env::var("KONTIKI_LOG").unwrap_or_else(|_| "warn,lapin=off".to_owned());
+    let filter = command_filter(&requested).unwrap_or_else(|error| {
         let _ = writeln!(std::io::stderr(), "kontiki: invalid KONTIKI_LOG: {error}; using warn");
         EnvFilter::new("warn")
     });

@@ -48,7 +48,7 @@ impl Metrics {
 
     /// Encodes all metrics in the Prometheus text format.
     #[must_use]
-    pub fn page(&self) -> String {
+    pub fn render(&self) -> String {
         let mut page = String::new();
         let registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         prometheus_text::encode(&mut page, &registry).expect("writing to a String cannot fail");

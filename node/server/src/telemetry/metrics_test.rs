@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_broker::access::Credentials;
-use kontiki_gateway::connections::Connections;
+use kontiki_gateway::connections::ConnectionMetrics;
 use kontiki_gateway::tls::{Tls, TlsOptions};
 use kontiki_raft::Status;
 use kontiki_state::catalog::{DiskId, FeatureRange, NodeSpec};
@@ -13,7 +13,7 @@ use kontiki_storage::memory;
 
 use super::*;
 use crate::config::DialOptions;
-use crate::net::Peers;
+use crate::net::PeerDialer;
 
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
 
@@ -41,33 +41,33 @@ fn status(shard: u32) -> Status {
 /// Returns the `/metrics` output of a node, with everything that the server registers.
 async fn page() -> String {
     let metrics = Metrics::default();
-    let folder = tempfile::tempdir().expect("temp dir is created");
+    let dir = tempfile::tempdir().expect("temp dir is created");
     let engine = memory::MemoryEngine::open(&memory::Disk::new());
-    let payloads = Files::open(folder.path(), kontiki_storage::files::Options::default());
+    let payloads = Files::open(dir.path(), kontiki_storage::files::Options::default());
     let payloads: Arc<dyn Payloads> = Arc::new(payloads.expect("an empty directory opens"));
     metrics.storage(engine.clone(), Arc::clone(&payloads));
     metrics.shards(Arc::new(|| (0..5).rev().map(status).collect()), 3);
     let (broker, _committer) = broker(engine, payloads).await;
     metrics.register(|registry| broker.register_metrics(registry));
-    let entered = broker.door().enter(Credentials::Nothing, None).await;
-    assert!(entered.is_err(), "a client without credentials is rejected");
-    let tls = certificate(folder.path());
+    let authenticated = broker.authenticator().authenticate(Credentials::Missing, None).await;
+    assert!(authenticated.is_err(), "a client without credentials is rejected");
+    let tls = certificate(dir.path());
     metrics.register(|registry| tls.register(registry));
-    let connections = Connections::default();
+    let connections = ConnectionMetrics::default();
     metrics.register(|registry| connections.register(registry));
     let _open = connections.opened(&"client".into());
-    connections.refused("client");
-    metrics.page()
+    connections.record_rejected("client");
+    metrics.render()
 }
 
 /// Returns a TLS configuration with a self-signed certificate.
-fn certificate(folder: &std::path::Path) -> Arc<Tls> {
+fn certificate(dir: &std::path::Path) -> Arc<Tls> {
     let key = rcgen::KeyPair::generate().expect("key generation succeeds");
     let params = rcgen::CertificateParams::new(vec!["localhost".to_owned()])
         .expect("the host name is valid");
-    let made = params.self_signed(&key).expect("the key can sign");
-    let (certificate_file, key_file) = (folder.join("tls.crt"), folder.join("tls.key"));
-    std::fs::write(&certificate_file, made.pem()).expect("the directory is writable");
+    let signed = params.self_signed(&key).expect("the key can sign");
+    let (certificate_file, key_file) = (dir.join("tls.crt"), dir.join("tls.key"));
+    std::fs::write(&certificate_file, signed.pem()).expect("the directory is writable");
     std::fs::write(&key_file, key.serialize_pem()).expect("the directory is writable");
     let (certificate_file, key_file) = (Some(certificate_file), Some(key_file));
     let options = TlsOptions { certificate_file, key_file, ..TlsOptions::default() };
@@ -88,11 +88,11 @@ async fn broker(
         labels: BTreeMap::new(),
         features: FeatureRange::THIS_RELEASE,
     };
-    let start = kontiki_broker::Start {
+    let start = kontiki_broker::BrokerConfig {
         spec,
         engine,
         payloads,
-        dialer: Arc::new(Peers::new(DialOptions::default(), Default::default())),
+        dialer: Arc::new(PeerDialer::new(DialOptions::default(), Default::default())),
         clock: Arc::new(|| 0),
         random: Arc::new(|| [7; 16]),
         probe: Arc::new(kontiki_raft::NoProbe),
@@ -124,7 +124,7 @@ fn families(page: &str) -> BTreeMap<String, (String, String)> {
 }
 
 #[tokio::test]
-async fn the_list_of_metrics_is_the_list_of_metrics() {
+async fn the_documented_metrics_match_the_exported_metrics() {
     let families = families(&page().await);
     assert!(families.len() > 30, "{families:?}");
     let mut list = String::from(
@@ -148,7 +148,7 @@ async fn the_list_of_metrics_is_the_list_of_metrics() {
 }
 
 #[tokio::test]
-async fn shards_are_shown_up_to_a_number_of_them() {
+async fn per_shard_metrics_are_limited_to_shards_max() {
     let page = page().await;
     let terms: Vec<&str> =
         page.lines().filter(|line| line.starts_with("kontiki_shard_term{")).collect();
@@ -165,7 +165,7 @@ async fn shards_are_shown_up_to_a_number_of_them() {
 }
 
 #[tokio::test]
-async fn the_process_knows_itself() {
+async fn process_metrics_have_plausible_values() {
     let page = page().await;
     let value = |name: &str| -> f64 {
         let line = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 pub struct ProcessCollector;
 
 /// Encodes one metric without labels.
-pub fn figure(
+pub fn encode_metric(
     encoder: &mut DescriptorEncoder,
     name: &str,
     help: &str,
@@ -30,15 +30,15 @@ impl Collector for ProcessCollector {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         if let Some(kib) = field(&status, "VmRSS:") {
             let help = "Resident memory, in bytes";
-            figure(encoder, "process_resident_bytes", help, &ConstGauge::new(kib * 1024))?;
+            encode_metric(encoder, "process_resident_bytes", help, &ConstGauge::new(kib * 1024))?;
         }
         if let Some(threads) = field(&status, "Threads:") {
-            figure(encoder, "process_threads", "Threads", &ConstGauge::new(threads))?;
+            encode_metric(encoder, "process_threads", "Threads", &ConstGauge::new(threads))?;
         }
         if let Ok(files) = fs::read_dir("/proc/self/fd") {
             // Exclude the descriptor that is used to read this directory.
             let count = (files.count() as u64).saturating_sub(1);
-            figure(
+            encode_metric(
                 encoder,
                 "process_open_files",
                 "Open file descriptors",
@@ -47,14 +47,14 @@ impl Collector for ProcessCollector {
         }
         if let Some(limit) = rustix::process::getrlimit(Resource::Nofile).current {
             let help = "Maximum number of open file descriptors";
-            figure(encoder, "process_open_files_limit", help, &ConstGauge::new(limit))?;
+            encode_metric(encoder, "process_open_files_limit", help, &ConstGauge::new(limit))?;
         }
         let time = clock_gettime(ClockId::ProcessCPUTime);
         let seconds = time.tv_sec as f64 + time.tv_nsec as f64 / 1e9;
         let help = "CPU time of all threads, in seconds";
-        figure(encoder, "process_cpu_seconds", help, &ConstCounter::new(seconds))?;
+        encode_metric(encoder, "process_cpu_seconds", help, &ConstCounter::new(seconds))?;
         let help = "Task panics; each indicates a bug";
-        figure(encoder, "process_panics", help, &ConstCounter::new(super::panics()))
+        encode_metric(encoder, "process_panics", help, &ConstCounter::new(super::panics()))
     }
 }
 

@@ -26,9 +26,9 @@ impl fmt::Debug for ShardCollector {
     }
 }
 
-type Column = (&'static str, &'static str, fn(&Status) -> Option<u64>);
+type ShardMetric = (&'static str, &'static str, fn(&Status) -> Option<u64>);
 
-const COLUMNS: [Column; 7] = [
+const SHARD_METRICS: [ShardMetric; 7] = [
     ("shard_term", "Raft term of a replica", |status| Some(status.term)),
     ("shard_leader_node", "Node id of the shard's leader; 0 if unknown", |status| {
         Some(status.leader.map_or(0, |leader| leader.node().0.into()))
@@ -58,7 +58,7 @@ impl Collector for ShardCollector {
         let mut statuses = (self.statuses)();
         statuses.sort_by_key(|status| status.shard);
         statuses.truncate(self.shards_max);
-        for (name, help, value) in COLUMNS {
+        for (name, help, value) in SHARD_METRICS {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for status in &statuses {
                 let Some(value) = value(status) else { continue };

@@ -10,7 +10,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-use super::process::figure;
+use super::process::encode_metric;
 
 /// Collects the disk, memory and I/O usage of the key-value store and the segments.
 pub struct StorageCollector {
@@ -53,7 +53,7 @@ impl Collector for StorageCollector {
             ),
         ];
         for (name, help, value) in gauges {
-            figure(&mut encoder, name, help, &ConstGauge::new(value))?;
+            encode_metric(&mut encoder, name, help, &ConstGauge::new(value))?;
         }
         let counters = [
             (
@@ -75,18 +75,18 @@ impl Collector for StorageCollector {
             ("storage_segments_syncs", "Disk syncs of payload segments", segments.syncs),
         ];
         for (name, help, value) in counters {
-            figure(&mut encoder, name, help, &ConstCounter::new(value))?;
+            encode_metric(&mut encoder, name, help, &ConstCounter::new(value))?;
         }
         // `u64::MAX` means unknown; omit the metric in that case.
         let free = rows.free_bytes.min(segments.free_bytes);
         if free != u64::MAX {
             let help = "Free bytes on the file system of the data directory";
-            figure(&mut encoder, "storage_free_bytes", help, &ConstGauge::new(free))?;
+            encode_metric(&mut encoder, "storage_free_bytes", help, &ConstGauge::new(free))?;
         }
         if segments.total_bytes != u64::MAX {
             let help = "Total bytes of the file system of the data directory";
             let total = ConstGauge::new(segments.total_bytes);
-            figure(&mut encoder, "storage_total_bytes", help, &total)?;
+            encode_metric(&mut encoder, "storage_total_bytes", help, &total)?;
         }
         Ok(())
     }

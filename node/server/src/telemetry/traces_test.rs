@@ -23,12 +23,12 @@ impl NamedService for Collector {
     const NAME: &'static str = "opentelemetry.proto.collector.trace.v1.TraceService";
 }
 
-type Answer = Result<http::Response<Body>, Infallible>;
+type CollectorResult = Result<http::Response<Body>, Infallible>;
 
 impl Service<http::Request<Body>> for Collector {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Answer> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = CollectorResult> + Send>>;
 
     fn poll_ready(&mut self, _: &mut TaskContext<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
@@ -53,7 +53,7 @@ impl Service<http::Request<Body>> for Collector {
     }
 }
 
-fn holds(bytes: &[u8], part: &[u8]) -> bool {
+fn contains_bytes(bytes: &[u8], part: &[u8]) -> bool {
     bytes.windows(part.len()).any(|window| window == part)
 }
 
@@ -93,15 +93,18 @@ async fn a_request_is_part_of_its_callers_trace() {
     let (path, body) = called.recv().await.expect("the spans are exported");
     flushed.await.unwrap().expect("the export succeeds");
     assert_eq!(path, "/opentelemetry.proto.collector.trace.v1.TraceService/Export");
-    assert!(holds(&body, b"kontiki.v1.Log/Produce"), "{body:?}");
-    assert!(!holds(&body, b"kontiki.v1.Log/Fetch"), "{body:?}");
+    assert!(contains_bytes(&body, b"kontiki.v1.Log/Produce"), "{body:?}");
+    assert!(!contains_bytes(&body, b"kontiki.v1.Log/Fetch"), "{body:?}");
     let trace = 0x0123_4567_89ab_cdef_0123_4567_89ab_cdef_u128.to_be_bytes();
-    assert!(holds(&body, &trace), "{body:?}");
-    assert!(holds(&body, b"service.name") && holds(&body, b"kontiki"), "{body:?}");
+    assert!(contains_bytes(&body, &trace), "{body:?}");
+    assert!(
+        contains_bytes(&body, b"service.name") && contains_bytes(&body, b"kontiki"),
+        "{body:?}"
+    );
 }
 
 #[test]
-fn nothing_is_traced_unless_it_is_asked_for() {
+fn tracing_is_disabled_by_default() {
     assert!(provider(&TelemetryOptions::default(), 1).unwrap().is_none());
     let filter = TelemetryOptions::default().log_filter.parse::<tracing_subscriber::EnvFilter>();
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::sink);

@@ -9,8 +9,8 @@ use kontiki_shards::Error;
 use kontiki_state::catalog::access::{Password, Quota, QuotaChange, Role, Rule, RuleRow, User};
 use kontiki_state::catalog::{AlterUser, Command, CreateUser, FeatureLevel, Reply};
 
-use crate::Door;
-use crate::door::random;
+use crate::Authenticator;
+use crate::authenticator::random;
 use crate::options::BYTES_PER_S_MIN;
 use crate::{password, rules};
 
@@ -61,7 +61,7 @@ impl fmt::Debug for UserChange {
     }
 }
 
-impl Door {
+impl Authenticator {
     /// Creates a user.
     ///
     /// # Errors
@@ -72,9 +72,9 @@ impl Door {
         check_quota(quota)?;
         let password = match password.as_str() {
             "" => None,
-            text => Some(self.hashed(text, None).await?),
+            text => Some(self.hash_password(text, None).await?),
         };
-        self.change(Command::CreateUser(CreateUser { name, password, roles, quota })).await
+        self.propose_change(Command::CreateUser(CreateUser { name, password, roles, quota })).await
     }
 
     /// Changes a user.
@@ -87,10 +87,10 @@ impl Door {
         check_quota(quota)?;
         let password = match password {
             None => None,
-            Some(text) => Some(self.hashed(&text, self.password(&name)).await?),
+            Some(text) => Some(self.hash_password(&text, self.password(&name)).await?),
         };
         let alter = AlterUser { name, password, roles, disabled, quota, ..AlterUser::default() };
-        self.change(Command::AlterUser(alter)).await
+        self.propose_change(Command::AlterUser(alter)).await
     }
 
     /// Changes individual limits of a user's quota. The other limits keep their values; for a user
@@ -105,9 +105,9 @@ impl Door {
         let own = self.access().user(&name).and_then(|user| user.quota);
         let quota = Some(change.apply_to(own.unwrap_or(self.default_quota())));
         check_quota(quota)?;
-        let quota_change = self.node().is_at(FeatureLevel::QUOTA_CHANGES).then_some(change);
+        let quota_change = self.node().supports(FeatureLevel::QUOTA_CHANGES).then_some(change);
         let alter = AlterUser { name, quota, quota_change, ..AlterUser::default() };
-        self.change(Command::AlterUser(alter)).await
+        self.propose_change(Command::AlterUser(alter)).await
     }
 
     /// Sets a user's password from a RabbitMQ password hash.
@@ -116,11 +116,17 @@ impl Door {
     /// The user does not exist, the hash is malformed, or the catalog is unavailable.
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
         let expected = "Base64 of a 4-byte salt followed by a SHA-256 or SHA-512 hash";
-        let how = password::imported(hash);
-        let how = how.ok_or_else(|| Error::invalid("password_hash", "malformed", expected))?;
-        let keys = self.hashed(hash, self.password(&name)).await?;
-        let password = Some(Password { imported: Some(how), ..keys });
-        self.change(Command::AlterUser(AlterUser { name, password, ..AlterUser::default() })).await
+        let format = password::parse_imported(hash);
+        let format =
+            format.ok_or_else(|| Error::invalid("password_hash", "malformed", expected))?;
+        let keys = self.hash_password(hash, self.password(&name)).await?;
+        let password = Some(Password { imported: Some(format), ..keys });
+        self.propose_change(Command::AlterUser(AlterUser {
+            name,
+            password,
+            ..AlterUser::default()
+        }))
+        .await
     }
 
     /// Deletes a user.
@@ -128,7 +134,7 @@ impl Door {
     /// # Errors
     /// The user does not exist, or the catalog is unavailable.
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
-        self.change(Command::DeleteUser { name }).await
+        self.propose_change(Command::DeleteUser { name }).await
     }
 
     /// Creates an access key. Returns its id and its secret, which cannot be retrieved later.
@@ -139,8 +145,12 @@ impl Door {
         let id = format!("K{}", URL_SAFE_NO_PAD.encode(random::<15>()));
         let secret = URL_SAFE_NO_PAD.encode(random::<30>());
         let add_key = Some((id.clone(), secret.clone()));
-        self.change(Command::AlterUser(AlterUser { name, add_key, ..AlterUser::default() }))
-            .await?;
+        self.propose_change(Command::AlterUser(AlterUser {
+            name,
+            add_key,
+            ..AlterUser::default()
+        }))
+        .await?;
         Ok((id, secret))
     }
 
@@ -150,8 +160,12 @@ impl Door {
     /// The user or key does not exist, or the catalog is unavailable.
     pub async fn delete_key(&self, name: String, id: String) -> Result<(), Error> {
         let remove_key = Some(id);
-        self.change(Command::AlterUser(AlterUser { name, remove_key, ..AlterUser::default() }))
-            .await
+        self.propose_change(Command::AlterUser(AlterUser {
+            name,
+            remove_key,
+            ..AlterUser::default()
+        }))
+        .await
     }
 
     /// Creates a role.
@@ -159,7 +173,7 @@ impl Door {
     /// # Errors
     /// The name is invalid, the role exists, or the catalog is unavailable.
     pub async fn create_role(&self, name: String) -> Result<(), Error> {
-        self.change(Command::CreateRole { name }).await
+        self.propose_change(Command::CreateRole { name }).await
     }
 
     /// Deletes a role that is not assigned to any user.
@@ -167,7 +181,7 @@ impl Door {
     /// # Errors
     /// The role does not exist or is still assigned, or the catalog is unavailable.
     pub async fn delete_role(&self, name: String) -> Result<(), Error> {
-        self.change(Command::DeleteRole { name }).await
+        self.propose_change(Command::DeleteRole { name }).await
     }
 
     /// Adds a rule. Returns its number and whether it already existed.
@@ -175,14 +189,14 @@ impl Door {
     /// # Errors
     /// The role does not exist, a name is invalid, or the catalog is unavailable.
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
-        let exists = || self.node().catalog.look(|catalog| rules::matches_existing(&rule, catalog));
+        let exists = || self.node().catalog.read(|catalog| rules::matches_existing(&rule, catalog));
         rules::check_effect(&rule, exists)?;
         let deadline = self.node().default_deadline();
-        let reply = self.node().ask_catalog(Command::AddRule { rule }, deadline).await?;
+        let reply = self.node().call_catalog(Command::AddRule { rule }, deadline).await?;
         let Reply::RuleAdded { number, existed } = reply else {
             return Err(Error::internal("unexpected reply from the catalog to AddRule"));
         };
-        self.node().catalog_everywhere().await;
+        self.node().sync_catalog_all().await;
         Ok((number, existed))
     }
 
@@ -191,7 +205,7 @@ impl Door {
     /// # Errors
     /// The rule does not exist, or the catalog is unavailable.
     pub async fn delete_rule(&self, number: u64) -> Result<(), Error> {
-        self.change(Command::DeleteRule { number }).await
+        self.propose_change(Command::DeleteRule { number }).await
     }
 
     /// Returns up to `limit` users whose names sort after `after`, and whether more follow.
@@ -215,10 +229,10 @@ impl Door {
         self.access().rules().cloned().collect()
     }
 
-    async fn change(&self, command: Command) -> Result<(), Error> {
+    async fn propose_change(&self, command: Command) -> Result<(), Error> {
         let deadline = self.node().default_deadline();
-        self.node().ask_catalog(command, deadline).await?;
-        self.node().catalog_everywhere().await;
+        self.node().call_catalog(command, deadline).await?;
+        self.node().sync_catalog_all().await;
         Ok(())
     }
 
@@ -228,7 +242,11 @@ impl Door {
 
     /// Hashes a password, but reuses `current` if it matches: a new salt would close the user's
     /// connections, and provisioning tools set the same password on every run.
-    async fn hashed(&self, text: &str, current: Option<Password>) -> Result<Password, Error> {
+    async fn hash_password(
+        &self,
+        text: &str,
+        current: Option<Password>,
+    ) -> Result<Password, Error> {
         if !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&text.len()) {
             let expected = format!("{PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} bytes");
             return Err(Error::invalid("password length", text.len(), &expected));
@@ -238,11 +256,11 @@ impl Door {
             let current = current.map(|current| Password { imported: None, ..current });
             current
                 .filter(|current| current.sha256.iterations == iterations)
-                .filter(|current| password::fits(Some(current), &text, iterations))
+                .filter(|current| password::verify(Some(current), &text, iterations))
                 .unwrap_or_else(|| password::new(&text, iterations))
         };
-        let hashed = tokio::task::spawn_blocking(hash).await;
-        hashed.map_err(|_| Error::internal("failed to hash the password"))
+        let hash_password = tokio::task::spawn_blocking(hash).await;
+        hash_password.map_err(|_| Error::internal("failed to hash the password"))
     }
 }
 

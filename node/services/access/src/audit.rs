@@ -11,12 +11,12 @@ use std::sync::{Mutex, PoisonError};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::{Duration, Instant};
 
-use crate::{Door, Principal};
+use crate::{Authenticator, Principal};
 
 /// Capacity of the queue of events for the audit file.
-const WAITING: usize = 10_000;
+const QUEUE_CAPACITY: usize = 10_000;
 /// Maximum denials logged per second, so that a client cannot fill the disk with them.
-const REFUSALS_PER_S: u32 = 100;
+const DENIALS_PER_S_MAX: u32 = 100;
 /// Maximum length of client-supplied names and verbs; longer ones are truncated.
 const NAME_BYTES_MAX: usize = 1_024;
 /// Maximum length of an event's detail; longer ones are truncated.
@@ -27,7 +27,7 @@ pub const AUDIT_TARGET: &str = "kontiki_audit";
 
 /// An event in the audit log.
 #[derive(Debug, Clone, Copy)]
-pub struct Event<'a> {
+pub struct AuditEvent<'a> {
     /// The principal that made the request.
     pub who: &'a Principal,
     /// The client's IP address, if known.
@@ -37,7 +37,7 @@ pub struct Event<'a> {
     /// The operation, such as `delete_topic`.
     pub verb: &'a str,
     /// Kind and name of the affected resource.
-    pub thing: (&'a str, &'a str),
+    pub resource: (&'a str, &'a str),
     /// Whether the request was authorized.
     pub allowed: bool,
     /// `ok`, or the kind of the error.
@@ -46,23 +46,23 @@ pub struct Event<'a> {
     pub detail: &'a str,
 }
 
-impl Door {
+impl Authenticator {
     /// Whether changes are audited: clients are authenticated, or there is an audit file.
     #[must_use]
     pub fn is_audited(&self) -> bool {
-        self.is_closed() || self.options().audit_file.is_some()
+        self.is_enabled() || self.options().audit_file.is_some()
     }
 }
 
 /// Writes audit events to the audit file or the node's log.
 #[derive(Debug, Default)]
-pub(crate) struct Audit {
+pub(crate) struct AuditLog {
     file: Option<SyncSender<String>>,
-    refusals: Mutex<Option<(Instant, u32)>>,
+    denials: Mutex<Option<(Instant, u32)>>,
     pub(crate) dropped: Counter,
 }
 
-impl Audit {
+impl AuditLog {
     /// Opens the audit file at `path`. Without a path, events go to the node's log.
     ///
     /// # Errors
@@ -70,21 +70,29 @@ impl Audit {
     pub(crate) fn open(path: Option<&Path>) -> io::Result<Self> {
         let Some(path) = path else { return Ok(Self::default()) };
         let file = OpenOptions::new().create(true).append(true).open(path)?;
-        let (sender, lines) = mpsc::sync_channel::<String>(WAITING);
-        let shown = path.display().to_string();
+        let (sender, lines) = mpsc::sync_channel::<String>(QUEUE_CAPACITY);
+        let path_text = path.display().to_string();
         std::thread::Builder::new()
             .name("audit".to_owned())
-            .spawn(move || write(file, &lines, &shown))?;
+            .spawn(move || write(file, &lines, &path_text))?;
         Ok(Self { file: Some(sender), ..Self::default() })
     }
 
-    pub(crate) fn add(&self, time_ms: i64, event: &Event<'_>) {
-        if !event.allowed && !self.has_room() {
+    pub(crate) fn record(&self, time_ms: i64, event: &AuditEvent<'_>) {
+        if !event.allowed && !self.admit_denial() {
             self.dropped.inc();
             return;
         }
-        let Event { who, from, protocol, verb, thing: (kind, name), allowed, outcome, detail } =
-            *event;
+        let AuditEvent {
+            who,
+            from,
+            protocol,
+            verb,
+            resource: (kind, name),
+            allowed,
+            outcome,
+            detail,
+        } = *event;
         let from = from.map(|from| from.to_string()).unwrap_or_default();
         let [who, verb, name] = [who.name(), verb, name].map(|it| truncated(it, NAME_BYTES_MAX));
         let detail = truncated(detail, DETAIL_BYTES_MAX);
@@ -106,14 +114,14 @@ impl Audit {
         );
     }
 
-    fn has_room(&self) -> bool {
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
-        let (since, count) = refusals.get_or_insert_with(|| (Instant::now(), 0));
+    fn admit_denial(&self) -> bool {
+        let mut denials = self.denials.lock().unwrap_or_else(PoisonError::into_inner);
+        let (since, count) = denials.get_or_insert_with(|| (Instant::now(), 0));
         if since.elapsed() >= Duration::from_secs(1) {
             (*since, *count) = (Instant::now(), 0);
         }
         *count += 1;
-        *count <= REFUSALS_PER_S
+        *count <= DENIALS_PER_S_MAX
     }
 }
 
@@ -142,15 +150,15 @@ fn write(mut file: File, lines: &mpsc::Receiver<String>, path: &str) {
 mod tests {
     use super::*;
 
-    fn event<'a>(who: &'a Principal, allowed: bool) -> Event<'a> {
+    fn event<'a>(who: &'a Principal, allowed: bool) -> AuditEvent<'a> {
         let from = Some(IpAddr::from([127, 0, 0, 1]));
-        let thing = ("topic", "a \"b\"");
-        Event {
+        let resource = ("topic", "a \"b\"");
+        AuditEvent {
             who,
             from,
             protocol: "grpc",
             verb: "delete_topic",
-            thing,
+            resource,
             allowed,
             outcome: "ok",
             detail: "a\nb",
@@ -159,11 +167,11 @@ mod tests {
 
     #[test]
     fn each_event_is_a_line_of_json() {
-        let folder = tempfile::tempdir().expect("temp dir is created");
-        let path = folder.path().join("audit.jsonl");
-        let audit = Audit::open(Some(&path)).expect("the file is writable");
+        let dir = tempfile::tempdir().expect("temp dir is created");
+        let path = dir.path().join("audit.jsonl");
+        let audit = AuditLog::open(Some(&path)).expect("the file is writable");
         let who = Principal::User("ann".into());
-        audit.add(7, &event(&who, true));
+        audit.record(7, &event(&who, true));
         drop(audit);
         let mut text = String::new();
         while text.is_empty() {
@@ -179,14 +187,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn refusals_do_not_fill_the_disk() {
-        let audit = Audit::default();
-        (0..=REFUSALS_PER_S).for_each(|_| audit.add(0, &event(&Principal::Anonymous, false)));
+    async fn denials_are_rate_limited() {
+        let audit = AuditLog::default();
+        (0..=DENIALS_PER_S_MAX).for_each(|_| audit.record(0, &event(&Principal::Anonymous, false)));
         assert_eq!(audit.dropped.get(), 1);
-        audit.add(0, &event(&Principal::Anonymous, true));
+        audit.record(0, &event(&Principal::Anonymous, true));
         assert_eq!(audit.dropped.get(), 1, "authorized requests are always logged");
         tokio::time::advance(Duration::from_secs(1)).await;
-        audit.add(0, &event(&Principal::Anonymous, false));
+        audit.record(0, &event(&Principal::Anonymous, false));
         assert_eq!(audit.dropped.get(), 1);
     }
 }

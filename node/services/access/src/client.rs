@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
-use kontiki_state::catalog::access::{Kind, Names, Right, Rights, Rule, Who};
+use kontiki_state::catalog::access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
 
 use crate::Usage;
+use crate::authenticator::{Authenticator, Login};
 use crate::credential::Credential;
-use crate::door::{Door, Login};
 use crate::grants::Grants;
 
 /// The identity under which a client acts.
@@ -40,12 +40,12 @@ impl fmt::Display for Principal {
 
 /// A principal with its roles, grants and quota usage, shared by all of its connections.
 #[derive(Debug, Clone)]
-pub(crate) struct Known {
+pub(crate) struct Identity {
     pub(crate) principal: Principal,
     /// Creation time of the user, if it exists in the catalog.
     pub(crate) created_ms: Option<i64>,
     /// Roles listed in the client's token, as opposed to roles assigned in the catalog.
-    pub(crate) told_roles: Vec<String>,
+    pub(crate) token_roles: Vec<String>,
     /// All effective roles.
     pub(crate) roles: Vec<String>,
     pub(crate) grants: Grants,
@@ -55,17 +55,17 @@ pub(crate) struct Known {
 /// An authenticated or anonymous client and its permissions. Cheap to clone.
 #[derive(Clone)]
 pub struct Client {
-    pub(crate) known: Arc<Known>,
+    pub(crate) identity: Arc<Identity>,
     pub(crate) from: Option<IpAddr>,
     /// The authenticator that admitted the client, or `None` if authentication is disabled.
-    pub(crate) door: Option<Door>,
+    pub(crate) auth: Option<Authenticator>,
     /// `None` for an anonymous client. Excludes the rights added by [`Client::with_right`].
     pub(crate) login: Option<Arc<Login>>,
 }
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Client({} from {:?})", self.known.principal, self.from)
+        write!(f, "Client({} from {:?})", self.identity.principal, self.from)
     }
 }
 
@@ -73,33 +73,33 @@ impl Client {
     /// Returns an anonymous client with all permissions, for use when authentication is disabled.
     #[must_use]
     pub fn anonymous() -> Self {
-        let known = Known {
+        let identity = Identity {
             principal: Principal::Anonymous,
             created_ms: None,
-            told_roles: Vec::new(),
+            token_roles: Vec::new(),
             roles: Vec::new(),
             grants: Grants::everything(),
             usage: None,
         };
-        Self { known: Arc::new(known), from: None, door: None, login: None }
+        Self { identity: Arc::new(identity), from: None, auth: None, login: None }
     }
 
     /// Returns the client's principal.
     #[must_use]
     pub fn principal(&self) -> &Principal {
-        &self.known.principal
+        &self.identity.principal
     }
 
     /// Returns the client's effective roles.
     #[must_use]
     pub fn roles(&self) -> &[String] {
-        &self.known.roles
+        &self.identity.roles
     }
 
     /// Returns the principal's quota usage on this node, or `None` if it is unlimited.
     #[must_use]
     pub fn usage(&self) -> Option<&Arc<Usage>> {
-        self.known.usage.as_ref()
+        self.identity.usage.as_ref()
     }
 
     /// Returns the client's IP address, if known.
@@ -111,13 +111,13 @@ impl Client {
     /// Whether the client is authorized for every operation.
     #[must_use]
     pub fn may_do_everything(&self) -> bool {
-        self.known.grants.is_everything()
+        self.identity.grants.is_everything()
     }
 
     /// Whether the client has `right` on the named resource.
     #[must_use]
     pub fn allowed(&self, right: Right, kind: Kind, name: &str) -> bool {
-        self.known.grants.allow(right, kind, name)
+        self.identity.grants.allow(right, kind, name)
     }
 
     /// Checks that the client has `right` on the named resource. The error does not reveal whether
@@ -131,11 +131,11 @@ impl Client {
             let is_diagnosis = (right, kind) == (Right::Describe, Kind::Cluster);
             return if is_diagnosis { Ok(()) } else { self.require_current_rights() };
         }
-        if self.door.as_ref().is_some_and(|door| !door.is_sure()) {
+        if self.auth.as_ref().is_some_and(|auth| !auth.is_catalog_current()) {
             return Err(Error::not_caught_up());
         }
-        let who = &self.known.principal;
-        let thing = match kind {
+        let principal = &self.identity.principal;
+        let resource = match kind {
             Kind::Cluster => "the cluster".to_owned(),
             Kind::Access => "users, roles and rules".to_owned(),
             Kind::Topic | Kind::Queue | Kind::Exchange | Kind::Subscription | Kind::Group => {
@@ -143,7 +143,7 @@ impl Client {
             }
         };
         let detail = format!(
-            "permission denied: {who} may not {right} {thing}; an administrator can allow it with \
+            "permission denied: {principal} may not {right} {resource}; an administrator can allow it with \
              `kontiki rule allow`"
         );
         Err(Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail))
@@ -154,8 +154,8 @@ impl Client {
     /// # Errors
     /// `Unavailable`, if this node's copy of the catalog may be stale.
     pub fn require_current_rights(&self) -> Result<(), Error> {
-        match &self.door {
-            Some(door) if !door.is_sure() && !self.is_file_administrator() => {
+        match &self.auth {
+            Some(auth) if !auth.is_catalog_current() && !self.is_file_administrator() => {
                 Err(Error::not_caught_up())
             }
             Some(_) | None => Ok(()),
@@ -164,9 +164,9 @@ impl Client {
 
     /// Completes when [`require_current_rights`](Self::require_current_rights) begins to fail.
     pub async fn rights_unknown(&self) {
-        match &self.door {
-            Some(door) if !self.is_file_administrator() => {
-                door.node().catalog.lease_expired().await;
+        match &self.auth {
+            Some(auth) if !self.is_file_administrator() => {
+                auth.node().catalog.lease_expired().await;
             }
             Some(_) | None => std::future::pending().await,
         }
@@ -182,15 +182,15 @@ impl Client {
     /// resource's own policy. Deny rules still take precedence.
     #[must_use]
     pub fn with_right(&self, right: Right, kind: Kind, name: &str) -> Self {
-        let mut known = Known::clone(&self.known);
-        known.grants.add(&Rule {
-            who: Who::Everybody,
+        let mut identity = Identity::clone(&self.identity);
+        identity.grants.add(&Rule {
+            subject: RuleSubject::AllUsers,
             allow: true,
             rights: Rights::of(&[right]),
             kind: Some(kind),
-            names: Names::Exactly(name.to_owned()),
+            names: ResourceNames::Exact(name.to_owned()),
         });
-        Self { known: Arc::new(known), ..self.clone() }
+        Self { identity: Arc::new(identity), ..self.clone() }
     }
 
     /// Whether the client logged in with the password of a cluster user.
@@ -204,7 +204,7 @@ impl Client {
     /// # Errors
     /// Permission is denied if the client is `user` and logged in with a credential that expires.
     pub fn may_create_credentials(&self, user: &str) -> Result<(), Error> {
-        if user != self.known.principal.name() {
+        if user != self.identity.principal.name() {
             return Ok(());
         }
         let used = match self.credential() {
@@ -220,7 +220,7 @@ impl Client {
         let detail = format!(
             "permission denied: {} logged in with a {used}, which expires, and may not create \
              their own password or access key; ask another administrator",
-            self.known.principal
+            self.identity.principal
         );
         Err(Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail))
     }
@@ -233,7 +233,7 @@ impl Client {
     /// changes.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        self.door.as_ref().is_none_or(|door| door.is_current(self))
+        self.auth.as_ref().is_none_or(|auth| auth.is_current(self))
     }
 
     /// Returns the client with its current permissions.
@@ -241,13 +241,13 @@ impl Client {
     /// # Errors
     /// The user is disabled or deleted, or the credential has expired or was deleted or replaced.
     pub fn refreshed(&self) -> Result<Self, Error> {
-        self.door.as_ref().map_or_else(|| Ok(self.clone()), |door| door.refreshed(self))
+        self.auth.as_ref().map_or_else(|| Ok(self.clone()), |auth| auth.refreshed(self))
     }
 
     /// Resolves when [`Client::is_current`] becomes false. The client's streams must then end.
     pub async fn changed(&self) {
-        match &self.door {
-            Some(door) => door.changed(self).await,
+        match &self.auth {
+            Some(auth) => auth.changed(self).await,
             None => std::future::pending().await,
         }
     }

@@ -9,13 +9,13 @@ use kontiki_state::catalog::access::PRINCIPAL_BYTES_MAX;
 use tokio::time::Instant;
 
 /// Number of failures at which the backoff starts.
-const FREE: u32 = 5;
+const BACKOFF_THRESHOLD: u32 = 5;
 /// The initial backoff. It doubles with each further failure.
-const FIRST: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
 /// The maximum backoff. The failure count resets after this long without a failure.
-const LONGEST: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of tracked pairs of address and name.
-const REMEMBERED: usize = 10_000;
+const ENTRIES_MAX: usize = 10_000;
 
 /// The client's address and the user name that it tried.
 type Key = (Option<IpAddr>, String);
@@ -27,49 +27,49 @@ fn key(from: Option<IpAddr>, name: &str) -> Key {
 
 /// Recent failed logins: count and time of the last one, by address and name.
 #[derive(Debug, Default)]
-pub(crate) struct Failures(Mutex<HashMap<Key, (u32, Instant)>>);
+pub(crate) struct LoginFailures(Mutex<HashMap<Key, (u32, Instant)>>);
 
-impl Failures {
+impl LoginFailures {
     /// Returns how long this address must wait before it may try `name` again.
-    pub(crate) fn wait(&self, from: Option<IpAddr>, name: &str) -> Option<Duration> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (count, last) = known.get(&key(from, name))?;
-        let left = pause(*count).checked_sub(last.elapsed())?;
+    pub(crate) fn remaining_backoff(&self, from: Option<IpAddr>, name: &str) -> Option<Duration> {
+        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (count, last) = entries.get(&key(from, name))?;
+        let left = backoff(*count).checked_sub(last.elapsed())?;
         (!left.is_zero()).then_some(left)
     }
 
     /// Records a failed login.
     pub(crate) fn add(&self, from: Option<IpAddr>, name: &str) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= REMEMBERED {
-            known.retain(|_, (_, last)| last.elapsed() < LONGEST);
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if entries.len() >= ENTRIES_MAX {
+            entries.retain(|_, (_, last)| last.elapsed() < BACKOFF_MAX);
         }
-        if known.len() >= REMEMBERED {
+        if entries.len() >= ENTRIES_MAX {
             // Only a distributed attack fills the table. Password checks are still limited to one
             // at a time.
-            known.clear();
+            entries.clear();
         }
         let now = Instant::now();
-        let entry = known.entry(key(from, name)).or_insert((0, now));
-        if entry.1.elapsed() >= LONGEST {
+        let entry = entries.entry(key(from, name)).or_insert((0, now));
+        if entry.1.elapsed() >= BACKOFF_MAX {
             entry.0 = 0;
         }
         *entry = (entry.0.saturating_add(1), now);
     }
 
     /// Resets the failure count after a successful login.
-    pub(crate) fn forget(&self, from: Option<IpAddr>, name: &str) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if !known.is_empty() {
-            known.remove(&key(from, name));
+    pub(crate) fn reset(&self, from: Option<IpAddr>, name: &str) {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !entries.is_empty() {
+            entries.remove(&key(from, name));
         }
     }
 }
 
-fn pause(failures: u32) -> Duration {
-    match failures.checked_sub(FREE) {
+fn backoff(failures: u32) -> Duration {
+    match failures.checked_sub(BACKOFF_THRESHOLD) {
         None => Duration::ZERO,
-        Some(more) => FIRST.saturating_mul(1 << more.min(10)).min(LONGEST),
+        Some(more) => BACKOFF_MIN.saturating_mul(1 << more.min(10)).min(BACKOFF_MAX),
     }
 }
 
@@ -78,34 +78,40 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_guesses_waits_longer_and_longer() {
-        let failures = Failures::default();
-        let (here, there) =
+    async fn the_backoff_grows_with_each_failure() {
+        let failures = LoginFailures::default();
+        let (address, other_address) =
             (Some(IpAddr::from([127, 0, 0, 1])), Some(IpAddr::from([127, 0, 0, 2])));
-        for _ in 1..FREE {
-            failures.add(here, "ann");
-            assert_eq!(failures.wait(here, "ann"), None);
+        for _ in 1..BACKOFF_THRESHOLD {
+            failures.add(address, "ann");
+            assert_eq!(failures.remaining_backoff(address, "ann"), None);
         }
-        failures.add(here, "ann");
-        assert_eq!(failures.wait(here, "ann"), Some(FIRST));
-        assert_eq!((failures.wait(here, "bob"), failures.wait(there, "ann")), (None, None));
-        tokio::time::advance(FIRST).await;
-        assert_eq!(failures.wait(here, "ann"), None);
-        failures.add(here, "ann");
-        assert_eq!(failures.wait(here, "ann"), Some(FIRST * 2));
-        (0..20).for_each(|_| failures.add(here, "ann"));
-        assert_eq!(failures.wait(here, "ann"), Some(LONGEST));
-        tokio::time::advance(LONGEST).await;
-        failures.add(here, "ann");
-        assert_eq!(failures.wait(here, "ann"), None, "the failure count was reset");
+        failures.add(address, "ann");
+        assert_eq!(failures.remaining_backoff(address, "ann"), Some(BACKOFF_MIN));
+        assert_eq!(
+            (
+                failures.remaining_backoff(address, "bob"),
+                failures.remaining_backoff(other_address, "ann")
+            ),
+            (None, None)
+        );
+        tokio::time::advance(BACKOFF_MIN).await;
+        assert_eq!(failures.remaining_backoff(address, "ann"), None);
+        failures.add(address, "ann");
+        assert_eq!(failures.remaining_backoff(address, "ann"), Some(BACKOFF_MIN * 2));
+        (0..20).for_each(|_| failures.add(address, "ann"));
+        assert_eq!(failures.remaining_backoff(address, "ann"), Some(BACKOFF_MAX));
+        tokio::time::advance(BACKOFF_MAX).await;
+        failures.add(address, "ann");
+        assert_eq!(failures.remaining_backoff(address, "ann"), None, "the failure count was reset");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_right_password_wipes_them_out() {
-        let failures = Failures::default();
-        (0..FREE).for_each(|_| failures.add(None, "ann"));
-        assert!(failures.wait(None, "ann").is_some());
-        failures.forget(None, "ann");
-        assert_eq!(failures.wait(None, "ann"), None);
+    async fn a_successful_login_resets_the_backoff() {
+        let failures = LoginFailures::default();
+        (0..BACKOFF_THRESHOLD).for_each(|_| failures.add(None, "ann"));
+        assert!(failures.remaining_backoff(None, "ann").is_some());
+        failures.reset(None, "ann");
+        assert_eq!(failures.remaining_backoff(None, "ann"), None);
     }
 }

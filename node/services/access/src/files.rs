@@ -8,13 +8,13 @@ use kontiki_state::catalog::access::Password;
 
 use crate::Options;
 use crate::password;
-use crate::tokens::Tokens;
+use crate::tokens::TokenVerifier;
 
 /// The parsed contents of the administrator and JWKS files.
 #[derive(Debug, Default)]
 pub(crate) struct Secrets {
     administrators: BTreeMap<String, Administrator>,
-    pub(crate) tokens: Option<Tokens>,
+    pub(crate) tokens: Option<TokenVerifier>,
 }
 
 /// An entry of the administrator file.
@@ -27,11 +27,11 @@ struct Administrator {
 
 /// The contents of the files at the last successful read, to detect changes.
 #[derive(Debug, Default)]
-pub(crate) struct Files {
-    known: BTreeMap<PathBuf, Vec<u8>>,
+pub(crate) struct SecretFiles {
+    contents: BTreeMap<PathBuf, Vec<u8>>,
 }
 
-impl Files {
+impl SecretFiles {
     /// Reads and parses the files. Returns `None` if they are unchanged.
     ///
     /// # Errors
@@ -43,13 +43,14 @@ impl Files {
             let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
             now.insert(path.clone(), bytes);
         }
-        if now == self.known {
+        if now == self.contents {
             return Ok(None);
         }
         let mut secrets = Secrets::default();
         if let Some(path) = &options.administrator_file {
-            let named = administrators(&now[path])
-                .map_err(|why| format!("access.administrator_file = {}: {why}", path.display()))?;
+            let named = parse_administrators(&now[path]).map_err(|reason| {
+                format!("access.administrator_file = {}: {reason}", path.display())
+            })?;
             let with_keys = |(name, password): (String, String)| {
                 let keys = password::new(&password, options.password_iterations);
                 (name, Administrator { password, keys })
@@ -57,11 +58,11 @@ impl Files {
             secrets.administrators = named.into_iter().map(with_keys).collect();
         }
         if let Some(path) = &options.jwks_file {
-            let tokens = Tokens::new(options, &now[path])
-                .map_err(|why| format!("access.jwks_file = {}: {why}", path.display()))?;
+            let tokens = TokenVerifier::new(options, &now[path])
+                .map_err(|reason| format!("access.jwks_file = {}: {reason}", path.display()))?;
             secrets.tokens = Some(tokens);
         }
-        self.known = now;
+        self.contents = now;
         Ok(Some(secrets))
     }
 }
@@ -72,7 +73,7 @@ impl Options {
     /// # Errors
     /// A file is unreadable or invalid.
     pub fn check_files(&self) -> Result<(), String> {
-        Files::default().read(self).map(drop)
+        SecretFiles::default().read(self).map(drop)
     }
 }
 
@@ -81,17 +82,17 @@ fn unreadable(path: &std::path::Path, error: &io::Error) -> String {
 }
 
 /// Parses one `name:password` pair per line.
-fn administrators(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
+fn parse_administrators(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let text = std::str::from_utf8(file).map_err(|_| "the file is not valid UTF-8".to_owned())?;
     let lines = text.trim_start_matches('\u{feff}').lines().map(|line| line.trim_end_matches('\r'));
     let mut all = BTreeMap::new();
     for (number, line) in (1..).zip(lines).filter(|(_, line)| !line.trim().is_empty()) {
         // Do not quote the line in the error: it contains a password.
-        let wrong =
+        let malformed =
             || format!("line {number} must be name:password, with a password of at least 8 bytes");
-        let (name, password) = line.split_once(':').ok_or_else(wrong)?;
+        let (name, password) = line.split_once(':').ok_or_else(malformed)?;
         if name.is_empty() || password.len() < crate::admin::PASSWORD_BYTES_MIN {
-            return Err(wrong());
+            return Err(malformed());
         }
         all.insert(name.to_owned(), password.to_owned());
     }
@@ -103,9 +104,9 @@ fn administrators(file: &[u8]) -> Result<BTreeMap<String, String>, String> {
 
 impl Secrets {
     /// Returns whether `given` is the password of `name`, or `None` if the file has no such name.
-    pub(crate) fn administrator(&self, name: &str, given: &str) -> Option<bool> {
+    pub(crate) fn verify_administrator(&self, name: &str, given: &str) -> Option<bool> {
         let known = self.administrators.get(name)?;
-        Some(password::same(known.password.as_bytes(), given.as_bytes()))
+        Some(password::constant_time_eq(known.password.as_bytes(), given.as_bytes()))
     }
 
     /// Returns an administrator's password.
@@ -129,18 +130,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_read_again_when_it_changes_and_a_wrong_one_changes_nothing() {
-        let folder = tempfile::tempdir().expect("temp dir is created");
-        let path = folder.path().join("administrator");
+    fn a_changed_file_is_reloaded_and_an_invalid_one_is_rejected() {
+        let dir = tempfile::tempdir().expect("temp dir is created");
+        let path = dir.path().join("administrator");
         let options = Options { administrator_file: Some(path.clone()), ..Options::default() };
-        let mut files = Files::default();
+        let mut files = SecretFiles::default();
         assert!(files.read(&options).expect_err("the file is missing").contains("administrator"));
         std::fs::write(&path, "\u{feff}root:correct horse\r\n\n").unwrap();
         let secrets =
             files.read(&options).expect("the file is valid").expect("the file has changed");
-        assert_eq!(secrets.administrator("root", "correct horse"), Some(true));
-        assert_eq!(secrets.administrator("root", "correct"), Some(false));
-        assert_eq!(secrets.administrator("ann", "correct horse"), None);
+        assert_eq!(secrets.verify_administrator("root", "correct horse"), Some(true));
+        assert_eq!(secrets.verify_administrator("root", "correct"), Some(false));
+        assert_eq!(secrets.verify_administrator("ann", "correct horse"), None);
         assert!(files.read(&options).expect("the file is valid").is_none());
         std::fs::write(&path, "root:short").unwrap();
         let error = files.read(&options).expect_err("the password is too short");

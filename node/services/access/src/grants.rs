@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_shards::Seen;
+use kontiki_shards::NameFilter;
 use kontiki_state::catalog::access::{
-    ADMINISTRATOR, Access, Kind, Names, READER, Right, Rights, Rule, WRITER, Who,
+    ADMINISTRATOR, Access, Kind, READER, ResourceNames, Right, Rights, Rule, RuleSubject, WRITER,
 };
 use kontiki_state::catalog::host;
 
 use crate::{Permission, Scope};
 
 /// The kinds of resources that belong to a virtual host.
-const HOSTED: [Kind; 3] = [Kind::Queue, Kind::Exchange, Kind::Topic];
+const VHOST_KINDS: [Kind; 3] = [Kind::Queue, Kind::Exchange, Kind::Topic];
 
 /// Allowed and denied rights, by resource kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,15 +29,17 @@ impl Masks {
 
 /// Returns a filter for the topics that a user with these roles may read.
 #[must_use]
-pub fn readable_topics(access: &Access, user: &str, roles: &[String]) -> Seen {
+pub fn readable_topics(access: &Access, user: &str, roles: &[String]) -> NameFilter {
     let grants = Grants::of(access, user, roles);
-    Seen::those(move |topic| grants.allow(Right::Read, Kind::Topic, topic))
+    NameFilter::matching(move |topic| grants.allow(Right::Read, Kind::Topic, topic))
 }
 
 /// Whether `prefix` ends inside the `vhost:` marker, like `v`. Such a prefix is meant for plain
 /// names, and must not match the names of all virtual hosts.
-fn splits_mark(prefix: &str) -> bool {
-    !prefix.is_empty() && prefix.len() < host::MARK.len() && host::MARK.starts_with(prefix)
+fn is_partial_vhost_prefix(prefix: &str) -> bool {
+    !prefix.is_empty()
+        && prefix.len() < host::NATIVE_PREFIX.len()
+        && host::NATIVE_PREFIX.starts_with(prefix)
 }
 
 /// The effective rights of one principal.
@@ -61,7 +63,7 @@ impl Grants {
 
     /// Computes the grants of a user with these roles.
     pub(crate) fn of(access: &Access, name: &str, roles: &[String]) -> Self {
-        let has = |wanted: &str| roles.iter().any(|role| role == wanted);
+        let has = |expected: &str| roles.iter().any(|role| role == expected);
         if has(ADMINISTRATOR) {
             return Self::everything();
         }
@@ -77,11 +79,11 @@ impl Grants {
                 let of_cluster: &[Right] = &[Right::Describe];
                 let rights = if *kind == Kind::Cluster { of_cluster } else { rights };
                 grants.add(&Rule {
-                    who: Who::Everybody,
+                    subject: RuleSubject::AllUsers,
                     allow: true,
                     rights: Rights::of(rights),
                     kind: Some(*kind),
-                    names: Names::Prefix(String::new()),
+                    names: ResourceNames::Prefix(String::new()),
                 });
             }
         }
@@ -91,10 +93,10 @@ impl Grants {
             grants.permissions.extend(permission.map(|it| (row.key.host.clone(), it)));
         }
         for row in access.rules() {
-            let applies = match &row.rule.who {
-                Who::User(user) => user == name,
-                Who::Role(role) => has(role),
-                Who::Everybody => true,
+            let applies = match &row.rule.subject {
+                RuleSubject::User(user) => user == name,
+                RuleSubject::Role(role) => has(role),
+                RuleSubject::AllUsers => true,
             };
             if applies {
                 grants.add(&row.rule);
@@ -108,8 +110,8 @@ impl Grants {
             self.scopes.add(rule, scope.kind());
         }
         let masks = match &rule.names {
-            Names::Exactly(name) => self.names.entry(name.clone()).or_default(),
-            Names::Prefix(prefix) => {
+            ResourceNames::Exact(name) => self.names.entry(name.clone()).or_default(),
+            ResourceNames::Prefix(prefix) => {
                 let known = self.prefixes.iter().position(|(known, _)| known == prefix);
                 let at = known.unwrap_or_else(|| {
                     self.prefixes.push((prefix.clone(), Masks::default()));
@@ -119,7 +121,7 @@ impl Grants {
             }
         };
         for kind in Kind::ALL.iter().filter(|kind| Scope::of(**kind).is_none()) {
-            if rule.kind.is_none_or(|wanted| wanted == *kind) {
+            if rule.kind.is_none_or(|expected| expected == *kind) {
                 masks.add(rule, *kind);
             }
         }
@@ -134,7 +136,7 @@ impl Grants {
         let (mut allowed, mut denied) = self.names.get(name).map_or((0, 0), of);
         for (prefix, masks) in self.prefixes.iter().filter(|it| name.starts_with(it.0.as_str())) {
             let rights = of(masks);
-            if !(name.starts_with(host::MARK) && splits_mark(prefix)) {
+            if !(name.starts_with(host::NATIVE_PREFIX) && is_partial_vhost_prefix(prefix)) {
                 allowed |= rights.0;
             }
             denied |= rights.1;
@@ -149,7 +151,7 @@ impl Grants {
             return true;
         }
         let (mut allowed, denied) = self.rights(kind, name);
-        if !self.permissions.is_empty() && HOSTED.contains(&kind) {
+        if !self.permissions.is_empty() && VHOST_KINDS.contains(&kind) {
             let (host, name) = host::split(name);
             let name = if name.is_empty() && kind == Kind::Exchange { "amq.default" } else { name };
             allowed |= self.permissions.get(&*host).map_or(0, |it| it.rights(name).0);
@@ -168,15 +170,16 @@ impl Grants {
         self.names.iter().chain(self.prefixes.iter().map(|(prefix, masks)| (prefix, masks)))
     }
 
-    pub(crate) fn may_enter(&self, host: &str) -> bool {
+    pub(crate) fn may_access_host(&self, host: &str) -> bool {
         if self.everything || self.permissions.contains_key(host) {
             return true;
         }
-        let allows = |masks: &Masks| HOSTED.iter().any(|kind| masks.allowed[*kind as usize].0 != 0);
+        let allows =
+            |masks: &Masks| VHOST_KINDS.iter().any(|kind| masks.allowed[*kind as usize].0 != 0);
         let all = host::prefix(host);
         self.masks().any(|(name, masks)| allows(masks) && host::split(name).0 == host)
             || self.prefixes.iter().any(|(prefix, masks)| {
-                allows(masks) && all.starts_with(prefix) && !splits_mark(prefix)
+                allows(masks) && all.starts_with(prefix) && !is_partial_vhost_prefix(prefix)
             })
     }
 
@@ -186,7 +189,7 @@ impl Grants {
         let is_denied = |kind: &Kind| self.is_denied_any(Right::Write, *kind, Some(host));
         let permits = |permission: &Permission| permission.rights("amq.default").has(Right::Write);
         self.everything
-            || self.permissions.get(host).is_some_and(permits) && !HOSTED.iter().any(is_denied)
+            || self.permissions.get(host).is_some_and(permits) && !VHOST_KINDS.iter().any(is_denied)
     }
 
     /// Whether a rule explicitly denies `right`, as opposed to no rule granting it.
@@ -209,7 +212,7 @@ impl Grants {
         let covers = |prefix: &str| {
             prefix.is_empty()
                 || host != host::DEFAULT
-                    && !splits_mark(prefix)
+                    && !is_partial_vhost_prefix(prefix)
                     && host::prefix(host).starts_with(prefix)
         };
         self.everything
@@ -229,16 +232,16 @@ impl Grants {
 mod tests {
     use super::*;
 
-    fn rule(allow: bool, rights: &[Right], kind: Option<Kind>, names: Names) -> Rule {
-        Rule { who: Who::Everybody, allow, rights: Rights::of(rights), kind, names }
+    fn rule(allow: bool, rights: &[Right], kind: Option<Kind>, names: ResourceNames) -> Rule {
+        Rule { subject: RuleSubject::AllUsers, allow, rights: Rights::of(rights), kind, names }
     }
 
-    fn exactly(name: &str) -> Names {
-        Names::Exactly(name.to_owned())
+    fn exactly(name: &str) -> ResourceNames {
+        ResourceNames::Exact(name.to_owned())
     }
 
-    fn prefix(name: &str) -> Names {
-        Names::Prefix(name.to_owned())
+    fn prefix(name: &str) -> ResourceNames {
+        ResourceNames::Prefix(name.to_owned())
     }
 
     fn grants(rules: &[Rule]) -> Grants {
@@ -257,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_denied_is_denied_whatever_is_allowed() {
+    fn deny_rules_override_allow_rules() {
         let grants = grants(&[
             rule(true, &[Right::Read, Right::Write], Some(Kind::Topic), prefix("orders.")),
             rule(false, &[Right::Write], None, exactly("orders.old")),
@@ -273,14 +276,14 @@ mod tests {
     }
 
     #[test]
-    fn a_permission_holds_in_its_host_and_yields_to_a_denial() {
+    fn a_permission_applies_in_its_virtual_host_and_deny_rules_override_it() {
         let mut grants = Grants::default();
         let permission = Permission::parse(r#"{"configure":"","write":".*","read":"^a"}"#);
         grants.permissions.insert("shop".to_owned(), permission.unwrap());
         let may = |right, name| grants.allow(right, Kind::Queue, name);
         assert!(may(Right::Read, "vhost:shop:a") && !may(Right::Read, "vhost:shop:b"));
         assert!(!may(Right::Create, "vhost:shop:a") && !may(Right::Write, "a"));
-        assert!(grants.may_enter("shop") && !grants.may_enter("/"));
+        assert!(grants.may_access_host("shop") && !grants.may_access_host("/"));
         assert!(grants.may_use_default_exchange("shop") && !grants.may_use_default_exchange("/"));
         grants.add(&rule(false, &[Right::Write], None, prefix("audit.")));
         assert!(
@@ -291,7 +294,7 @@ mod tests {
         assert!(!grants.allow(Right::Write, Kind::Queue, "vhost:shop:a"));
         assert!(!grants.may_use_default_exchange("shop"));
         grants.add(&rule(true, &[Right::Read], None, prefix("jobs.")));
-        assert!(grants.may_enter("/") && !grants.may_enter("other"));
+        assert!(grants.may_access_host("/") && !grants.may_access_host("other"));
     }
 
     #[test]
@@ -316,11 +319,11 @@ mod tests {
     }
 
     #[test]
-    fn only_the_whole_mark_grants_names_of_virtual_hosts() {
+    fn only_the_complete_vhost_prefix_grants_names_in_virtual_hosts() {
         for (text, expected) in [("v", false), ("vhost", false), ("vhost:", true), ("", true)] {
             let grants = grants(&[rule(true, Right::ALL, None, prefix(text))]);
             assert_eq!(grants.allow(Right::Read, Kind::Queue, "vhost:shop:a"), expected, "{text}");
-            assert_eq!(grants.may_enter("shop"), expected, "{text}");
+            assert_eq!(grants.may_access_host("shop"), expected, "{text}");
             assert_eq!(
                 grants.is_granted_all(Right::Write, Kind::Queue, "shop"),
                 expected,
@@ -331,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_may_use_a_thing_sees_it_unless_that_is_denied() {
+    fn any_right_implies_describe_unless_describe_is_denied() {
         let allowed = rule(true, &[Right::Write], Some(Kind::Queue), exactly("jobs"));
         assert!(grants(std::slice::from_ref(&allowed)).allow(Right::Describe, Kind::Queue, "jobs"));
         let hidden = rule(false, &[Right::Describe], None, prefix(""));
@@ -341,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn the_roles_that_are_always_there_do_what_they_are_called() {
+    fn built_in_roles_grant_their_documented_rights() {
         let access = Access::default();
         let of = |role: &str| Grants::of(&access, "ann", &[role.to_owned()]);
         let (reader, writer, other) = (of(READER), of(WRITER), of("other"));

@@ -1,6 +1,6 @@
 //! Authentication, authorization and quotas, shared by all protocols.
 //!
-//! A gateway passes a client's credentials to the [`Door`] and gets a [`Client`]: a principal with
+//! A gateway passes a client's credentials to the [`Authenticator`] and gets a [`Client`]: a principal with
 //! its permissions and quota. Users, roles and rules are stored in the catalog, which every node
 //! has a copy of, so each node decides locally.
 //!
@@ -16,9 +16,9 @@
 
 mod admin;
 mod audit;
+mod authenticator;
 mod client;
 mod credential;
-mod door;
 mod failures;
 mod files;
 mod grants;
@@ -33,13 +33,13 @@ mod tokens;
 mod usage;
 
 pub use kontiki_state::catalog::access::{
-    Kind, Names, Quota, QuotaChange, Right, Rights, Role, Rule, RuleRow, User, Who,
+    Kind, Quota, QuotaChange, ResourceNames, Right, Rights, Role, Rule, RuleRow, RuleSubject, User,
 };
 
 pub use self::admin::{NewUser, UserChange};
-pub use self::audit::{AUDIT_TARGET, Event};
+pub use self::audit::{AUDIT_TARGET, AuditEvent};
+pub use self::authenticator::{AuthenticatedClient, Authenticator, Credentials};
 pub use self::client::{Client, Principal};
-pub use self::door::{Credentials, Door, Entry};
 pub use self::grants::readable_topics;
 pub use self::options::Options;
 pub use self::password::{is_rabbitmq_hash_of, rabbitmq_hash};
@@ -48,4 +48,4 @@ pub use self::permissions::Permission;
 pub use self::rules::format_rule;
 pub use self::scope::Scope;
 pub use self::scram::{Scram, ScramHash};
-pub use self::usage::{Occupied, Usage};
+pub use self::usage::{ConnectionPermit, Usage};

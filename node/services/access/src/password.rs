@@ -30,7 +30,7 @@ fn sha512() -> Scheme {
 /// Derives the SCRAM keys of a password, with new random salts.
 pub(crate) fn new(text: &str, iterations: u32) -> Password {
     let keys = |scheme: Scheme| {
-        let salt = super::door::random::<SALT_BYTES>().to_vec();
+        let salt = super::authenticator::random::<SALT_BYTES>().to_vec();
         scheme.keys(text, salt, iterations)
     };
     Password { sha256: keys(sha256()), sha512: keys(sha512()), imported: None }
@@ -39,13 +39,14 @@ pub(crate) fn new(text: &str, iterations: u32) -> Password {
 /// Hashes a password in RabbitMQ's default format, with a new salt.
 #[must_use]
 pub fn rabbitmq_hash(text: &str) -> String {
-    hash_as(ImportedHash { salt: super::door::random(), sha512: false }, text)
+    hash_as(ImportedHash { salt: super::authenticator::random(), sha512: false }, text)
 }
 
 /// Whether the RabbitMQ password hash `hash` matches the password `text`.
 #[must_use]
 pub fn is_rabbitmq_hash_of(hash: &str, text: &str) -> bool {
-    imported(hash).is_some_and(|how| same(hash_as(how, text).as_bytes(), hash.as_bytes()))
+    parse_imported(hash)
+        .is_some_and(|format| constant_time_eq(hash_as(format, text).as_bytes(), hash.as_bytes()))
 }
 
 /// Computes `base64(salt + hash(salt + password))`, RabbitMQ's format.
@@ -57,7 +58,7 @@ fn hash_as(ImportedHash { salt, sha512 }: ImportedHash, text: &str) -> String {
 
 /// Extracts the salt and algorithm of a RabbitMQ password hash. The length determines the
 /// algorithm.
-pub(crate) fn imported(hash: &str) -> Option<ImportedHash> {
+pub(crate) fn parse_imported(hash: &str) -> Option<ImportedHash> {
     let bytes = STANDARD.decode(hash).ok()?;
     let (salt, digest) = bytes.split_first_chunk()?;
     [32, 64]
@@ -67,18 +68,18 @@ pub(crate) fn imported(hash: &str) -> Option<ImportedHash> {
 
 /// Whether `text` matches the stored password. Takes the same time if it does not match or if no
 /// password is stored.
-pub(crate) fn fits(known: Option<&Password>, text: &str, iterations: u32) -> bool {
-    let (salt, iterations) = match known {
+pub(crate) fn verify(stored: Option<&Password>, text: &str, iterations: u32) -> bool {
+    let (salt, iterations) = match stored {
         Some(Password { sha256: keys, .. }) => (keys.salt.clone(), keys.iterations),
         None => (vec![0; SALT_BYTES], iterations),
     };
-    let hash = known.and_then(|known| known.imported).map(|how| hash_as(how, text));
+    let hash = stored.and_then(|stored| stored.imported).map(|format| hash_as(format, text));
     let given = sha256().keys(hash.as_deref().unwrap_or(text), salt, iterations);
-    known.is_some_and(|known| same(&known.sha256.stored_key, &given.stored_key))
+    stored.is_some_and(|stored| constant_time_eq(&stored.sha256.stored_key, &given.stored_key))
 }
 
 /// Compares two secrets in constant time.
-pub(crate) fn same(one: &[u8], other: &[u8]) -> bool {
+pub(crate) fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
     one.ct_eq(other).into()
 }
 
@@ -101,7 +102,7 @@ mod tests {
 
     /// The example of RFC 7677, section 3: user `user`, password `pencil`.
     #[test]
-    fn keys_are_those_of_the_standard() {
+    fn keys_match_the_rfc_7677_example() {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
         let keys = sha256().keys("pencil", salt, 4_096);
         let first = "n=user,r=rOprNGfwEbeRWgbNEkqO";
@@ -113,13 +114,13 @@ mod tests {
     }
 
     #[test]
-    fn only_the_password_fits() {
+    fn only_the_correct_password_verifies() {
         let password = new("correct horse", 4_096);
-        assert!(fits(Some(&password), "correct horse", 4_096));
-        assert!(!fits(Some(&password), "correct horsf", 4_096));
-        assert!(!fits(None, "correct horse", 4_096));
+        assert!(verify(Some(&password), "correct horse", 4_096));
+        assert!(!verify(Some(&password), "correct horsf", 4_096));
+        assert!(!verify(None, "correct horse", 4_096));
         assert_ne!(password, new("correct horse", 4_096), "each hash has a new salt");
-        let shown = format!("{password:?}");
-        assert!(!shown.contains("stored") && !shown.contains("salt"), "{shown}");
+        let debug_text = format!("{password:?}");
+        assert!(!debug_text.contains("stored") && !debug_text.contains("salt"), "{debug_text}");
     }
 }

@@ -55,31 +55,31 @@ impl Client {
     /// Whether a rule explicitly denies `right`, as opposed to no rule granting it.
     #[must_use]
     pub fn is_denied(&self, right: Right, kind: Kind, name: &str) -> bool {
-        self.known.grants.is_denied(right, kind, name)
+        self.identity.grants.is_denied(right, kind, name)
     }
 
     /// Whether a rule denies `right` on any name in `host`, or in any virtual host if `None`.
     #[must_use]
     pub fn is_denied_any(&self, right: Right, kind: Kind, host: Option<&str>) -> bool {
-        self.known.grants.is_denied_any(right, kind, host)
+        self.identity.grants.is_denied_any(right, kind, host)
     }
 
     /// Whether a single rule grants `right` on all names in `host`. Deny rules may still apply.
     #[must_use]
     pub fn is_granted_all(&self, right: Right, kind: Kind, host: &str) -> bool {
-        self.known.grants.is_granted_all(right, kind, host)
+        self.identity.grants.is_granted_all(right, kind, host)
     }
 
     /// Whether a permission or a rule grants the client any right in a virtual host.
     #[must_use]
-    pub fn may_enter(&self, host: &str) -> bool {
-        self.known.grants.may_enter(host)
+    pub fn may_access_host(&self, host: &str) -> bool {
+        self.identity.grants.may_access_host(host)
     }
 
     /// Whether the client may publish to every queue of a virtual host through its default
     /// exchange.
     #[must_use]
     pub fn may_use_default_exchange(&self, host: &str) -> bool {
-        self.known.grants.may_use_default_exchange(host)
+        self.identity.grants.may_use_default_exchange(host)
     }
 }

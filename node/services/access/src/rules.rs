@@ -3,7 +3,7 @@
 //! Rules are validated before they are proposed, not in `apply`, so stored rules always load.
 
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
-use kontiki_state::catalog::access::{Kind, Names, Right, Rights, Rule, Who};
+use kontiki_state::catalog::access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
 use kontiki_state::catalog::{Catalog, host};
 
 use crate::Scope;
@@ -14,36 +14,36 @@ const SYNTAX: &str = "use an exact name, or a prefix followed by a single *";
 #[must_use]
 pub fn format_rule(rule: &Rule) -> String {
     let decision = if rule.allow { "allow" } else { "deny" };
-    let who = match &rule.who {
-        Who::User(name) => name.clone(),
-        Who::Role(name) => format!("role:{name}"),
-        Who::Everybody => "everybody".to_owned(),
+    let subject = match &rule.subject {
+        RuleSubject::User(name) => name.clone(),
+        RuleSubject::Role(name) => format!("role:{name}"),
+        RuleSubject::AllUsers => "everybody".to_owned(),
     };
     let rights = Right::ALL.iter().filter(|right| rule.rights.has(**right)).map(|it| it.name());
     let rights: Vec<&str> = if rule.rights == Rights::ALL { vec!["all"] } else { rights.collect() };
     let kind = rule.kind.map_or("any", Kind::name);
-    format!("{decision} {who} {} {kind} {}", rights.join(","), pattern(&rule.names))
+    format!("{decision} {subject} {} {kind} {}", rights.join(","), pattern(&rule.names))
 }
 
-fn pattern(names: &Names) -> String {
+fn pattern(names: &ResourceNames) -> String {
     match names {
-        Names::Exactly(name) => name.clone(),
-        Names::Prefix(prefix) => format!("{prefix}*"),
+        ResourceNames::Exact(name) => name.clone(),
+        ResourceNames::Prefix(prefix) => format!("{prefix}*"),
     }
 }
 
 /// Rejects a deny rule that cannot match anything. `exists` returns whether an existing resource
 /// matches the rule.
 pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result<(), Error> {
-    let (Names::Exactly(text) | Names::Prefix(text)) = &rule.names;
+    let (ResourceNames::Exact(text) | ResourceNames::Prefix(text)) = &rule.names;
     let has_plain_names = rule.kind == Some(Kind::Subscription)
-        || rule.kind == Some(Kind::Topic) && !text.starts_with(host::MARK);
+        || rule.kind == Some(Kind::Topic) && !text.starts_with(host::NATIVE_PREFIX);
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let why = match rule.kind.and_then(Scope::of) {
+    let reason = match rule.kind.and_then(Scope::of) {
         _ if rule.allow => return Ok(()),
         Some(scope) if scope.is_subject_of(rule) => return Ok(()),
         Some(scope) => format!("{} rules have no resource name; omit it", scope.kind()),
-        None if rule.names == Names::Exactly(String::new()) => {
+        None if rule.names == ResourceNames::Exact(String::new()) => {
             format!("the pattern is empty; {SYNTAX}")
         }
         None if rule.kind == Some(Kind::Exchange) && host::local(text) == "amq.default" => {
@@ -62,7 +62,7 @@ pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result
         }
         None => return Ok(()),
     };
-    let detail = format!("the deny pattern {:?} matches nothing: {why}", pattern(&rule.names));
+    let detail = format!("the deny pattern {:?} matches nothing: {reason}", pattern(&rule.names));
     Err(Error::new(ErrorKind::Invalid, Code::INVALID_FIELD, detail))
 }
 
@@ -78,10 +78,10 @@ fn has_wildcard(text: &str) -> bool {
 /// Whether a rule matches an existing topic, queue or exchange.
 pub(crate) fn matches_existing(rule: &Rule, catalog: &Catalog) -> bool {
     let matches = |kind, name: &str| {
-        rule.kind.is_none_or(|wanted| wanted == kind)
+        rule.kind.is_none_or(|rule_kind| rule_kind == kind)
             && match &rule.names {
-                Names::Exactly(exact) => name == exact,
-                Names::Prefix(prefix) => name.starts_with(prefix),
+                ResourceNames::Exact(exact) => name == exact,
+                ResourceNames::Prefix(prefix) => name.starts_with(prefix),
             }
     };
     catalog.active_topics().any(|topic| {
@@ -95,15 +95,15 @@ mod tests {
 
     fn deny(kind: &str, pattern: &str) -> Rule {
         let names = match pattern.strip_suffix('*') {
-            Some(prefix) => Names::Prefix(prefix.to_owned()),
-            None => Names::Exactly(pattern.to_owned()),
+            Some(prefix) => ResourceNames::Prefix(prefix.to_owned()),
+            None => ResourceNames::Exact(pattern.to_owned()),
         };
         let kind = Kind::named(kind);
-        Rule { who: Who::Everybody, allow: false, rights: Rights::ALL, kind, names }
+        Rule { subject: RuleSubject::AllUsers, allow: false, rights: Rights::ALL, kind, names }
     }
 
     #[test]
-    fn a_deny_rule_that_matches_nothing_is_refused() {
+    fn a_deny_rule_that_matches_nothing_is_rejected() {
         for kind in ["topic", "queue", "exchange", "subscription", "group", "any"] {
             for pattern in ["*.private", "a.*.b*", "a.#", "a.>", "a?", "^a.*", "a$", "", "**"] {
                 let error = check_effect(&deny(kind, pattern), || false).expect_err(pattern);
@@ -132,10 +132,11 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_is_formatted_as_it_is_written() {
+    fn rules_are_formatted_in_command_line_syntax() {
         assert_eq!(format_rule(&deny("any", "a*")), "deny everybody all any a*");
-        let (who, rights) = (Who::Role("crew".into()), Rights::of(&[Right::Read, Right::Write]));
-        let rule = Rule { who, allow: true, rights, ..deny("topic", "a") };
+        let (subject, rights) =
+            (RuleSubject::Role("crew".into()), Rights::of(&[Right::Read, Right::Write]));
+        let rule = Rule { subject, allow: true, rights, ..deny("topic", "a") };
         assert_eq!(format_rule(&rule), "allow role:crew read,write topic a");
     }
 }

@@ -1,7 +1,7 @@
 //! Cluster-wide rights. They have no resource name, so a rule on topic or queue names never grants
 //! them.
 
-use kontiki_state::catalog::access::{Kind, Names, Rule};
+use kontiki_state::catalog::access::{Kind, ResourceNames, Rule};
 
 /// The subject of a cluster-wide right.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,11 +39,13 @@ impl Scope {
         // Stored rules may also give the scope's own name as the resource name.
         let name = self.kind().name();
         match (rule.kind, &rule.names) {
-            (Some(kind), Names::Prefix(prefix)) => kind == self.kind() && name.starts_with(prefix),
-            (Some(kind), Names::Exactly(exact)) => kind == self.kind() && exact == name,
-            (None, Names::Prefix(prefix)) => prefix.is_empty(),
+            (Some(kind), ResourceNames::Prefix(prefix)) => {
+                kind == self.kind() && name.starts_with(prefix)
+            }
+            (Some(kind), ResourceNames::Exact(exact)) => kind == self.kind() && exact == name,
+            (None, ResourceNames::Prefix(prefix)) => prefix.is_empty(),
             // Honor such deny rules: ignoring them would grant more rights after an upgrade.
-            (None, Names::Exactly(exact)) => !rule.allow && exact == name,
+            (None, ResourceNames::Exact(exact)) => !rule.allow && exact == name,
         }
     }
 }

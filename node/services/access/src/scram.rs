@@ -12,8 +12,8 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::access::ScramKeys;
 use ring::{digest, hmac};
 
+use crate::authenticator::{AuthenticatedClient, Authenticator, random};
 use crate::credential::Credential;
-use crate::door::{Door, Entry, random};
 use crate::password;
 
 /// The hash function of a SCRAM mechanism.
@@ -43,7 +43,7 @@ impl ScramHash {
 
 /// A SCRAM exchange that is waiting for the client-final message.
 pub struct Scram {
-    door: Door,
+    auth: Authenticator,
     hash: ScramHash,
     from: Option<IpAddr>,
     name: String,
@@ -54,11 +54,11 @@ pub struct Scram {
     nonce: String,
     binding: String,
     /// The messages exchanged so far: the start of the `AuthMessage` that both sides sign.
-    said: String,
+    auth_message: String,
 }
 
-fn wrong(what: &str) -> Error {
-    let detail = format!("invalid SCRAM message: {what}");
+fn invalid_message(reason: &str) -> Error {
+    let detail = format!("invalid SCRAM message: {reason}");
     Error::new(Kind::Denied, Code::NOT_AUTHENTICATED, detail)
 }
 
@@ -68,21 +68,23 @@ impl Scram {
     /// # Errors
     /// The message is invalid, or the user is throttled after repeated failures.
     pub fn begin(
-        door: &Door,
+        auth: &Authenticator,
         hash: ScramHash,
         from: Option<IpAddr>,
         message: &[u8],
     ) -> Result<(Vec<u8>, Self), Error> {
-        let message = std::str::from_utf8(message).map_err(|_| wrong("not valid UTF-8"))?;
-        let First { binding, bare, name, nonce } = First::read(message)?;
-        door.attempt(&name, from).or_else(|error| door.noted(Err(error), &name, from))?;
-        let (keys, credential) = keys(door, hash, &name);
+        let message =
+            std::str::from_utf8(message).map_err(|_| invalid_message("not valid UTF-8"))?;
+        let ClientFirst { binding, bare, name, nonce } = ClientFirst::parse(message)?;
+        auth.check_backoff(&name, from)
+            .or_else(|error| auth.record_login(Err(error), &name, from))?;
+        let (keys, credential) = keys(auth, hash, &name);
         let nonce = format!("{nonce}{}", STANDARD.encode(random::<18>()));
         let salt = STANDARD.encode(&keys.salt);
         let reply = format!("r={nonce},s={salt},i={}", keys.iterations);
-        let said = format!("{bare},{reply}");
-        let (door, binding) = (door.clone(), STANDARD.encode(binding));
-        let login = Self { door, hash, from, name, keys, credential, nonce, binding, said };
+        let auth_message = format!("{bare},{reply}");
+        let (auth, binding) = (auth.clone(), STANDARD.encode(binding));
+        let login = Self { auth, hash, from, name, keys, credential, nonce, binding, auth_message };
         Ok((reply.into_bytes(), login))
     }
 
@@ -90,60 +92,66 @@ impl Scram {
     ///
     /// # Errors
     /// The message or the proof is invalid.
-    pub fn finish(self, message: &[u8]) -> Result<(Vec<u8>, Entry), Error> {
-        let message = std::str::from_utf8(message).map_err(|_| wrong("not valid UTF-8"))?;
-        let (before, proof) = message.rsplit_once(",p=").ok_or_else(|| wrong("missing proof"))?;
+    pub fn finish(self, message: &[u8]) -> Result<(Vec<u8>, AuthenticatedClient), Error> {
+        let message =
+            std::str::from_utf8(message).map_err(|_| invalid_message("not valid UTF-8"))?;
+        let (before, proof) =
+            message.rsplit_once(",p=").ok_or_else(|| invalid_message("missing proof"))?;
         // librdkafka 2.0 prepends its client nonce a second time, so compare only the suffix.
         let nonce = before.strip_prefix(&format!("c={},r=", self.binding));
         let is_fresh = nonce.is_some_and(|nonce| nonce.ends_with(&self.nonce));
-        let proof = STANDARD.decode(proof).map_err(|_| wrong("the proof is not valid Base64"))?;
-        let said = format!("{},{before}", self.said);
-        let right = is_fresh && self.proves(&proof, &said);
-        let entry =
-            self.door.attempted(&self.name, self.from, self.credential.filter(|_| right))?;
+        let proof =
+            STANDARD.decode(proof).map_err(|_| invalid_message("the proof is not valid Base64"))?;
+        let auth_message = format!("{},{before}", self.auth_message);
+        let is_valid = is_fresh && self.verify_proof(&proof, &auth_message);
+        let authenticated = self.auth.finish_attempt(
+            &self.name,
+            self.from,
+            self.credential.filter(|_| is_valid),
+        )?;
         let key = hmac::Key::new(self.hash.sign(), &self.keys.server_key);
-        let signature = STANDARD.encode(hmac::sign(&key, said.as_bytes()));
-        Ok((format!("v={signature}").into_bytes(), entry))
+        let signature = STANDARD.encode(hmac::sign(&key, auth_message.as_bytes()));
+        Ok((format!("v={signature}").into_bytes(), authenticated))
     }
 
     /// Verifies the client proof, which is `ClientKey XOR HMAC(StoredKey, AuthMessage)`.
-    fn proves(&self, proof: &[u8], said: &str) -> bool {
+    fn verify_proof(&self, proof: &[u8], auth_message: &str) -> bool {
         let key = hmac::Key::new(self.hash.sign(), &self.keys.stored_key);
-        let signature = hmac::sign(&key, said.as_bytes());
+        let signature = hmac::sign(&key, auth_message.as_bytes());
         let client_key: Vec<u8> =
             proof.iter().zip(signature.as_ref()).map(|(a, b)| a ^ b).collect();
         let stored = digest::digest(self.hash.hash(), &client_key);
         proof.len() == signature.as_ref().len()
-            && password::same(stored.as_ref(), &self.keys.stored_key)
+            && password::constant_time_eq(stored.as_ref(), &self.keys.stored_key)
     }
 }
 
 /// Returns the SCRAM keys of a user. An unknown user gets plausible fake keys that never verify, so
 /// that users cannot be enumerated.
-fn keys(door: &Door, hash: ScramHash, name: &str) -> (ScramKeys, Option<Credential>) {
-    let (secrets, access) = (door.secrets(), door.access());
+fn keys(auth: &Authenticator, hash: ScramHash, name: &str) -> (ScramKeys, Option<Credential>) {
+    let (secrets, access) = (auth.secrets(), auth.access());
     let of_user = access.user(name).and_then(|user| user.password.as_ref());
     // Exclude imported passwords: with their keys, the RabbitMQ hash would work as the password.
-    let known = secrets.keys(name).or(of_user.filter(|known| known.imported.is_none()));
-    let keys = known.map(|known| match hash {
+    let stored = secrets.keys(name).or(of_user.filter(|known| known.imported.is_none()));
+    let keys = stored.map(|known| match hash {
         ScramHash::Sha256 => known.sha256.clone(),
         ScramHash::Sha512 => known.sha512.clone(),
     });
     match keys {
         Some(keys) => (keys, Credential::password_of(name, &secrets, &access)),
         None => {
-            let mut salt = door.secret_of(name);
+            let mut salt = auth.fake_salt(name);
             salt.truncate(password::SALT_BYTES);
-            let iterations = door.options().password_iterations;
-            let nothing = vec![0; hash.hash().output_len()];
-            let (stored_key, server_key) = (nothing.clone(), nothing);
+            let iterations = auth.options().password_iterations;
+            let zeros = vec![0; hash.hash().output_len()];
+            let (stored_key, server_key) = (zeros.clone(), zeros);
             (ScramKeys { iterations, salt, stored_key, server_key }, None)
         }
     }
 }
 
 /// A parsed client-first message.
-struct First<'a> {
+struct ClientFirst<'a> {
     /// The GS2 header: channel binding flag and authorization identity.
     binding: &'a str,
     bare: &'a str,
@@ -151,26 +159,26 @@ struct First<'a> {
     nonce: &'a str,
 }
 
-impl<'a> First<'a> {
-    fn read(message: &'a str) -> Result<Self, Error> {
+impl<'a> ClientFirst<'a> {
+    fn parse(message: &'a str) -> Result<Self, Error> {
         let mut parts = message.splitn(3, ',');
-        let (flag, acts_for) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-        let bare = parts.next().ok_or_else(|| wrong("truncated"))?;
+        let (flag, authzid) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        let bare = parts.next().ok_or_else(|| invalid_message("truncated"))?;
         if flag != "n" && flag != "y" {
-            return Err(wrong("channel binding is not supported"));
+            return Err(invalid_message("channel binding is not supported"));
         }
         let mut fields = bare.split(',');
         let name = fields.next().and_then(|field| field.strip_prefix("n="));
-        let name = unescaped(name.ok_or_else(|| wrong("missing user name"))?)?;
+        let name = unescaped(name.ok_or_else(|| invalid_message("missing user name"))?)?;
         let nonce = fields.next().and_then(|field| field.strip_prefix("r="));
         let nonce = nonce.filter(|nonce| !nonce.is_empty());
-        let nonce = nonce.ok_or_else(|| wrong("missing nonce"))?;
+        let nonce = nonce.ok_or_else(|| invalid_message("missing nonce"))?;
         if fields.any(|field| field == "tokenauth=true") {
-            return Err(wrong("delegation tokens are not supported"));
+            return Err(invalid_message("delegation tokens are not supported"));
         }
-        let acts_for = acts_for.strip_prefix("a=").map(unescaped).transpose()?;
-        if acts_for.is_some_and(|other| other != name) {
-            return Err(wrong("the authorization identity must match the user name"));
+        let authzid = authzid.strip_prefix("a=").map(unescaped).transpose()?;
+        if authzid.is_some_and(|other| other != name) {
+            return Err(invalid_message("the authorization identity must match the user name"));
         }
         let binding = &message[..message.len() - bare.len()];
         Ok(Self { binding, bare, name, nonce })
@@ -181,8 +189,12 @@ impl<'a> First<'a> {
 fn unescaped(name: &str) -> Result<String, Error> {
     let plain = name.replace("=2C", ",").replace("=3D", "=");
     let escapes = name.matches('=').count();
-    let known = name.matches("=2C").count() + name.matches("=3D").count();
-    if escapes == known { Ok(plain) } else { Err(wrong("invalid escape in the user name")) }
+    let valid_escapes = name.matches("=2C").count() + name.matches("=3D").count();
+    if escapes == valid_escapes {
+        Ok(plain)
+    } else {
+        Err(invalid_message("invalid escape in the user name"))
+    }
 }
 
 #[cfg(test)]
@@ -190,11 +202,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_message_says_who_wants_to_log_in() {
-        let first = First::read("n,,n=a=2Cb=3Dc,r=xyz").expect("the message is valid");
+    fn the_client_first_message_is_parsed_and_validated() {
+        let first = ClientFirst::parse("n,,n=a=2Cb=3Dc,r=xyz").expect("the message is valid");
         assert_eq!((first.name.as_str(), first.nonce), ("a,b=c", "xyz"));
         assert_eq!((first.binding, first.bare), ("n,,", "n=a=2Cb=3Dc,r=xyz"));
-        let own = First::read("y,a=ann,n=ann,r=x").expect("the authzid equals the user name");
+        let own =
+            ClientFirst::parse("y,a=ann,n=ann,r=x").expect("the authzid equals the user name");
         assert_eq!(own.binding, "y,a=ann,");
         for bad in [
             "",
@@ -207,7 +220,7 @@ mod tests {
             "n,,n=a=41,r=x",
             "n,,n=a,r=x,tokenauth=true",
         ] {
-            assert!(First::read(bad).is_err(), "{bad:?}");
+            assert!(ClientFirst::parse(bad).is_err(), "{bad:?}");
         }
     }
 }

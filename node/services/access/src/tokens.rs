@@ -16,18 +16,18 @@ const LEEWAY_S: u64 = 60;
 
 /// The user and roles from a verified token.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Bearer {
+pub(crate) struct VerifiedToken {
     pub(crate) name: String,
     pub(crate) roles: Vec<String>,
     /// Expiry, in Unix seconds.
-    pub(crate) until: u64,
+    pub(crate) expires_s: u64,
     /// The public key that verified the token.
     pub(crate) key: AlgorithmParameters,
 }
 
 /// Verifies tokens against the configured keys, audience and issuer.
 #[derive(Debug)]
-pub(crate) struct Tokens {
+pub(crate) struct TokenVerifier {
     keys: JwkSet,
     audience: String,
     issuer: Option<String>,
@@ -45,7 +45,7 @@ static RSA: [(Algorithm, &sign::RsaParameters); 6] = [
     (Algorithm::PS384, &sign::RSA_PSS_2048_8192_SHA384),
     (Algorithm::PS512, &sign::RSA_PSS_2048_8192_SHA512),
 ];
-static OTHERS: [(Algorithm, &dyn sign::VerificationAlgorithm); 3] = [
+static ELLIPTIC: [(Algorithm, &dyn sign::VerificationAlgorithm); 3] = [
     (Algorithm::ES256, &sign::ECDSA_P256_SHA256_FIXED),
     (Algorithm::ES384, &sign::ECDSA_P384_SHA384_FIXED),
     (Algorithm::EdDSA, &sign::ED25519),
@@ -60,7 +60,7 @@ static PROVIDER: CryptoProvider = CryptoProvider {
 };
 static INSTALLED: Once = Once::new();
 
-impl Tokens {
+impl TokenVerifier {
     /// Creates a verifier from the contents of a JWKS file.
     ///
     /// # Errors
@@ -86,12 +86,12 @@ impl Tokens {
     ///
     /// # Errors
     /// Returns a human-readable reason, which never quotes the token.
-    pub(crate) fn check(&self, token: &str, now_s: u64) -> Result<Bearer, String> {
+    pub(crate) fn check(&self, token: &str, now_s: u64) -> Result<VerifiedToken, String> {
         let header =
             jsonwebtoken::decode_header(token).map_err(|_| "not a well-formed JWT".to_owned())?;
         let rsa = RSA.iter().map(|(algorithm, _)| algorithm);
-        let mut taken = rsa.chain(OTHERS.iter().map(|(algorithm, _)| algorithm));
-        if !taken.any(|algorithm| *algorithm == header.alg) {
+        let mut supported = rsa.chain(ELLIPTIC.iter().map(|(algorithm, _)| algorithm));
+        if !supported.any(|algorithm| *algorithm == header.alg) {
             return Err(format!("signature algorithm {:?} is not supported", header.alg));
         }
         let key = match &header.kid {
@@ -101,34 +101,34 @@ impl Tokens {
         let jwk = key.ok_or("the signing key is not in access.jwks_file")?;
         let key =
             DecodingKey::from_jwk(jwk).map_err(|error| format!("unusable signing key: {error}"))?;
-        let mut wanted = Validation::new(header.alg);
-        wanted.set_audience(&[&self.audience]);
-        wanted.set_required_spec_claims(&["exp", "aud"]);
+        let mut validation = Validation::new(header.alg);
+        validation.set_audience(&[&self.audience]);
+        validation.set_required_spec_claims(&["exp", "aud"]);
         // The library would use this node's own clock, which may be wrong.
-        (wanted.validate_exp, wanted.validate_nbf) = (false, false);
+        (validation.validate_exp, validation.validate_nbf) = (false, false);
         if let Some(issuer) = &self.issuer {
-            wanted.set_issuer(&[issuer]);
+            validation.set_issuer(&[issuer]);
             // The library skips absent claims unless they are required.
-            wanted.required_spec_claims.insert("iss".to_owned());
+            validation.required_spec_claims.insert("iss".to_owned());
         }
-        let checked = jsonwebtoken::decode::<Map<String, Value>>(token, &key, &wanted);
-        let claims = checked.map_err(|error| said(&error))?.claims;
+        let checked = jsonwebtoken::decode::<Map<String, Value>>(token, &key, &validation);
+        let claims = checked.map_err(|error| describe_error(&error))?.claims;
         let name = claims.get(&self.name_claim).and_then(Value::as_str).unwrap_or_default();
         if name.is_empty() {
             return Err(format!("claim {} is missing or empty", self.name_claim));
         }
-        let until = claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64;
-        if until <= now_s {
+        let expires_s = claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64;
+        if expires_s <= now_s {
             return Err("it has expired; get a new token".to_owned());
         }
-        if let Some(from) = claims.get("nbf") {
-            let from = from.as_f64().ok_or("claim nbf is not a number")? as u64;
-            if from > now_s.saturating_add(LEEWAY_S) {
+        if let Some(not_before) = claims.get("nbf") {
+            let not_before = not_before.as_f64().ok_or("claim nbf is not a number")? as u64;
+            if not_before > now_s.saturating_add(LEEWAY_S) {
                 return Err("not valid yet (claim nbf)".to_owned());
             }
         }
         let (roles, key) = (self.roles(&claims), jwk.algorithm.clone());
-        Ok(Bearer { name: name.to_owned(), roles, until, key })
+        Ok(VerifiedToken { name: name.to_owned(), roles, expires_s, key })
     }
 
     /// Whether the JWKS file contains this public key.
@@ -154,7 +154,7 @@ impl Tokens {
     }
 }
 
-fn said(error: &jsonwebtoken::errors::Error) -> String {
+fn describe_error(error: &jsonwebtoken::errors::Error) -> String {
     let kind = error.kind();
     let text = if matches!(kind, ErrorKind::InvalidAudience) {
         "the audience does not match access.token_audience"
@@ -183,7 +183,7 @@ impl JwtVerifier for Verifier {
 impl signature::Verifier<Vec<u8>> for Verifier {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
         let rsa = RSA.iter().find(|(algorithm, _)| *algorithm == self.algorithm);
-        let other = OTHERS.iter().find(|(algorithm, _)| *algorithm == self.algorithm);
+        let other = ELLIPTIC.iter().find(|(algorithm, _)| *algorithm == self.algorithm);
         let checked = match (self.key.kind(), rsa, other) {
             (DecodingKeyKind::RsaModulusExponent { n, e }, Some((_, rsa)), None) => {
                 sign::RsaPublicKeyComponents { n, e }.verify(rsa, message, signature)

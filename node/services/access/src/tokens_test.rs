@@ -59,54 +59,60 @@ fn claims() -> Value {
 }
 
 #[test]
-fn a_token_says_who_bears_it() {
+fn a_valid_token_yields_its_user_and_roles() {
     let issuer = Issuer::new();
-    let tokens = Tokens::new(&options(), &issuer.keys()).expect("the JWKS is valid");
+    let tokens = TokenVerifier::new(&options(), &issuer.keys()).expect("the JWKS is valid");
     let bearer =
         tokens.check(&issuer.token(&header(), &claims()), NOW_S).expect("the token is valid");
     let roles = vec!["crew".to_owned(), "reader".to_owned()];
     let key = tokens.keys.keys[0].algorithm.clone();
-    assert_eq!(bearer, Bearer { name: "ann".to_owned(), roles, until: 4_102_444_800, key });
-}
-
-#[test]
-fn what_is_not_in_order_is_refused_with_the_reason() {
-    let issuer = Issuer::new();
-    let tokens = Tokens::new(&options(), &issuer.keys()).expect("the JWKS is valid");
-    let refused = |header: &Value, key: &str, value: Value| {
-        let mut claims = claims();
-        claims[key] = value;
-        tokens.check(&issuer.token(header, &claims), NOW_S).expect_err("the token is invalid")
-    };
-    assert!(refused(&header(), "exp", json!(1_000_000)).contains("expired"));
-    assert!(refused(&header(), "exp", Value::Null).contains("missing a required claim"));
-    assert!(refused(&header(), "nbf", json!("soon")).contains("not a number"));
-    assert!(refused(&header(), "aud", json!("others")).contains("token_audience"));
-    assert!(refused(&header(), "iss", json!("others")).contains("token_issuer"));
-    assert!(refused(&header(), "iss", Value::Null).contains("missing a required claim"));
-    assert!(refused(&header(), "sub", json!("")).contains("claim sub is missing or empty"));
-    let unknown = json!({ "alg": "ES256", "kid": "two" });
-    assert!(refused(&unknown, "sub", json!("ann")).contains("jwks_file"));
-    // HMAC must be rejected, or the public key could be used as the shared secret.
-    let shared = json!({ "alg": "HS256", "kid": "one" });
-    assert!(refused(&shared, "sub", json!("ann")).contains("not supported"));
-    assert!(tokens.check("nonsense", NOW_S).is_err());
-    let stranger = Issuer::new().token(&header(), &claims());
-    assert!(
-        tokens.check(&stranger, NOW_S).expect_err("signed with another key").contains("signature")
+    assert_eq!(
+        bearer,
+        VerifiedToken { name: "ann".to_owned(), roles, expires_s: 4_102_444_800, key }
     );
 }
 
 #[test]
-fn a_file_without_keys_is_refused() {
-    assert!(Tokens::new(&options(), b"{\"keys\":[]}").is_err());
-    assert!(Tokens::new(&options(), b"keys").is_err());
+fn invalid_tokens_are_rejected_with_the_reason() {
+    let issuer = Issuer::new();
+    let tokens = TokenVerifier::new(&options(), &issuer.keys()).expect("the JWKS is valid");
+    let rejection = |header: &Value, key: &str, value: Value| {
+        let mut claims = claims();
+        claims[key] = value;
+        tokens.check(&issuer.token(header, &claims), NOW_S).expect_err("the token is invalid")
+    };
+    assert!(rejection(&header(), "exp", json!(1_000_000)).contains("expired"));
+    assert!(rejection(&header(), "exp", Value::Null).contains("missing a required claim"));
+    assert!(rejection(&header(), "nbf", json!("soon")).contains("not a number"));
+    assert!(rejection(&header(), "aud", json!("others")).contains("token_audience"));
+    assert!(rejection(&header(), "iss", json!("others")).contains("token_issuer"));
+    assert!(rejection(&header(), "iss", Value::Null).contains("missing a required claim"));
+    assert!(rejection(&header(), "sub", json!("")).contains("claim sub is missing or empty"));
+    let unknown = json!({ "alg": "ES256", "kid": "two" });
+    assert!(rejection(&unknown, "sub", json!("ann")).contains("jwks_file"));
+    // HMAC must be rejected, or the public key could be used as the shared secret.
+    let shared = json!({ "alg": "HS256", "kid": "one" });
+    assert!(rejection(&shared, "sub", json!("ann")).contains("not supported"));
+    assert!(tokens.check("nonsense", NOW_S).is_err());
+    let foreign_token = Issuer::new().token(&header(), &claims());
+    assert!(
+        tokens
+            .check(&foreign_token, NOW_S)
+            .expect_err("signed with another key")
+            .contains("signature")
+    );
+}
+
+#[test]
+fn a_file_without_keys_is_rejected() {
+    assert!(TokenVerifier::new(&options(), b"{\"keys\":[]}").is_err());
+    assert!(TokenVerifier::new(&options(), b"keys").is_err());
 }
 
 #[test]
 fn validity_depends_on_the_given_time_and_not_on_the_system_clock() {
     let issuer = Issuer::new();
-    let tokens = Tokens::new(&options(), &issuer.keys()).expect("the JWKS is valid");
+    let tokens = TokenVerifier::new(&options(), &issuer.keys()).expect("the JWKS is valid");
     for from in [1_000_000_u64, 4_000_000_000] {
         let mut claims = claims();
         claims["nbf"] = json!(from);

@@ -10,9 +10,9 @@ use tokio::time::Instant;
 
 /// A connection transfers at most this fraction (1/N) of the per-second byte quota at a time, so
 /// that a user's connections interleave instead of waiting behind large responses.
-const PORTIONS: u64 = 256;
+const CHUNKS_PER_SECOND: u64 = 256;
 /// Minimum chunk size. Smaller chunks are not worth a system call.
-const PORTION_BYTES_MIN: u64 = 4 << 10;
+const CHUNK_BYTES_MIN: u64 = 4 << 10;
 
 /// The quota of one user, and its current usage of connections, requests and bytes.
 #[derive(Debug)]
@@ -20,41 +20,41 @@ pub struct Usage {
     name: Arc<str>,
     quota: Mutex<Quota>,
     connections: AtomicU32,
-    requests: Mutex<Bucket>,
-    bytes: Mutex<Bucket>,
+    requests: Mutex<TokenBucket>,
+    bytes: Mutex<TokenBucket>,
 }
 
 /// A token bucket that holds one second's quota. A negative balance is debt to be repaid.
 #[derive(Debug, Clone, Copy)]
-struct Bucket {
-    left: f64,
-    looked: Instant,
+struct TokenBucket {
+    tokens: f64,
+    refilled_at: Instant,
 }
 
-impl Bucket {
+impl TokenBucket {
     fn full(rate: f64) -> Self {
-        Self { left: rate, looked: Instant::now() }
+        Self { tokens: rate, refilled_at: Instant::now() }
     }
 
     /// Adds the tokens accrued since the last refill.
-    fn fill(&mut self, rate: f64) {
-        let since = self.looked.elapsed().as_secs_f64();
-        self.looked = Instant::now();
-        self.left = (self.left + since * rate).min(rate);
+    fn refill(&mut self, rate: f64) {
+        let since = self.refilled_at.elapsed().as_secs_f64();
+        self.refilled_at = Instant::now();
+        self.tokens = (self.tokens + since * rate).min(rate);
     }
 
     /// Returns the time until the bucket holds `needed` tokens, or `None` if it already does.
-    fn until(&self, wanted: f64, rate: f64) -> Option<Duration> {
-        let lacking = wanted - self.left;
-        (lacking > 0.0).then(|| Duration::from_secs_f64(lacking / rate))
+    fn time_until(&self, needed: f64, rate: f64) -> Option<Duration> {
+        let deficit = needed - self.tokens;
+        (deficit > 0.0).then(|| Duration::from_secs_f64(deficit / rate))
     }
 }
 
 /// Counts one connection against the user's quota until dropped.
 #[derive(Debug)]
-pub struct Occupied(Arc<Usage>);
+pub struct ConnectionPermit(Arc<Usage>);
 
-impl Drop for Occupied {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.0.connections.fetch_sub(1, Ordering::Relaxed);
     }
@@ -68,20 +68,20 @@ impl Usage {
     /// Creates a tracker with no usage and full buckets.
     #[must_use]
     pub fn new(name: Arc<str>, quota: Quota) -> Self {
-        let requests = Mutex::new(Bucket::full(quota.requests_per_s.into()));
-        let bytes = Mutex::new(Bucket::full(quota.bytes_per_s as f64));
+        let requests = Mutex::new(TokenBucket::full(quota.requests_per_s.into()));
+        let bytes = Mutex::new(TokenBucket::full(quota.bytes_per_s as f64));
         Self { name, quota: Mutex::new(quota), connections: AtomicU32::new(0), requests, bytes }
     }
 
     /// Replaces the quota, effective immediately.
-    pub(crate) fn set(&self, quota: Quota) {
+    pub(crate) fn set_quota(&self, quota: Quota) {
         *lock(&self.quota) = quota;
     }
 
-    fn limit(&self, limit: impl std::fmt::Display, what: &str, after: Duration) -> Error {
+    fn throttled(&self, limit: impl std::fmt::Display, unit: &str, after: Duration) -> Error {
         let retry_after_ms = u32::try_from(after.as_millis().max(1)).unwrap_or(u32::MAX);
         let detail = format!(
-            "{} has reached the quota of {limit} {what} on this node: retry after {retry_after_ms} \
+            "{} has reached the quota of {limit} {unit} on this node: retry after {retry_after_ms} \
              ms, or ask an administrator to raise the quota",
             self.name
         );
@@ -92,14 +92,14 @@ impl Usage {
     ///
     /// # Errors
     /// `Throttled`, if the connection quota is reached.
-    pub fn connect(self: &Arc<Self>) -> Result<Occupied, Error> {
+    pub fn connect(self: &Arc<Self>) -> Result<ConnectionPermit, Error> {
         let max = lock(&self.quota).connections;
         let before = self.connections.fetch_add(1, Ordering::Relaxed);
-        let occupied = Occupied(Arc::clone(self));
+        let permit = ConnectionPermit(Arc::clone(self));
         if max > 0 && before >= max {
-            return Err(self.limit(max, "connections", Duration::from_secs(1)));
+            return Err(self.throttled(max, "connections", Duration::from_secs(1)));
         }
-        Ok(occupied)
+        Ok(permit)
     }
 
     /// Counts a request.
@@ -112,11 +112,11 @@ impl Usage {
             return Ok(());
         }
         let mut requests = lock(&self.requests);
-        requests.fill(rate.into());
-        match requests.until(1.0, rate.into()) {
-            Some(after) => Err(self.limit(rate, "requests per second", after)),
+        requests.refill(rate.into());
+        match requests.time_until(1.0, rate.into()) {
+            Some(after) => Err(self.throttled(rate, "requests per second", after)),
             None => {
-                requests.left -= 1.0;
+                requests.tokens -= 1.0;
                 Ok(())
             }
         }
@@ -125,22 +125,22 @@ impl Usage {
     /// Counts a request that is served even above the quota. Returns how long to throttle the
     /// client.
     #[must_use]
-    pub fn request_in_advance(&self) -> Duration {
+    pub fn charge_request(&self) -> Duration {
         let rate = f64::from(lock(&self.quota).requests_per_s);
         if rate == 0.0 {
             return Duration::ZERO;
         }
         let mut requests = lock(&self.requests);
-        requests.fill(rate);
-        requests.left -= 1.0;
-        requests.until(0.0, rate).unwrap_or_default()
+        requests.refill(rate);
+        requests.tokens -= 1.0;
+        requests.time_until(0.0, rate).unwrap_or_default()
     }
 
     /// Returns the maximum bytes per read or write, or `None` if the byte rate is unlimited.
-    pub fn portion(&self) -> Option<usize> {
+    pub fn chunk_bytes(&self) -> Option<usize> {
         let rate = lock(&self.quota).bytes_per_s;
-        let portion = (rate / PORTIONS).max(PORTION_BYTES_MIN);
-        (rate > 0).then(|| usize::try_from(portion).unwrap_or(usize::MAX))
+        let chunk_bytes = (rate / CHUNKS_PER_SECOND).max(CHUNK_BYTES_MIN);
+        (rate > 0).then(|| usize::try_from(chunk_bytes).unwrap_or(usize::MAX))
     }
 
     /// Counts bytes that were read or written. Returns how long the connection must pause.
@@ -149,10 +149,10 @@ impl Usage {
         if rate == 0.0 {
             return None;
         }
-        let mut left = lock(&self.bytes);
-        left.fill(rate);
-        left.left -= bytes as f64;
-        left.until(0.0, rate)
+        let mut bucket = lock(&self.bytes);
+        bucket.refill(rate);
+        bucket.tokens -= bytes as f64;
+        bucket.time_until(0.0, rate)
     }
 }
 
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_counted_until_they_are_gone() {
+    fn connections_are_counted_until_dropped() {
         let usage = usage(Quota { connections: 1, ..Quota::default() });
         let first = usage.connect().expect("the quota allows one connection");
         let error = usage.connect().expect_err("the quota is reached");
@@ -173,13 +173,13 @@ mod tests {
         assert!(error.detail.contains("ann") && error.retry_after_ms > 0, "{error:?}");
         drop(first);
         assert!(usage.connect().is_ok());
-        usage.set(Quota::default());
+        usage.set_quota(Quota::default());
         let many: Vec<_> = (0..9).map(|_| usage.connect()).collect();
         assert!(many.iter().all(Result::is_ok), "the quota is now unlimited");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn requests_come_back_with_time() {
+    async fn the_request_quota_refills_over_time() {
         let usage = usage(Quota { requests_per_s: 10, ..Quota::default() });
         assert!((0..10).all(|_| usage.request().is_ok()));
         let error = usage.request().expect_err("the bucket is empty");
@@ -189,23 +189,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn requests_that_are_done_in_advance_are_paused_for() {
+    async fn requests_charged_above_the_quota_cause_a_pause() {
         let usage = usage(Quota { requests_per_s: 10, ..Quota::default() });
-        assert!((0..10).all(|_| usage.request_in_advance().is_zero()));
-        assert_eq!(usage.request_in_advance(), Duration::from_millis(100));
+        assert!((0..10).all(|_| usage.charge_request().is_zero()));
+        assert_eq!(usage.charge_request(), Duration::from_millis(100));
         tokio::time::advance(Duration::from_millis(200)).await;
-        assert!(usage.request_in_advance().is_zero());
-        assert!(self::usage(Quota::default()).request_in_advance().is_zero());
+        assert!(usage.charge_request().is_zero());
+        assert!(self::usage(Quota::default()).charge_request().is_zero());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_takes_bytes_in_advance_pauses() {
+    async fn bytes_above_the_quota_cause_a_pause() {
         let usage = usage(Quota { bytes_per_s: 1_000, ..Quota::default() });
         assert_eq!(usage.transferred(1_000), None);
         assert_eq!(usage.transferred(500), Some(Duration::from_millis(500)));
         tokio::time::advance(Duration::from_millis(600)).await;
         assert_eq!(usage.transferred(100), None);
         let unlimited = self::usage(Quota::default());
-        assert_eq!((unlimited.transferred(1 << 40), unlimited.portion()), (None, None));
+        assert_eq!((unlimited.transferred(1 << 40), unlimited.chunk_bytes()), (None, None));
     }
 }

@@ -23,15 +23,15 @@ use tonic::{Response, Status};
 use crate::Backups;
 
 /// Maximum time that a shard is held. It then resumes even if the coordinating node has failed.
-const HOLD: Duration = Duration::from_secs(1);
+const HOLD_MAX: Duration = Duration::from_secs(1);
 /// Timeout of peer requests other than the hold request.
-const ASKED: Duration = Duration::from_secs(5);
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Initial backoff between attempts; it doubles each time.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
 
 /// A started backup: a copy of every shard, kept on the node that was its leader.
 #[derive(Debug, Clone)]
-pub struct Begun {
+pub struct BackupInfo {
     /// Id of the backup.
     pub backup: BackupId,
     /// Id of the source cluster.
@@ -51,57 +51,57 @@ impl Backups {
     ///
     /// # Errors
     /// No attempt succeeded before the deadline: a shard has no leader, or leaders keep changing.
-    pub async fn begin(&self) -> Result<Begun, Error> {
+    pub async fn begin(&self) -> Result<BackupInfo, Error> {
         let deadline = self.node.default_deadline();
         self.node.catalog_barrier(deadline).await?;
         let backup = BackupId(self.node.random());
-        let mut pause = PAUSE;
+        let mut backoff = BACKOFF_MIN;
         loop {
             let why = match self.attempt(backup).await {
                 Ok(begun) => return Ok(begun),
                 Err(why) => why,
             };
             tracing::info!(%backup, %why, "backup attempt failed");
-            if Instant::now() + pause >= deadline {
+            if Instant::now() + backoff >= deadline {
                 return Err(why);
             }
-            tokio::time::sleep(pause).await;
-            pause *= 2;
+            tokio::time::sleep(backoff).await;
+            backoff *= 2;
         }
     }
 
-    async fn attempt(&self, backup: BackupId) -> Result<Begun, Error> {
-        let (cluster, shards) = self.node.catalog.look(|catalog| {
+    async fn attempt(&self, backup: BackupId) -> Result<BackupInfo, Error> {
+        let (cluster, shards) = self.node.catalog.read(|catalog| {
             let shards: Vec<ShardId> = catalog.placements().map(|one| one.shard).collect();
             (catalog.cluster().cloned(), shards)
         });
         let cluster = cluster.ok_or_else(Error::not_ready)?;
-        let mut led: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
         for shard in &shards {
             let leader = self.node.router.leader(*shard);
             let leader = leader.ok_or_else(|| self.node.router.no_leader(*shard))?;
-            led.entry(leader).or_default().push(*shard);
+            by_leader.entry(leader).or_default().push(*shard);
         }
-        let held = led.iter().map(|(node, shards)| self.hold_on(*node, backup, shards));
+        let held = by_leader.iter().map(|(node, shards)| self.hold_on(*node, backup, shards));
         let held: Result<Vec<()>, Error> = join_all(held).await.into_iter().collect();
         let time_ms = self.node.time_ms();
         // Release even if a hold failed, so that the other shards resume.
-        let released = led.keys().map(|node| self.release_on(*node, backup));
+        let released = by_leader.keys().map(|node| self.release_on(*node, backup));
         let released: Result<Vec<Duration>, Error> = join_all(released).await.into_iter().collect();
         match held.and(released) {
-            Ok(paused) => Ok(Begun {
+            Ok(paused) => Ok(BackupInfo {
                 backup,
                 cluster_id: cluster.cluster_id,
                 time_ms,
                 feature_level: cluster.feature_level,
                 paused: paused.into_iter().max().unwrap_or_default(),
-                shards: led
+                shards: by_leader
                     .into_iter()
                     .flat_map(|(node, shards)| shards.into_iter().map(move |shard| (shard, node)))
                     .collect(),
             }),
             Err(why) => {
-                self.end(backup, led.into_keys()).await;
+                self.end(backup, by_leader.into_keys()).await;
                 Err(why)
             }
         }
@@ -114,15 +114,15 @@ impl Backups {
         shards: &[ShardId],
     ) -> Result<(), Error> {
         if node == self.node.id {
-            return self.copies.hold(backup, shards, HOLD).await;
+            return self.copies.hold(backup, shards, HOLD_MAX).await;
         }
         let mut peer = self.peer(node)?;
         let request = HoldShardsRequest {
             backup: backup.0.to_vec().into(),
             shards: shards.iter().map(|shard| shard.0).collect(),
-            hold_ms: u32::try_from(HOLD.as_millis()).expect("the constant fits into a u32"),
+            hold_ms: u32::try_from(HOLD_MAX.as_millis()).expect("the constant fits into a u32"),
         };
-        answered(node, HOLD, peer.hold_shards(request)).await.map(drop)
+        call_peer(node, HOLD_MAX, peer.hold_shards(request)).await.map(drop)
     }
 
     async fn release_on(&self, node: NodeId, backup: BackupId) -> Result<Duration, Error> {
@@ -131,8 +131,8 @@ impl Backups {
         }
         let mut peer = self.peer(node)?;
         let request = ReleaseShardsRequest { backup: backup.0.to_vec().into() };
-        let answer = answered(node, ASKED, peer.release_shards(request)).await?;
-        Ok(Duration::from_millis(answer.held_ms.into()))
+        let response = call_peer(node, PEER_TIMEOUT, peer.release_shards(request)).await?;
+        Ok(Duration::from_millis(response.held_ms.into()))
     }
 
     /// Keeps the backup's copies alive. Must be called at least once a minute.
@@ -160,25 +160,25 @@ impl Backups {
         }
         let mut peer = self.peer(node)?;
         let request = KeepCopiesRequest { backup: backup.0.to_vec().into(), end };
-        answered(node, ASKED, peer.keep_copies(request)).await.map(drop)
+        call_peer(node, PEER_TIMEOUT, peer.keep_copies(request)).await.map(drop)
     }
 }
 
 /// Handlers for requests from other nodes.
 impl Backups {
     /// Holds (pauses) the requested shards, which this node leads.
-    pub async fn take_hold(&self, request: HoldShardsRequest) -> HoldShardsResponse {
+    pub async fn handle_hold(&self, request: HoldShardsRequest) -> HoldShardsResponse {
         let shards: Vec<ShardId> = request.shards.into_iter().map(ShardId).collect();
-        let within = Duration::from_millis(request.hold_ms.into()).min(HOLD);
+        let timeout = Duration::from_millis(request.hold_ms.into()).min(HOLD_MAX);
         let held = async {
             let backup = backup_id(&request.backup)?;
-            self.copies.hold(backup, &shards, within).await
+            self.copies.hold(backup, &shards, timeout).await
         };
         HoldShardsResponse { failure: held.await.err().map(|error| Failure::from(&error)) }
     }
 
     /// Releases the shards held for a backup.
-    pub async fn take_release(&self, request: ReleaseShardsRequest) -> ReleaseShardsResponse {
+    pub async fn handle_release(&self, request: ReleaseShardsRequest) -> ReleaseShardsResponse {
         let released = async { self.copies.release(backup_id(&request.backup)?).await };
         match released.await {
             Ok(held) => {
@@ -192,7 +192,7 @@ impl Backups {
     }
 
     /// Extends the lifetime of a backup's copies, or drops them.
-    pub fn take_keep(&self, request: &KeepCopiesRequest) -> KeepCopiesResponse {
+    pub fn handle_keep(&self, request: &KeepCopiesRequest) -> KeepCopiesResponse {
         let kept = |backup| self.copies.keep(backup, request.end);
         let done = backup_id(&request.backup).and_then(kept);
         KeepCopiesResponse { failure: done.err().map(|error| Failure::from(&error)) }
@@ -222,24 +222,24 @@ macro_rules! may_fail {
 
 may_fail!(HoldShardsResponse, ReleaseShardsResponse, KeepCopiesResponse);
 
-async fn answered<T: MayFail>(
+async fn call_peer<T: MayFail>(
     node: NodeId,
-    within: Duration,
+    timeout: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Error> {
-    let mut answer = match tokio::time::timeout(within, call).await {
-        Ok(Ok(answer)) => answer.into_inner(),
-        Ok(Err(status)) => return Err(refused(node, &status)),
+    let mut response = match tokio::time::timeout(timeout, call).await {
+        Ok(Ok(response)) => response.into_inner(),
+        Ok(Err(status)) => return Err(status_error(node, &status)),
         Err(_) => return Err(Error::unreachable(node, "request timed out")),
     };
-    match answer.failure() {
+    match response.failure() {
         Some(failure) => Err(failure.into()),
-        None => Ok(answer),
+        None => Ok(response),
     }
 }
 
 /// Converts the gRPC error of a peer request.
-pub(crate) fn refused(node: NodeId, status: &Status) -> Error {
+pub(crate) fn status_error(node: NodeId, status: &Status) -> Error {
     if status.code() == tonic::Code::Unimplemented {
         let detail =
             format!("node {node} runs a release that does not support backups: upgrade it first");

@@ -5,28 +5,28 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
-use kontiki_raft::{Held, HoldError, ShardCopy};
+use kontiki_raft::{HeldShard, HoldError, ShardCopy};
 use kontiki_shards::{Code, Error, Kind, Node};
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 /// Time after which copies expire unless a keepalive request extends them.
-const KEPT: Duration = Duration::from_secs(60);
+const COPY_TTL: Duration = Duration::from_secs(60);
 /// Maximum concurrent backups per node. Each one keeps deleted data on disk.
 const BACKUPS_MAX: usize = 4;
 
 pub(crate) struct Copies {
     node: Arc<Node>,
-    all: Mutex<BTreeMap<BackupId, OfBackup>>,
+    all: Mutex<BTreeMap<BackupId, BackupState>>,
 }
 
-struct OfBackup {
+struct BackupState {
     /// The shards that are held and accept no commands; `since` is the start of the hold.
-    held: Vec<Held>,
+    held: Vec<HeldShard>,
     since: Instant,
     copies: BTreeMap<ShardId, ShardCopy>,
-    needed_at: Instant,
+    renewed_at: Instant,
 }
 
 impl Copies {
@@ -34,7 +34,7 @@ impl Copies {
         Self { node: Arc::clone(node), all: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BackupId, OfBackup>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<BackupId, BackupState>> {
         self.all.lock().expect("the lock is not poisoned")
     }
 
@@ -43,7 +43,7 @@ impl Copies {
         self: &Arc<Self>,
         backup: BackupId,
         shards: &[ShardId],
-        within: Duration,
+        timeout: Duration,
     ) -> Result<(), Error> {
         if self.lock().len() >= BACKUPS_MAX {
             let detail = format!(
@@ -54,32 +54,32 @@ impl Copies {
             return Err(Error::new(Kind::Conflict, Code::BACKUP_FAILED, detail));
         }
         let since = Instant::now();
-        let held = shards.iter().map(|shard| self.node.raft.hold(*shard, since + within));
-        let held = try_join_all(held).await.map_err(|why| self.failed(&why))?;
-        let needed_at = Instant::now();
-        let fresh = OfBackup { held, since, copies: BTreeMap::new(), needed_at };
+        let held = shards.iter().map(|shard| self.node.raft.hold(*shard, since + timeout));
+        let held = try_join_all(held).await.map_err(|error| self.failed(&error))?;
+        let renewed_at = Instant::now();
+        let fresh = BackupState { held, since, copies: BTreeMap::new(), renewed_at };
         self.lock().insert(backup, fresh);
         let copies = Arc::clone(self);
-        tokio::spawn(async move { copies.forget_in_time(backup).await });
+        tokio::spawn(async move { copies.expire_when_idle(backup).await });
         Ok(())
     }
 
     /// Releases the held shards and keeps their copies. Returns how long they were held.
     pub(crate) async fn release(&self, backup: BackupId) -> Result<Duration, Error> {
         let (held, since) = match self.lock().get_mut(&backup) {
-            Some(known) => (std::mem::take(&mut known.held), known.since),
+            Some(state) => (std::mem::take(&mut state.held), state.since),
             None => return Err(self.unknown(backup)),
         };
-        let ids: Vec<ShardId> = held.iter().map(Held::shard).collect();
+        let ids: Vec<ShardId> = held.iter().map(HeldShard::shard).collect();
         let paused = since.elapsed();
-        let released = join_all(held.into_iter().map(Held::release)).await;
+        let released = join_all(held.into_iter().map(HeldShard::release)).await;
         let copies: Result<Vec<ShardCopy>, HoldError> = released.into_iter().collect();
-        let copies = copies.map_err(|why| {
+        let copies = copies.map_err(|error| {
             self.end(backup);
-            self.failed(&why)
+            self.failed(&error)
         })?;
-        if let Some(known) = self.lock().get_mut(&backup) {
-            known.copies = ids.into_iter().zip(copies).collect();
+        if let Some(state) = self.lock().get_mut(&backup) {
+            state.copies = ids.into_iter().zip(copies).collect();
         }
         Ok(paused)
     }
@@ -91,8 +91,8 @@ impl Copies {
             return Ok(());
         }
         let mut all = self.lock();
-        let known = all.get_mut(&backup).ok_or_else(|| self.unknown(backup))?;
-        known.needed_at = Instant::now();
+        let state = all.get_mut(&backup).ok_or_else(|| self.unknown(backup))?;
+        state.renewed_at = Instant::now();
         Ok(())
     }
 
@@ -104,14 +104,14 @@ impl Copies {
 
     pub(crate) fn get(&self, backup: BackupId, shard: ShardId) -> Result<ShardCopy, Error> {
         let all = self.lock();
-        let copy = all.get(&backup).and_then(|known| known.copies.get(&shard));
+        let copy = all.get(&backup).and_then(|state| state.copies.get(&shard));
         copy.cloned().ok_or_else(|| self.unknown(backup))
     }
 
-    async fn forget_in_time(&self, backup: BackupId) {
+    async fn expire_when_idle(&self, backup: BackupId) {
         loop {
-            let needed_at = self.lock().get(&backup).map(|known| known.needed_at);
-            let Some(until) = needed_at.map(|at| at + KEPT) else { return };
+            let renewed_at = self.lock().get(&backup).map(|state| state.renewed_at);
+            let Some(until) = renewed_at.map(|at| at + COPY_TTL) else { return };
             if until <= Instant::now() {
                 tracing::warn!(%backup, "backup expired: no keepalive for a minute");
                 return self.end(backup);
@@ -120,8 +120,8 @@ impl Copies {
         }
     }
 
-    fn failed(&self, why: &HoldError) -> Error {
-        let detail = format!("node {}: {why}", self.node.id);
+    fn failed(&self, error: &HoldError) -> Error {
+        let detail = format!("node {}: {error}", self.node.id);
         Error::new(Kind::Unavailable, Code::BACKUP_FAILED, detail)
     }
 

@@ -15,12 +15,12 @@ use std::sync::Arc;
 
 use kontiki_shards::Node;
 
-pub use self::begin::Begun;
+pub use self::begin::BackupInfo;
 use self::copies::Copies;
-pub use self::read::{Part, Parts, wire};
-pub use self::restore::Contents;
+pub use self::read::{BackupPart, BackupPartStream, part_to_wire};
+pub use self::restore::BackupContents;
 pub use kontiki_proto::node::snapshot_part::Row;
-pub use kontiki_state::restore::{BackupId, Restored};
+pub use kontiki_state::restore::{BackupId, RestoreStatus};
 
 /// The backup and restore service of a node.
 pub struct Backups {

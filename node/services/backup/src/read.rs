@@ -4,7 +4,7 @@ use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_proto::node::{CopyPart, Failure, ReadCopyRequest};
 use kontiki_raft::{PeerChannel, ShardCopy, checksum};
-use kontiki_shards::{Error, sound};
+use kontiki_shards::{Error, check_corruption};
 use kontiki_state::catalog::backup::remove_secrets;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -12,14 +12,14 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
 
 use crate::Backups;
-use crate::begin::{backup_id, refused};
+use crate::begin::{backup_id, status_error};
 
 /// Number of parts to read ahead of the consumer.
-const AHEAD: usize = 2;
+const READ_AHEAD: usize = 2;
 
 /// A chunk of rows from a shard's copy.
 #[derive(Debug, Clone)]
-pub struct Part {
+pub struct BackupPart {
     /// The rows; empty in the last part.
     pub rows: Vec<Row>,
     /// Checksum of the rows, computed on the node that read them from disk.
@@ -29,7 +29,7 @@ pub struct Part {
 }
 
 /// The parts of a shard's copy, in order. If the stream ends without a last part, it is incomplete.
-pub type Parts = mpsc::Receiver<Result<Part, Error>>;
+pub type BackupPartStream = mpsc::Receiver<Result<BackupPart, Error>>;
 
 impl Backups {
     pub(crate) fn peer(&self, node: NodeId) -> Result<PeerClient<PeerChannel>, Error> {
@@ -47,20 +47,21 @@ impl Backups {
         backup: BackupId,
         (shard, node): (ShardId, NodeId),
         after: bytes::Bytes,
-    ) -> Result<Parts, Error> {
+    ) -> Result<BackupPartStream, Error> {
         if node == self.node.id {
-            return self.read_here(backup, shard, &after);
+            return self.read_local(backup, shard, &after);
         }
         let mut peer = self.peer(node)?;
         let request = ReadCopyRequest { backup: backup.0.to_vec().into(), shard: shard.0, after };
-        let answer = peer.read_copy(request).await.map_err(|status| refused(node, &status))?;
-        let mut there = answer.into_inner();
-        let (sender, parts) = mpsc::channel(AHEAD);
+        let response =
+            peer.read_copy(request).await.map_err(|status| status_error(node, &status))?;
+        let mut stream = response.into_inner();
+        let (sender, parts) = mpsc::channel(READ_AHEAD);
         tokio::spawn(async move {
             loop {
-                let part = match there.message().await {
+                let part = match stream.message().await {
                     Ok(Some(CopyPart { failure: None, rows, crc, last })) => {
-                        Ok(Part { rows, crc, last })
+                        Ok(BackupPart { rows, crc, last })
                     }
                     Ok(Some(CopyPart { failure: Some(failure), .. })) => Err(failure.into()),
                     Ok(None) => return,
@@ -75,9 +76,14 @@ impl Backups {
         Ok(parts)
     }
 
-    fn read_here(&self, backup: BackupId, shard: ShardId, after: &[u8]) -> Result<Parts, Error> {
+    fn read_local(
+        &self,
+        backup: BackupId,
+        shard: ShardId,
+        after: &[u8],
+    ) -> Result<BackupPartStream, Error> {
         let copy = self.copies.get(backup, shard)?;
-        let (sender, parts) = mpsc::channel(AHEAD);
+        let (sender, parts) = mpsc::channel(READ_AHEAD);
         let replica = self.node.raft.shard(shard);
         let after = after.to_vec();
         tokio::spawn(async move {
@@ -85,7 +91,7 @@ impl Backups {
                 let error = match replica {
                     // Report the corruption, so that the replica is rebuilt.
                     Some(replica) if error.is_corrupt() => {
-                        sound(&replica, Err::<(), _>(error.clone())).await;
+                        check_corruption(&replica, Err::<(), _>(error.clone())).await;
                         error
                     }
                     Some(_) | None => error,
@@ -101,8 +107,8 @@ impl Backups {
     ///
     /// # Errors
     /// This node has no such copy.
-    pub fn take_read(&self, request: &ReadCopyRequest) -> Result<Parts, Error> {
-        self.read_here(backup_id(&request.backup)?, ShardId(request.shard), &request.after)
+    pub fn handle_read(&self, request: &ReadCopyRequest) -> Result<BackupPartStream, Error> {
+        self.read_local(backup_id(&request.backup)?, ShardId(request.shard), &request.after)
     }
 }
 
@@ -111,14 +117,15 @@ async fn send_rows(
     shard: ShardId,
     copy: ShardCopy,
     after: Vec<u8>,
-    parts: &mpsc::Sender<Result<Part, Error>>,
+    parts: &mpsc::Sender<Result<BackupPart, Error>>,
 ) -> Result<(), kontiki_storage::Error> {
     let mut rows = copy.rows(&after);
     loop {
         let read = move || (rows.next_part(), rows);
         // Read inline in the single-threaded simulation: a second thread would break determinism.
-        let is_single = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
-        let read = if is_single { Ok(read()) } else { tokio::task::spawn_blocking(read).await };
+        let is_single_threaded = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
+        let read =
+            if is_single_threaded { Ok(read()) } else { tokio::task::spawn_blocking(read).await };
         // The runtime is shutting down.
         let Ok((part, rest)) = read else { return Ok(()) };
         rows = rest;
@@ -127,7 +134,7 @@ async fn send_rows(
             part.iter_mut().try_for_each(|row| remove_secrets(&row.key, &mut row.value))?;
         }
         let (crc, last) = (checksum(&part), part.is_empty());
-        if parts.send(Ok(Part { rows: part, crc, last })).await.is_err() || last {
+        if parts.send(Ok(BackupPart { rows: part, crc, last })).await.is_err() || last {
             return Ok(());
         }
     }
@@ -135,9 +142,9 @@ async fn send_rows(
 
 /// Converts a part or an error into the message sent to a peer.
 #[must_use]
-pub fn wire(part: Result<Part, Error>) -> CopyPart {
+pub fn part_to_wire(part: Result<BackupPart, Error>) -> CopyPart {
     match part {
-        Ok(Part { rows, crc, last }) => CopyPart { failure: None, rows, crc, last },
+        Ok(BackupPart { rows, crc, last }) => CopyPart { failure: None, rows, crc, last },
         Err(error) => CopyPart { failure: Some(Failure::from(&error)), ..CopyPart::default() },
     }
 }

@@ -13,14 +13,16 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
-use kontiki_state::restore::{BackupId, NewEra, QueueEnds, Restore, Restored, RestoredRow};
+use kontiki_state::restore::{
+    BackupId, NewEra, QueueEnds, RestoreCommand, RestoreStatus, RestoredRow,
+};
 use kontiki_storage::id::ShardId;
 
 use crate::Backups;
 
 /// The properties of a backup that the target cluster must be compatible with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Contents {
+pub struct BackupContents {
     /// Id of the backup.
     pub backup: BackupId,
     /// Number of shards, excluding the catalog.
@@ -37,32 +39,36 @@ impl Backups {
     /// The cluster has already been used or is incompatible, or a shard is unavailable.
     pub async fn begin_restore(
         &self,
-        contents: Contents,
-    ) -> Result<BTreeMap<ShardId, Restored>, Error> {
+        contents: BackupContents,
+    ) -> Result<BTreeMap<ShardId, RestoreStatus>, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        let cluster = self.node.catalog.look(|catalog| catalog.cluster().cloned());
+        let cluster = self.node.catalog.read(|catalog| catalog.cluster().cloned());
         let cluster = cluster.ok_or_else(Error::not_ready)?;
-        let refused = |detail: String| Err(Error::new(Kind::Conflict, Code(291), detail));
-        let Contents { backup, shard_count, feature_level } = contents;
+        let conflict = |detail: String| Err(Error::new(Kind::Conflict, Code(291), detail));
+        let BackupContents { backup, shard_count, feature_level } = contents;
         if cluster.shard_count != shard_count {
-            return refused(format!(
+            return conflict(format!(
                 "the backup has {shard_count} shards, but this cluster has {}: bootstrap a new \
                  cluster with cluster.shards = {shard_count}",
                 cluster.shard_count
             ));
         }
-        let least = FeatureLevel(feature_level).max(FeatureLevel::RESTORE);
-        if cluster.feature_level < least {
-            return refused(format!(
-                "restoring this backup requires feature level {least}, but this cluster is at {}: \
+        let required_level = FeatureLevel(feature_level).max(FeatureLevel::RESTORE);
+        if cluster.feature_level < required_level {
+            return conflict(format!(
+                "restoring this backup requires feature level {required_level}, but this cluster is at {}: \
                  upgrade all nodes to this release and raise the feature level",
                 cluster.feature_level
             ));
         }
         // Begin with the catalog, which blocks the creation of new resources from then on.
-        let catalog = self.ask(ShardId::CATALOG, Restore::Begin { backup }).await?;
+        let catalog =
+            self.propose_restore(ShardId::CATALOG, RestoreCommand::Begin { backup }).await?;
         let shards = (1..=shard_count).map(ShardId).map(|shard| async move {
-            Ok::<_, Error>((shard, self.ask(shard, Restore::Begin { backup }).await?))
+            Ok::<_, Error>((
+                shard,
+                self.propose_restore(shard, RestoreCommand::Begin { backup }).await?,
+            ))
         });
         let mut all: BTreeMap<_, _> = try_join_all(shards).await?.into_iter().collect();
         all.insert(ShardId::CATALOG, catalog);
@@ -79,7 +85,7 @@ impl Backups {
         (shard, number): (ShardId, u64),
         rows: Vec<Row>,
         crc: u32,
-    ) -> Result<Restored, Error> {
+    ) -> Result<RestoreStatus, Error> {
         let computed = checksum(&rows);
         if computed != crc {
             let value = format!("{crc:#010x}");
@@ -96,9 +102,9 @@ impl Backups {
             payload: row.payload.is_some(),
         };
         let rows = rows.into_iter().map(row).collect();
-        let asked = Restore::Part { backup, number, rows };
+        let command = RestoreCommand::Part { backup, number, rows };
         let deadline = self.node.default_deadline();
-        self.node.ask_to_restore(shard, asked, payloads, deadline).await
+        self.node.call_restore(shard, command, payloads, deadline).await
     }
 
     /// Completes a restore, making the restored data visible. `parts` is each shard's part count.
@@ -110,24 +116,24 @@ impl Backups {
         backup: BackupId,
         parts: BTreeMap<ShardId, u64>,
     ) -> Result<(), Error> {
-        let known = parts.iter().map(|(shard, parts)| async move {
-            let done = self.ask(*shard, Restore::Begin { backup }).await?;
+        let checks = parts.iter().map(|(shard, parts)| async move {
+            let done = self.propose_restore(*shard, RestoreCommand::Begin { backup }).await?;
             if done.parts == *parts {
                 return Ok(());
             }
-            let what = format!("part count of shard {shard}");
+            let field = format!("part count of shard {shard}");
             Err(Error::invalid(
-                &what,
+                &field,
                 parts,
                 &format!("{} (the number of parts received)", done.parts),
             ))
         });
-        try_join_all(known).await?;
+        try_join_all(checks).await?;
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        let is_complete = self.node.catalog.look(|catalog| {
+        let is_complete = self.node.catalog.read(|catalog| {
             catalog.placements().all(|placement| parts.contains_key(&placement.shard))
         });
-        let Some(&of_catalog) = parts.get(&ShardId::CATALOG).filter(|_| is_complete) else {
+        let Some(&catalog_parts) = parts.get(&ShardId::CATALOG).filter(|_| is_complete) else {
             return Err(Error::invalid(
                 "the shard list",
                 "incomplete",
@@ -136,31 +142,39 @@ impl Backups {
         };
         let others = || parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
         let mut era = None;
-        if self.node.is_at(FeatureLevel::RESTORE_ERAS) && !mutant::is(Mutant::RestoreReusesIds) {
+        if self.node.supports(FeatureLevel::RESTORE_ERAS) && !mutant::is(Mutant::RestoreReusesIds) {
             let ends = try_join_all(others().map(|(shard, _)| self.queue_ends(*shard, backup)));
             let ends = ends.await?.into_iter().flatten().collect();
             era = Some(NewEra { era: Era::at(self.node.time_ms()), ends });
         }
-        self.ask(ShardId::CATALOG, Restore::Finish { backup, parts: of_catalog, era }).await?;
+        self.propose_restore(
+            ShardId::CATALOG,
+            RestoreCommand::Finish { backup, parts: catalog_parts, era },
+        )
+        .await?;
         // Read the era (id epoch) back from the catalog: an earlier, interrupted call may have set
         // it.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        let era = self.node.catalog.look(|catalog| Some(catalog.cluster()?.lineage.as_ref()?.era));
+        let era = self.node.catalog.read(|catalog| Some(catalog.cluster()?.lineage.as_ref()?.era));
         let finish = |(shard, parts): (&ShardId, &u64)| {
             let era = era.map(|era| NewEra { era, ends: QueueEnds::new() });
-            self.ask(*shard, Restore::Finish { backup, parts: *parts, era })
+            self.propose_restore(*shard, RestoreCommand::Finish { backup, parts: *parts, era })
         };
         try_join_all(others().map(finish)).await?;
-        self.node.catalog_everywhere().await;
+        self.node.sync_catalog_all().await;
         Ok(())
     }
 
     async fn queue_ends(&self, shard: ShardId, backup: BackupId) -> Result<QueueEnds, Error> {
-        self.node.ask_queue_ends(shard, backup, self.node.default_deadline()).await
+        self.node.call_queue_ends(shard, backup, self.node.default_deadline()).await
     }
 
-    async fn ask(&self, shard: ShardId, asked: Restore) -> Result<Restored, Error> {
+    async fn propose_restore(
+        &self,
+        shard: ShardId,
+        command: RestoreCommand,
+    ) -> Result<RestoreStatus, Error> {
         let deadline = self.node.default_deadline();
-        self.node.ask_to_restore(shard, asked, Vec::new(), deadline).await
+        self.node.call_restore(shard, command, Vec::new(), deadline).await
     }
 }

@@ -56,19 +56,19 @@ impl Cluster {
         self.check_invitation(node, peer_address).await?;
         let members = self.known_nodes().into_values().collect();
         let request = InviteRequest { cluster_id, node_id: node.0, members };
-        let asked = self.within(self.peer(peer_address).invite(self.request(request))).await;
-        if asked.as_ref().is_ok_and(|answer| answer.failure.is_some()) {
+        let result = self.with_timeout(self.peer(peer_address).invite(self.request(request))).await;
+        if result.as_ref().is_ok_and(|response| response.failure.is_some()) {
             // The next attempt must not reuse a connection to the wrong node.
-            self.0.dialer.forget(peer_address);
+            self.0.dialer.evict(peer_address);
         }
-        let answer = asked.map_err(|why| {
+        let response = result.map_err(|reason| {
             let detail = format!(
                 "no node is reachable at peer address {peer_address} ({}): start the node first",
-                why.message()
+                reason.message()
             );
             Error::new(Kind::Unavailable, Code::UNREACHABLE, detail)
         })?;
-        match answer.failure {
+        match response.failure {
             None => Ok(()),
             Some(failure) => Err(Error::new(
                 Kind::from_number(failure.kind),
@@ -84,13 +84,13 @@ impl Cluster {
     /// # Errors
     /// The node is unknown, or too few nodes would be left for its shards.
     pub async fn remove_node(&self, node: NodeId) -> Result<usize, Error> {
-        let (known, held, blocked) = self.with_catalog(|catalog| {
-            let held = catalog
+        let (known, hosted, blocked) = self.with_catalog(|catalog| {
+            let hosted = catalog
                 .placements()
                 .filter(|placement| placement.replicas().iter().any(|r| r.node() == node))
                 .count();
             let blocked = plan::plan_drain(catalog, node).blocked;
-            (catalog.node(node).map(|node| node.state), held, blocked)
+            (catalog.node(node).map(|node| node.state), hosted, blocked)
         });
         match known {
             None => {
@@ -111,14 +111,14 @@ impl Cluster {
         }
         self.propose(Command::DrainNode { node }).await?;
         self.wake();
-        Ok(held)
+        Ok(hosted)
     }
 
     /// Cancels the removal of a node. The node keeps the replicas that have not moved yet.
     ///
     /// # Errors
     /// The node is unknown or already removed.
-    pub async fn keep_node(&self, node: NodeId) -> Result<(), Error> {
+    pub async fn cancel_node_removal(&self, node: NodeId) -> Result<(), Error> {
         self.propose(Command::ActivateNode { node }).await.map(|_| ())
     }
 
@@ -171,18 +171,18 @@ impl Cluster {
         }
         let address = self.known_nodes().remove(&leader);
         let address = address.ok_or_else(|| Error::not_leader(&format!("shard {shard}"), None))?;
-        let asked = self
-            .within(self.member_peer(leader, &address).control_shard(self.request(request)))
+        let result = self
+            .with_timeout(self.member_peer(leader, &address).control_shard(self.request(request)))
             .await;
-        match asked.map(|answer| answer.failure) {
+        match result.map(|response| response.failure) {
             Ok(None) => Ok(()),
             Ok(Some(failure)) => Err(Error::new(
                 Kind::from_number(failure.kind),
                 Code(failure.code),
                 failure.message,
             )),
-            Err(why) => {
-                let detail = format!("node {leader} is unreachable: {}", why.message());
+            Err(reason) => {
+                let detail = format!("node {leader} is unreachable: {}", reason.message());
                 Err(Error::new(Kind::Unavailable, Code::UNREACHABLE, detail))
             }
         }
@@ -236,15 +236,15 @@ impl Cluster {
     pub async fn control(&self, request: ControlShardRequest) -> Result<(), Error> {
         let id = ShardId(request.shard);
         let replica = ReplicaId(request.replica);
-        let thing = format!("shard {id}");
+        let subject = format!("shard {id}");
         let shard = self.0.raft.shard(id).ok_or_else(|| unknown_shard(id))?;
         let failed = |error: ControlError| match error {
             ControlError::NotLeader { leader } => {
-                Error::not_leader(&thing, leader.map(ReplicaId::node))
+                Error::not_leader(&subject, leader.map(ReplicaId::node))
             }
-            ControlError::Refused(_)
+            ControlError::Rejected(_)
             | ControlError::NoReplica { .. }
-            | ControlError::Present { .. }
+            | ControlError::ReplicaExists { .. }
             | ControlError::Stopped
             | ControlError::Storage(_) => {
                 Error::new(Kind::Conflict, Code::CHANGE_REFUSED, error.to_string())
@@ -253,16 +253,17 @@ impl Cluster {
         match Action::try_from(request.action) {
             Ok(Action::TransferLeader) => {
                 if self.is_known_stalled(replica.node()) {
-                    let why = format!("the disk of node {} is stalled", replica.node());
-                    return Err(failed(ControlError::Refused(why)));
+                    let reason = format!("the disk of node {} is stalled", replica.node());
+                    return Err(failed(ControlError::Rejected(reason)));
                 }
                 let mut role = shard.watch();
                 shard.transfer_leader(replica).await.map_err(failed)?;
-                let taken = role.wait_for(|role| role.leader == Some(replica));
-                let taken = tokio::time::timeout(self.0.options.call_timeout(), taken).await;
-                taken.map(|_| ()).map_err(|_| {
+                let transferred = role.wait_for(|role| role.leader == Some(replica));
+                let transferred =
+                    tokio::time::timeout(self.0.options.call_timeout(), transferred).await;
+                transferred.map(|_| ()).map_err(|_| {
                     let detail = format!(
-                        "timed out transferring the leadership of {thing} to replica {replica}: \
+                        "timed out transferring the leadership of {subject} to replica {replica}: \
                          check that its node is up and has caught up, then retry"
                     );
                     Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail)
@@ -283,7 +284,7 @@ impl Cluster {
                     shard.remove_learner(former).await.map_err(failed)?;
                 }
                 // The requesting node replaces its corrupt replica only after this is committed.
-                shard.admit_learner(replica).await.map_err(failed)
+                shard.add_learner(replica).await.map_err(failed)
             }
             Ok(Action::FollowCatalog | Action::Unspecified) | Err(_) => Err(Error::invalid(
                 "action",

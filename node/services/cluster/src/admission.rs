@@ -18,9 +18,11 @@ use super::Cluster;
 impl Cluster {
     /// Returns the nodes that have contacted this one from a cluster other than the one being
     /// bootstrapped.
-    pub(super) fn existing_members(&self, founding: Option<&str>) -> Vec<ForeignCaller> {
+    pub(super) fn existing_members(&self, bootstrapping: Option<&str>) -> Vec<ForeignCaller> {
         let mut callers = self.0.raft.foreign_callers().list();
-        callers.retain(|caller| is_evidence(caller, founding, &self.0.initial_members));
+        callers.retain(|caller| {
+            indicates_other_cluster(caller, bootstrapping, &self.0.initial_members)
+        });
         if mutant::is(Mutant::FoundsAgain) {
             callers.clear();
         }
@@ -36,8 +38,9 @@ impl Cluster {
         callers.retain(|caller| caller.cluster_id != own);
         let Some(caller) = callers.first() else { return Ok(()) };
         let node = self.0.node;
-        let founded_alone = self.identity().membership.is_some_and(|it| it.founders == [node.0]);
-        if !founded_alone || self.known_nodes().len() > 1 || mutant::is(Mutant::FoundsAgain) {
+        let bootstrapped_alone =
+            self.identity().membership.is_some_and(|it| it.bootstrap_nodes == [node.0]);
+        if !bootstrapped_alone || self.known_nodes().len() > 1 || mutant::is(Mutant::FoundsAgain) {
             return Ok(());
         }
         let is_empty = self.with_catalog(|catalog| {
@@ -59,7 +62,7 @@ impl Cluster {
     async fn leads_its_catalog(&self, caller: &ForeignCaller) -> bool {
         let Some(address) = &caller.peer_address else { return false };
         let request = self.request(StatusRequest::default());
-        let status = self.within(self.peer(address).status(request)).await;
+        let status = self.with_timeout(self.peer(address).status(request)).await;
         let mut shards = status.into_iter().flat_map(|status| status.shards);
         shards.any(|shard| shard.shard == ShardId::CATALOG.0 && shard.role() == Role::Leader)
     }
@@ -68,7 +71,8 @@ impl Cluster {
     pub(super) async fn check_invitation(&self, node: NodeId, address: &str) -> Result<(), Error> {
         let member = self.member(node).filter(|member| member.peer_address != address);
         let Some(member) = member else { return Ok(()) };
-        may_replace(self.occupant(&member).await, false, true).map_err(|why| refusal(&member, why))
+        may_replace(self.occupant(&member).await, false, true)
+            .map_err(|reason| rejection(&member, reason))
     }
 
     fn member(&self, node: NodeId) -> Option<NodeSpec> {
@@ -102,27 +106,27 @@ impl Cluster {
         let Some(member) = member else { return Ok(()) };
         let same_address = member.peer_address == joining.peer_address;
         may_replace(self.occupant(&member).await, same_address, invited)
-            .map_err(|why| refusal(&member, why))
+            .map_err(|reason| rejection(&member, reason))
     }
 }
 
-fn refusal(member: &NodeSpec, why: &str) -> Error {
+fn rejection(member: &NodeSpec, reason: &str) -> Error {
     let detail =
-        format!("node {} is already a member at {} and {why}", member.node, member.peer_address);
+        format!("node {} is already a member at {} and {reason}", member.node, member.peer_address);
     Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail)
 }
 
 /// Whether a caller shows that another cluster exists. Initial members do not count: they are
 /// queried directly before a bootstrap, which gives more recent information.
-fn is_evidence(
+fn indicates_other_cluster(
     caller: &ForeignCaller,
-    founding: Option<&str>,
+    bootstrapping: Option<&str>,
     initial_members: &BTreeMap<NodeId, String>,
 ) -> bool {
-    let is_asked = initial_members
-        .get(&caller.node)
-        .is_some_and(|address| caller.peer_address.as_ref().is_none_or(|theirs| theirs == address));
-    !is_asked && Some(caller.cluster_id.as_str()) != founding
+    let is_initial_member = initial_members.get(&caller.node).is_some_and(|address| {
+        caller.peer_address.as_ref().is_none_or(|advertised| advertised == address)
+    });
+    !is_initial_member && Some(caller.cluster_id.as_str()) != bootstrapping
 }
 
 /// The process at a member's peer address.
@@ -181,13 +185,13 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_is_evidence_unless_it_is_asked_directly_or_is_being_founded() {
+    fn callers_indicate_another_cluster_unless_initial_members_or_bootstrapping() {
         let initial =
             BTreeMap::from([(NodeId(1), "a:1".to_owned()), (NodeId(2), "b:1".to_owned())]);
-        let evidence = |node, address: Option<&str>, founding| {
+        let evidence = |node, address: Option<&str>, bootstrapping| {
             let (cluster_id, peer_address) = ("x".to_owned(), address.map(str::to_owned));
             let caller = ForeignCaller { node: NodeId(node), cluster_id, peer_address };
-            is_evidence(&caller, founding, &initial)
+            indicates_other_cluster(&caller, bootstrapping, &initial)
         };
         assert!(evidence(3, Some("c:1"), None) && evidence(3, None, Some("y")));
         assert!(evidence(2, Some("elsewhere:1"), None));

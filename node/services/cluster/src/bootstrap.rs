@@ -25,28 +25,28 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::identity::{Identity, Membership};
-use super::{Cluster, Standing, is_follower, new_follower};
+use super::{Cluster, MemberState, is_follower, new_follower};
 use kontiki_shards::{Code, Error};
 
-const WAIT_MIN: Duration = Duration::from_millis(100);
-const WAIT_MAX: Duration = Duration::from_secs(2);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 impl Cluster {
     /// Bootstraps or joins a cluster unless the node is already a member, then starts as a member.
-    pub(super) async fn begin(&self) -> Result<(), Error> {
-        let mut wait = WAIT_MIN;
-        let mut told = String::new();
-        let found_at = Instant::now() + Duration::from_millis(self.0.options.founding_wait_ms);
+    pub(super) async fn bootstrap_or_join(&self) -> Result<(), Error> {
+        let mut wait = BACKOFF_MIN;
+        let mut logged = String::new();
+        let bootstrap_at = Instant::now() + Duration::from_millis(self.0.options.founding_wait_ms);
         while self.identity().membership.is_none() {
             let attempted_at = Instant::now();
-            match self.try_begin(found_at).await {
+            match self.try_bootstrap_or_join(bootstrap_at).await {
                 Ok(()) => break,
-                Err(why) => {
-                    if why != told {
-                        tracing::info!(%why, "waiting to bootstrap or join a cluster");
-                        let waits_for = self.0.waits_for.lock();
-                        waits_for.expect("nothing panics under this lock").clone_from(&why);
-                        told = why;
+                Err(reason) => {
+                    if reason != logged {
+                        tracing::info!(%reason, "waiting to bootstrap or join a cluster");
+                        let waits_for = self.0.wait_reason.lock();
+                        waits_for.expect("nothing panics under this lock").clone_from(&reason);
+                        logged = reason;
                     }
                     // Exits on a disk failure, which lasts until the process restarts.
                     self.0.engine.sync().await?;
@@ -54,16 +54,16 @@ impl Cluster {
             }
             tokio::select! {
                 () = tokio::time::sleep(wait) => {}
-                () = tokio::time::sleep_until(found_at), if attempted_at < found_at => {}
+                () = tokio::time::sleep_until(bootstrap_at), if attempted_at < bootstrap_at => {}
                 () = self.0.wake.notified() => {}
             }
-            wait = (wait * 2).min(WAIT_MAX);
+            wait = (wait * 2).min(BACKOFF_MAX);
         }
-        self.come_back().await
+        self.start_as_member().await
     }
 
     /// Opens the replicas on disk, and creates the catalog replica if it is missing.
-    async fn come_back(&self) -> Result<(), Error> {
+    async fn start_as_member(&self) -> Result<(), Error> {
         let membership = self.identity().membership.expect("the node is a member");
         let internal = |error: &dyn std::fmt::Display| Error::internal(error.to_string());
         let raft = &self.0.raft;
@@ -80,7 +80,7 @@ impl Cluster {
             let created = raft.create_replica(ShardId::CATALOG, replica).await;
             created.map_err(|error| internal(&error))?;
         }
-        if !membership.founders.is_empty() {
+        if !membership.bootstrap_nodes.is_empty() {
             self.initialize_catalog(&membership).await?;
         }
         tracing::info!(cluster = membership.cluster_id, %node, "started as a cluster member");
@@ -90,7 +90,7 @@ impl Cluster {
     /// Initializes the catalog's Raft group on each initial member. Idempotent.
     async fn initialize_catalog(&self, membership: &Membership) -> Result<(), Error> {
         let founder = |node: &u32| ReplicaId::new(NodeId(*node), 1);
-        let voters: Vec<ReplicaId> = membership.founders.iter().map(founder).collect();
+        let voters: Vec<ReplicaId> = membership.bootstrap_nodes.iter().map(founder).collect();
         let here = self.0.raft.shard(ShardId::CATALOG).map(|shard| shard.replica());
         if !here.is_some_and(|here| voters.contains(&here)) {
             return Ok(());
@@ -99,31 +99,31 @@ impl Cluster {
         initialized.map_err(|error| Error::internal(error.to_string()))
     }
 
-    async fn try_begin(&self, found_at: Instant) -> Result<(), String> {
+    async fn try_bootstrap_or_join(&self, bootstrap_at: Instant) -> Result<(), String> {
         let join = self.0.join.lock().expect("nothing panics under this lock").clone();
         let mut addresses = join;
         let others = self.0.initial_members.iter().filter(|(node, _)| **node != self.0.node);
         addresses.extend(others.map(|(_, address)| address.clone()));
         addresses.dedup();
-        let mut silent = Vec::new();
-        let mut answers = Vec::new();
-        let mut refused = None;
+        let mut unreachable = Vec::new();
+        let mut responses = Vec::new();
+        let mut rejection = None;
         for address in &addresses {
             match self.identify(address).await {
-                Ok(answer) if answer.founded => match self.join(address, &answer).await {
+                Ok(response) if response.founded => match self.join(address, &response).await {
                     Ok(()) => return Ok(()),
-                    Err(why) => refused = refused.or(Some(why)),
+                    Err(reason) => rejection = rejection.or(Some(reason)),
                 },
-                Ok(answer) => answers.push((address.clone(), answer)),
-                Err(why) => silent.push(format!("{address}: {}", why.message())),
+                Ok(response) => responses.push((address.clone(), response)),
+                Err(reason) => unreachable.push(format!("{address}: {}", reason.message())),
             }
         }
         if self.identity().membership.is_some() {
             // Another node has bootstrapped the cluster with this one in the meantime.
             return Ok(());
         }
-        if let Some(why) = refused {
-            return Err(why);
+        if let Some(reason) = rejection {
+            return Err(reason);
         }
         if !self.0.initial_members.contains_key(&self.0.node) {
             let text = if addresses.is_empty() {
@@ -134,21 +134,21 @@ impl Cluster {
             };
             return Err(text.to_owned());
         }
-        if !silent.is_empty() {
-            return Err(format!("initial members are unreachable: {}", silent.join("; ")));
+        if !unreachable.is_empty() {
+            return Err(format!("initial members are unreachable: {}", unreachable.join("; ")));
         }
-        let existing = self.existing_members(self.identity().founding.as_deref());
+        let existing = self.existing_members(self.identity().bootstrapping.as_deref());
         if !existing.is_empty() {
             return self.join_existing(&existing).await;
         }
-        self.check_founders(&answers)?;
-        if Instant::now() < found_at {
+        self.check_initial_members(&responses)?;
+        if Instant::now() < bootstrap_at {
             return Err(
                 "waiting for an existing cluster to connect before bootstrapping a new one"
                     .to_owned(),
             );
         }
-        self.found(&answers).await
+        self.bootstrap(&responses).await
     }
 
     /// Joins through the nodes that have contacted this one. `callers` is not empty.
@@ -156,11 +156,11 @@ impl Cluster {
         let mut failure = "no member has sent its address".to_owned();
         for address in callers.iter().filter_map(|caller| caller.peer_address.as_deref()) {
             failure = match self.identify(address).await {
-                Ok(answer) => match self.join(address, &answer).await {
+                Ok(response) => match self.join(address, &response).await {
                     Ok(()) => return Ok(()),
-                    Err(why) => why,
+                    Err(reason) => reason,
                 },
-                Err(why) => format!("{address}: {}", why.message()),
+                Err(reason) => format!("{address}: {}", reason.message()),
             };
         }
         Err(format!(
@@ -173,18 +173,18 @@ impl Cluster {
 
     pub(super) async fn identify(&self, address: &str) -> Result<IdentifyResponse, Status> {
         let request = self.request(IdentifyRequest { from_node: self.0.node.0 });
-        let answer = self.within(self.peer(address).identify(request)).await?;
-        let expected = self.0.initial_members.get(&NodeId(answer.node_id));
-        let is_founder = expected.is_some_and(|at| at == address);
-        if !answer.founded && (!is_founder || answer.founding != self.founding()) {
+        let response = self.with_timeout(self.peer(address).identify(request)).await?;
+        let expected = self.0.initial_members.get(&NodeId(response.node_id));
+        let is_initial = expected.is_some_and(|at| at == address);
+        if !response.founded && (!is_initial || response.founding != self.bootstrap_config()) {
             // The host name may have resolved to the wrong node.
-            self.0.dialer.forget(address);
+            self.0.dialer.evict(address);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// The configuration that all initial members must agree on.
-    fn founding(&self) -> String {
+    fn bootstrap_config(&self) -> String {
         let options = &self.0.options;
         let mut text = format!("shards={} rf={}", options.shards, options.replication_factor);
         for (node, address) in &self.0.initial_members {
@@ -194,10 +194,13 @@ impl Cluster {
     }
 
     /// Checks that this node may bootstrap. Only the first initial member does; the others wait.
-    fn check_founders(&self, answers: &[(String, IdentifyResponse)]) -> Result<(), String> {
-        let (ours, begun) = (self.founding(), self.identity().founding);
-        for (address, answer) in answers {
-            check_founder(address, answer, &ours, begun.as_deref())?;
+    fn check_initial_members(
+        &self,
+        responses: &[(String, IdentifyResponse)],
+    ) -> Result<(), String> {
+        let (local, started_id) = (self.bootstrap_config(), self.identity().bootstrapping);
+        for (address, response) in responses {
+            check_initial_member(address, response, &local, started_id.as_deref())?;
         }
         let first = self.0.initial_members.keys().next().expect("this node is an initial member");
         if *first != self.0.node {
@@ -206,40 +209,40 @@ impl Cluster {
         Ok(())
     }
 
-    async fn found(&self, answers: &[(String, IdentifyResponse)]) -> Result<(), String> {
-        let ours = self.founding();
+    async fn bootstrap(&self, responses: &[(String, IdentifyResponse)]) -> Result<(), String> {
+        let local = self.bootstrap_config();
         let mut identity = self.identity();
-        let cluster_id = identity.founding.clone().unwrap_or_else(|| hex((self.0.random)()));
-        if identity.founding.is_none() && !answers.is_empty() {
-            identity.founding = Some(cluster_id.clone());
+        let cluster_id = identity.bootstrapping.clone().unwrap_or_else(|| hex((self.0.random)()));
+        if identity.bootstrapping.is_none() && !responses.is_empty() {
+            identity.bootstrapping = Some(cluster_id.clone());
             self.store_identity(identity).await.map_err(|error| error.to_string())?;
         }
-        for (address, _) in answers {
+        for (address, _) in responses {
             let request = FoundRequest {
                 cluster_id: cluster_id.clone(),
                 from_node: self.0.node.0,
-                founding: ours.clone(),
+                founding: local.clone(),
                 members: members(&self.0.initial_members),
             };
-            let asked = self.within(self.peer(address).found(self.request(request))).await;
-            asked.map_err(|why| {
-                format!("bootstrap request to {address} failed: {}", why.message())
+            let result = self.with_timeout(self.peer(address).found(self.request(request))).await;
+            result.map_err(|reason| {
+                format!("bootstrap request to {address} failed: {}", reason.message())
             })?;
         }
-        self.become_founder(&cluster_id).await.map_err(|error| error.to_string())
+        self.become_member(&cluster_id).await.map_err(|error| error.to_string())
     }
 
-    async fn become_founder(&self, cluster_id: &str) -> Result<(), kontiki_storage::Error> {
+    async fn become_member(&self, cluster_id: &str) -> Result<(), kontiki_storage::Error> {
         let founders = self.0.initial_members.iter();
         let membership = Membership {
             cluster_id: cluster_id.to_owned(),
             members: founders.clone().map(|(node, at)| (node.0, at.clone())).collect(),
-            founders: founders.map(|(node, _)| node.0).collect(),
+            bootstrap_nodes: founders.map(|(node, _)| node.0).collect(),
             catalog_replica: ReplicaId::new(self.0.node, 1).0,
             acted_at: 0,
             dropped_replica: None,
         };
-        self.remember(membership).await
+        self.store_membership(membership).await
     }
 
     /// Replaces this node's catalog replica with a new one, in a crash-safe order.
@@ -254,7 +257,7 @@ impl Cluster {
         if !is_follower(old) {
             membership.dropped_replica = Some(old.0);
         }
-        self.remember(membership).await.map_err(|error| internal(&error))?;
+        self.store_membership(membership).await.map_err(|error| internal(&error))?;
         let raft = &self.0.raft;
         let dropped = raft.drop_replica(ShardId::CATALOG, old).await;
         dropped.map_err(|error| internal(&error))?;
@@ -274,11 +277,11 @@ impl Cluster {
     }
 
     /// Durably records the catalog version that this node is about to act on.
-    pub(super) async fn act_at(&self, version: u64) -> Result<(), kontiki_storage::Error> {
+    pub(super) async fn store_acted_at(&self, version: u64) -> Result<(), kontiki_storage::Error> {
         match self.identity().membership {
             Some(mut membership) if membership.acted_at < version => {
                 membership.acted_at = version;
-                self.remember(membership).await
+                self.store_membership(membership).await
             }
             Some(_) | None => Ok(()),
         }
@@ -286,7 +289,7 @@ impl Cluster {
 
     /// Durably records the current members. A rebuilt catalog replica starts empty and needs their
     /// addresses; the nodes known at join time may since have been removed or lost their data.
-    pub(super) async fn remember_members(&self) {
+    pub(super) async fn store_members(&self) {
         if !self.catalog_is_current() {
             return;
         }
@@ -297,12 +300,12 @@ impl Cluster {
             return;
         }
         membership.members = members;
-        if let Err(error) = self.remember(membership).await {
+        if let Err(error) = self.store_membership(membership).await {
             tracing::warn!(%error, "failed to store the peer addresses; retrying");
         }
     }
 
-    pub(super) async fn remember(
+    pub(super) async fn store_membership(
         &self,
         membership: Membership,
     ) -> Result<(), kontiki_storage::Error> {
@@ -325,11 +328,11 @@ impl Cluster {
         let invited_to = self.0.invited_to.lock().expect("nothing panics under this lock").clone();
         let invited = invited_to.as_ref() == Some(&member.cluster_id);
         let request = JoinRequest { spec: encode_spec(&self.spec()), invited };
-        let asked = self.within(self.peer(address).join(self.request(request))).await;
-        let answer = asked.map_err(|why| format!("{address}: {}", why.message()))?;
-        if let Some(failure) = answer.failure {
+        let result = self.with_timeout(self.peer(address).join(self.request(request))).await;
+        let response = result.map_err(|reason| format!("{address}: {}", reason.message()))?;
+        if let Some(failure) = response.failure {
             // The host name may have resolved to a node of another cluster.
-            self.0.dialer.forget(address);
+            self.0.dialer.evict(address);
             if invited && failure.code == Code::CHANGE_REFUSED.0 {
                 // A member with this id is running: do not replace it at its next restart.
                 *self.0.invited_to.lock().expect("nothing panics under this lock") = None;
@@ -340,38 +343,38 @@ impl Cluster {
             // This node became a bootstrap member while the request was in flight.
             return Ok(());
         }
-        let known = answer.members.into_iter();
+        let known = response.members.into_iter();
         let membership = Membership {
-            cluster_id: answer.cluster_id,
+            cluster_id: response.cluster_id,
             members: known.map(|member| (member.node_id, member.peer_address)).collect(),
-            founders: Vec::new(),
+            bootstrap_nodes: Vec::new(),
             catalog_replica: new_follower(self.0.node, (self.0.random)()).0,
             acted_at: 0,
             dropped_replica: None,
         };
-        self.remember(membership).await.map_err(|error| error.to_string())
+        self.store_membership(membership).await.map_err(|error| error.to_string())
     }
 
     /// Proposes the command that initializes the cluster. Runs on the leader of an empty catalog.
-    pub(super) async fn found_in_catalog(&self) {
+    pub(super) async fn init_cluster(&self) {
         let Some(membership) = self.identity().membership else { return };
         let mut nodes = vec![self.spec()];
         for (node, address) in membership.members.iter().filter(|(n, _)| **n != self.0.node.0) {
             let request = FoundRequest {
                 cluster_id: membership.cluster_id.clone(),
                 from_node: self.0.node.0,
-                founding: self.founding(),
+                founding: self.bootstrap_config(),
                 members: members(&self.0.initial_members),
             };
-            let asked = self.within(self.peer(address).found(self.request(request))).await;
-            match asked.map_err(|why| why.message().to_owned()).and_then(
+            let result = self.with_timeout(self.peer(address).found(self.request(request))).await;
+            match result.map_err(|reason| reason.message().to_owned()).and_then(
                 |FoundResponse { spec }| {
-                    minicbor::decode::<NodeSpec>(&spec).map_err(|why| why.to_string())
+                    minicbor::decode::<NodeSpec>(&spec).map_err(|reason| reason.to_string())
                 },
             ) {
                 Ok(spec) => nodes.push(spec),
-                Err(why) => {
-                    tracing::info!(node, why, "waiting for an initial member");
+                Err(reason) => {
+                    tracing::info!(node, reason, "waiting for an initial member");
                     return;
                 }
             }
@@ -384,7 +387,7 @@ impl Cluster {
             shard_count: self.0.options.shards,
             replication_factor: self.0.options.replication_factor,
             nodes,
-            catalog_nodes: membership.founders.iter().map(|node| NodeId(*node)).collect(),
+            catalog_nodes: membership.bootstrap_nodes.iter().map(|node| NodeId(*node)).collect(),
             limits: Limits::default(),
             feature_level,
         };
@@ -397,19 +400,19 @@ impl Cluster {
     /// Handles an identify request: returns this node's id, cluster and bootstrap configuration.
     pub fn identify_self(&self) -> IdentifyResponse {
         let cluster_id = self.cluster_id().unwrap_or_default();
-        let founded = !cluster_id.is_empty() && !self.is_being_founded();
+        let founded = !cluster_id.is_empty() && !self.is_bootstrapping();
         IdentifyResponse {
             node_id: self.0.node.0,
             cluster_id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            founding: self.founding(),
+            founding: self.bootstrap_config(),
             founded,
             client_address: self.0.spec.client_address.clone(),
         }
     }
 
     /// An empty catalog alone is not enough: it may be unopened, corrupt or being rebuilt.
-    fn is_being_founded(&self) -> bool {
+    fn is_bootstrapping(&self) -> bool {
         let first = ReplicaId::new(self.0.node, 1);
         let replica = self.0.raft.shard(ShardId::CATALOG);
         replica.is_some_and(|shard| shard.replica() == first && !shard.has_failed())
@@ -421,11 +424,11 @@ impl Cluster {
     ///
     /// # Errors
     /// The node belongs to another cluster, or is configured for other members.
-    pub async fn take_part(&self, request: FoundRequest) -> Result<FoundResponse, Status> {
-        let ours = self.founding();
-        if request.founding != ours {
+    pub async fn handle_bootstrap(&self, request: FoundRequest) -> Result<FoundResponse, Status> {
+        let local = self.bootstrap_config();
+        if request.founding != local {
             let text = format!(
-                "bootstrap configuration mismatch: the node has [{ours}], the request has [{}]",
+                "bootstrap configuration mismatch: the node has [{local}], the request has [{}]",
                 request.founding
             );
             return Err(Status::failed_precondition(text));
@@ -437,7 +440,7 @@ impl Cluster {
                     let text = format!("the existing cluster {id} expects node {node}");
                     return Err(Status::failed_precondition(text));
                 }
-                let done = self.become_founder(&request.cluster_id).await;
+                let done = self.become_member(&request.cluster_id).await;
                 done.map_err(|error| Status::internal(error.to_string()))?;
                 self.wake();
             }
@@ -451,9 +454,9 @@ impl Cluster {
     }
 
     /// Handles a join request. Any member can do so.
-    pub async fn let_in(&self, request: JoinRequest) -> Result<JoinResponse, Error> {
+    pub async fn handle_join(&self, request: JoinRequest) -> Result<JoinResponse, Error> {
         let spec = minicbor::decode::<NodeSpec>(&request.spec)
-            .map_err(|why| Error::invalid("spec", why, "an encoded node specification"))?;
+            .map_err(|reason| Error::invalid("spec", reason, "an encoded node specification"))?;
         let node = spec.node;
         self.check_replacement(&spec, request.invited).await?;
         let reply = self.propose(Command::JoinNode(spec)).await?;
@@ -484,9 +487,9 @@ impl Cluster {
         }
         match self.cluster_id() {
             Some(id) if id == request.cluster_id => {
-                let mut standing = self.standing();
-                if *standing == Standing::Removed {
-                    *standing = Standing::Invited;
+                let mut standing = self.member_state();
+                if *standing == MemberState::Removed {
+                    *standing = MemberState::Invited;
                 }
             }
             Some(id) => {
@@ -523,26 +526,26 @@ impl Cluster {
     }
 }
 
-/// Checks that another initial member can bootstrap a cluster with this node. `begun` is the id of
+/// Checks that another initial member can bootstrap a cluster with this node. `started_id` is the id of
 /// the cluster that this node has started to bootstrap, if any.
-fn check_founder(
+fn check_initial_member(
     address: &str,
-    answer: &IdentifyResponse,
-    ours: &str,
-    begun: Option<&str>,
+    response: &IdentifyResponse,
+    local: &str,
+    started_id: Option<&str>,
 ) -> Result<(), String> {
-    let (node, id, theirs) = (answer.node_id, &answer.cluster_id, &answer.founding);
+    let (node, id, remote) = (response.node_id, &response.cluster_id, &response.founding);
     // A member that is still starting may not know yet that its cluster is bootstrapped.
-    if !id.is_empty() && begun != Some(id.as_str()) {
+    if !id.is_empty() && started_id != Some(id.as_str()) {
         return Err(format!(
             "node {node} at {address} belongs to cluster {id}, which does not accept joins yet; if \
              that cluster has never been ready and does not become ready, empty the data \
              directories of its nodes"
         ));
     }
-    if theirs != ours {
+    if remote != local {
         return Err(format!(
-            "node {node} at {address} is configured with [{theirs}], this node with [{ours}]: use \
+            "node {node} at {address} is configured with [{remote}], this node with [{local}]: use \
              the same node.initial_members and cluster.shards on all nodes"
         ));
     }
@@ -570,11 +573,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_node_that_began_a_founding_resumes_it() {
-        let allowed = |cluster_id: &str, begun| {
+    fn only_the_node_that_started_a_bootstrap_resumes_it() {
+        let allowed = |cluster_id: &str, started_id| {
             let (cluster_id, founding) = (cluster_id.to_owned(), "shards=1".to_owned());
-            let answer = IdentifyResponse { cluster_id, founding, ..IdentifyResponse::default() };
-            check_founder("b:1", &answer, "shards=1", begun).is_ok()
+            let response = IdentifyResponse { cluster_id, founding, ..IdentifyResponse::default() };
+            check_initial_member("b:1", &response, "shards=1", started_id).is_ok()
         };
         assert!(allowed("", None) && allowed("", Some("x")) && allowed("x", Some("x")));
         assert!(!allowed("x", None) && !allowed("x", Some("y")));

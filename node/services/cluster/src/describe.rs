@@ -5,8 +5,8 @@ use kontiki_raft::ClockOffset;
 use kontiki_state::catalog::{Catalog, Node, NodeState, Placement};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
-use crate::health::{Around, Leaders, Led, Problem};
-use crate::lead::CLOSE_ENTRIES;
+use crate::health::{ClusterView, Leaders, Leadership, Problem};
+use crate::leader::CAUGHT_UP_LAG_MAX;
 
 /// The state of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -141,29 +141,30 @@ impl ClusterDescription {
 
     /// Whether every shard has a leader, is fully replicated, and is not being moved.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
-        !self.shards.is_empty() && self.shards.iter().all(ShardDescription::is_whole)
+    pub fn is_healthy(&self) -> bool {
+        !self.shards.is_empty() && self.shards.iter().all(ShardDescription::is_healthy)
     }
 }
 
 impl ShardDescription {
     /// Whether the shard has a leader, is fully replicated, and is not being moved.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.leader.is_some() && !self.under_replicated && self.moving.is_empty()
     }
 
     /// Returns the unreachable nodes among the shard's voters.
-    pub(crate) fn away(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let away = self.replicas.iter().filter(|one| one.state == ReplicaState::Unreachable);
-        away.map(|replica| replica.node)
+    pub(crate) fn unreachable_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let unreachable_nodes =
+            self.replicas.iter().filter(|one| one.state == ReplicaState::Unreachable);
+        unreachable_nodes.map(|replica| replica.node)
     }
 }
 
 /// Builds the description from the catalog and the status reports. The caller adds the problems.
 pub(crate) fn describe(
     catalog: &Catalog,
-    around: &Around,
+    view: &ClusterView,
     leaders: &Leaders<'_>,
     clocks: &[ClockOffset],
 ) -> ClusterDescription {
@@ -171,9 +172,9 @@ pub(crate) fn describe(
     let factor = catalog.cluster().map_or(0, |cluster| cluster.replication_factor);
     let wanted = factor.min(count(active));
     let shard = |placement: &Placement| {
-        let led = leaders.get(&placement.shard).copied().unwrap_or_default();
+        let leadership = leaders.get(&placement.shard).copied().unwrap_or_default();
         let partitions = catalog.partitions_on(placement.shard);
-        ShardDescription { partitions, ..of_shard(placement, led, around, wanted) }
+        ShardDescription { partitions, ..describe_shard(placement, leadership, view, wanted) }
     };
     let shards: Vec<ShardDescription> = catalog.placements().map(shard).collect();
     let nodes = catalog.nodes().map(|node| {
@@ -183,23 +184,23 @@ pub(crate) fn describe(
         let leaders = count(shards.iter().filter(|shard| shard.leader == Some(id)).count());
         let clock = clocks.iter().find(|clock| clock.node == id);
         let clock_offset_ms = clock.map(|clock| clock.offset_ms);
-        NodeDescription { replicas, leaders, clock_offset_ms, ..of_node(node, around) }
+        NodeDescription { replicas, leaders, clock_offset_ms, ..describe_node(node, view) }
     });
     ClusterDescription {
         cluster_id: catalog.cluster().map_or_else(String::new, |c| c.cluster_id.clone()),
         feature_level: catalog.cluster().map_or(0, |c| c.feature_level.0),
         nodes: nodes.collect(),
         shards,
-        answered_by: around.by,
+        answered_by: view.observer,
         problems: Vec::new(),
         time_ms: 0,
     }
 }
 
-fn of_node(node: &Node, around: &Around) -> NodeDescription {
+fn describe_node(node: &Node, view: &ClusterView) -> NodeDescription {
     let id = node.spec.node;
-    let report = around.reports.get(&id);
-    let unreachable_since_ms = around.away.get(&id).copied();
+    let report = view.reports.get(&id);
+    let unreachable_since_ms = view.unreachable.get(&id).copied();
     NodeDescription {
         node: id,
         client_address: node.spec.client_address.clone(),
@@ -219,64 +220,71 @@ fn of_node(node: &Node, around: &Around) -> NodeDescription {
     }
 }
 
-fn of_shard(placement: &Placement, led: Led<'_>, around: &Around, wanted: u32) -> ShardDescription {
+fn describe_shard(
+    placement: &Placement,
+    leadership: Leadership<'_>,
+    view: &ClusterView,
+    wanted: u32,
+) -> ShardDescription {
     let nodes = |replicas: &[ReplicaId]| -> Vec<NodeId> {
         replicas.iter().map(|replica| replica.node()).collect()
     };
     let mut moving = placement.replicas();
-    let stays = |r: &ReplicaId| placement.voters.contains(r) && placement.goal().contains(r);
+    let stays =
+        |r: &ReplicaId| placement.voters.contains(r) && placement.desired_voters().contains(r);
     moving.retain(|replica| placement.target.is_some() && !stays(replica));
     let replicas: Vec<ReplicaDescription> = placement
         .voters
         .iter()
         .map(|voter| ReplicaDescription {
             node: voter.node(),
-            state: of_replica(placement, *voter, led, around),
+            state: replica_state(placement, *voter, leadership, view),
         })
         .collect();
-    let so_many = |is: fn(ReplicaState) -> bool| replicas.iter().filter(|r| is(r.state)).count();
-    let there = so_many(|state| state != ReplicaState::Unreachable);
+    let count_where =
+        |is: fn(ReplicaState) -> bool| replicas.iter().filter(|r| is(r.state)).count();
+    let reachable = count_where(|state| state != ReplicaState::Unreachable);
     let is_stalled =
-        |node: NodeId| around.reports.get(&node).is_some_and(|report| report.disk_stalled);
-    let is_well =
+        |node: NodeId| view.reports.get(&node).is_some_and(|report| report.disk_stalled);
+    let is_in_sync =
         |r: &&ReplicaDescription| r.state == ReplicaState::CaughtUp && !is_stalled(r.node);
-    let well = replicas.iter().filter(is_well).count();
+    let in_sync = replicas.iter().filter(is_in_sync).count();
     let quorum = replicas.len() / 2 + 1;
     // A leader on another node may reach nodes that this node cannot, and vice versa.
-    let leads_elsewhere = led.leader != Some(around.by);
-    let has_quorum = match led.has_quorum {
+    let leads_elsewhere = leadership.leader != Some(view.observer);
+    let has_quorum = match leadership.has_quorum {
         Some(has_quorum) if leads_elsewhere || !has_quorum => has_quorum,
-        Some(_) | None => there >= quorum,
+        Some(_) | None => reachable >= quorum,
     };
     ShardDescription {
         shard: placement.shard,
-        leader: led.leader.filter(|_| has_quorum),
-        term: led.term,
+        leader: leadership.leader.filter(|_| has_quorum),
+        term: leadership.term,
         voters: nodes(&placement.voters),
         moving: nodes(&moving),
         partitions: 0,
         replicas_wanted: wanted,
         has_quorum,
-        at_risk: has_quorum && wanted > 2 && well <= quorum,
-        under_replicated: well < replicas.len() || count(replicas.len()) < wanted,
+        at_risk: has_quorum && wanted > 2 && in_sync <= quorum,
+        under_replicated: in_sync < replicas.len() || count(replicas.len()) < wanted,
         replicas,
     }
 }
 
-fn of_replica(
+fn replica_state(
     placement: &Placement,
     voter: ReplicaId,
-    led: Led<'_>,
-    around: &Around,
+    leadership: Leadership<'_>,
+    view: &ClusterView,
 ) -> ReplicaState {
-    let Some(report) = around.reports.get(&voter.node()) else { return ReplicaState::Unreachable };
+    let Some(report) = view.reports.get(&voter.node()) else { return ReplicaState::Unreachable };
     let here = report.shards.iter().find(|shard| shard.shard == placement.shard.0);
     let here = here.filter(|here| here.replica == voter.0 && !here.failed);
     let Some(here) = here.filter(|_| !placement.lost.contains(&voter)) else {
         return ReplicaState::Rebuilding;
     };
-    match led.lag(voter, here) {
-        Some(lag) if lag > CLOSE_ENTRIES => ReplicaState::Behind(lag),
+    match leadership.lag(voter, here) {
+        Some(lag) if lag > CAUGHT_UP_LAG_MAX => ReplicaState::Behind(lag),
         Some(_) | None => ReplicaState::CaughtUp,
     }
 }

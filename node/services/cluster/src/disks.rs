@@ -18,7 +18,7 @@ use kontiki_storage::id::{NodeId, ReplicaId};
 use tokio::time::Instant;
 
 use super::Cluster;
-use super::lead::{CLOSE_ENTRIES, lag};
+use super::leader::{CAUGHT_UP_LAG_MAX, lag};
 
 /// The number of check rounds for which a node's report is valid.
 const VALID_ROUNDS: u32 = 5;
@@ -37,9 +37,9 @@ pub(super) struct Disks {
 
 impl Cluster {
     /// Stores the disk state of another node, and returns this node's.
-    pub fn exchange_disk_state(&self, theirs: &DiskState) -> DiskState {
-        self.save_report(theirs);
-        if theirs.stalled {
+    pub fn exchange_disk_state(&self, peer_state: &DiskState) -> DiskState {
+        self.save_report(peer_state);
+        if peer_state.stalled {
             self.0.raft.probe_disk();
         }
         self.own_disk_state()
@@ -62,7 +62,7 @@ impl Cluster {
     }
 
     fn recent_report(&self, node: NodeId) -> Option<DiskState> {
-        let valid = self.0.options.check() * VALID_ROUNDS;
+        let valid = self.0.options.check_interval() * VALID_ROUNDS;
         let reports = self.0.disks.reports.lock().expect("nothing panics under this lock");
         reports.get(&node).filter(|(_, at)| at.elapsed() < valid).map(|(state, _)| *state)
     }
@@ -90,7 +90,7 @@ impl Cluster {
                 self.0.raft.set_responsive_peers(peers);
             }
             was_stalled = is_stalled;
-            tokio::time::sleep(self.0.options.check().min(STALL_INTERVAL)).await;
+            tokio::time::sleep(self.0.options.check_interval().min(STALL_INTERVAL)).await;
         }
     }
 
@@ -122,14 +122,14 @@ impl Cluster {
         let requests = others.map(|(node, address)| {
             let mut peer = self.member_peer(node, &address);
             async move {
-                let answer = peer.exchange_disk_state(self.request(own));
+                let response = peer.exchange_disk_state(self.request(own));
                 // Shorter than the usual call timeout, because the check round waits for it.
-                tokio::time::timeout(self.0.options.check(), answer).await.ok()?.ok()
+                tokio::time::timeout(self.0.options.check_interval(), response).await.ok()?.ok()
             }
         });
         let mut responsive = BTreeSet::new();
-        for answer in join_all(requests).await.into_iter().flatten() {
-            let state = answer.get_ref();
+        for response in join_all(requests).await.into_iter().flatten() {
+            let state = response.get_ref();
             self.save_report(state);
             if state.responsive {
                 responsive.insert(NodeId(state.node_id));
@@ -173,11 +173,11 @@ impl Cluster {
 /// to different nodes.
 fn transfer_target(status: &Status, has_space: impl Fn(&ReplicaId) -> bool) -> Option<ReplicaId> {
     let others = status.voters.iter().copied().filter(|replica| *replica != status.replica);
-    let able: Vec<ReplicaId> = others
-        .filter(|replica| lag(status, *replica) <= CLOSE_ENTRIES && has_space(replica))
+    let eligible: Vec<ReplicaId> = others
+        .filter(|replica| lag(status, *replica) <= CAUGHT_UP_LAG_MAX && has_space(replica))
         .collect();
     let number = usize::try_from(status.shard.0).unwrap_or(0);
-    able.get(number.checked_rem(able.len())?).copied()
+    eligible.get(number.checked_rem(eligible.len())?).copied()
 }
 
 #[cfg(test)]

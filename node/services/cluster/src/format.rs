@@ -24,7 +24,7 @@ mod tests {
     use crate::{Identity, IdentityError};
 
     #[tokio::test]
-    async fn a_directory_is_refused_by_releases_that_do_not_know_its_level() {
+    async fn releases_reject_a_directory_with_an_unknown_feature_level() {
         let engine = MemoryEngine::open(&Disk::new());
         let open = || Identity::open(engine.as_ref(), NodeId(1), || [0; 16]);
         let row = || engine.get(Family::State, &key::identity()).unwrap();

@@ -29,7 +29,7 @@ pub struct Identity {
     /// The id of the cluster that this node has started to bootstrap with others. Only this
     /// bootstrap may be resumed.
     #[n(4)]
-    pub(crate) founding: Option<String>,
+    pub(crate) bootstrapping: Option<String>,
 }
 
 /// The cluster that a node belongs to.
@@ -44,7 +44,7 @@ pub struct Membership {
     pub members: BTreeMap<u32, String>,
     /// The nodes that bootstrap the catalog's Raft group, if this node is one of them.
     #[n(2)]
-    pub founders: Vec<u32>,
+    pub bootstrap_nodes: Vec<u32>,
     /// The id of the catalog replica that this node has or is about to create. Written before the
     /// previous replica is dropped, so that no id is ever reused.
     #[n(3)]
@@ -117,8 +117,8 @@ impl Identity {
             Some(_) | None => None,
         };
         let Some(identity) = identity else {
-            let why = format!("failed to decode {} bytes", row.len());
-            return Err(kontiki_storage::Error::corrupt("the identity row", why).into());
+            let reason = format!("failed to decode {} bytes", row.len());
+            return Err(kontiki_storage::Error::corrupt("the identity row", reason).into());
         };
         let level = FeatureLevel(identity.format);
         if level > FeatureLevel::NEWEST {
@@ -138,7 +138,13 @@ impl Identity {
     /// Returns the identity for an empty data directory.
     pub(super) fn new(node: NodeId, disk: [u8; 16]) -> Self {
         let disk = DiskId(disk);
-        Self { node: node.0, disk, membership: None, format: key::VERSION.into(), founding: None }
+        Self {
+            node: node.0,
+            disk,
+            membership: None,
+            format: key::VERSION.into(),
+            bootstrapping: None,
+        }
     }
 
     /// Records the cluster's feature level. Returns whether the identity changed.

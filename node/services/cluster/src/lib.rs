@@ -23,10 +23,10 @@ mod disks;
 mod format;
 mod health;
 mod identity;
-mod lead;
+mod leader;
+mod member_state;
 mod peers;
 mod replicas;
-mod standing;
 mod suspended;
 
 use std::collections::BTreeMap;
@@ -47,9 +47,9 @@ pub use self::describe::{
     ClusterDescription, DiskSpace, NodeDescription, ReplicaDescription, ReplicaState,
     ShardDescription,
 };
-pub use self::health::{Figures, Problem, ProblemKind, Severity};
+pub use self::health::{HealthMetrics, Problem, ProblemKind, Severity};
 pub use self::identity::{Identity, IdentityError};
-pub(crate) use self::standing::Standing;
+pub(crate) use self::member_state::MemberState;
 use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions};
 
 /// Cluster membership settings.
@@ -123,7 +123,7 @@ impl Options {
         Ok(())
     }
 
-    fn check(&self) -> Duration {
+    fn check_interval(&self) -> Duration {
         Duration::from_millis(self.check_ms)
     }
 
@@ -182,9 +182,9 @@ struct Inner {
     resuming: Mutex<std::collections::BTreeSet<ShardId>>,
     disks: disks::Disks,
     health: health::Health,
-    standing: Mutex<Standing>,
+    member_state: Mutex<MemberState>,
     /// The reason why the node has not joined a cluster yet.
-    waits_for: Mutex<String>,
+    wait_reason: Mutex<String>,
     /// Whether the replicas on disk have been opened.
     opened: AtomicBool,
 }
@@ -215,8 +215,8 @@ impl Cluster {
             resuming: Mutex::default(),
             disks: disks::Disks::default(),
             health: health::Health::new(node),
-            standing: Mutex::new(Standing::Unknown),
-            waits_for: Mutex::new("the node has just started".to_owned()),
+            member_state: Mutex::new(MemberState::Unknown),
+            wait_reason: Mutex::new("the node has just started".to_owned()),
             opened: AtomicBool::new(false),
         })))
     }
@@ -228,33 +228,33 @@ impl Cluster {
     /// Storage fails before any replica exists that could report it; or this node has bootstrapped
     /// a second cluster next to the one that it belongs to.
     pub async fn run(&self) -> Result<(), Error> {
-        let belongs = async {
-            while self.belong().await? {
-                self.leave_behind().await?;
+        let membership = async {
+            while self.run_as_member().await? {
+                self.reset_for_rejoin().await?;
             }
             Ok::<(), Error>(())
         };
         tokio::select! {
-            done = belongs => done,
+            done = membership => done,
             () = self.watch_health() => Ok(()),
         }
     }
 
     /// Runs the check loop of a member. Returns `true` if the node has to rejoin without its data.
-    async fn belong(&self) -> Result<bool, Error> {
-        self.begin().await?;
+    async fn run_as_member(&self) -> Result<bool, Error> {
+        self.bootstrap_or_join().await?;
         let mut version = self.0.shards.catalog.watch();
-        let mut peers = peers::Reachable::default();
+        let mut peers = peers::PeerTracker::default();
         let mut disk = self.0.raft.watch_disk();
         loop {
             self.check_second_cluster().await?;
-            if self.check_standing() {
+            if self.check_member_state() {
                 return Ok(true);
             }
-            if *self.standing() != Standing::Removed {
+            if *self.member_state() != MemberState::Removed {
                 self.check(&mut peers).await;
             }
-            let wait = tokio::time::sleep(self.0.options.check());
+            let wait = tokio::time::sleep(self.0.options.check_interval());
             tokio::select! {
                 () = wait => {}
                 () = self.0.wake.notified() => {}
@@ -270,20 +270,20 @@ impl Cluster {
     }
 
     /// Runs one check round: peers, local replicas, and the Raft groups that this node leads.
-    async fn check(&self, peers: &mut peers::Reachable) {
-        if self.0.shards.is_at(FeatureLevel::JOURNAL) {
+    async fn check(&self, peers: &mut peers::PeerTracker) {
+        if self.0.shards.supports(FeatureLevel::JOURNAL) {
             self.0.engine.allow_journal();
         }
         self.record_feature_level().await;
         self.update_peers(peers);
-        self.remember_members().await;
+        self.store_members().await;
         self.check_catalog_replica().await;
         Box::pin(self.check_suspended()).await;
         self.check_replicas().await;
         // After a disk stall, leaderships return with the same delay as after a restart.
         let mut nodes = self.known_nodes();
         nodes.retain(|node, _| !self.is_known_stalled(*node));
-        peers.look(&self.0.raft, &nodes);
+        peers.update(&self.0.raft, &nodes);
         self.check_groups();
         self.check_disks().await;
         self.check_leaders(peers).await;
@@ -314,12 +314,12 @@ impl Cluster {
 
     /// Returns the collector of the cluster health metrics.
     #[must_use]
-    pub fn figures(&self) -> Figures {
-        Figures(self.clone())
+    pub fn metrics(&self) -> HealthMetrics {
+        HealthMetrics(self.clone())
     }
 
-    fn with_catalog<T>(&self, look: impl FnOnce(&Catalog) -> T) -> T {
-        self.0.shards.catalog.look(look)
+    fn with_catalog<T>(&self, read: impl FnOnce(&Catalog) -> T) -> T {
+        self.0.shards.catalog.read(read)
     }
 
     fn identity(&self) -> Identity {
@@ -328,7 +328,7 @@ impl Cluster {
 
     async fn propose(&self, command: Command) -> Result<Reply, Error> {
         let options = ProposeOptions::applied_by(Instant::now() + self.0.options.call_timeout());
-        Box::pin(self.0.shards.ask_catalog_so(command, options)).await
+        Box::pin(self.0.shards.call_catalog_with(command, options)).await
     }
 }
 

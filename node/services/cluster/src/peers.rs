@@ -14,19 +14,19 @@ use super::Cluster;
 
 /// Tracks how long each peer has been reachable, and how long this node has led each shard.
 #[derive(Default)]
-pub(super) struct Reachable {
+pub(super) struct PeerTracker {
     up: BTreeMap<NodeId, Instant>,
     led: BTreeMap<ShardId, (u64, Instant)>,
     /// Nodes that are dialed at an address other than the one in the catalog.
     moved: BTreeSet<NodeId>,
 }
 
-impl Reachable {
+impl PeerTracker {
     /// Overrides peer addresses that may be stale. A node with a new address updates the catalog,
     /// but cannot if all addresses changed while the cluster was down. So an unreachable node is
     /// dialed alternately at its catalog address and at the address that it advertised to this node
     /// or, failing that, its address in the initial members.
-    pub(super) fn correct(
+    pub(super) fn override_addresses(
         &mut self,
         raft: &RaftNode,
         initial: &BTreeMap<NodeId, String>,
@@ -50,7 +50,7 @@ impl Reachable {
         }
     }
 
-    pub(super) fn look(&mut self, raft: &RaftNode, nodes: &BTreeMap<NodeId, String>) {
+    pub(super) fn update(&mut self, raft: &RaftNode, nodes: &BTreeMap<NodeId, String>) {
         let up = |node: &NodeId| raft.reachable(*node);
         self.up.retain(|node, _| nodes.contains_key(node) && up(node));
         for node in nodes.keys().filter(|node| up(node)) {
@@ -75,7 +75,7 @@ impl Reachable {
     }
 
     /// Whether a node has been reachable for at least `ms` milliseconds.
-    pub(super) fn for_long(&self, node: NodeId, ms: u64) -> bool {
+    pub(super) fn reachable_for(&self, node: NodeId, ms: u64) -> bool {
         self.up.get(&node).is_some_and(|since| since.elapsed().as_millis() >= u128::from(ms))
     }
 }
@@ -162,12 +162,12 @@ impl Cluster {
     }
 
     /// Waits for a response, for at most the call timeout.
-    pub(super) async fn within<T>(
+    pub(super) async fn with_timeout<T>(
         &self,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Status> {
         match tokio::time::timeout(self.0.options.call_timeout(), call).await {
-            Ok(answer) => answer.map(tonic::Response::into_inner),
+            Ok(response) => response.map(tonic::Response::into_inner),
             Err(_) => Err(Status::deadline_exceeded("request timed out")),
         }
     }

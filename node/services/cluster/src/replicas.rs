@@ -15,12 +15,12 @@ use kontiki_state::catalog::{Command, NodeState, Placement, PlacementVersion};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
-use super::peers::Reachable;
+use super::peers::PeerTracker;
 use super::suspended::works_without;
 use super::{Cluster, is_follower, new_follower};
 
 /// The version of a placement whose Raft group is bootstrapped and has not changed since.
-const FOUNDED: PlacementVersion = PlacementVersion(2);
+const BOOTSTRAPPED: PlacementVersion = PlacementVersion(2);
 
 /// The next reconciliation step for one data shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,41 +46,43 @@ fn step(
         (None, None) => None,
         (None, Some(wanted)) => {
             let placement = placement.expect("the replica comes from the placement");
-            if was_here(placement, wanted) {
+            if is_presumed_lost(placement, wanted) {
                 return Some(Step::Report(wanted));
             }
-            let voters = (!placement.founded).then(|| placement.voters.clone());
+            let voters = (!placement.initialized).then(|| placement.voters.clone());
             Some(Step::Create(wanted, voters))
         }
         (Some((here, true)), Some(wanted)) if here == wanted => Some(Step::Report(here)),
         (Some((here, false)), Some(wanted)) if here == wanted => {
             let placement = placement.expect("the replica comes from the placement");
-            (!placement.founded).then(|| Step::Initialize(placement.voters.clone()))
+            (!placement.initialized).then(|| Step::Initialize(placement.voters.clone()))
         }
         (Some((here, false)), Some(wanted)) if is_later(here, wanted) => None,
         // Even if it has not failed: after a restart, its corruption is not detected at once.
-        (Some((here, _)), None) if placement.is_some_and(|it| is_last_resort(it, here)) => None,
+        (Some((here, _)), None) if placement.is_some_and(|it| is_needed_for_recovery(it, here)) => {
+            None
+        }
         (Some((here, _)), _) => Some(Step::Drop(here)),
     }
 }
 
 /// Whether a replica that is missing on its node must be treated as lost.
-fn was_here(placement: &Placement, replica: ReplicaId) -> bool {
-    if !placement.founded || !placement.voters.contains(&replica) {
+fn is_presumed_lost(placement: &Placement, replica: ReplicaId) -> bool {
+    if !placement.initialized || !placement.voters.contains(&replica) {
         return false;
     }
     // Only a shard's initial voters become voters without having caught up. Once the placement has
     // changed, they are indistinguishable from other replicas of incarnation 1; rebuilding one that
     // is merely late is harmless while the rest form a majority.
-    let sound =
+    let healthy =
         placement.voters.iter().filter(|it| **it != replica && !placement.lost.contains(it));
-    let is_dispensable = sound.count() * 2 > placement.voters.len();
-    replica.incarnation() > 1 || (placement.version > FOUNDED && is_dispensable)
+    let is_dispensable = healthy.count() * 2 > placement.voters.len();
+    replica.incarnation() > 1 || (placement.version > BOOTSTRAPPED && is_dispensable)
 }
 
 /// Whether this replica is a voter of a shard that has lost too many voters to have a quorum. Its
 /// remaining data may be the only copy, so it is kept for manual recovery.
-fn is_last_resort(placement: &Placement, here: ReplicaId) -> bool {
+fn is_needed_for_recovery(placement: &Placement, here: ReplicaId) -> bool {
     let voters = &placement.voters;
     let lost = voters.iter().filter(|voter| placement.lost.contains(voter)).count();
     voters.contains(&here) && (voters.len() - lost) * 2 <= voters.len()
@@ -89,12 +91,12 @@ fn is_last_resort(placement: &Placement, here: ReplicaId) -> bool {
 /// Whether a step drops a replica that may be needed to recover the shard. The catalog plans a
 /// replacement even then. The catalog's voters may be stale, so the reports in `others` can show
 /// that the drop is safe.
-fn drops_last_resort(
+fn drops_needed_replica(
     placement: &Placement,
     step: &Step,
     others: &[status_response::Shard],
 ) -> bool {
-    matches!(step, Step::Drop(here) if is_last_resort(placement, *here))
+    matches!(step, Step::Drop(here) if is_needed_for_recovery(placement, *here))
         && !works_without(placement.shard, &placement.lost, others)
 }
 
@@ -122,7 +124,7 @@ impl Cluster {
 
     /// Updates Raft's peers: all members, plus removed nodes that still replicate the catalog, so
     /// that they learn of their removal.
-    pub(super) fn update_peers(&self, reachable: &mut Reachable) {
+    pub(super) fn update_peers(&self, reachable: &mut PeerTracker) {
         let mut nodes = self.known_nodes();
         let members: Vec<NodeId> = nodes.keys().copied().collect();
         if let Some(catalog) = self.0.raft.shard(ShardId::CATALOG) {
@@ -136,7 +138,7 @@ impl Cluster {
                 }
             });
         }
-        reachable.correct(&self.0.raft, &self.0.initial_members, &mut nodes);
+        reachable.override_addresses(&self.0.raft, &self.0.initial_members, &mut nodes);
         // Connections advertise this address to peers; it may be newer than the catalog's.
         nodes.entry(self.0.node).and_modify(|own| own.clone_from(&self.0.spec.peer_address));
         self.0.raft.set_peers(&nodes);
@@ -152,7 +154,7 @@ impl Cluster {
         let node = self.0.node;
         let failed = raft.failed().into_iter().find(|(shard, _)| *shard == ShardId::CATALOG);
         if let Some((_, failed)) = failed {
-            self.replace_damaged_catalog(failed).await;
+            self.replace_corrupt_catalog(failed).await;
             return;
         }
         let Some(shard) = raft.shard(ShardId::CATALOG) else { return };
@@ -160,7 +162,7 @@ impl Cluster {
         let placement = self.with_catalog(|catalog| catalog.placement(ShardId::CATALOG).cloned());
         let status = shard.status();
         if is_follower(here) && !status.learners.contains(&here) {
-            let _ = self.ask_to_follow(here).await;
+            let _ = self.request_follow(here).await;
             return;
         }
         if self.is_superseded(&status) {
@@ -172,10 +174,10 @@ impl Cluster {
                 return;
             }
             if !is_follower(here) {
-                self.replace_damaged_catalog(here).await;
+                self.replace_corrupt_catalog(here).await;
                 return;
             }
-            let _ = self.ask_to_follow(here).await;
+            let _ = self.request_follow(here).await;
         }
         let Some(placement) = placement.filter(|_| self.catalog_is_current()) else { return };
         let version = self.with_catalog(|catalog| catalog.version().0);
@@ -185,7 +187,7 @@ impl Cluster {
         let is_used = |replica: ReplicaId| {
             dropped == Some(replica.0)
                 || placement.voters.contains(&replica)
-                || self.word_of_catalog_leader(|leader| leader.voters.contains(&replica.0))
+                || self.catalog_leader_reports(|leader| leader.voters.contains(&replica.0))
         };
         let replaced = match wanted {
             Some(wanted) if wanted == here || is_later(here, wanted) => return,
@@ -195,12 +197,12 @@ impl Cluster {
                 let _ = self.propose(Command::MarkReplicaLost { shard, replica }).await;
                 // Until the loss is recorded, the catalog's leader considers this follower
                 // unnecessary, and may have removed it without the follower noticing.
-                let _ = self.ask_to_follow(here).await;
+                let _ = self.request_follow(here).await;
                 return;
             }
             None if is_follower(here) => return,
             wanted => {
-                if let Err(error) = self.act_at(version).await {
+                if let Err(error) = self.store_acted_at(version).await {
                     tracing::warn!(%error, "failed to replace the catalog replica; retrying");
                     return;
                 }
@@ -220,7 +222,7 @@ impl Cluster {
         let here = own.replica;
         let was_member = own.voters.contains(&here) || own.learners.contains(&here);
         was_member
-            && self.word_of_catalog_leader(|leader| {
+            && self.catalog_leader_reports(|leader| {
                 let members =
                     || leader.voters.iter().chain(&leader.learners).map(|id| ReplicaId(*id));
                 leader.applied_index.min(leader.last_index) >= own.last.0
@@ -231,20 +233,20 @@ impl Cluster {
 
     /// Replaces a corrupt catalog replica, but only after the other nodes have committed the
     /// replacement. If they cannot, its remaining data may be the only copy.
-    async fn replace_damaged_catalog(&self, damaged: ReplicaId) {
+    async fn replace_corrupt_catalog(&self, corrupt: ReplicaId) {
         let new = new_follower(self.0.node, (self.0.random)());
-        if !self.ask_to_follow(new).await {
-            tracing::error!(replica = %damaged, "the catalog replica is corrupt and cannot be \
+        if !self.request_follow(new).await {
+            tracing::error!(replica = %corrupt, "the catalog replica is corrupt and cannot be \
                  rebuilt yet, because no other node leads the catalog; keeping its data");
             return;
         }
-        if let Err(error) = self.replace_catalog(damaged, new).await {
+        if let Err(error) = self.replace_catalog(corrupt, new).await {
             tracing::warn!(%error, "failed to replace the corrupt catalog replica; retrying");
         }
     }
 
     /// Requests that the catalog's leader add `replica` as a follower. Returns whether it did.
-    async fn ask_to_follow(&self, replica: ReplicaId) -> bool {
+    async fn request_follow(&self, replica: ReplicaId) -> bool {
         for (node, address) in self.known_nodes() {
             if node == self.0.node {
                 continue;
@@ -254,16 +256,16 @@ impl Cluster {
                 shard: ShardId::CATALOG.0,
                 replica: replica.0,
             };
-            let asked = self
-                .within(self.member_peer(node, &address).control_shard(self.request(request)))
+            let result = self
+                .with_timeout(self.member_peer(node, &address).control_shard(self.request(request)))
                 .await;
-            match asked {
+            match result {
                 Ok(ControlShardResponse { failure: None }) => return true,
-                Ok(ControlShardResponse { failure: Some(why) }) => {
-                    tracing::debug!(%node, reason = why.message, "follow request rejected");
+                Ok(ControlShardResponse { failure: Some(reason) }) => {
+                    tracing::debug!(%node, reason = reason.message, "follow request rejected");
                 }
-                Err(why) => {
-                    tracing::debug!(%node, reason = why.message(), "follow request failed")
+                Err(reason) => {
+                    tracing::debug!(%node, reason = reason.message(), "follow request failed")
                 }
             }
         }
@@ -311,35 +313,35 @@ impl Cluster {
                 Err(_) => steps.retain(|step| !is_creation(step)),
             }
         }
-        self.keep_last_resorts(&mut steps).await;
+        self.keep_needed_replicas(&mut steps).await;
         if steps.is_empty() {
             return;
         }
-        if let Err(error) = self.act_at(version).await {
+        if let Err(error) = self.store_acted_at(version).await {
             tracing::warn!(%error, "failed to reconcile replicas; retrying");
             return;
         }
         for (shard, step) in steps {
-            if let Err(why) = self.take(shard, step).await {
-                tracing::warn!(%shard, why, "failed to reconcile a replica; retrying");
+            if let Err(reason) = self.run_step(shard, step).await {
+                tracing::warn!(%shard, reason, "failed to reconcile a replica; retrying");
             }
         }
     }
 
     /// Removes the steps that would drop a replica without which its shard has no quorum.
-    async fn keep_last_resorts(&self, steps: &mut Vec<(ShardId, Step)>) {
+    async fn keep_needed_replicas(&self, steps: &mut Vec<(ShardId, Step)>) {
         let is_unsafe = |(shard, step): &(ShardId, Step), others: &[status_response::Shard]| {
             self.with_catalog(|catalog| {
-                catalog.placement(*shard).is_some_and(|it| drops_last_resort(it, step, others))
+                catalog.placement(*shard).is_some_and(|it| drops_needed_replica(it, step, others))
             })
         };
         if steps.iter().any(|step| is_unsafe(step, &[])) {
-            let others = Box::pin(self.replicas_elsewhere()).await;
+            let others = Box::pin(self.poll_remote_replicas()).await;
             steps.retain(|step| !is_unsafe(step, &others));
         }
     }
 
-    async fn take(&self, shard: ShardId, step: Step) -> Result<(), String> {
+    async fn run_step(&self, shard: ShardId, step: Step) -> Result<(), String> {
         let raft = &self.0.raft;
         let text = |error: kontiki_raft::ControlError| error.to_string();
         match step {

@@ -8,11 +8,11 @@ fn id(node: u32, incarnation: u32) -> ReplicaId {
     ReplicaId::new(NodeId(node), incarnation)
 }
 
-fn placement(founded: bool, voters: &[ReplicaId]) -> Placement {
+fn placement(bootstrapped: bool, voters: &[ReplicaId]) -> Placement {
     Placement {
         shard: ShardId(3),
         version: PlacementVersion(1),
-        founded,
+        initialized: bootstrapped,
         voters: voters.to_vec(),
         target: None,
         lost: Vec::new(),
@@ -26,13 +26,13 @@ fn placements() -> Vec<(&'static str, Option<Placement>, Option<ReplicaId>)> {
     let (mine, others) = (id(1, 2), [id(2, 1), id(3, 1)]);
     let all = [mine, others[0], others[1]];
     let mut placements = vec![("no placement", None, None)];
-    for founded in [false, true] {
-        placements.push(("elsewhere", Some(placement(founded, &others)), None));
-        placements.push(("a voter", Some(placement(founded, &all)), Some(mine)));
+    for bootstrapped in [false, true] {
+        placements.push(("elsewhere", Some(placement(bootstrapped, &others)), None));
+        placements.push(("a voter", Some(placement(bootstrapped, &all)), Some(mine)));
         let target = Some(all.to_vec());
-        let growing = Placement { target, ..placement(founded, &others) };
+        let growing = Placement { target, ..placement(bootstrapped, &others) };
         placements.push(("a target", Some(growing), Some(mine)));
-        let lost = Placement { lost: vec![mine], ..placement(founded, &all) };
+        let lost = Placement { lost: vec![mine], ..placement(bootstrapped, &all) };
         placements.push(("lost", Some(lost), None));
     }
     placements
@@ -42,9 +42,9 @@ fn placements() -> Vec<(&'static str, Option<Placement>, Option<ReplicaId>)> {
 fn every_combination_has_its_step() {
     let mut seen = 0;
     for (what, placement, wanted) in placements() {
-        let founded = placement.as_ref().is_some_and(|placement| placement.founded);
+        let bootstrapped = placement.as_ref().is_some_and(|placement| placement.initialized);
         let voters = placement.as_ref().map(|placement| placement.voters.clone());
-        let unfounded = voters.filter(|_| !founded);
+        let initial_voters = voters.filter(|_| !bootstrapped);
         let here = [
             None,
             Some((id(1, 1), false)),
@@ -58,18 +58,20 @@ fn every_combination_has_its_step() {
                 // An unwanted replica is dropped, whether it has failed or not.
                 (None, Some((replica, _))) => Some(Step::Drop(replica)),
                 // A voter of a later incarnation has caught up once, so it existed on this node.
-                (Some(wanted), None) if founded && what == "a voter" => Some(Step::Report(wanted)),
+                (Some(wanted), None) if bootstrapped && what == "a voter" => {
+                    Some(Step::Report(wanted))
+                }
                 // A wanted replica that never existed here is created; its group is bootstrapped
                 // only if the catalog lists it as not bootstrapped.
-                (Some(wanted), None) => Some(Step::Create(wanted, unfounded.clone())),
+                (Some(wanted), None) => Some(Step::Create(wanted, initial_voters.clone())),
                 (Some(wanted), Some((replica, _))) if replica != wanted => {
                     Some(Step::Drop(replica))
                 }
                 (Some(wanted), Some((_, true))) => Some(Step::Report(wanted)),
-                (Some(_), Some((_, false))) => unfounded.clone().map(Step::Initialize),
+                (Some(_), Some((_, false))) => initial_voters.clone().map(Step::Initialize),
             };
             let found = step(placement.as_ref(), NODE, present);
-            assert_eq!(found, expected, "{what}, bootstrapped {founded}, local {present:?}");
+            assert_eq!(found, expected, "{what}, bootstrapped {bootstrapped}, local {present:?}");
             seen += 1;
         }
     }
@@ -78,7 +80,7 @@ fn every_combination_has_its_step() {
 
 /// Spells out the cases in which a wrong step would lose data or split a Raft group.
 #[test]
-fn the_dangerous_rows() {
+fn no_step_loses_data_or_splits_a_group() {
     let (mine, former) = (id(1, 2), id(1, 1));
     let voters = [mine, id(2, 1), id(3, 1)];
     let (young, old) = (placement(false, &voters), placement(true, &voters));
@@ -94,8 +96,8 @@ fn the_dangerous_rows() {
     let needed = Placement { lost: vec![id(2, 1)], ..moved };
     assert_eq!(step(Some(&needed), NODE, None), Some(Step::Create(former, None)));
     // A replica created just before a crash bootstraps its group after the restart.
-    let founds = Some(Step::Initialize(voters.to_vec()));
-    assert_eq!(step(Some(&young), NODE, Some((mine, false))), founds);
+    let bootstraps = Some(Step::Initialize(voters.to_vec()));
+    assert_eq!(step(Some(&young), NODE, Some((mine, false))), bootstraps);
     // A failed replica keeps its id until the catalog assigns another, and never votes again.
     assert_eq!(step(Some(&old), NODE, Some((mine, true))), Some(Step::Report(mine)));
     assert_eq!(step(Some(&young), NODE, Some((mine, true))), Some(Step::Report(mine)));
@@ -132,28 +134,28 @@ fn of_two_replicas_on_a_node_the_newer_is_wanted() {
 }
 
 #[test]
-fn a_damaged_majority_is_kept_although_replacements_are_planned() {
+fn a_corrupt_majority_is_kept_although_replacements_are_planned() {
     use status_response::shard::Role;
 
-    let (mine, second, sound) = (id(1, 1), id(2, 1), id(3, 1));
+    let (mine, second, healthy) = (id(1, 1), id(2, 1), id(3, 1));
     let both = Placement {
-        target: Some(vec![id(1, 2), id(2, 2), sound]),
+        target: Some(vec![id(1, 2), id(2, 2), healthy]),
         lost: vec![mine, second],
-        ..placement(true, &[mine, second, sound])
+        ..placement(true, &[mine, second, healthy])
     };
     let planned = step(Some(&both), NODE, Some((mine, true))).unwrap();
-    assert!(drops_last_resort(&both, &planned, &[]));
+    assert!(drops_needed_replica(&both, &planned, &[]));
     let one = Placement { lost: vec![mine], ..both.clone() };
-    assert!(!drops_last_resort(&one, &planned, &[]));
+    assert!(!drops_needed_replica(&one, &planned, &[]));
 
     // The second replica has been replaced, but the catalog does not show that yet.
     let report = |replica: ReplicaId, role: Role| status_response::Shard {
         shard: both.shard.0,
         replica: replica.0,
         role: role.into(),
-        voters: vec![mine.0, id(2, 2).0, sound.0],
+        voters: vec![mine.0, id(2, 2).0, healthy.0],
         ..Default::default()
     };
-    let others = [report(sound, Role::Leader), report(id(2, 2), Role::Follower)];
-    assert!(!drops_last_resort(&both, &planned, &others));
+    let others = [report(healthy, Role::Leader), report(id(2, 2), Role::Follower)];
+    assert!(!drops_needed_replica(&both, &planned, &others));
 }

@@ -29,7 +29,7 @@ impl Cluster {
         if suspended.is_empty() {
             return;
         }
-        let others = self.replicas_elsewhere().await;
+        let others = self.poll_remote_replicas().await;
         for Suspension { shard, replica, since } in suspended {
             let lost = self.with_catalog(|it| it.placement(shard).map(|it| it.lost.clone()));
             // The catalog replica is excluded: it is replaced only after the others commit that.
@@ -38,7 +38,7 @@ impl Cluster {
                 && lost.is_some_and(|lost| works_without(shard, &lost, &others));
             if is_replaceable {
                 tracing::warn!(%shard, %replica, "rebuilding an unreadable replica from its peers");
-                raft.confirm_damage(shard);
+                raft.confirm_corruption(shard);
             } else if since.elapsed() >= RESUME_AFTER {
                 tracing::error!(%shard, %replica, "cannot rebuild an unreadable replica, because \
                      the shard has no quorum without it; keeping its data and retrying. Check the \
@@ -65,17 +65,17 @@ impl Cluster {
     }
 
     /// Polls the other nodes for their replicas. The cached health reports may predate the failure.
-    pub(super) async fn replicas_elsewhere(&self) -> Vec<status_response::Shard> {
+    pub(super) async fn poll_remote_replicas(&self) -> Vec<status_response::Shard> {
         let disk = self.disk().0.to_vec().into();
         let request = StatusRequest { from_node: self.0.node.0, disk };
         let others = self.known_nodes().into_iter().filter(|(node, _)| *node != self.0.node);
-        let asked =
+        let requests =
             others.filter(|(node, _)| self.0.raft.reachable(*node)).map(|(node, address)| {
                 let (mut peer, request) = (self.member_peer(node, &address), request.clone());
-                async move { self.within(peer.status(self.request(request))).await.ok() }
+                async move { self.with_timeout(peer.status(self.request(request))).await.ok() }
             });
-        let asked: Vec<_> = asked.collect();
-        join_all(asked).await.into_iter().flatten().flat_map(usable_replicas).collect()
+        let requests: Vec<_> = requests.collect();
+        join_all(requests).await.into_iter().flatten().flat_map(usable_replicas).collect()
     }
 }
 
@@ -91,13 +91,13 @@ pub(super) fn works_without(
     lost: &[ReplicaId],
     others: &[status_response::Shard],
 ) -> bool {
-    let is_sound = |it: &&status_response::Shard| {
+    let is_healthy = |it: &&status_response::Shard| {
         it.shard == shard.0 && !it.failed && !lost.contains(&ReplicaId(it.replica))
     };
-    let sound: Vec<&status_response::Shard> = others.iter().filter(is_sound).collect();
-    let leaders = sound.iter().filter(|it| it.role == i32::from(Role::Leader));
+    let healthy: Vec<&status_response::Shard> = others.iter().filter(is_healthy).collect();
+    let leaders = healthy.iter().filter(|it| it.role == i32::from(Role::Leader));
     leaders.max_by_key(|leader| leader.term).is_some_and(|leader| {
-        let votes = leader.voters.iter().filter(|id| sound.iter().any(|it| it.replica == **id));
+        let votes = leader.voters.iter().filter(|id| healthy.iter().any(|it| it.replica == **id));
         votes.count() * 2 > leader.voters.len()
     })
 }
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_given_up_only_if_a_sound_majority_has_a_leader() {
+    fn a_replica_is_discarded_only_if_a_healthy_majority_has_a_leader() {
         let works = |others: &[status_response::Shard]| works_without(ShardId(1), &[], others);
         let leader = || report(2, Role::Leader, false);
         let follower = |replica| report(replica, Role::Follower, false);

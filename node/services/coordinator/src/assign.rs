@@ -33,112 +33,116 @@ impl Assignor {
 
     /// Returns the assignor with this name.
     #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|one| one.name() == name)
     }
 }
 
 /// A member, as input to an assignor.
 #[derive(Debug, Clone, Default)]
-pub struct Reader<'a> {
+pub struct Subscriber<'a> {
     /// The topics that the member subscribes to.
     pub topics: BTreeSet<TopicId>,
     /// The member's previous target assignment.
-    pub former: Option<&'a Partitions>,
+    pub previous: Option<&'a Partitions>,
 }
 
-/// Returns one assignment per member, in the order of `readers`. Each partition of a subscribed
+/// Returns one assignment per member, in the order of `subscribers`. Each partition of a subscribed
 /// topic goes to exactly one member. `topics` holds the partition count of each topic.
 #[must_use]
 pub fn assign(
     assignor: Assignor,
-    readers: &[Reader<'_>],
+    subscribers: &[Subscriber<'_>],
     topics: &BTreeMap<TopicId, u32>,
 ) -> Vec<Partitions> {
     match assignor {
-        Assignor::Uniform => uniform(readers, topics),
-        Assignor::Range => range(readers, topics),
+        Assignor::Uniform => uniform(subscribers, topics),
+        Assignor::Range => range(subscribers, topics),
     }
 }
 
-fn readers_of(readers: &[Reader<'_>], topic: TopicId) -> Vec<usize> {
-    let reads = readers.iter().enumerate().filter(|(_, reader)| reader.topics.contains(&topic));
+fn subscribers_of(subscribers: &[Subscriber<'_>], topic: TopicId) -> Vec<usize> {
+    let reads =
+        subscribers.iter().enumerate().filter(|(_, subscriber)| subscriber.topics.contains(&topic));
     reads.map(|(at, _)| at).collect()
 }
 
-fn range(readers: &[Reader<'_>], topics: &BTreeMap<TopicId, u32>) -> Vec<Partitions> {
-    let mut shares = vec![Partitions::default(); readers.len()];
+fn range(subscribers: &[Subscriber<'_>], topics: &BTreeMap<TopicId, u32>) -> Vec<Partitions> {
+    let mut assignments = vec![Partitions::default(); subscribers.len()];
     for (topic, count) in topics {
-        let by = readers_of(readers, *topic);
+        let candidates = subscribers_of(subscribers, *topic);
         for partition in 0..*count {
-            if by.is_empty() {
+            if candidates.is_empty() {
                 break;
             }
             // If the count does not divide evenly, the first members get one extra partition.
-            let (count, readers) = (*count as usize, by.len());
-            let (each, more) = (count / readers, count % readers);
+            let (count, subscribers) = (*count as usize, candidates.len());
+            let (each, more) = (count / subscribers, count % subscribers);
             let number = partition as usize;
             let at = match number < more * (each + 1) {
                 true => number / (each + 1),
                 false => more + (number - more * (each + 1)) / each,
             };
-            shares[by[at]].0.insert(TopicPartition { topic: *topic, partition });
+            assignments[candidates[at]].0.insert(TopicPartition { topic: *topic, partition });
         }
     }
-    shares
+    assignments
 }
 
-fn uniform(readers: &[Reader<'_>], topics: &BTreeMap<TopicId, u32>) -> Vec<Partitions> {
-    let by: BTreeMap<TopicId, Vec<usize>> =
-        topics.keys().map(|topic| (*topic, readers_of(readers, *topic))).collect();
+fn uniform(subscribers: &[Subscriber<'_>], topics: &BTreeMap<TopicId, u32>) -> Vec<Partitions> {
+    let candidates: BTreeMap<TopicId, Vec<usize>> =
+        topics.keys().map(|topic| (*topic, subscribers_of(subscribers, *topic))).collect();
     // First, each member keeps its previous partitions that are still valid.
     let mut taken: BTreeSet<TopicPartition> = BTreeSet::new();
-    let mut shares: Vec<Partitions> = Vec::with_capacity(readers.len());
-    for reader in readers {
-        let former = reader.former.into_iter().flat_map(|former| &former.0);
-        let still = former.copied().filter(|at| {
-            let there = topics.get(&at.topic).is_some_and(|count| at.partition < *count);
-            there && reader.topics.contains(&at.topic) && taken.insert(*at)
+    let mut assignments: Vec<Partitions> = Vec::with_capacity(subscribers.len());
+    for subscriber in subscribers {
+        let previous = subscriber.previous.into_iter().flat_map(|previous| &previous.0);
+        let still = previous.copied().filter(|at| {
+            let exists = topics.get(&at.topic).is_some_and(|count| at.partition < *count);
+            exists && subscriber.topics.contains(&at.topic) && taken.insert(*at)
         });
-        shares.push(still.collect());
+        assignments.push(still.collect());
     }
     // Each unassigned partition goes to the subscriber with the fewest partitions.
     for (topic, count) in topics {
         for partition in 0..*count {
             let at = TopicPartition { topic: *topic, partition };
             if !taken.contains(&at)
-                && let Some(reader) = poorest(&by[topic], &shares)
+                && let Some(subscriber) = least_loaded(&candidates[topic], &assignments)
             {
-                shares[reader].0.insert(at);
+                assignments[subscriber].0.insert(at);
             }
         }
     }
-    while even_out(&by, &mut shares) {}
-    shares
+    while move_one_partition(&candidates, &mut assignments) {}
+    assignments
 }
 
-fn poorest(readers: &[usize], shares: &[Partitions]) -> Option<usize> {
-    readers.iter().copied().min_by_key(|reader| shares[*reader].0.len())
+fn least_loaded(subscribers: &[usize], assignments: &[Partitions]) -> Option<usize> {
+    subscribers.iter().copied().min_by_key(|subscriber| assignments[*subscriber].0.len())
 }
 
 /// Moves one partition from the most loaded member to a subscriber of its topic that has at least
 /// two fewer. Returns whether a partition moved. Each move reduces the imbalance, so repeated calls
 /// terminate, and no move is unnecessary.
-fn even_out(by: &BTreeMap<TopicId, Vec<usize>>, shares: &mut [Partitions]) -> bool {
-    let mut richest: Vec<usize> = (0..shares.len()).collect();
-    richest.sort_by_key(|reader| std::cmp::Reverse(shares[*reader].0.len()));
-    for from in richest {
-        for (topic, readers) in by {
+fn move_one_partition(
+    candidates: &BTreeMap<TopicId, Vec<usize>>,
+    assignments: &mut [Partitions],
+) -> bool {
+    let mut most_loaded: Vec<usize> = (0..assignments.len()).collect();
+    most_loaded.sort_by_key(|subscriber| std::cmp::Reverse(assignments[*subscriber].0.len()));
+    for from in most_loaded {
+        for (topic, subscribers) in candidates {
             let first = TopicPartition { topic: *topic, partition: 0 };
             let last = TopicPartition { topic: *topic, partition: u32::MAX };
-            let Some(at) = shares[from].0.range(first..=last).next_back().copied() else {
+            let Some(at) = assignments[from].0.range(first..=last).next_back().copied() else {
                 continue;
             };
-            if let Some(to) = poorest(readers, shares)
-                && shares[from].0.len() > shares[to].0.len() + 1
+            if let Some(to) = least_loaded(subscribers, assignments)
+                && assignments[from].0.len() > assignments[to].0.len() + 1
             {
-                shares[from].0.remove(&at);
-                shares[to].0.insert(at);
+                assignments[from].0.remove(&at);
+                assignments[to].0.insert(at);
                 return true;
             }
         }

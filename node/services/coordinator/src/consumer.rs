@@ -11,39 +11,40 @@ mod reconcile;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_state::group::Kind;
+use kontiki_state::group::GroupKind;
 use kontiki_storage::id::TopicId;
 
-use self::members::{Member, Waiting};
-use crate::ask::{
-    Answer, Beaten, Committer, Described, Description, Heartbeat, Leaver, Refusal, State,
-};
-use crate::assign::{Assignor, Reader, assign};
+use self::members::{LongPoll, Member};
+use crate::assign::{Assignor, Subscriber, assign};
 use crate::context::{Context, Token};
+use crate::messages::{
+    Committer, CoordinatorResponse, GroupDescription, GroupRejection, GroupState, Heartbeat,
+    HeartbeatResponse, LeavingMember, MemberDescription,
+};
 use crate::partitions::Partitions;
 use crate::stored::StoredConsumer;
 
 /// Minimum number of heartbeats per session timeout. Also bounds the duration of a long poll.
-const SESSION_PART: u32 = 3;
+const HEARTBEATS_PER_SESSION: u32 = 3;
 /// Factor by which a member heartbeats more often while it waits for partitions.
-const HURRY: u32 = 5;
+const RECONCILE_SPEEDUP: u32 = 5;
 
 /// The state of a group with server-side assignment.
 #[derive(Debug, Default)]
-pub(crate) struct Consumer {
+pub(crate) struct ConsumerGroup {
     /// The subscribed topics and their partition counts.
     topics: BTreeMap<TopicId, u32>,
     members: BTreeMap<String, Member>,
     /// Version of the topic metadata when the subscriptions were last resolved.
-    seen: Option<u64>,
+    topics_version: Option<u64>,
 }
 
-impl Consumer {
+impl ConsumerGroup {
     pub(crate) fn load(stored: StoredConsumer, now: u64) -> Self {
         let StoredConsumer { topics, members } = stored;
         let members = members.into_iter().map(|(id, row)| (id, Member::load(row, now)));
         let topics = topics.into_iter().map(|(topic, count)| (TopicId(topic), count));
-        Self { topics: topics.collect(), members: members.collect(), seen: None }
+        Self { topics: topics.collect(), members: members.collect(), topics_version: None }
     }
 
     pub(crate) fn stored(&self) -> StoredConsumer {
@@ -56,128 +57,144 @@ impl Consumer {
         self.members.is_empty()
     }
 
-    pub(crate) fn heartbeat(&mut self, context: &mut Context<'_>, token: Token, beat: Heartbeat) {
-        let (said, wait_ms) = ((beat.epoch, beat.owned.clone()), beat.wait_ms);
-        let id = match self.hear(context, beat) {
+    pub(crate) fn heartbeat(
+        &mut self,
+        context: &mut Context<'_>,
+        token: Token,
+        request: Heartbeat,
+    ) {
+        let (reported, wait_ms) = ((request.epoch, request.owned.clone()), request.wait_ms);
+        let id = match self.apply_heartbeat(context, request) {
             Ok(Some(id)) => id,
             Ok(None) => {
-                let (member, epoch) = (String::new(), said.0);
-                let left = Beaten {
+                let (member, epoch) = (String::new(), reported.0);
+                let left = HeartbeatResponse {
                     member,
                     epoch,
                     heartbeat_ms: 0,
                     assignment: Partitions::default(),
                     changed: false,
-                    line: 0,
+                    connection: 0,
                 };
-                context.answer(token, Ok(Answer::Beaten(left)));
-                self.wake(context);
+                context.respond(token, Ok(CoordinatorResponse::Heartbeat(left)));
+                self.complete_long_polls(context);
                 return;
             }
-            Err(refusal) => return context.answer(token, Err(refusal)),
+            Err(rejection) => return context.respond(token, Err(rejection)),
         };
-        let changed = self.reconcile(context, &id, said.1.as_ref().map(|owned| (said.0, owned)));
-        let beaten = self.beaten(context, &id, changed);
-        let is_known = beaten.epoch == said.0 && said.1.as_ref() == Some(&beaten.assignment);
+        let changed =
+            self.reconcile(context, &id, reported.1.as_ref().map(|owned| (reported.0, owned)));
+        let response = self.heartbeat_response(context, &id, changed);
+        let is_up_to_date =
+            response.epoch == reported.0 && reported.1.as_ref() == Some(&response.assignment);
         let member = self.members.get_mut(&id).expect("the heartbeat was accepted for this member");
-        if is_known && wait_ms > 0 {
-            let wait_ms = wait_ms.min(member.row.session_ms / SESSION_PART);
+        if is_up_to_date && wait_ms > 0 {
+            let wait_ms = wait_ms.min(member.row.session_ms / HEARTBEATS_PER_SESSION);
             let until = context.now() + u64::from(wait_ms);
-            let (epoch, assignment) = (beaten.epoch, beaten.assignment);
-            let waiting = Waiting { token, until, epoch, assignment };
-            if let Some(former) = member.waiting.replace(waiting) {
-                context.answer(former.token, Err(Refusal::EpochStale));
+            let (epoch, assignment) = (response.epoch, response.assignment);
+            let waiting = LongPoll { token, until, epoch, assignment };
+            if let Some(previous) = member.long_poll.replace(waiting) {
+                context.respond(previous.token, Err(GroupRejection::EpochStale));
             }
         } else {
-            context.answer(token, Ok(Answer::Beaten(beaten)));
+            context.respond(token, Ok(CoordinatorResponse::Heartbeat(response)));
         }
-        self.wake(context);
+        self.complete_long_polls(context);
     }
 
     /// Validates and applies a heartbeat. Returns the member id, or `None` if the member left.
-    fn hear(
+    fn apply_heartbeat(
         &mut self,
         context: &mut Context<'_>,
-        beat: Heartbeat,
-    ) -> Result<Option<String>, Refusal> {
-        if beat.epoch < 0 {
-            return self.go(context, &beat).map(|()| None);
+        request: Heartbeat,
+    ) -> Result<Option<String>, GroupRejection> {
+        if request.epoch < 0 {
+            return self.apply_leave(context, &request).map(|()| None);
         }
-        if beat.assignor.as_deref().is_some_and(|name| Assignor::named(name).is_none()) {
-            return Err(Refusal::UnknownAssignor);
+        if request.assignor.as_deref().is_some_and(|name| Assignor::from_name(name).is_none()) {
+            return Err(GroupRejection::UnknownAssignor);
         }
-        let pattern = beat.subscription.as_ref().and_then(|one| one.pattern.as_ref());
-        if pattern.is_some_and(|pattern| context.moment.topics.matching(pattern).is_none()) {
-            return Err(Refusal::InvalidPattern);
+        let pattern = request.subscription.as_ref().and_then(|one| one.pattern.as_ref());
+        if pattern.is_some_and(|pattern| context.env.topics.matching(pattern).is_none()) {
+            return Err(GroupRejection::InvalidPattern);
         }
         let sessions = context.limits.session_min_ms..=context.limits.session_max_ms;
-        if beat.session_ms.is_some_and(|ms| !sessions.contains(&ms)) {
-            return Err(Refusal::SessionTime);
+        if request.session_ms.is_some_and(|ms| !sessions.contains(&ms)) {
+            return Err(GroupRejection::InvalidSessionTimeout);
         }
-        let joins = beat.epoch == 0;
-        let id = if joins { self.enter(context, &beat)? } else { beat.member.clone() };
-        let member = self.members.get_mut(&id).ok_or(Refusal::UnknownMember)?;
+        let joins = request.epoch == 0;
+        let id = if joins { self.add_member(context, &request)? } else { request.member.clone() };
+        let member = self.members.get_mut(&id).ok_or(GroupRejection::UnknownMember)?;
         if !joins {
-            member.check(&beat)?;
+            member.check_epoch(&request)?;
         }
-        let news = member.update(context, beat);
-        self.look_at_topics(context, news || joins)?;
+        let member_changed = member.update(context, request);
+        self.refresh_topics(context, member_changed || joins)?;
         Ok(Some(id))
     }
 
-    fn go(&mut self, context: &mut Context<'_>, beat: &Heartbeat) -> Result<(), Refusal> {
-        let member = self.members.get_mut(&beat.member).ok_or(Refusal::UnknownMember)?;
-        member.check_line(beat.line)?;
-        if beat.epoch == Heartbeat::PAUSES && member.row.about.instance.is_some() {
-            member.row.away = true;
+    fn apply_leave(
+        &mut self,
+        context: &mut Context<'_>,
+        request: &Heartbeat,
+    ) -> Result<(), GroupRejection> {
+        let member = self.members.get_mut(&request.member).ok_or(GroupRejection::UnknownMember)?;
+        member.check_connection(request.connection)?;
+        if request.epoch == Heartbeat::STATIC_LEAVE_EPOCH && member.row.info.instance.is_some() {
+            member.row.is_absent = true;
             // The member has stopped reading, so its pending revocations are complete.
-            member.row.revoked.0.clear();
+            member.row.revoking.0.clear();
             member.revoke_until = None;
             *context.changed = true;
             return Ok(());
         }
-        self.remove(context, &beat.member.clone())
+        self.remove(context, &request.member.clone())
     }
 
     pub(crate) fn leave(
         &mut self,
         context: &mut Context<'_>,
-        leaver: &Leaver,
-    ) -> Result<(), Refusal> {
-        let of_instance = || self.of_instance(leaver.instance.as_deref()?);
-        let id = if leaver.member.is_empty() { of_instance() } else { Some(leaver.member.clone()) };
-        self.remove(context, &id.ok_or(Refusal::UnknownMember)?)?;
-        self.wake(context);
+        leaving: &LeavingMember,
+    ) -> Result<(), GroupRejection> {
+        let of_instance = || self.find_instance(leaving.instance.as_deref()?);
+        let id =
+            if leaving.member.is_empty() { of_instance() } else { Some(leaving.member.clone()) };
+        self.remove(context, &id.ok_or(GroupRejection::UnknownMember)?)?;
+        self.complete_long_polls(context);
         Ok(())
     }
 
-    fn remove(&mut self, context: &mut Context<'_>, id: &str) -> Result<(), Refusal> {
-        let member = self.members.remove(id).ok_or(Refusal::UnknownMember)?;
-        if let Some(waiting) = member.waiting {
-            context.answer(waiting.token, Err(Refusal::UnknownMember));
+    fn remove(&mut self, context: &mut Context<'_>, id: &str) -> Result<(), GroupRejection> {
+        let member = self.members.remove(id).ok_or(GroupRejection::UnknownMember)?;
+        if let Some(waiting) = member.long_poll {
+            context.respond(waiting.token, Err(GroupRejection::UnknownMember));
         }
-        self.share_out(context);
+        self.reassign(context);
         Ok(())
     }
 
-    fn of_instance(&self, name: &str) -> Option<String> {
-        let has = |member: &Member| member.row.about.instance.as_deref() == Some(name);
+    fn find_instance(&self, name: &str) -> Option<String> {
+        let has = |member: &Member| member.row.info.instance.as_deref() == Some(name);
         let mut found = self.members.iter().filter(|(_, member)| has(member));
         found.next().map(|(id, _)| id.clone())
     }
 
     /// Resolves the subscriptions, and starts a new epoch if the subscribed topics or their
     /// partition counts have changed.
-    fn look_at_topics(&mut self, context: &mut Context<'_>, news: bool) -> Result<(), Refusal> {
-        let version = context.moment.topics.version();
-        if !news && self.seen == Some(version) {
+    fn refresh_topics(
+        &mut self,
+        context: &mut Context<'_>,
+        member_changed: bool,
+    ) -> Result<(), GroupRejection> {
+        let version = context.env.topics.version();
+        if !member_changed && self.topics_version == Some(version) {
             return Ok(());
         }
-        self.seen = Some(version);
+        self.topics_version = Some(version);
         let mut all: BTreeMap<TopicId, u32> = BTreeMap::new();
-        let mut changed = news;
+        let mut changed = member_changed;
         for member in self.members.values_mut() {
-            let found = member.resolve(context.moment.topics)?;
+            let found = member.resolve(context.env.topics)?;
             let topics: Vec<u64> = found.keys().map(|topic| topic.0).collect();
             if member.row.topics != topics {
                 member.row.topics = topics;
@@ -187,91 +204,96 @@ impl Consumer {
         }
         if changed || all != self.topics {
             self.topics = all;
-            self.share_out(context);
+            self.reassign(context);
         }
         Ok(())
     }
 
     /// Starts a new epoch and computes every member's target assignment.
-    fn share_out(&mut self, context: &mut Context<'_>) {
+    fn reassign(&mut self, context: &mut Context<'_>) {
         context.next_epoch();
         // Use the assignor that most members prefer; on a tie, the default.
         let votes = |assignor: Assignor| {
-            let wants = |member: &&Member| member.assignor() == assignor;
-            self.members.values().filter(wants).count()
+            let prefers = |member: &&Member| member.assignor() == assignor;
+            self.members.values().filter(prefers).count()
         };
         let assignor = Assignor::ALL.into_iter().rev().max_by_key(|one| votes(*one));
-        let readers: Vec<Reader<'_>> = self
+        let subscribers: Vec<Subscriber<'_>> = self
             .members
             .values()
-            .map(|member| Reader {
+            .map(|member| Subscriber {
                 topics: member.row.topics.iter().copied().map(TopicId).collect::<BTreeSet<_>>(),
-                former: Some(&member.row.target),
+                previous: Some(&member.row.target),
             })
             .collect();
-        let shares = assign(assignor.unwrap_or_default(), &readers, &self.topics);
-        for (member, share) in self.members.values_mut().zip(shares) {
-            member.row.target = share;
+        let targets = assign(assignor.unwrap_or_default(), &subscribers, &self.topics);
+        for (member, target) in self.members.values_mut().zip(targets) {
+            member.row.target = target;
         }
     }
 
-    pub(crate) fn may_commit(
+    pub(crate) fn check_commit(
         &mut self,
         context: &Context<'_>,
         by: &Committer,
         partitions: &Partitions,
-    ) -> Result<(), Refusal> {
-        let member = self.members.get_mut(&by.member).ok_or(Refusal::UnknownMember)?;
-        member.heard(context.now());
-        member.may_commit(by, partitions)
+    ) -> Result<(), GroupRejection> {
+        let member = self.members.get_mut(&by.member).ok_or(GroupRejection::UnknownMember)?;
+        member.record_heartbeat(context.now());
+        member.check_commit(by, partitions)
     }
 
     pub(crate) fn tick(&mut self, context: &mut Context<'_>) {
         let now = context.now();
-        let gone = self.members.iter().filter(|(_, member)| member.is_gone(now));
-        let gone: Vec<String> = gone.map(|(id, _)| id.clone()).collect();
-        for id in gone {
+        let expired = self.members.iter().filter(|(_, member)| member.has_expired(now));
+        let expired: Vec<String> = expired.map(|(id, _)| id.clone()).collect();
+        for id in expired {
             self.remove(context, &id).expect("the id comes from the member map");
         }
         // Patterns were validated with the heartbeat that set them.
-        self.look_at_topics(context, false).expect("stored patterns are valid");
-        self.wake(context);
+        self.refresh_topics(context, false).expect("stored patterns are valid");
+        self.complete_long_polls(context);
     }
 
     /// Responds to long-polling heartbeats that have timed out or whose epoch or assignment
     /// changed.
-    fn wake(&mut self, context: &mut Context<'_>) {
+    fn complete_long_polls(&mut self, context: &mut Context<'_>) {
         let now = context.now();
-        let waits = |member: &Member| member.waiting.is_some();
+        let waits = |member: &Member| member.long_poll.is_some();
         let waiting = self.members.iter().filter(|(_, member)| waits(member));
         let waiting: Vec<String> = waiting.map(|(id, _)| id.clone()).collect();
         for id in waiting {
             let changed = self.reconcile(context, &id, None);
-            let beaten = self.beaten(context, &id, changed);
+            let response = self.heartbeat_response(context, &id, changed);
             let member = self.members.get_mut(&id).expect("the id comes from the member map");
-            let is_due = member.waiting.as_ref().is_some_and(|waiting| {
+            let is_due = member.long_poll.as_ref().is_some_and(|waiting| {
                 waiting.until <= now
-                    || waiting.epoch != beaten.epoch
-                    || waiting.assignment != beaten.assignment
+                    || waiting.epoch != response.epoch
+                    || waiting.assignment != response.assignment
             });
-            if is_due && let Some(waiting) = member.waiting.take() {
-                member.heard(now);
-                context.answer(waiting.token, Ok(Answer::Beaten(beaten)));
+            if is_due && let Some(waiting) = member.long_poll.take() {
+                member.record_heartbeat(now);
+                context.respond(waiting.token, Ok(CoordinatorResponse::Heartbeat(response)));
             }
         }
     }
 
-    fn beaten(&self, context: &Context<'_>, id: &str, changed: bool) -> Beaten {
+    fn heartbeat_response(
+        &self,
+        context: &Context<'_>,
+        id: &str,
+        changed: bool,
+    ) -> HeartbeatResponse {
         let row = &self.members[id].row;
-        let every = context.limits.heartbeat_ms.min(row.session_ms / SESSION_PART);
-        let waits = row.target.0.iter().any(|at| !row.held.0.contains_key(at));
-        Beaten {
+        let interval = context.limits.heartbeat_ms.min(row.session_ms / HEARTBEATS_PER_SESSION);
+        let waits = row.target.0.iter().any(|at| !row.assigned.0.contains_key(at));
+        HeartbeatResponse {
             member: id.to_owned(),
             epoch: i32::try_from(row.epoch).unwrap_or(i32::MAX),
-            heartbeat_ms: if waits { every / HURRY } else { every },
-            assignment: row.held.partitions(),
+            heartbeat_ms: if waits { interval / RECONCILE_SPEEDUP } else { interval },
+            assignment: row.assigned.partitions(),
             changed,
-            line: row.line,
+            connection: row.connection,
         }
     }
 
@@ -279,27 +301,27 @@ impl Consumer {
         self.members.values().map(Member::due_ms).min()
     }
 
-    pub(crate) fn describe(&self, epoch: u32) -> Description {
-        let settled = |member: &Member| {
-            member.row.epoch == epoch && member.row.held.partitions() == member.row.target
+    pub(crate) fn describe(&self, epoch: u32) -> GroupDescription {
+        let is_reconciled = |member: &Member| {
+            member.row.epoch == epoch && member.row.assigned.partitions() == member.row.target
         };
-        let state = match self.members.values().all(settled) {
-            _ if self.members.is_empty() => State::Empty,
-            true => State::Stable,
-            false => State::Reconciling,
+        let state = match self.members.values().all(is_reconciled) {
+            _ if self.members.is_empty() => GroupState::Empty,
+            true => GroupState::Stable,
+            false => GroupState::Reconciling,
         };
-        let describe = |(id, member): (&String, &Member)| Described {
+        let describe = |(id, member): (&String, &Member)| MemberDescription {
             member: id.clone(),
-            about: member.row.about.clone(),
+            info: member.row.info.clone(),
             epoch: member.row.epoch,
             subscription: member.row.subscription.clone(),
-            assignment: member.row.held.partitions(),
+            assignment: member.row.assigned.partitions(),
             target: member.row.target.clone(),
-            ..Described::default()
+            ..MemberDescription::default()
         };
         let assignor = self.members.values().next().map(Member::assignor).unwrap_or_default();
-        Description {
-            kind: Kind::Consumer,
+        GroupDescription {
+            kind: GroupKind::Consumer,
             state,
             epoch,
             protocol_type: "consumer".to_owned(),

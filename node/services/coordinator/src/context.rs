@@ -3,7 +3,7 @@
 use kontiki_storage::id::TopicId;
 use minicbor::{Decode, Encode};
 
-use crate::ask::{About, Answer, Refusal};
+use crate::messages::{CoordinatorResponse, GroupRejection, MemberInfo};
 
 /// Identifies a request, so that its response can be matched to it.
 pub type Token = u64;
@@ -34,12 +34,12 @@ pub struct Pattern {
     pub syntax: PatternSyntax,
     /// Only topics that this user may read match; `None`: all do. Needs feature level 8.
     #[n(2)]
-    pub reader: Option<Box<Reader>>,
+    pub reader: Option<Box<PatternUser>>,
 }
 
 /// The user behind a member, with the attributes that authorization rules depend on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
-pub struct Reader {
+pub struct PatternUser {
     /// The user's name.
     #[n(0)]
     pub user: String,
@@ -59,7 +59,7 @@ pub trait Topics {
 }
 
 /// The external inputs while the coordinator handles a request or a tick.
-pub struct Moment<'a> {
+pub struct Environment<'a> {
     /// Monotonic time in milliseconds since an arbitrary origin.
     pub now_ms: u64,
     /// The existing topics.
@@ -103,26 +103,30 @@ impl Default for Limits {
 
 /// The inputs and outputs that both group protocols use while handling a request.
 pub(crate) struct Context<'a> {
-    pub(crate) moment: &'a Moment<'a>,
+    pub(crate) env: &'a Environment<'a>,
     pub(crate) limits: &'a Limits,
     /// The group's generation or epoch; it never decreases.
     pub(crate) epoch: &'a mut u32,
     /// Whether the group has changed since it was last stored.
     pub(crate) changed: &'a mut bool,
-    pub(crate) answers: &'a mut Vec<(Token, Result<Answer, Refusal>)>,
+    pub(crate) responses: &'a mut Vec<(Token, Result<CoordinatorResponse, GroupRejection>)>,
 }
 
 impl Context<'_> {
     pub(crate) fn now(&self) -> u64 {
-        self.moment.now_ms
+        self.env.now_ms
     }
 
-    pub(crate) fn answer(&mut self, token: Token, answer: Result<Answer, Refusal>) {
-        self.answers.push((token, answer));
+    pub(crate) fn respond(
+        &mut self,
+        token: Token,
+        response: Result<CoordinatorResponse, GroupRejection>,
+    ) {
+        self.responses.push((token, response));
     }
 
-    pub(crate) fn new_id(&self, about: &About) -> String {
-        about.new_id(&(self.moment.new_name)())
+    pub(crate) fn new_id(&self, info: &MemberInfo) -> String {
+        info.new_id(&(self.env.new_name)())
     }
 
     /// Starts a new generation or epoch, and marks the group as changed.

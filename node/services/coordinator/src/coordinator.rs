@@ -1,15 +1,18 @@
 //! The coordinator of one group, which runs on the leader of the group's shard.
 
 use kontiki_state::codec::Undecodable;
-use kontiki_state::group::Kind;
+use kontiki_state::group::GroupKind;
 use kontiki_state::mutant::{self, Mutant};
 
-use crate::ask::{Answer, Ask, Committer, Description, Refusal, State};
-use crate::classic::Classic;
-use crate::consumer::Consumer;
-use crate::context::{Context, Limits, Moment, Token};
+use crate::classic::ClassicGroup;
+use crate::consumer::ConsumerGroup;
+use crate::context::{Context, Environment, Limits, Token};
+use crate::messages::{
+    Committer, CoordinatorRequest, CoordinatorResponse, GroupDescription, GroupRejection,
+    GroupState,
+};
 use crate::partitions::Partitions;
-use crate::stored::Stored;
+use crate::stored::StoredMembers;
 
 /// The state machine of one group. The caller must store [`Step::save`] before it sends any of that
 /// step's responses.
@@ -19,31 +22,31 @@ pub struct Coordinator {
     epoch: u32,
     members: Members,
     changed: bool,
-    answers: Vec<(Token, Result<Answer, Refusal>)>,
+    responses: Vec<(Token, Result<CoordinatorResponse, GroupRejection>)>,
 }
 
 #[derive(Debug, Default)]
 enum Members {
     #[default]
-    Nobody,
-    Classic(Classic),
-    Consumer(Consumer),
+    Empty,
+    Classic(ClassicGroup),
+    Consumer(ConsumerGroup),
 }
 
 /// The coordinator's output since the previous step.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Step {
     /// Group state that must be stored before any response is sent.
-    pub save: Option<Saved>,
+    pub save: Option<StoredGroup>,
     /// Responses to send, each with the token of its request.
-    pub answers: Vec<(Token, Result<Answer, Refusal>)>,
+    pub responses: Vec<(Token, Result<CoordinatorResponse, GroupRejection>)>,
 }
 
 /// A group in its stored form.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Saved {
+pub struct StoredGroup {
     /// Group type, which determines whether a member or the coordinator assigns partitions.
-    pub kind: Kind,
+    pub kind: GroupKind,
     /// Generation of a classic group, otherwise the group epoch.
     pub epoch: u32,
     /// Number of members.
@@ -71,80 +74,95 @@ impl Coordinator {
         state: &[u8],
         now_ms: u64,
     ) -> Result<Self, Undecodable> {
-        let members = match Stored::decode(state)? {
-            _ if mutant::is(Mutant::GroupForgetsMembers) => Members::Nobody,
-            Stored::Nobody => Members::Nobody,
-            Stored::Classic(stored) => Members::Classic(Classic::load(stored, now_ms)),
-            Stored::Consumer(stored) => Members::Consumer(Consumer::load(stored, now_ms)),
+        let members = match StoredMembers::decode(state)? {
+            _ if mutant::is(Mutant::GroupForgetsMembers) => Members::Empty,
+            StoredMembers::Empty => Members::Empty,
+            StoredMembers::Classic(stored) => Members::Classic(ClassicGroup::load(stored, now_ms)),
+            StoredMembers::Consumer(stored) => {
+                Members::Consumer(ConsumerGroup::load(stored, now_ms))
+            }
         };
         Ok(Self { limits, epoch, members, ..Self::default() })
     }
 
     /// Sets the heartbeat interval that later responses return to members.
-    pub fn hear_every(&mut self, heartbeat_ms: u32) {
+    pub fn set_heartbeat_interval(&mut self, heartbeat_ms: u32) {
         self.limits.heartbeat_ms = heartbeat_ms;
     }
 
     /// Handles a request. Its response is returned by [`take`](Self::take), possibly in a much
     /// later step.
-    pub fn ask(&mut self, moment: &Moment<'_>, token: Token, ask: Ask) {
-        if let Err(refusal) = self.make_ready(&ask) {
-            self.answers.push((token, Err(refusal)));
+    pub fn handle(&mut self, env: &Environment<'_>, token: Token, request: CoordinatorRequest) {
+        if let Err(rejection) = self.select_group_type(&request) {
+            self.responses.push((token, Err(rejection)));
             return;
         }
-        let description = matches!(ask, Ask::Describe).then(|| self.describe());
-        let Self { limits, epoch, members, changed, answers } = self;
-        let mut context = Context { moment, limits, epoch, changed, answers };
+        let description = matches!(request, CoordinatorRequest::Describe).then(|| self.describe());
+        let Self { limits, epoch, members, changed, responses } = self;
+        let mut context = Context { env, limits, epoch, changed, responses };
         let context = &mut context;
-        match (ask, members) {
-            (Ask::Describe, _) => {
+        match (request, members) {
+            (CoordinatorRequest::Describe, _) => {
                 let described = description.expect("computed above for a describe request");
-                context.answer(token, Ok(Answer::Described(described)));
+                context.respond(token, Ok(CoordinatorResponse::Described(described)));
             }
-            (Ask::Join(join), Members::Classic(group)) => group.join(context, token, join),
-            (Ask::Sync(sync), Members::Classic(group)) => group.sync(context, token, sync),
-            (Ask::Beat(beat), Members::Classic(group)) => {
-                let heard = group.beat(context, &beat);
-                context.answer(token, heard.map(|()| Answer::Done));
+            (CoordinatorRequest::Join(join), Members::Classic(group)) => {
+                group.join(context, token, join)
             }
-            (Ask::Leave(leavers), Members::Classic(group)) => {
-                let left = leavers.iter().map(|one| group.leave(context, one).err()).collect();
-                context.answer(token, Ok(Answer::Left(left)));
+            (CoordinatorRequest::Sync(sync), Members::Classic(group)) => {
+                group.sync(context, token, sync)
             }
-            (Ask::Leave(leavers), Members::Consumer(group)) => {
-                let left = leavers.iter().map(|one| group.leave(context, one).err()).collect();
-                context.answer(token, Ok(Answer::Left(left)));
+            (CoordinatorRequest::ClassicHeartbeat(heartbeat), Members::Classic(group)) => {
+                let heard = group.heartbeat(context, &heartbeat);
+                context.respond(token, heard.map(|()| CoordinatorResponse::Done));
             }
-            (Ask::Leave(leavers), Members::Nobody) => {
-                let left = leavers.iter().map(|_| Some(Refusal::UnknownMember)).collect();
-                context.answer(token, Ok(Answer::Left(left)));
+            (CoordinatorRequest::Leave(leaving), Members::Classic(group)) => {
+                let left = leaving.iter().map(|one| group.leave(context, one).err()).collect();
+                context.respond(token, Ok(CoordinatorResponse::Left(left)));
             }
-            (Ask::Heartbeat(beat), Members::Consumer(group)) => {
-                group.heartbeat(context, token, beat);
+            (CoordinatorRequest::Leave(leaving), Members::Consumer(group)) => {
+                let left = leaving.iter().map(|one| group.leave(context, one).err()).collect();
+                context.respond(token, Ok(CoordinatorResponse::Left(left)));
             }
-            (Ask::Commit { by, partitions }, members) => {
-                let may = members.may_commit(context, &by, &partitions);
-                context.answer(token, may.map(|()| Answer::Done));
+            (CoordinatorRequest::Leave(leaving), Members::Empty) => {
+                let left = leaving.iter().map(|_| Some(GroupRejection::UnknownMember)).collect();
+                context.respond(token, Ok(CoordinatorResponse::Left(left)));
             }
-            (Ask::Change, members) => {
-                let may =
-                    if members.is_empty() { Ok(Answer::Done) } else { Err(Refusal::NotEmpty) };
-                context.answer(token, may);
+            (CoordinatorRequest::Heartbeat(heartbeat), Members::Consumer(group)) => {
+                group.heartbeat(context, token, heartbeat);
+            }
+            (CoordinatorRequest::Commit { by, partitions }, members) => {
+                let result = members.check_commit(context, &by, &partitions);
+                context.respond(token, result.map(|()| CoordinatorResponse::Done));
+            }
+            (CoordinatorRequest::CheckEmpty, members) => {
+                let result = if members.is_empty() {
+                    Ok(CoordinatorResponse::Done)
+                } else {
+                    Err(GroupRejection::NotEmpty)
+                };
+                context.respond(token, result);
             }
             // The group uses the other protocol or has no members, so the sender is not a member.
-            (Ask::Join(_) | Ask::Sync(_) | Ask::Beat(_) | Ask::Heartbeat(_), _) => {
-                context.answer(token, Err(Refusal::UnknownMember));
+            (
+                CoordinatorRequest::Join(_)
+                | CoordinatorRequest::Sync(_)
+                | CoordinatorRequest::ClassicHeartbeat(_)
+                | CoordinatorRequest::Heartbeat(_),
+                _,
+            ) => {
+                context.respond(token, Err(GroupRejection::UnknownMember));
             }
         }
     }
 
     /// Processes timeouts and topic changes. Call it at the time that [`due_ms`](Self::due_ms)
     /// returns.
-    pub fn tick(&mut self, moment: &Moment<'_>) {
-        let Self { limits, epoch, members, changed, answers } = self;
-        let mut context = Context { moment, limits, epoch, changed, answers };
+    pub fn tick(&mut self, env: &Environment<'_>) {
+        let Self { limits, epoch, members, changed, responses } = self;
+        let mut context = Context { env, limits, epoch, changed, responses };
         match members {
-            Members::Nobody => {}
+            Members::Empty => {}
             Members::Classic(group) => group.tick(&mut context),
             Members::Consumer(group) => group.tick(&mut context),
         }
@@ -154,7 +172,7 @@ impl Coordinator {
     #[must_use]
     pub fn due_ms(&self) -> Option<u64> {
         match &self.members {
-            Members::Nobody => None,
+            Members::Empty => None,
             Members::Classic(group) => group.due_ms(),
             Members::Consumer(group) => group.due_ms(),
         }
@@ -162,10 +180,10 @@ impl Coordinator {
 
     /// Takes the pending state change and responses. The responses are valid only once the state is
     /// stored.
-    pub fn take(&mut self) -> Step {
+    pub fn take_step(&mut self) -> Step {
         let changed = std::mem::take(&mut self.changed);
-        let answers = std::mem::take(&mut self.answers);
-        Step { save: changed.then(|| self.saved()), answers }
+        let responses = std::mem::take(&mut self.responses);
+        Step { save: changed.then(|| self.to_stored()), responses }
     }
 
     /// Whether the group has no members.
@@ -176,40 +194,46 @@ impl Coordinator {
 
     /// Returns the group in its stored form.
     #[must_use]
-    pub fn saved(&self) -> Saved {
+    pub fn to_stored(&self) -> StoredGroup {
         let (kind, members, protocol, stored) = match &self.members {
-            Members::Nobody => (Kind::Offsets, 0, String::new(), Stored::Nobody),
+            Members::Empty => (GroupKind::Offsets, 0, String::new(), StoredMembers::Empty),
             Members::Classic(group) => {
                 let stored = group.stored();
                 let protocol = stored.protocol_type.clone();
-                (Kind::Classic, stored.members.len(), protocol, Stored::Classic(stored))
+                (GroupKind::Classic, stored.members.len(), protocol, StoredMembers::Classic(stored))
             }
             Members::Consumer(group) => {
                 let (stored, protocol) = (group.stored(), "consumer".to_owned());
-                (Kind::Consumer, stored.members.len(), protocol, Stored::Consumer(stored))
+                (
+                    GroupKind::Consumer,
+                    stored.members.len(),
+                    protocol,
+                    StoredMembers::Consumer(stored),
+                )
             }
         };
         let members = u32::try_from(members).unwrap_or(u32::MAX);
-        Saved { kind, epoch: self.epoch, members, protocol, state: stored.encode() }
+        StoredGroup { kind, epoch: self.epoch, members, protocol, state: stored.encode() }
     }
 
     /// Switches an empty group to the protocol of a joining member. Rejects a join whose protocol
     /// differs from that of the existing members.
-    fn make_ready(&mut self, ask: &Ask) -> Result<(), Refusal> {
+    fn select_group_type(&mut self, request: &CoordinatorRequest) -> Result<(), GroupRejection> {
         let is_empty = self.members.is_empty();
-        match (ask, &self.members) {
-            (Ask::Join(_), Members::Nobody | Members::Consumer(_)) if is_empty => {
-                self.members = Members::Classic(Classic::default());
+        match (request, &self.members) {
+            (CoordinatorRequest::Join(_), Members::Empty | Members::Consumer(_)) if is_empty => {
+                self.members = Members::Classic(ClassicGroup::default());
             }
-            (Ask::Heartbeat(beat), Members::Nobody | Members::Classic(_))
-                if is_empty && beat.epoch == 0 =>
+            (CoordinatorRequest::Heartbeat(heartbeat), Members::Empty | Members::Classic(_))
+                if is_empty && heartbeat.epoch == 0 =>
             {
-                self.members = Members::Consumer(Consumer::default());
+                self.members = Members::Consumer(ConsumerGroup::default());
             }
-            (Ask::Join(_), Members::Consumer(_)) | (Ask::Heartbeat(_), Members::Classic(_))
+            (CoordinatorRequest::Join(_), Members::Consumer(_))
+            | (CoordinatorRequest::Heartbeat(_), Members::Classic(_))
                 if !is_empty =>
             {
-                return Err(Refusal::OtherProtocol);
+                return Err(GroupRejection::InconsistentProtocol);
             }
             (_, _) => {}
         }
@@ -218,12 +242,12 @@ impl Coordinator {
 
     /// Returns the group's state and members.
     #[must_use]
-    pub fn describe(&self) -> Description {
+    pub fn describe(&self) -> GroupDescription {
         let epoch = self.epoch;
         match &self.members {
-            Members::Nobody => Description {
-                kind: Kind::Offsets,
-                state: State::Empty,
+            Members::Empty => GroupDescription {
+                kind: GroupKind::Offsets,
+                state: GroupState::Empty,
                 epoch,
                 protocol_type: String::new(),
                 protocol: String::new(),
@@ -238,25 +262,25 @@ impl Coordinator {
 impl Members {
     fn is_empty(&self) -> bool {
         match self {
-            Self::Nobody => true,
+            Self::Empty => true,
             Self::Classic(group) => group.is_empty(),
             Self::Consumer(group) => group.is_empty(),
         }
     }
 
-    fn may_commit(
+    fn check_commit(
         &mut self,
         context: &Context<'_>,
         by: &Committer,
         partitions: &Partitions,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), GroupRejection> {
         if by.epoch.is_none() && by.member.is_empty() {
-            return if self.is_empty() { Ok(()) } else { Err(Refusal::UnknownMember) };
+            return if self.is_empty() { Ok(()) } else { Err(GroupRejection::UnknownMember) };
         }
         match self {
-            Self::Nobody => Err(Refusal::UnknownMember),
-            Self::Classic(group) => group.may_commit(context, by),
-            Self::Consumer(group) => group.may_commit(context, by, partitions),
+            Self::Empty => Err(GroupRejection::UnknownMember),
+            Self::Classic(group) => group.check_commit(context, by),
+            Self::Consumer(group) => group.check_commit(context, by, partitions),
         }
     }
 }

@@ -56,15 +56,15 @@ impl<'b, C> Decode<'b, C> for Partitions {
 /// A member's partitions, each with the group epoch in which it was assigned. A commit with an
 /// earlier epoch is not valid for that partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Held(pub(crate) BTreeMap<TopicPartition, u32>);
+pub(crate) struct OwnedPartitions(pub(crate) BTreeMap<TopicPartition, u32>);
 
-impl Held {
+impl OwnedPartitions {
     pub(crate) fn partitions(&self) -> Partitions {
         self.0.keys().copied().collect()
     }
 }
 
-impl<C> Encode<C> for Held {
+impl<C> Encode<C> for OwnedPartitions {
     fn encode<W: Write>(
         &self,
         e: &mut Encoder<W>,
@@ -78,7 +78,7 @@ impl<C> Encode<C> for Held {
     }
 }
 
-impl<'b, C> Decode<'b, C> for Held {
+impl<'b, C> Decode<'b, C> for OwnedPartitions {
     fn decode(d: &mut Decoder<'b>, context: &mut C) -> Result<Self, DecodeError> {
         let since = BTreeMap::<u32, Partitions>::decode(d, context)?;
         let each = since

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use kontiki_state::codec::{self, Undecodable};
 use minicbor::{Decode, Encode};
 
-use crate::ask::{About, Protocol, Subscription};
-use crate::partitions::{Held, Partitions};
+use crate::messages::{MemberInfo, Protocol, Subscription};
+use crate::partitions::{OwnedPartitions, Partitions};
 
 const VERSION: u8 = 1;
 
 /// The members of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
-pub(crate) enum Stored {
+pub(crate) enum StoredMembers {
     /// The group has no members.
     #[default]
     #[n(0)]
-    Nobody,
+    Empty,
     /// A classic group, in which the group leader assigns the partitions.
     #[n(1)]
     Classic(#[n(0)] StoredClassic),
@@ -25,7 +25,7 @@ pub(crate) enum Stored {
     Consumer(#[n(0)] StoredConsumer),
 }
 
-impl Stored {
+impl StoredMembers {
     pub(crate) fn encode(&self) -> Vec<u8> {
         codec::encode(VERSION, self).into()
     }
@@ -33,7 +33,7 @@ impl Stored {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Undecodable> {
         // Restoring a backup removes the members by storing empty bytes.
         if bytes.is_empty() {
-            return Ok(Self::Nobody);
+            return Ok(Self::Empty);
         }
         codec::decode(VERSION, bytes)
     }
@@ -50,16 +50,16 @@ pub(crate) struct StoredClassic {
     pub(crate) leader: String,
     /// Whether the leader has submitted the assignments and no rebalance has started since.
     #[n(3)]
-    pub(crate) settled: bool,
+    pub(crate) stable: bool,
     #[n(4)]
-    pub(crate) members: BTreeMap<String, StoredPeer>,
+    pub(crate) members: BTreeMap<String, StoredClassicMember>,
 }
 
 /// A member of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct StoredPeer {
+pub(crate) struct StoredClassicMember {
     #[n(0)]
-    pub(crate) about: About,
+    pub(crate) info: MemberInfo,
     #[n(1)]
     pub(crate) session_ms: u32,
     #[n(2)]
@@ -77,14 +77,14 @@ pub(crate) struct StoredConsumer {
     #[n(0)]
     pub(crate) topics: BTreeMap<u64, u32>,
     #[n(1)]
-    pub(crate) members: BTreeMap<String, StoredReader>,
+    pub(crate) members: BTreeMap<String, StoredConsumerMember>,
 }
 
 /// A member of a group with server-side assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct StoredReader {
+pub(crate) struct StoredConsumerMember {
     #[n(0)]
-    pub(crate) about: About,
+    pub(crate) info: MemberInfo,
     #[n(1)]
     pub(crate) session_ms: u32,
     #[n(2)]
@@ -100,22 +100,22 @@ pub(crate) struct StoredReader {
     #[n(6)]
     pub(crate) epoch: u32,
     #[n(7)]
-    pub(crate) former_epoch: u32,
+    pub(crate) previous_epoch: u32,
     /// Partitions that the member may read.
     #[n(8)]
-    pub(crate) held: Held,
+    pub(crate) assigned: OwnedPartitions,
     /// Partitions that the member must revoke. They are not reassigned until it has done so.
     #[n(9)]
-    pub(crate) revoked: Held,
+    pub(crate) revoking: OwnedPartitions,
     /// Target assignment: the member's partitions once reconciliation completes.
     #[n(10)]
     pub(crate) target: Partitions,
     /// Whether this is a static member that has left temporarily.
     #[n(11)]
-    pub(crate) away: bool,
+    pub(crate) is_absent: bool,
     /// Sequence number of the member's latest connection.
     #[n(12)]
-    pub(crate) line: u32,
+    pub(crate) connection: u32,
 }
 
 #[cfg(test)]
@@ -124,6 +124,6 @@ mod tests {
 
     #[test]
     fn the_empty_state_of_a_restored_group_has_no_members() {
-        assert_eq!(Stored::decode(&[]), Ok(Stored::Nobody));
+        assert_eq!(StoredMembers::decode(&[]), Ok(StoredMembers::Empty));
     }
 }

@@ -1,24 +1,24 @@
 //! Lists, describes and deletes groups.
 
 use futures_util::future::join_all;
-use kontiki_coordinator::{Answer, Ask, Description};
+use kontiki_coordinator::{CoordinatorRequest, CoordinatorResponse, GroupDescription};
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, Routing, Seen};
-use kontiki_state::group::Head;
+use kontiki_shards::{Error, NameFilter, Routing};
+use kontiki_state::group::GroupSummary;
 use kontiki_storage::id::ShardId;
 
 use crate::Groups;
-use crate::question::{Question, Told, What};
+use crate::request::{GroupOperation, GroupRequest, GroupResponse};
 
 /// One page of a list of groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Listed {
+pub struct GroupPage {
     /// Groups, sorted by name.
-    pub groups: Vec<(String, Head)>,
+    pub groups: Vec<(String, GroupSummary)>,
     /// Whether more groups follow this page.
     pub more: bool,
     /// Shards that did not respond; their groups are missing from the page.
-    pub silent: Vec<u32>,
+    pub unavailable: Vec<u32>,
 }
 
 impl Groups {
@@ -27,19 +27,27 @@ impl Groups {
     ///
     /// # Errors
     /// The limit is out of range, or the catalog is not available yet.
-    pub async fn list(&self, after: &str, limit: u32, seen: &Seen) -> Result<Listed, Error> {
-        let limit = bounds::LIST_ASKED.size(limit)?;
-        let count = self.node.catalog.look(|catalog| catalog.cluster().map(|one| one.shard_count));
+    pub async fn list(
+        &self,
+        after: &str,
+        limit: u32,
+        visible: &NameFilter,
+    ) -> Result<GroupPage, Error> {
+        let limit = bounds::LIST_REMOTE.size(limit)?;
+        let count = self.node.catalog.read(|catalog| catalog.cluster().map(|one| one.shard_count));
         let shards = 1..=count.ok_or_else(Error::not_ready)?;
-        let asked = shards.map(|shard| async move {
-            let question = Question { group: after.to_owned(), what: What::List(limit + 1) };
-            (shard, self.ask_shard(ShardId(shard), question, Routing::Forward).await)
+        let requests = shards.map(|shard| async move {
+            let request = GroupRequest {
+                group: after.to_owned(),
+                operation: GroupOperation::List(limit + 1),
+            };
+            (shard, self.call_shard(ShardId(shard), request, Routing::Forward).await)
         });
-        let mut listed = Listed::default();
+        let mut listed = GroupPage::default();
         let mut cut_off: Option<String> = None;
-        for (shard, told) in join_all(asked).await {
-            match told {
-                Ok(Told::Listed(groups)) => {
+        for (shard, response) in join_all(requests).await {
+            match response {
+                Ok(GroupResponse::Listed(groups)) => {
                     if groups.len() > limit as usize {
                         // This shard may have more groups after the last one that it returned.
                         let last = groups.last().map(|(name, _)| name.clone());
@@ -47,12 +55,16 @@ impl Groups {
                     }
                     listed.groups.extend(groups);
                 }
-                Ok(Told::Answer(_) | Told::Committed(_) | Told::Done) => {
-                    return Err(Self::misunderstood());
+                Ok(
+                    GroupResponse::Coordinator(_)
+                    | GroupResponse::Committed(_)
+                    | GroupResponse::Done,
+                ) => {
+                    return Err(Self::unexpected_response());
                 }
                 Err(error) => {
                     tracing::debug!(shard, %error, "failed to list groups of shard");
-                    listed.silent.push(shard);
+                    listed.unavailable.push(shard);
                 }
             }
         }
@@ -63,7 +75,7 @@ impl Groups {
         }
         listed.more |= listed.groups.len() > limit as usize;
         listed.groups.truncate(limit as usize);
-        listed.groups.retain(|(name, _)| seen.has(name));
+        listed.groups.retain(|(name, _)| visible.allows(name));
         Ok(listed)
     }
 
@@ -71,15 +83,15 @@ impl Groups {
     ///
     /// # Errors
     /// The group does not exist, or its coordinator is unavailable.
-    pub async fn describe(&self, group: &str, routing: Routing) -> Result<Description, Error> {
-        match self.ask(group, Ask::Describe, routing).await? {
-            Answer::Described(description) => Ok(description),
-            Answer::TakeId(_)
-            | Answer::Joined(_)
-            | Answer::Synced(_)
-            | Answer::Done
-            | Answer::Left(_)
-            | Answer::Beaten(_) => Err(Self::misunderstood()),
+    pub async fn describe(&self, group: &str, routing: Routing) -> Result<GroupDescription, Error> {
+        match self.call_coordinator(group, CoordinatorRequest::Describe, routing).await? {
+            CoordinatorResponse::Described(description) => Ok(description),
+            CoordinatorResponse::MemberIdRequired(_)
+            | CoordinatorResponse::Joined(_)
+            | CoordinatorResponse::Synced(_)
+            | CoordinatorResponse::Done
+            | CoordinatorResponse::Left(_)
+            | CoordinatorResponse::Heartbeat(_) => Err(Self::unexpected_response()),
         }
     }
 
@@ -88,9 +100,11 @@ impl Groups {
     /// # Errors
     /// The group has members or does not exist, or its coordinator is unavailable.
     pub async fn delete(&self, group: &str, routing: Routing) -> Result<(), Error> {
-        match self.ask_leader(group, What::Delete, routing).await? {
-            Told::Done => Ok(()),
-            Told::Answer(_) | Told::Committed(_) | Told::Listed(_) => Err(Self::misunderstood()),
+        match self.call_leader(group, GroupOperation::Delete, routing).await? {
+            GroupResponse::Done => Ok(()),
+            GroupResponse::Coordinator(_)
+            | GroupResponse::Committed(_)
+            | GroupResponse::Listed(_) => Err(Self::unexpected_response()),
         }
     }
 }

@@ -1,78 +1,78 @@
 //! Client-facing errors for consumer groups.
 
-use kontiki_coordinator::Refusal;
+use kontiki_coordinator::GroupRejection;
 use kontiki_shards::{Code, Error, Kind, Node};
 use kontiki_state::catalog::FeatureLevel;
 
 /// Converts a coordinator's rejection into the error that the client receives.
-pub(crate) fn refused(group: &str, refusal: Refusal) -> Error {
-    let (kind, code, why) = match refusal {
-        Refusal::UnknownMember => (
+pub(crate) fn rejection_error(group: &str, rejection: GroupRejection) -> Error {
+    let (kind, code, reason) = match rejection {
+        GroupRejection::UnknownMember => (
             Kind::NotFound,
             Code::GROUP_UNKNOWN_MEMBER,
             "unknown member (its session timed out, or it left): rejoin the group",
         ),
-        Refusal::OldGeneration => (
+        GroupRejection::IllegalGeneration => (
             Kind::Conflict,
             Code::GROUP_OLD_GENERATION,
             "the generation is out of date: rejoin the group",
         ),
-        Refusal::Rebalancing => (
+        GroupRejection::Rebalancing => (
             Kind::Conflict,
             Code::GROUP_REBALANCING,
             "a rebalance is in progress: rejoin the group",
         ),
-        Refusal::InstanceFenced => (
+        GroupRejection::InstanceFenced => (
             Kind::Fenced,
             Code::GROUP_INSTANCE_FENCED,
             "another client has taken over this instance id: stop this client, or use a different \
              instance id",
         ),
-        Refusal::InstanceInUse => (
+        GroupRejection::InstanceInUse => (
             Kind::Conflict,
             Code::GROUP_INSTANCE_IN_USE,
             "the instance id is in use by another client: stop that client, or use a different \
              instance id",
         ),
-        Refusal::OtherProtocol => (
+        GroupRejection::InconsistentProtocol => (
             Kind::Conflict,
             Code::GROUP_OTHER_PROTOCOL,
             "the existing members use a different group protocol or assignment strategy: use the \
              same one, or a different group",
         ),
-        Refusal::SessionTime => (
+        GroupRejection::InvalidSessionTimeout => (
             Kind::Invalid,
             Code::GROUP_SESSION_TIME,
             "session timeout is out of range: use a value between broker.groups.session_min_ms and \
              broker.groups.session_max_ms",
         ),
-        Refusal::Full => (
+        GroupRejection::Full => (
             Kind::Throttled,
             Code::GROUP_FULL,
             "member limit reached (broker.groups.members_max): stop some members, or use a \
              different group",
         ),
-        Refusal::EpochFenced => (
+        GroupRejection::EpochFenced => (
             Kind::Fenced,
             Code::GROUP_EPOCH_FENCED,
             "the member epoch is fenced: rejoin the group with epoch 0",
         ),
-        Refusal::EpochStale => (
+        GroupRejection::EpochStale => (
             Kind::Conflict,
             Code::GROUP_EPOCH_STALE,
             "the member epoch is stale: retry with the current epoch",
         ),
-        Refusal::UnknownAssignor => {
+        GroupRejection::UnknownAssignor => {
             (Kind::Invalid, Code::GROUP_UNKNOWN_ASSIGNOR, "unknown assignor: use uniform or range")
         }
-        Refusal::InvalidPattern => {
+        GroupRejection::InvalidPattern => {
             (Kind::Invalid, Code::GROUP_INVALID_PATTERN, "invalid topic pattern: check its syntax")
         }
-        Refusal::NotEmpty => {
+        GroupRejection::NotEmpty => {
             (Kind::Conflict, Code::GROUP_NOT_EMPTY, "the group has active members: stop them first")
         }
     };
-    Error::new(kind, code, format!("group {group}: {why}"))
+    Error::new(kind, code, format!("group {group}: {reason}"))
 }
 
 pub(crate) fn unknown_group(group: &str) -> Error {
@@ -82,7 +82,7 @@ pub(crate) fn unknown_group(group: &str) -> Error {
 }
 
 /// Fails if the cluster's feature level is too low for consumer groups.
-pub(crate) fn level(node: &Node) -> Result<(), Error> {
+pub(crate) fn check_feature_level(node: &Node) -> Result<(), Error> {
     let (needed, current) = (FeatureLevel::GROUPS, node.feature_level());
     if current >= needed {
         return Ok(());
@@ -91,5 +91,5 @@ pub(crate) fn level(node: &Node) -> Result<(), Error> {
         "consumer groups require feature level {needed}, but the cluster is at {current}: upgrade \
          every node to this release, then run `kontiki cluster raise-feature-level`"
     );
-    Err(Error::new(Kind::Conflict, Code::NOT_OFFERED, detail))
+    Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
 }

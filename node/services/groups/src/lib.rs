@@ -15,20 +15,20 @@
 //! * `maintenance`: expires unused groups; `metrics`: counters
 
 pub mod admin;
-mod assigned;
+mod assignments;
 mod error;
-mod hear;
-mod keeper;
+mod heartbeat;
 mod lags;
+mod maintenance;
 mod members;
 pub mod membership;
 mod metrics;
 pub mod offsets;
-mod question;
 mod recent;
+mod request;
 mod serve;
+mod task;
 mod topics;
-mod upkeep;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -43,10 +43,10 @@ use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
 
-use self::keeper::Open;
-use self::lags::{Lags, ShowLags};
+use self::lags::{LagCache, LagCollector};
 use self::metrics::Metrics;
 use self::recent::RecentGroups;
+use self::task::TaskHandle;
 use self::topics::TopicIndex;
 
 /// The consumer groups of a cluster, as seen from one node.
@@ -54,11 +54,11 @@ pub struct Groups {
     node: Arc<Node>,
     log: Arc<Log>,
     /// Tasks of the groups that this node coordinates.
-    open: Mutex<HashMap<(ShardId, String), Open>>,
+    tasks: Mutex<HashMap<(ShardId, String), TaskHandle>>,
     /// Limits long-polling heartbeats to coordinators on other nodes.
-    held: Arc<Semaphore>,
+    long_polls: Arc<Semaphore>,
     metrics: Metrics,
-    lags: Lags,
+    lags: LagCache,
     recent: RecentGroups,
     topics: Mutex<TopicIndex>,
 }
@@ -70,10 +70,10 @@ impl Groups {
         Arc::new(Self {
             node: Arc::clone(node),
             log: Arc::clone(log),
-            open: Mutex::default(),
-            held: Arc::new(Semaphore::new(node.options.groups.held_max)),
+            tasks: Mutex::default(),
+            long_polls: Arc::new(Semaphore::new(node.options.groups.held_max)),
             metrics: Metrics::default(),
-            lags: Lags::default(),
+            lags: LagCache::default(),
             recent: RecentGroups::new(node.options.groups.gauges_max),
             topics: Mutex::default(),
         })
@@ -82,7 +82,7 @@ impl Groups {
     /// Runs group maintenance and lag collection for the shards that this node leads. Never
     /// returns.
     pub async fn run(self: &Arc<Self>) {
-        tokio::join!(upkeep::run(self), lags::run(self));
+        tokio::join!(maintenance::run(self), lags::run(self));
     }
 
     /// Registers the consumer group metrics.
@@ -93,7 +93,7 @@ impl Groups {
     /// Returns the collector of the lag gauges, which are encoded on each scrape.
     #[must_use]
     pub fn gauges(self: &Arc<Self>) -> Box<dyn Collector> {
-        Box::new(ShowLags(Arc::downgrade(self)))
+        Box::new(LagCollector(Arc::downgrade(self)))
     }
 
     /// Returns the node that coordinates a group, if it is known.
@@ -109,7 +109,7 @@ impl Groups {
             let expected = format!("1 to {} bytes", bounds::GROUP_NAME_BYTES_MAX);
             return Err(Error::invalid("the length of the group name", name.len(), &expected));
         }
-        let shards = self.node.catalog.look(|catalog| catalog.cluster().map(|one| one.shard_count));
+        let shards = self.node.catalog.read(|catalog| catalog.cluster().map(|one| one.shard_count));
         Ok(group::shard_of(name, shards.ok_or_else(Error::not_ready)?))
     }
 }

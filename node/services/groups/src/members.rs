@@ -1,11 +1,11 @@
 //! Forwards members' join, heartbeat and leave requests to the coordinator, and checks patterns.
 
-use kontiki_coordinator::{Answer, Ask, Pattern, Refusal};
+use kontiki_coordinator::{CoordinatorRequest, CoordinatorResponse, GroupRejection, Pattern};
 use kontiki_shards::{Code, Error, Kind, Routing};
 
 use crate::Groups;
-use crate::error::refused;
-use crate::question::{Told, What};
+use crate::error::rejection_error;
+use crate::request::{GroupOperation, GroupResponse};
 use crate::topics::matcher;
 
 impl Groups {
@@ -14,10 +14,17 @@ impl Groups {
     ///
     /// # Errors
     /// The coordinator rejects the request or is unavailable.
-    pub async fn ask(&self, group: &str, ask: Ask, routing: Routing) -> Result<Answer, Error> {
-        match self.ask_leader(group, What::Ask(ask), routing).await? {
-            Told::Answer(answer) => Ok(answer),
-            Told::Committed(_) | Told::Done | Told::Listed(_) => Err(Self::misunderstood()),
+    pub async fn call_coordinator(
+        &self,
+        group: &str,
+        request: CoordinatorRequest,
+        routing: Routing,
+    ) -> Result<CoordinatorResponse, Error> {
+        match self.call_leader(group, GroupOperation::Coordinator(request), routing).await? {
+            GroupResponse::Coordinator(response) => Ok(response),
+            GroupResponse::Committed(_) | GroupResponse::Done | GroupResponse::Listed(_) => {
+                Err(Self::unexpected_response())
+            }
         }
     }
 
@@ -30,8 +37,9 @@ impl Groups {
         pattern: &Pattern,
         may_read: impl Fn(&str) -> bool,
     ) -> Result<(), Error> {
-        let matches = matcher(pattern).ok_or_else(|| refused("", Refusal::InvalidPattern))?;
-        let all_readable = self.node.catalog.look(|catalog| {
+        let matches =
+            matcher(pattern).ok_or_else(|| rejection_error("", GroupRejection::InvalidPattern))?;
+        let all_readable = self.node.catalog.read(|catalog| {
             let mut topics = catalog.active_topics().filter(|topic| topic.queue.is_none());
             topics.all(|topic| !matches(&topic.name) || may_read(&topic.name))
         });

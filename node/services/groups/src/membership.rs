@@ -10,23 +10,23 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_coordinator::{About, Committer, Heartbeat, Subscription, TopicPartition};
+use kontiki_coordinator::{Committer, Heartbeat, MemberInfo, Subscription, TopicPartition};
 use kontiki_shards::{Code, Error, Kind};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::Instant;
 
 use crate::Groups;
-use crate::hear::{Heard, should_retry};
+use crate::heartbeat::{MemberAssignment, should_retry};
 use crate::offsets::Position;
 
 /// Grace period in which a disconnected client may reconnect before its partitions are reassigned.
 const LINGER: Duration = Duration::from_secs(3);
 /// Number of heartbeats per session timeout.
-const SESSION_PART: u32 = 3;
+const HEARTBEATS_PER_SESSION: u32 = 3;
 /// Maximum heartbeats in flight: one long poll, and one that reports released partitions.
-const ASKS_MAX: usize = 2;
+const IN_FLIGHT_MAX: usize = 2;
 /// Heartbeat interval while an assigned partition cannot be passed to the client yet.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A client's request to join a group or to resume its membership.
 #[derive(Debug, Clone, Default)]
@@ -40,7 +40,7 @@ pub struct Join {
     /// The partitions that the client currently owns.
     pub owned: Vec<(String, u32)>,
     /// Client id, host and instance id of the member.
-    pub about: About,
+    pub info: MemberInfo,
     /// Subscribed topics.
     pub subscription: Subscription,
     /// Name of the preferred assignor; `None` for the default.
@@ -55,9 +55,9 @@ pub struct Join {
 
 /// An event to pass to the member's client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum News {
+pub enum MembershipEvent {
     /// The client is still a member, and its epoch and assignment are unchanged.
-    Still,
+    Unchanged,
     /// The member has a new assignment or epoch.
     Assigned(Assignment),
 }
@@ -81,38 +81,38 @@ pub struct Membership {
     groups: Arc<Groups>,
     join: Join,
     /// Sequence number of this connection of the member; 0 until the coordinator first responds.
-    line: u32,
+    connection: u32,
     /// Whether the client supplied its member id, which it may also be using on another connection.
     resumes: bool,
     session: Duration,
-    heard_at: Instant,
+    last_activity: Instant,
     /// Partitions that the client owns, including those that it is still revoking.
     owned: BTreeMap<(String, u32), TopicPartition>,
     /// The epoch and assignment that were last sent to the client.
-    told: (i32, BTreeSet<TopicPartition>),
+    announced: (i32, BTreeSet<TopicPartition>),
     /// Whether an assigned partition cannot be passed to the client yet.
-    hides: bool,
+    has_withheld: bool,
     /// Whether the client has released a partition since the last heartbeat.
     released: bool,
     heartbeat: Duration,
     /// Earliest time of the next heartbeat, unless the client releases a partition.
     paused_until: Option<Instant>,
-    asks: FuturesUnordered<BoxFuture<'static, Asked>>,
-    asked: u64,
+    in_flight: FuturesUnordered<BoxFuture<'static, CompletedHeartbeat>>,
+    last_sent: u64,
     /// Sequence number of the newest heartbeat that got a response.
-    answered: u64,
-    _counted: Counted,
+    last_completed: u64,
+    _gauge: GaugeGuard,
 }
 
 /// A completed heartbeat request.
-struct Asked {
+struct CompletedHeartbeat {
     number: u64,
-    outcome: Result<Heard, Error>,
+    outcome: Result<MemberAssignment, Error>,
 }
 
-struct Counted(Gauge);
+struct GaugeGuard(Gauge);
 
-impl Drop for Counted {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.0.dec();
     }
@@ -124,16 +124,16 @@ impl Groups {
     ///
     /// # Errors
     /// The group name is invalid, or the catalog is not available yet.
-    pub fn attend(self: &Arc<Self>, mut join: Join) -> Result<Membership, Error> {
+    pub fn membership(self: &Arc<Self>, mut join: Join) -> Result<Membership, Error> {
         self.shard_of(&join.group)?;
         let resumes = !join.member.is_empty();
         if !resumes {
             // Generate the id before joining, so that a retry after a lost response is idempotent.
-            join.member = join.about.new_id(&self.node.random_name());
+            join.member = join.info.new_id(&self.node.random_name());
             join.epoch = 0;
         }
         let place = |at: (String, u32)| {
-            let place = self.node.catalog.place(&at.0, at.1).ok()?;
+            let place = self.node.catalog.locate(&at.0, at.1).ok()?;
             let (topic, partition) = (place.topic, at.1);
             Some((at, TopicPartition { topic, partition }))
         };
@@ -143,30 +143,30 @@ impl Groups {
         attached.inc();
         Ok(Membership {
             groups: Arc::clone(self),
-            line: 0,
+            connection: 0,
             resumes,
             session: Duration::from_millis(session_ms.into()),
-            heard_at: Instant::now(),
+            last_activity: Instant::now(),
             owned,
             // An impossible epoch, so that the first response counts as a change.
-            told: (-1, BTreeSet::new()),
-            hides: false,
+            announced: (-1, BTreeSet::new()),
+            has_withheld: false,
             released: false,
             heartbeat: Duration::ZERO,
-            asks: FuturesUnordered::new(),
+            in_flight: FuturesUnordered::new(),
             paused_until: None,
-            asked: 0,
-            answered: 0,
+            last_sent: 0,
+            last_completed: 0,
             join,
-            _counted: Counted(attached),
+            _gauge: GaugeGuard(attached),
         })
     }
 }
 
 impl Membership {
     /// Records activity from the client, which renews its session.
-    pub fn heard(&mut self) {
-        self.heard_at = Instant::now();
+    pub fn renew_session(&mut self) {
+        self.last_activity = Instant::now();
     }
 
     /// Returns the group name.
@@ -180,9 +180,9 @@ impl Membership {
     pub fn committer(&self) -> Committer {
         Committer {
             member: self.join.member.clone(),
-            instance: self.join.about.instance.clone(),
+            instance: self.join.info.instance.clone(),
             epoch: u32::try_from(self.join.epoch).ok(),
-            line: Some(self.line),
+            connection: Some(self.connection),
         }
     }
 
@@ -190,7 +190,7 @@ impl Membership {
     ///
     /// # Errors
     /// The partition is not assigned to this member.
-    pub fn check(&self, topic: &str, partition: u32) -> Result<(), Error> {
+    pub fn check_owned(&self, topic: &str, partition: u32) -> Result<(), Error> {
         if self.owned.contains_key(&(topic.to_owned(), partition)) {
             return Ok(());
         }
@@ -205,8 +205,8 @@ impl Membership {
     /// Records that the client has stopped reading revoked partitions, so they can be reassigned.
     pub fn release(&mut self, partitions: impl IntoIterator<Item = (String, u32)>) {
         for place in partitions {
-            let is_taken = |at: &TopicPartition| !self.told.1.contains(at);
-            if self.owned.get(&place).is_some_and(is_taken) {
+            let is_revoked = |at: &TopicPartition| !self.announced.1.contains(at);
+            if self.owned.get(&place).is_some_and(is_revoked) {
                 self.owned.remove(&place);
                 self.released = true;
             }
@@ -217,19 +217,19 @@ impl Membership {
     ///
     /// # Errors
     /// The membership has ended: the client must rejoin, or is not allowed to.
-    pub async fn next(&mut self) -> Result<News, Error> {
+    pub async fn next(&mut self) -> Result<MembershipEvent, Error> {
         loop {
-            self.ask();
-            let silent_at = self.heard_at + self.session;
-            let paused_until = self.paused_until.unwrap_or(silent_at);
+            self.send_heartbeat();
+            let expires_at = self.last_activity + self.session;
+            let paused_until = self.paused_until.unwrap_or(expires_at);
             tokio::select! {
                 () = tokio::time::sleep_until(paused_until), if self.paused_until.is_some() => {}
-                Some(asked) = self.asks.next() => {
-                    if let Some(news) = self.take(asked)? {
-                        return Ok(news);
+                Some(completed) = self.in_flight.next() => {
+                    if let Some(event) = self.apply_response(completed)? {
+                        return Ok(event);
                     }
                 }
-                () = tokio::time::sleep_until(silent_at) => {
+                () = tokio::time::sleep_until(expires_at) => {
                     let detail = format!(
                         "group {}: session timed out after {} ms without a heartbeat from this \
                          client: rejoin the group",
@@ -243,22 +243,22 @@ impl Membership {
     }
 
     /// Sends a heartbeat to the coordinator if one is due.
-    fn ask(&mut self) {
-        let joined = self.line > 0;
-        let room = self.released && joined && self.asks.len() < ASKS_MAX;
-        if !(self.asks.is_empty() || room) {
+    fn send_heartbeat(&mut self) {
+        let joined = self.connection > 0;
+        let can_send_second = self.released && joined && self.in_flight.len() < IN_FLIGHT_MAX;
+        if !(self.in_flight.is_empty() || can_send_second) {
             return;
         }
-        let every = self.session / SESSION_PART;
+        let interval = self.session / HEARTBEATS_PER_SESSION;
         // The member gets no new partitions until it has released the revoked ones.
-        let gives_up = self.owned.len() > self.told.1.len();
-        let place = self.groups.hold(&self.join.group);
-        let (wait, pause) = match &place {
+        let is_revoking = self.owned.len() > self.announced.1.len();
+        let permit = self.groups.reserve_long_poll(&self.join.group);
+        let (wait, pause) = match &permit {
             _ if !joined => (Duration::ZERO, Duration::ZERO),
-            _ if self.released => (every, Duration::ZERO),
-            _ if self.hides => (Duration::ZERO, LOOK_AGAIN),
-            _ if gives_up => (Duration::ZERO, every),
-            Some(_) => (every, Duration::ZERO),
+            _ if self.released => (interval, Duration::ZERO),
+            _ if self.has_withheld => (Duration::ZERO, RECHECK_INTERVAL),
+            _ if is_revoking => (Duration::ZERO, interval),
+            Some(_) => (interval, Duration::ZERO),
             None => (Duration::ZERO, self.heartbeat),
         };
         let now = Instant::now();
@@ -266,69 +266,72 @@ impl Membership {
             return;
         }
         (self.released, self.paused_until) = (false, None);
-        self.asked += 1;
-        let (number, beat) = (self.asked, self.beat(wait));
+        self.last_sent += 1;
+        let (number, request) = (self.last_sent, self.heartbeat_request(wait));
         let (groups, group) = (Arc::clone(&self.groups), self.join.group.clone());
         // The initial join is not retried, so that the client gets the error immediately.
-        let until = now + if joined { self.session } else { Duration::ZERO };
-        self.asks.push(Box::pin(async move {
-            let outcome = groups.hear(&group, beat, until).await;
-            drop(place);
-            Asked { number, outcome }
+        let deadline = now + if joined { self.session } else { Duration::ZERO };
+        self.in_flight.push(Box::pin(async move {
+            let outcome = groups.poll_assignment(&group, request, deadline).await;
+            drop(permit);
+            CompletedHeartbeat { number, outcome }
         }));
     }
 
-    fn beat(&self, wait: Duration) -> Heartbeat {
-        let Join { member, epoch, about, subscription, assignor, .. } = &self.join;
-        let beat = Heartbeat {
+    fn heartbeat_request(&self, wait: Duration) -> Heartbeat {
+        let Join { member, epoch, info, subscription, assignor, .. } = &self.join;
+        let request = Heartbeat {
             member: member.clone(),
             epoch: *epoch,
             owned: Some(self.owned.values().copied().collect()),
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
-            line: Some(self.line),
+            connection: Some(self.connection),
             ..Heartbeat::default()
         };
-        if self.line > 0 {
-            return beat;
+        if self.connection > 0 {
+            return request;
         }
         Heartbeat {
-            about: about.clone(),
+            info: info.clone(),
             subscription: Some(subscription.clone()),
             assignor: assignor.clone(),
             session_ms: Some(u32::try_from(self.session.as_millis()).unwrap_or(u32::MAX)),
             rebalance_ms: self.join.rebalance_ms,
-            ..beat
+            ..request
         }
     }
 
     /// Applies a heartbeat's result. Returns the event for the client, or `None` if a newer
     /// heartbeat supersedes this one.
-    fn take(&mut self, Asked { number, outcome }: Asked) -> Result<Option<News>, Error> {
-        let heard = match outcome {
-            Ok(heard) if number > self.answered => heard,
+    fn apply_response(
+        &mut self,
+        CompletedHeartbeat { number, outcome }: CompletedHeartbeat,
+    ) -> Result<Option<MembershipEvent>, Error> {
+        let assignment = match outcome {
+            Ok(assignment) if number > self.last_completed => assignment,
             Ok(_) => return Ok(None),
             // The other in-flight heartbeat has replaced this long poll.
-            Err(error) if error.code == Code::GROUP_EPOCH_STALE && !self.asks.is_empty() => {
+            Err(error) if error.code == Code::GROUP_EPOCH_STALE && !self.in_flight.is_empty() => {
                 return Ok(None);
             }
             // This heartbeat arrived after a newer one; only the newer one's response counts.
-            Err(error) if number < self.asked && error.code == Code::GROUP_EPOCH_FENCED => {
+            Err(error) if number < self.last_sent && error.code == Code::GROUP_EPOCH_FENCED => {
                 return Ok(None);
             }
             Err(error) => return Err(error),
         };
-        self.answered = number;
-        let Heard { beaten, names, mut committed } = heard;
-        self.line = beaten.line;
-        self.join.epoch = beaten.epoch;
-        self.heartbeat = Duration::from_millis(beaten.heartbeat_ms.into());
-        self.hides = false;
-        let (mut partitions, mut told) = (Vec::new(), BTreeSet::new());
-        for at in beaten.assignment.0 {
+        self.last_completed = number;
+        let MemberAssignment { response, names, mut committed } = assignment;
+        self.connection = response.connection;
+        self.join.epoch = response.epoch;
+        self.heartbeat = Duration::from_millis(response.heartbeat_ms.into());
+        self.has_withheld = false;
+        let (mut partitions, mut announced) = (Vec::new(), BTreeSet::new());
+        for at in response.assignment.0 {
             // A deleted topic has no name and nothing to read.
             let known = names.get(&at.topic).map(|name| (name.clone(), at.partition));
             let Some(place) = known else {
-                self.hides = true;
+                self.has_withheld = true;
                 continue;
             };
             let committed = match self.owned.get(&place) {
@@ -336,7 +339,7 @@ impl Membership {
                 // The client must first release this partition of a deleted topic with the same
                 // name.
                 Some(_) => {
-                    self.hides = true;
+                    self.has_withheld = true;
                     continue;
                 }
                 None => match committed.remove(&at) {
@@ -349,19 +352,19 @@ impl Membership {
                     }
                 },
             };
-            told.insert(at);
+            announced.insert(at);
             let (topic, partition) = place.clone();
             self.owned.insert(place, at);
             partitions.push(Position { topic, partition, committed });
         }
-        let told = (beaten.epoch, told);
-        if told == self.told {
-            return Ok(Some(News::Still));
+        let announced = (response.epoch, announced);
+        if announced == self.announced {
+            return Ok(Some(MembershipEvent::Unchanged));
         }
-        self.told = told;
+        self.announced = announced;
         let session_ms = u32::try_from(self.session.as_millis()).unwrap_or(u32::MAX);
-        let (member, epoch) = (beaten.member, beaten.epoch);
-        Ok(Some(News::Assigned(Assignment { member, epoch, session_ms, partitions })))
+        let (member, epoch) = (response.member, response.epoch);
+        Ok(Some(MembershipEvent::Assigned(Assignment { member, epoch, session_ms, partitions })))
     }
 
     /// Leaves the group. A static member's partitions stay reserved until its session times out.
@@ -369,19 +372,19 @@ impl Membership {
     /// # Errors
     /// The coordinator is unavailable.
     pub async fn leave(self) -> Result<(), Error> {
-        let Self { groups, join, line, resumes, .. } = self;
-        if resumes && line == 0 {
+        let Self { groups, join, connection, resumes, .. } = self;
+        if resumes && connection == 0 {
             // The coordinator cannot distinguish this connection from one that the member still
             // uses.
             return Ok(());
         }
-        let epoch = match join.about.instance {
-            Some(_) => Heartbeat::PAUSES,
-            None => Heartbeat::LEAVES,
+        let epoch = match join.info.instance {
+            Some(_) => Heartbeat::STATIC_LEAVE_EPOCH,
+            None => Heartbeat::LEAVE_EPOCH,
         };
-        let line = Some(line).filter(|line| *line > 0);
-        let leaves = Heartbeat { member: join.member, epoch, line, ..Heartbeat::default() };
-        match groups.beat(&join.group, leaves, Instant::now() + LINGER).await {
+        let connection = Some(connection).filter(|connection| *connection > 0);
+        let leaves = Heartbeat { member: join.member, epoch, connection, ..Heartbeat::default() };
+        match groups.heartbeat_with_retries(&join.group, leaves, Instant::now() + LINGER).await {
             // The member has already left, or has resumed on another connection.
             Err(error) if !should_retry(&error) => Ok(()),
             done => done.map(drop),
@@ -391,7 +394,7 @@ impl Membership {
     /// Handles a disconnect: the member leaves after a grace period, unless the client reconnects
     /// to any node before then.
     pub fn linger(self) {
-        let left = (self.heard_at + self.session).min(Instant::now() + LINGER);
+        let left = (self.last_activity + self.session).min(Instant::now() + LINGER);
         let node = Arc::clone(&self.groups.node);
         tokio::spawn(async move {
             let leaves = async {

@@ -8,7 +8,7 @@ use prometheus_client::registry::Registry;
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) saved: Counter,
-    pub(crate) forgotten: Counter,
+    pub(crate) expired: Counter,
     pub(crate) attached: Gauge,
 }
 
@@ -17,7 +17,7 @@ impl Metrics {
         let help = "Consumer group state changes stored by coordinators on this node";
         broker.register("group_changes", help, self.saved.clone());
         let help = "Unused consumer groups deleted after the retention period";
-        broker.register("groups_forgotten", help, self.forgotten.clone());
+        broker.register("groups_forgotten", help, self.expired.clone());
         let help = "Consumer group members connected to this node over gRPC";
         broker.register("group_members", help, self.attached.clone());
     }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use kontiki_coordinator::{Committer, TopicPartition};
-use kontiki_log::offsets::{At, Query};
+use kontiki_log::offsets::{OffsetSpec, Query};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, Routing};
-use kontiki_state::group::{Commit, Committed, OFFSETS_MAX};
+use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
 use kontiki_storage::id::TopicId;
 
 use crate::Groups;
-use crate::question::{Told, What};
+use crate::request::{GroupOperation, GroupResponse};
 
 /// An offset to commit: the position from which the group resumes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct Position {
     /// Partition number.
     pub partition: u32,
     /// The committed offset, if there is one.
-    pub committed: Option<Committed>,
+    pub committed: Option<CommittedOffset>,
 }
 
 /// A group's lag in one partition.
@@ -83,18 +83,28 @@ impl Groups {
         let mut commits = Vec::with_capacity(offsets.len());
         let mut outcomes = Vec::with_capacity(offsets.len());
         for offset in offsets {
-            outcomes.push(self.located(&offset).map(|at| {
+            outcomes.push(self.validate_offset(&offset).map(|at| {
                 let Offset { offset, leader_epoch, metadata, .. } = offset;
-                commits.push(Commit { at, offset, leader_epoch, metadata });
+                commits.push(PartitionCommit {
+                    topic_partition: at,
+                    offset,
+                    leader_epoch,
+                    metadata,
+                });
             }));
         }
-        match self.ask_leader(group, What::Commit { by, offsets: commits }, routing).await? {
-            Told::Done => Ok(outcomes),
-            Told::Answer(_) | Told::Committed(_) | Told::Listed(_) => Err(Self::misunderstood()),
+        match self
+            .call_leader(group, GroupOperation::Commit { by, offsets: commits }, routing)
+            .await?
+        {
+            GroupResponse::Done => Ok(outcomes),
+            GroupResponse::Coordinator(_)
+            | GroupResponse::Committed(_)
+            | GroupResponse::Listed(_) => Err(Self::unexpected_response()),
         }
     }
 
-    fn located(&self, offset: &Offset) -> Result<TopicPartition, Error> {
+    fn validate_offset(&self, offset: &Offset) -> Result<TopicPartition, Error> {
         let Offset { topic, partition, metadata, .. } = offset;
         let limit = bounds::OFFSET_METADATA_BYTES_MAX;
         if metadata.len() > limit {
@@ -105,7 +115,7 @@ impl Groups {
             );
             return Err(Error::new(Kind::Invalid, Code::OFFSET_METADATA, detail));
         }
-        let place = self.node.catalog.place(topic, *partition)?;
+        let place = self.node.catalog.locate(topic, *partition)?;
         Ok(TopicPartition { topic: place.topic, partition: *partition })
     }
 
@@ -125,25 +135,25 @@ impl Groups {
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
         let Some(wanted) = wanted else {
             let found = self.read_committed(group, None, routing).await?;
-            let mut positions = self.named(found);
+            let mut positions = self.with_topic_names(found);
             positions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
             return Ok(positions);
         };
-        let places: Vec<Option<TopicPartition>> = wanted
+        let resolved: Vec<Option<TopicPartition>> = wanted
             .iter()
             .map(|(topic, partition)| {
-                let place = self.node.catalog.place(topic, *partition).ok()?;
+                let place = self.node.catalog.locate(topic, *partition).ok()?;
                 Some(TopicPartition { topic: place.topic, partition: *partition })
             })
             .collect();
-        let asked = places.iter().flatten().copied().collect();
-        let found = self.read_committed(group, Some(asked), routing).await?;
-        let found: BTreeMap<TopicPartition, Committed> = found.into_iter().collect();
+        let requested = resolved.iter().flatten().copied().collect();
+        let found = self.read_committed(group, Some(requested), routing).await?;
+        let found: BTreeMap<TopicPartition, CommittedOffset> = found.into_iter().collect();
         let position = |((topic, partition), at): ((String, u32), Option<TopicPartition>)| {
             let committed = at.and_then(|at| found.get(&at).cloned());
             Position { topic, partition, committed }
         };
-        Ok(wanted.into_iter().zip(places).map(position).collect())
+        Ok(wanted.into_iter().zip(resolved).map(position).collect())
     }
 
     pub(crate) async fn read_committed(
@@ -151,22 +161,27 @@ impl Groups {
         group: &str,
         wanted: Option<Vec<TopicPartition>>,
         routing: Routing,
-    ) -> Result<Vec<(TopicPartition, Committed)>, Error> {
-        match self.ask_leader(group, What::Committed(wanted), routing).await? {
-            Told::Committed(found) => Ok(found),
-            Told::Answer(_) | Told::Done | Told::Listed(_) => Err(Self::misunderstood()),
+    ) -> Result<Vec<(TopicPartition, CommittedOffset)>, Error> {
+        match self.call_leader(group, GroupOperation::Committed(wanted), routing).await? {
+            GroupResponse::Committed(found) => Ok(found),
+            GroupResponse::Coordinator(_) | GroupResponse::Done | GroupResponse::Listed(_) => {
+                Err(Self::unexpected_response())
+            }
         }
     }
 
     /// Resolves topic ids to names. Offsets of deleted topics are omitted.
-    pub(crate) fn named(&self, found: Vec<(TopicPartition, Committed)>) -> Vec<Position> {
+    pub(crate) fn with_topic_names(
+        &self,
+        found: Vec<(TopicPartition, CommittedOffset)>,
+    ) -> Vec<Position> {
         let mut names: BTreeMap<TopicId, Option<String>> = BTreeMap::new();
-        self.node.catalog.look(|catalog| {
+        self.node.catalog.read(|catalog| {
             let name = |topic: TopicId| {
                 let known = catalog.topic(topic).filter(|topic| topic.is_active());
                 known.map(|topic| topic.name.clone())
             };
-            let position = |(at, committed): (TopicPartition, Committed)| {
+            let position = |(at, committed): (TopicPartition, CommittedOffset)| {
                 let topic = names.entry(at.topic).or_insert_with(|| name(at.topic)).clone()?;
                 Some(Position { topic, partition: at.partition, committed: Some(committed) })
             };
@@ -178,21 +193,23 @@ impl Groups {
     ///
     /// # Errors
     /// The group has members or does not exist, or its coordinator is unavailable.
-    pub async fn forget(
+    pub async fn delete_offsets(
         &self,
         group: &str,
         partitions: Vec<(String, u32)>,
         routing: Routing,
     ) -> Result<Vec<Result<(), Error>>, Error> {
         let place = |(topic, partition): &(String, u32)| {
-            let place = self.node.catalog.place(topic, *partition)?;
+            let place = self.node.catalog.locate(topic, *partition)?;
             Ok(TopicPartition { topic: place.topic, partition: *partition })
         };
-        let places: Vec<Result<TopicPartition, Error>> = partitions.iter().map(place).collect();
-        let there = places.iter().filter_map(|at| at.as_ref().ok()).copied().collect();
-        match self.ask_leader(group, What::Forget(there), routing).await? {
-            Told::Done => Ok(places.into_iter().map(|at| at.map(drop)).collect()),
-            Told::Answer(_) | Told::Committed(_) | Told::Listed(_) => Err(Self::misunderstood()),
+        let resolved: Vec<Result<TopicPartition, Error>> = partitions.iter().map(place).collect();
+        let existing = resolved.iter().filter_map(|at| at.as_ref().ok()).copied().collect();
+        match self.call_leader(group, GroupOperation::DeleteOffsets(existing), routing).await? {
+            GroupResponse::Done => Ok(resolved.into_iter().map(|at| at.map(drop)).collect()),
+            GroupResponse::Coordinator(_)
+            | GroupResponse::Committed(_)
+            | GroupResponse::Listed(_) => Err(Self::unexpected_response()),
         }
     }
 
@@ -224,23 +241,27 @@ impl Groups {
 
     async fn lags(&self, positions: Vec<Position>) -> Result<Vec<Lag>, Error> {
         let mut lags = Vec::with_capacity(positions.len());
-        for some in positions.chunks(bounds::PARTITIONS_MAX) {
-            let asked = |at: fn(&Position) -> At| {
+        for chunk in positions.chunks(bounds::PARTITIONS_MAX) {
+            let list_offsets = |at: fn(&Position) -> OffsetSpec| {
                 let query = |one: &Position| Query {
                     topic: one.topic.clone(),
                     partition: one.partition,
                     at: at(one),
                 };
-                self.log.list_offsets(some.iter().map(query).collect(), Routing::Forward)
+                self.log.list_offsets(chunk.iter().map(query).collect(), Routing::Forward)
             };
             let next = |one: &Position| {
-                At::Offset(one.committed.as_ref().map_or(0, |committed| committed.offset))
+                OffsetSpec::Offset(one.committed.as_ref().map_or(0, |committed| committed.offset))
             };
-            let (starts, ends, unread) =
-                tokio::try_join!(asked(|_| At::Earliest), asked(|_| At::Latest), asked(next))?;
-            for (((position, start), end), unread) in some.iter().zip(starts).zip(ends).zip(unread)
+            let (starts, ends, unread) = tokio::try_join!(
+                list_offsets(|_| OffsetSpec::Earliest),
+                list_offsets(|_| OffsetSpec::Latest),
+                list_offsets(next)
+            )?;
+            for (((position, start), end), unread) in chunk.iter().zip(starts).zip(ends).zip(unread)
             {
-                let offset = |found: kontiki_log::offsets::Found| found.offset.map_or(0, |it| it.0);
+                let offset =
+                    |found: kontiki_log::offsets::FoundOffset| found.offset.map_or(0, |it| it.0);
                 let range = start.and_then(|start| Ok((offset(start), offset(end?))));
                 let oldest_ms = unread.ok().and_then(|found| found.offset).and_then(|it| it.1);
                 lags.push(Lag { position: position.clone(), range, oldest_ms });

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use kontiki_state::group::{Committed, Head, TopicPartition};
+use kontiki_state::group::{CommittedOffset, GroupSummary, TopicPartition};
 use kontiki_storage::id::ShardId;
 
 /// Index of the most recently used groups without members, per shard.
@@ -88,7 +88,7 @@ impl RecentGroups {
 }
 
 /// Returns the time of a group's last commit or membership change.
-pub(crate) fn used_ms(head: &Head, committed: &[(TopicPartition, Committed)]) -> i64 {
+pub(crate) fn used_ms(head: &GroupSummary, committed: &[(TopicPartition, CommittedOffset)]) -> i64 {
     committed.iter().map(|(_, one)| one.committed_ms).fold(head.saved_ms, i64::max)
 }
 

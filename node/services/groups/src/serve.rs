@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::reading::{Answer, Reading};
+use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::Response;
-use kontiki_shards::{Error, leads};
+use kontiki_shards::{Error, is_ready_leader};
 use kontiki_state::group::read;
 use kontiki_storage::View;
 use kontiki_storage::key::Space;
 
 use crate::Groups;
-use crate::question::{Question, Told, What};
+use crate::request::{GroupOperation, GroupRequest, GroupResponse};
 
 impl Groups {
     /// Handles an encoded group request from this node or another one.
@@ -19,36 +19,40 @@ impl Groups {
     /// This node does not lead the shard, or the group's coordinator rejects the request.
     pub async fn serve(
         self: &Arc<Self>,
-        reading: &Reading<'_>,
-        question: &[u8],
-    ) -> Result<Answer, Error> {
-        let Question { group, what } = Question::decode(question)?;
-        let told = match what {
-            What::List(limit) => {
-                let look = |view: &dyn View, space: Space| {
+        reading: &ReadContext<'_>,
+        request: &[u8],
+    ) -> Result<ReadOutput, Error> {
+        let GroupRequest { group, operation } = GroupRequest::decode(request)?;
+        let response = match operation {
+            GroupOperation::List(limit) => {
+                let query = |view: &dyn View, space: Space| {
                     read::groups(view, space, &group, limit as usize)
                 };
-                Told::Listed(reading.current(look).await?)
+                GroupResponse::Listed(reading.read_confirmed(query).await?)
             }
-            What::Committed(Some(partitions)) => {
-                let look = |view: &dyn View, space: Space| {
+            GroupOperation::Committed(Some(partitions)) => {
+                let query = |view: &dyn View, space: Space| {
                     read::committed(view, space, &group, &partitions)
                 };
-                let found = partitions.iter().copied().zip(reading.current(look).await?);
-                Told::Committed(found.filter_map(|(at, one)| Some((at, one?))).collect())
+                let found = partitions.iter().copied().zip(reading.read_confirmed(query).await?);
+                GroupResponse::Committed(found.filter_map(|(at, one)| Some((at, one?))).collect())
             }
-            What::Committed(None) => {
-                let look = |view: &dyn View, space: Space| read::all_committed(view, space, &group);
-                Told::Committed(reading.current(look).await?)
+            GroupOperation::Committed(None) => {
+                let query =
+                    |view: &dyn View, space: Space| read::all_committed(view, space, &group);
+                GroupResponse::Committed(reading.read_confirmed(query).await?)
             }
-            what @ (What::Ask(_) | What::Commit { .. } | What::Forget(_) | What::Delete) => {
-                if !leads(reading.replica) {
+            operation @ (GroupOperation::Coordinator(_)
+            | GroupOperation::Commit { .. }
+            | GroupOperation::DeleteOffsets(_)
+            | GroupOperation::Delete) => {
+                if !is_ready_leader(reading.replica) {
                     let (shard, leader) = (reading.replica.id(), None);
                     return Err(Error::not_leader(&format!("shard {shard}"), leader));
                 }
-                self.ask_keeper(reading, group, what).await?
+                self.call_task(reading, group, operation).await?
             }
         };
-        Ok(Response::from(told).into())
+        Ok(Response::from(response).into())
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use kontiki_access::readable_topics;
 use kontiki_coordinator::{Pattern, PatternSyntax, Topics};
 use kontiki_routing::Syntax;
-use kontiki_shards::{CatalogCopy, Seen};
+use kontiki_shards::{CatalogCopy, NameFilter};
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_storage::id::TopicId;
@@ -39,7 +39,7 @@ pub(crate) struct TopicIndex {
     matches: HashMap<Pattern, Vec<(TopicId, u32)>>,
 }
 
-fn counted(topic: &Topic) -> Option<(TopicId, u32)> {
+fn partition_count(topic: &Topic) -> Option<(TopicId, u32)> {
     let count = u32::try_from(topic.partitions.len()).ok()?;
     (topic.is_active() && topic.queue.is_none()).then_some((topic.topic, count))
 }
@@ -53,12 +53,13 @@ impl TopicIndex {
         let mut changed = !Arc::ptr_eq(&self.access, catalog.access());
         self.access = Arc::clone(catalog.access());
         self.topics.retain(|id, count| {
-            let now = catalog.topic(*id).and_then(counted).map(|(_, count)| count);
+            let now = catalog.topic(*id).and_then(partition_count).map(|(_, count)| count);
             changed |= now != Some(*count);
             *count = now.unwrap_or(0);
             now.is_some()
         });
-        for (id, count) in catalog.topics_from(TopicId(self.next_topic)).filter_map(counted) {
+        for (id, count) in catalog.topics_from(TopicId(self.next_topic)).filter_map(partition_count)
+        {
             changed |= self.topics.insert(id, count) != Some(count);
         }
         self.next_topic = catalog.next_topic().0;
@@ -72,7 +73,7 @@ impl TopicIndex {
 impl CatalogTopics<'_> {
     fn current(&self) -> MutexGuard<'_, TopicIndex> {
         let mut index = self.index.lock().unwrap_or_else(PoisonError::into_inner);
-        self.catalog.look(|catalog| index.update(catalog));
+        self.catalog.read(|catalog| index.update(catalog));
         index
     }
 }
@@ -83,7 +84,7 @@ impl Topics for CatalogTopics<'_> {
     }
 
     fn named(&self, name: &str) -> Option<(TopicId, u32)> {
-        self.catalog.look(|catalog| catalog.topic_named(name).and_then(counted))
+        self.catalog.read(|catalog| catalog.topic_named(name).and_then(partition_count))
     }
 
     fn matching(&self, pattern: &Pattern) -> Option<Vec<(TopicId, u32)>> {
@@ -92,13 +93,13 @@ impl Topics for CatalogTopics<'_> {
             return Some(found.clone());
         }
         let matches = matcher(pattern)?;
-        let readable = pattern.reader.as_ref().map_or_else(Seen::all, |reader| {
+        let readable = pattern.reader.as_ref().map_or_else(NameFilter::all, |reader| {
             readable_topics(&index.access, &reader.user, &reader.roles)
         });
-        let found: Vec<(TopicId, u32)> = self.catalog.look(|catalog| {
+        let found: Vec<(TopicId, u32)> = self.catalog.read(|catalog| {
             let all = index.topics.keys().filter_map(|id| catalog.topic(*id));
-            let all = all.filter(|topic| matches(&topic.name) && readable.has(&topic.name));
-            all.filter_map(counted).collect()
+            let all = all.filter(|topic| matches(&topic.name) && readable.allows(&topic.name));
+            all.filter_map(partition_count).collect()
         });
         if index.matches.len() >= CACHED_MAX {
             index.matches.clear();
@@ -132,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_is_for_the_whole_name() {
+    fn pattern_must_match_the_whole_name() {
         let rows = [
             (PatternSyntax::Regex, "orders.*", "orders.eu", true),
             (PatternSyntax::Regex, "orders", "orders.eu", false),

@@ -10,9 +10,9 @@ pub mod fetch;
 mod metrics;
 pub mod offsets;
 pub mod produce;
+mod producer_state;
 mod producers;
 pub mod records;
-mod remembered;
 mod serve;
 pub mod subscriptions;
 mod traffic;
@@ -29,27 +29,27 @@ use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
 
 use self::metrics::Metrics;
-use self::produce::Gatherer;
+use self::produce::Batcher;
+pub use self::producer_state::ProducerInfo;
 use self::producers::ProducerIds;
-pub use self::remembered::RememberedProducer;
-pub use self::subscriptions::lags::Behind;
-use self::subscriptions::lags::{self, Lags, ShowLags};
-use self::subscriptions::{Attachments, Filters, Sessions};
-pub use self::traffic::Passed;
-use self::traffic::{ShowTraffic, Traffic};
+pub use self::subscriptions::lags::SubscriptionLag;
+use self::subscriptions::lags::{self, LagCache, LagCollector};
+use self::subscriptions::{Attachments, FilterCache, Sessions};
+pub use self::traffic::TopicTraffic;
+use self::traffic::{Traffic, TrafficCollector};
 
 /// One node's access to the records of all topics in the cluster.
 pub struct Log {
     node: Arc<Node>,
     topics: Arc<Topics>,
-    gatherer: Gatherer,
+    batcher: Batcher,
     producer_ids: ProducerIds,
-    filters: Filters,
+    filters: FilterCache,
     attachments: Attachments,
     sessions: Arc<Sessions>,
     metrics: Metrics,
     traffic: Arc<Traffic>,
-    lags: Lags,
+    lags: LagCache,
 }
 
 impl Log {
@@ -58,14 +58,14 @@ impl Log {
     pub fn new(node: &Arc<Node>, topics: &Arc<Topics>) -> Arc<Self> {
         let (metrics, options) = (Metrics::default(), &node.options.subscribe);
         Arc::new(Self {
-            gatherer: Gatherer::default(),
+            batcher: Batcher::default(),
             producer_ids: ProducerIds::default(),
-            filters: Filters::new(options.filters_cached_max),
+            filters: FilterCache::new(options.filters_cached_max),
             attachments: Attachments::new(Duration::from_millis(options.attach_ms)),
             sessions: Arc::new(Sessions::new(metrics.subscriptions.clone())),
             metrics,
             traffic: Arc::default(),
-            lags: Lags::default(),
+            lags: LagCache::default(),
             node: Arc::clone(node),
             topics: Arc::clone(topics),
         })
@@ -75,7 +75,7 @@ impl Log {
     /// counters. Never returns.
     pub async fn run(self: &Arc<Self>) {
         tokio::join!(
-            subscriptions::upkeep::run(self),
+            subscriptions::maintenance::run(self),
             lags::run(self),
             self.traffic.run(&self.node)
         );
@@ -89,15 +89,15 @@ impl Log {
 
     /// Returns the records and bytes produced and fetched through this node, per topic.
     #[must_use]
-    pub fn traffic(&self) -> Vec<(Arc<str>, Passed)> {
+    pub fn traffic(&self) -> Vec<(Arc<str>, TopicTraffic)> {
         self.traffic.all()
     }
 
     /// Returns the lag of durable subscriptions in the partitions that this node leads. The values
     /// are computed periodically and may be several seconds old.
     #[must_use]
-    pub fn behind(&self) -> BTreeMap<SubscriptionId, Behind> {
-        lags::led_here(self)
+    pub fn subscription_lags(&self) -> BTreeMap<SubscriptionId, SubscriptionLag> {
+        lags::local_lags(self)
     }
 
     /// Returns the names of the durable subscriptions whose consumers are connected to this node.
@@ -116,7 +116,7 @@ impl Log {
     #[must_use]
     pub fn collectors(self: &Arc<Self>) -> [Box<dyn Collector>; 2] {
         let traffic =
-            ShowTraffic { traffic: Arc::clone(&self.traffic), node: Arc::clone(&self.node) };
-        [Box::new(traffic), Box::new(ShowLags(Arc::downgrade(self)))]
+            TrafficCollector { traffic: Arc::clone(&self.traffic), node: Arc::clone(&self.node) };
+        [Box::new(traffic), Box::new(LagCollector(Arc::downgrade(self)))]
     }
 }

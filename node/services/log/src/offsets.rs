@@ -11,7 +11,7 @@ use crate::Log;
 
 /// The offset to look up in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum At {
+pub enum OffsetSpec {
     /// The log start offset.
     Earliest,
     /// The high watermark.
@@ -35,12 +35,12 @@ pub struct Query {
     /// Partition number.
     pub partition: u32,
     /// The offset to look up.
-    pub at: At,
+    pub at: OffsetSpec,
 }
 
 /// The result of an offset lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Found {
+pub struct FoundOffset {
     /// The offset and, for a lookup by time, the record's timestamp. `None` if no record is recent
     /// enough.
     pub offset: Option<(u64, Option<i64>)>,
@@ -57,40 +57,43 @@ impl Log {
         &self,
         queries: Vec<Query>,
         routing: Routing,
-    ) -> Result<Vec<Result<Found, Error>>, Error> {
+    ) -> Result<Vec<Result<FoundOffset, Error>>, Error> {
         let count = queries.len();
         if count == 0 || count > bounds::PARTITIONS_MAX {
             let expected = format!("1 to {}", bounds::PARTITIONS_MAX);
             return Err(Error::invalid("the number of queries", count, &expected));
         }
-        let mut outcomes: Vec<Option<Result<Found, Error>>> = Vec::new();
+        let mut outcomes: Vec<Option<Result<FoundOffset, Error>>> = Vec::new();
         outcomes.resize_with(count, || None);
         let mut shards: BTreeMap<ShardId, Vec<(usize, PartitionId)>> = BTreeMap::new();
         for (at, query) in queries.iter().enumerate() {
-            match self.node.catalog.place(&query.topic, query.partition) {
+            match self.node.catalog.locate(&query.topic, query.partition) {
                 Ok(place) => shards.entry(place.shard).or_default().push((at, place.partition)),
                 Err(error) => outcomes[at] = Some(Err(error)),
             }
         }
         let deadline = self.node.default_deadline();
-        let asked = shards.into_iter().map(|(shard, places)| {
-            let asked = places.iter().map(|(at, id)| (*id, queries[*at].at.into())).collect();
-            async move { (places, self.read_offsets(shard, asked, deadline, routing).await) }
+        let requests = shards.into_iter().map(|(shard, indexed_partitions)| {
+            let requests =
+                indexed_partitions.iter().map(|(at, id)| (*id, queries[*at].at.into())).collect();
+            async move {
+                (indexed_partitions, self.read_offsets(shard, requests, deadline, routing).await)
+            }
         });
-        for (places, answer) in join_all(asked).await {
-            let about = |at: usize, error: Error| {
+        for (indexed_partitions, response) in join_all(requests).await {
+            let with_partition = |at: usize, error: Error| {
                 error.about(format_args!("{}/{}", queries[at].topic, queries[at].partition))
             };
-            match answer {
+            match response {
                 Ok(found) => {
-                    for ((at, _), found) in places.into_iter().zip(found) {
-                        let found = found.map(Found::from);
-                        outcomes[at] = Some(found.map_err(|error| about(at, error)));
+                    for ((at, _), found) in indexed_partitions.into_iter().zip(found) {
+                        let found = found.map(FoundOffset::from);
+                        outcomes[at] = Some(found.map_err(|error| with_partition(at, error)));
                     }
                 }
                 Err(error) => {
-                    for (at, _) in places {
-                        outcomes[at] = Some(Err(about(at, error.clone())));
+                    for (at, _) in indexed_partitions {
+                        outcomes[at] = Some(Err(with_partition(at, error.clone())));
                     }
                 }
             }
@@ -100,20 +103,20 @@ impl Log {
     }
 }
 
-impl From<At> for wire::At {
-    fn from(at: At) -> Self {
+impl From<OffsetSpec> for wire::OffsetSpec {
+    fn from(at: OffsetSpec) -> Self {
         match at {
-            At::Earliest => Self::Earliest,
-            At::Latest => Self::Latest,
-            At::Timestamp(time) => Self::Timestamp(time),
-            At::Newest => Self::Newest,
-            At::EpochEnd(epoch) => Self::EpochEnd(epoch),
-            At::Offset(offset) => Self::Offset(offset),
+            OffsetSpec::Earliest => Self::Earliest,
+            OffsetSpec::Latest => Self::Latest,
+            OffsetSpec::Timestamp(time) => Self::Timestamp(time),
+            OffsetSpec::Newest => Self::Newest,
+            OffsetSpec::EpochEnd(epoch) => Self::EpochEnd(epoch),
+            OffsetSpec::Offset(offset) => Self::Offset(offset),
         }
     }
 }
 
-impl From<wire::Found> for Found {
+impl From<wire::Found> for FoundOffset {
     fn from(found: wire::Found) -> Self {
         let offset = found.offset.map(|offset| (offset, found.timestamp_ms));
         Self { offset, leader_epoch: found.leader_epoch }

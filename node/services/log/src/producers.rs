@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use kontiki_shards::{Error, Repeat};
+use kontiki_shards::{Error, RetryPolicy};
 use kontiki_state::catalog::{Command, Reply};
 use tokio::sync::Mutex;
 
@@ -30,10 +30,10 @@ impl Log {
             let expected = format!("0 to {EPOCH_MAX}");
             return Err(Error::invalid("producer_epoch", epoch, &expected));
         }
-        if !self.was_given_out(id) {
+        if !self.is_allocated_producer_id(id) {
             // Another node may have allocated a range that this catalog copy does not have yet.
-            self.node.catalog_here().await;
-            if !self.was_given_out(id) {
+            self.node.sync_catalog_local().await;
+            if !self.is_allocated_producer_id(id) {
                 return Err(Error::invalid("producer_id", id, "an id that InitProducer returned"));
             }
         }
@@ -49,8 +49,8 @@ fn next_epoch(epoch: u32) -> Option<u32> {
 }
 
 impl Log {
-    fn was_given_out(&self, id: u64) -> bool {
-        id > 0 && self.node.catalog.look(|catalog| id < catalog.next_producer().0)
+    fn is_allocated_producer_id(&self, id: u64) -> bool {
+        id > 0 && self.node.catalog.read(|catalog| id < catalog.next_producer().0)
     }
 
     async fn new_producer_id(&self) -> Result<u64, Error> {
@@ -61,11 +61,11 @@ impl Log {
         // If the reply is lost, its range is never used. Ids are plentiful, so that is harmless.
         let count = self.node.options.topics.producer_ids;
         let command = Command::AllocateProducerIds { count };
-        let asked = self
+        let proposal = self
             .node
-            .propose_to_catalog(command, Repeat::Always, self.node.default_deadline())
+            .propose_to_catalog(command, RetryPolicy::Always, self.node.default_deadline())
             .await;
-        let Reply::ProducerIds { first, count } = asked.done()? else {
+        let Reply::ProducerIds { first, count } = proposal.into_result()? else {
             return Err(Error::internal("unexpected catalog reply to a producer id allocation"));
         };
         *left = first.0..first.0 + u64::from(count);
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_epoch_is_followed_by_the_next_up_to_the_last() {
+    fn epoch_increases_up_to_the_maximum() {
         assert_eq!(next_epoch(0), Some(1));
         assert_eq!(next_epoch(EPOCH_MAX - 1), Some(EPOCH_MAX));
         assert_eq!(next_epoch(EPOCH_MAX), None);

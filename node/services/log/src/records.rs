@@ -14,7 +14,7 @@ const OUT_OF_RANGE: u32 = 110;
 
 /// The records to delete from one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Target {
+pub struct DeleteTarget {
     /// Topic name.
     pub topic: String,
     /// Partition number.
@@ -30,7 +30,7 @@ impl Log {
     /// There are no targets, or more than [`bounds::PARTITIONS_MAX`].
     pub async fn delete_records(
         &self,
-        targets: Vec<Target>,
+        targets: Vec<DeleteTarget>,
     ) -> Result<Vec<Result<u64, Error>>, Error> {
         let count = targets.len();
         if count == 0 || count > bounds::PARTITIONS_MAX {
@@ -44,23 +44,26 @@ impl Log {
 }
 
 impl Log {
-    async fn delete_below(&self, target: &Target, deadline: Instant) -> Result<u64, Error> {
-        let Target { topic, partition, before } = target;
-        let place = self.node.catalog.place(topic, *partition)?;
+    async fn delete_below(&self, target: &DeleteTarget, deadline: Instant) -> Result<u64, Error> {
+        let DeleteTarget { topic, partition, before } = target;
+        let place = self.node.catalog.locate(topic, *partition)?;
         // Batches beyond `limit` are removed later by retention.
         let command = partition::Command::DeleteRecords {
             partition: place.partition,
             before: before.map(Offset),
             limit: self.node.options.timers.retention_batches,
         };
-        let about = |error: Error| {
+        let with_partition = |error: Error| {
             // Report an out-of-range offset as an invalid request, not as a missing record.
             let invalid = error.code == Code(OUT_OF_RANGE);
             let kind = if invalid { Kind::Invalid } else { error.kind };
             Error { kind, ..error }.about(format_args!("{topic}/{partition}"))
         };
-        let reply =
-            self.node.ask_partitions(place.shard, command, deadline).await.map_err(about)?;
+        let reply = self
+            .node
+            .call_partitions(place.shard, command, deadline)
+            .await
+            .map_err(with_partition)?;
         if let partition::Reply::RecordsDeleted(trimmed) = reply {
             return Ok(trimmed.log_start_offset.0);
         }

@@ -21,20 +21,20 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 /// The traffic counters of one topic.
 #[derive(Debug, Default)]
-struct Counts {
+struct TopicCounters {
     produced_records: AtomicU64,
     produced_bytes: AtomicU64,
     fetched_records: AtomicU64,
     fetched_bytes: AtomicU64,
     /// Total bytes, produced and fetched, at the last scrape.
-    looked_at: AtomicU64,
+    scraped_bytes: AtomicU64,
     /// Activity score: bytes per scrape interval, with exponential decay.
-    heat: AtomicU64,
+    activity: AtomicU64,
 }
 
 /// A topic's traffic through this node since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Passed {
+pub struct TopicTraffic {
     /// Records produced.
     pub records_in: u64,
     /// Bytes of the produced record batches.
@@ -47,17 +47,17 @@ pub struct Passed {
 
 /// The traffic counters of all topics, by topic name.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic(RwLock<HashMap<Arc<str>, Arc<Counts>>>);
+pub(crate) struct Traffic(RwLock<HashMap<Arc<str>, Arc<TopicCounters>>>);
 
 impl Traffic {
     pub(crate) fn produced(&self, topic: &str, records: u64, bytes: u64) {
-        let counts = self.of(topic);
+        let counts = self.counters(topic);
         counts.produced_records.fetch_add(records, Ordering::Relaxed);
         counts.produced_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
     pub(crate) fn fetched(&self, topic: &str, records: u64, bytes: u64) {
-        let counts = self.of(topic);
+        let counts = self.counters(topic);
         counts.fetched_records.fetch_add(records, Ordering::Relaxed);
         counts.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
@@ -72,7 +72,7 @@ impl Traffic {
         self.fetched(topic, records, batches.iter().map(|batch| batch.len() as u64).sum());
     }
 
-    fn of(&self, topic: &str) -> Arc<Counts> {
+    fn counters(&self, topic: &str) -> Arc<TopicCounters> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(topic).cloned();
         known.unwrap_or_else(|| {
             let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
@@ -81,9 +81,9 @@ impl Traffic {
     }
 
     /// Returns the totals of every topic with traffic.
-    pub(crate) fn all(&self) -> Vec<(Arc<str>, Passed)> {
+    pub(crate) fn all(&self) -> Vec<(Arc<str>, TopicTraffic)> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        all.iter().map(|(topic, counts)| (Arc::clone(topic), counts.passed())).collect()
+        all.iter().map(|(topic, counts)| (Arc::clone(topic), counts.totals())).collect()
     }
 
     /// Periodically removes the counters of deleted topics, even if metrics are never scraped.
@@ -91,7 +91,7 @@ impl Traffic {
     pub(crate) async fn run(&self, node: &Node) {
         loop {
             tokio::time::sleep(Duration::from_millis(node.options.timers.expiry_check_ms)).await;
-            node.catalog.look(|catalog| {
+            node.catalog.read(|catalog| {
                 let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
                 all.retain(|topic, _| catalog.topic_named(topic).is_some());
             });
@@ -102,29 +102,30 @@ impl Traffic {
     fn busiest(
         &self,
         most: usize,
-        is_there: impl Fn(&str) -> bool,
-    ) -> Vec<(Arc<str>, Arc<Counts>)> {
-        let mut all: Vec<(u64, Arc<str>, Arc<Counts>)> = {
+        exists: impl Fn(&str) -> bool,
+    ) -> Vec<(Arc<str>, Arc<TopicCounters>)> {
+        let mut all: Vec<(u64, Arc<str>, Arc<TopicCounters>)> = {
             let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
-            all.retain(|topic, _| is_there(topic));
-            let with_heat = |(topic, counts): (&Arc<str>, &Arc<Counts>)| {
-                (counts.look(), Arc::clone(topic), Arc::clone(counts))
+            all.retain(|topic, _| exists(topic));
+            let with_activity = |(topic, counts): (&Arc<str>, &Arc<TopicCounters>)| {
+                (counts.update_activity(), Arc::clone(topic), Arc::clone(counts))
             };
-            all.iter().map(with_heat).collect()
+            all.iter().map(with_activity).collect()
         };
-        all.sort_by(|(heat, topic, _), (other, name, _)| {
-            Reverse(heat).cmp(&Reverse(other)).then_with(|| topic.cmp(name))
+        all.sort_by(|(activity, topic, _), (other, name, _)| {
+            Reverse(activity).cmp(&Reverse(other)).then_with(|| topic.cmp(name))
         });
         all.truncate(most);
-        let mut shown: Vec<_> = all.into_iter().map(|(_, topic, counts)| (topic, counts)).collect();
-        shown.sort_by(|(topic, _), (other, _)| topic.cmp(other));
-        shown
+        let mut exported: Vec<_> =
+            all.into_iter().map(|(_, topic, counts)| (topic, counts)).collect();
+        exported.sort_by(|(topic, _), (other, _)| topic.cmp(other));
+        exported
     }
 }
 
-impl Counts {
-    fn passed(&self) -> Passed {
-        Passed {
+impl TopicCounters {
+    fn totals(&self) -> TopicTraffic {
+        TopicTraffic {
             records_in: self.produced_records.load(Ordering::Relaxed),
             bytes_in: self.produced_bytes.load(Ordering::Relaxed),
             records_out: self.fetched_records.load(Ordering::Relaxed),
@@ -133,33 +134,33 @@ impl Counts {
     }
 
     /// Updates and returns the topic's activity score.
-    fn look(&self) -> u64 {
+    fn update_activity(&self) -> u64 {
         let bytes = [&self.produced_bytes, &self.fetched_bytes];
         let total: u64 = bytes.iter().map(|count| count.load(Ordering::Relaxed)).sum();
-        let new = total.saturating_sub(self.looked_at.swap(total, Ordering::Relaxed));
+        let new = total.saturating_sub(self.scraped_bytes.swap(total, Ordering::Relaxed));
         // Decay slowly, so that a short pause does not remove a topic's series.
-        let before = self.heat.load(Ordering::Relaxed);
-        let heat = new.saturating_add(before - before / 8);
-        self.heat.store(heat, Ordering::Relaxed);
-        heat
+        let before = self.activity.load(Ordering::Relaxed);
+        let activity = new.saturating_add(before - before / 8);
+        self.activity.store(activity, Ordering::Relaxed);
+        activity
     }
 }
 
 /// Collector that exports per-topic traffic on `/metrics`.
-pub(crate) struct ShowTraffic {
+pub(crate) struct TrafficCollector {
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) node: Arc<Node>,
 }
 
-impl fmt::Debug for ShowTraffic {
+impl fmt::Debug for TrafficCollector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ShowTraffic").finish_non_exhaustive()
     }
 }
 
-type Column = (&'static str, &'static str, fn(&Counts) -> &AtomicU64);
+type CounterFamily = (&'static str, &'static str, fn(&TopicCounters) -> &AtomicU64);
 
-const COLUMNS: [Column; 4] = [
+const FAMILIES: [CounterFamily; 4] = [
     ("topic_produced_records", "Records produced to a topic through this node", |counts| {
         &counts.produced_records
     }),
@@ -176,15 +177,15 @@ const COLUMNS: [Column; 4] = [
     }),
 ];
 
-impl Collector for ShowTraffic {
+impl Collector for TrafficCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let most = self.node.options.topics.gauges_max;
-        let shown = self.node.catalog.look(|catalog| {
+        let exported = self.node.catalog.read(|catalog| {
             self.traffic.busiest(most, |topic| catalog.topic_named(topic).is_some())
         });
-        for (name, help, value) in COLUMNS {
+        for (name, help, value) in FAMILIES {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for (topic, counts) in &shown {
+            for (topic, counts) in &exported {
                 let count = ConstCounter::new(value(counts).load(Ordering::Relaxed));
                 count.encode(family.encode_family(&[("topic", &**topic)])?)?;
             }
@@ -192,7 +193,7 @@ impl Collector for ShowTraffic {
         let count = self.traffic.0.read().unwrap_or_else(PoisonError::into_inner).len();
         let help = "Topics with traffic through this node whose per-topic metrics are not exported";
         let family = encoder.encode_descriptor("topics_omitted", help, None, MetricType::Gauge)?;
-        ConstGauge::new(count.saturating_sub(shown.len()) as u64).encode(family)
+        ConstGauge::new(count.saturating_sub(exported.len()) as u64).encode(family)
     }
 }
 
@@ -200,27 +201,27 @@ impl Collector for ShowTraffic {
 mod tests {
     use super::*;
 
-    fn shown(traffic: &Traffic, most: usize) -> Vec<String> {
+    fn exported(traffic: &Traffic, most: usize) -> Vec<String> {
         let busiest = traffic.busiest(most, |topic| topic != "deleted");
         busiest.into_iter().map(|(topic, _)| topic.to_string()).collect()
     }
 
     #[test]
-    fn the_busiest_are_shown_and_those_that_were_busy_once_are_not() {
+    fn busiest_topics_are_exported_and_past_activity_decays() {
         let traffic = Traffic::default();
         traffic.produced("once", 1, 1_000_000);
         traffic.produced("deleted", 1, 9_000_000);
         traffic.fetched("now", 1, 1_000);
         traffic.produced("quiet", 1, 1);
-        assert_eq!(shown(&traffic, 2), ["now", "once"]);
-        assert_eq!(shown(&traffic, 9), ["now", "once", "quiet"]);
+        assert_eq!(exported(&traffic, 2), ["now", "once"]);
+        assert_eq!(exported(&traffic, 9), ["now", "once", "quiet"]);
         for _ in 0..60 {
             traffic.fetched("now", 1, 1_000);
             traffic.produced("quiet", 1, 1_500);
-            let _ = shown(&traffic, 0);
+            let _ = exported(&traffic, 0);
         }
-        assert_eq!(shown(&traffic, 1), ["quiet"]);
-        let counts = traffic.of("now");
+        assert_eq!(exported(&traffic, 1), ["quiet"]);
+        let counts = traffic.counters("now");
         assert_eq!(
             counts.fetched_bytes.load(Ordering::Relaxed),
             61_000,

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kontiki_shards::wire::{QueueCounts, Request, Response};
-use kontiki_shards::{Code, Error, Kind, Place};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::catalog::{AlterTopic, Topic};
 use kontiki_state::queue::{Command, QueueSettings, Reply};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use kontiki_topics::queue_settings as settings;
 
 use crate::breaker::BreakerState;
-use crate::lookup::of_queue;
-use crate::lookup::{misunderstood, unknown};
+use crate::lookup::queue_error;
+use crate::lookup::{unexpected_reply, unknown_queue};
 use crate::state::Queues;
 
 /// Maximum number of messages that one purge command removes.
-const PURGED_AT_ONCE: u32 = 4_096;
+const PURGE_BATCH_MAX: u32 = 4_096;
 
 /// A request to create a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,7 +86,7 @@ pub struct Description {
 }
 
 /// A queue's entry in the catalog.
-struct Known {
+struct CatalogQueue {
     topic: Topic,
     queue: Arc<QueueSettings>,
 }
@@ -103,11 +103,11 @@ impl Queues {
         permit: impl FnOnce(&QueueSettings) -> Result<(), Error>,
     ) -> Result<(u64, String), Error> {
         let name = create.queue.clone();
-        let defaults = QueueSettings::of_new(self.node.feature_level());
+        let defaults = QueueSettings::defaults_at(self.node.feature_level());
         let mut queue = defaults.clone();
         let mut others = BTreeMap::new();
         for (name, value) in create.settings {
-            if settings::is_of_topic(&name) {
+            if settings::is_topic_setting(&name) {
                 others.insert(name, value);
             } else {
                 settings::set(&mut queue, &name, Some(&value), &defaults)?;
@@ -116,9 +116,9 @@ impl Queues {
         permit(&queue)?;
         check(&create.queue, &queue)?;
         if self.queue(&name).is_err() {
-            self.takes_dead_letters(queue.dead_letter.as_deref())?;
+            self.check_dead_letter(queue.dead_letter.as_deref())?;
         }
-        let create = kontiki_topics::Create {
+        let create = kontiki_topics::NewTopic {
             topic: create.queue,
             partitions: 1,
             settings: others,
@@ -126,10 +126,10 @@ impl Queues {
             if_not_exists: create.if_not_exists,
             queue: Some(queue),
         };
-        let (again, checked) = (create.if_not_exists, create.validate_only);
+        let (if_not_exists, validate_only) = (create.if_not_exists, create.validate_only);
         let (id, _) = self.topics.create_topic(create).await?;
-        if again && !checked {
-            self.declared(&name).await;
+        if if_not_exists && !validate_only {
+            self.redeclare(&name).await;
         }
         Ok((id, name))
     }
@@ -148,19 +148,19 @@ impl Queues {
         permit: impl FnOnce(&QueueSettings, &QueueSettings) -> Result<(), Error>,
     ) -> Result<BTreeMap<String, String>, Error> {
         let deadline = self.node.default_deadline();
-        let Known { topic, queue } = self.known_queue(name).await?;
-        let defaults = QueueSettings::of_new(self.node.feature_level());
+        let CatalogQueue { topic, queue } = self.catalog_queue(name).await?;
+        let defaults = QueueSettings::defaults_at(self.node.feature_level());
         let mut changed = QueueSettings::clone(&queue);
         let (mut others, mut reset_others) = (BTreeMap::new(), Vec::new());
         for name in reset {
-            if settings::is_of_topic(&name) {
+            if settings::is_topic_setting(&name) {
                 reset_others.push(name);
             } else {
                 settings::set(&mut changed, &name, None, &defaults)?;
             }
         }
         for (name, value) in set {
-            if settings::is_of_topic(&name) {
+            if settings::is_topic_setting(&name) {
                 others.insert(name, value);
             } else {
                 settings::set(&mut changed, &name, Some(&value), &defaults)?;
@@ -170,7 +170,7 @@ impl Queues {
         check(name, &changed)?;
         changed.check_level(self.node.feature_level())?;
         if changed.dead_letter != queue.dead_letter {
-            self.takes_dead_letters(changed.dead_letter.as_deref())?;
+            self.check_dead_letter(changed.dead_letter.as_deref())?;
         }
         let alter = AlterTopic {
             topic: topic.topic,
@@ -181,7 +181,7 @@ impl Queues {
             validate_only,
             queue: Some(changed.clone()),
         };
-        let done = self.topics.change(name, alter, deadline).await?;
+        let done = self.topics.apply_alter(name, alter, deadline).await?;
         Ok(settings::show_all(&done.unwrap_or_else(|| topic.settings()), &changed))
     }
 
@@ -190,8 +190,8 @@ impl Queues {
     /// # Errors
     /// Unknown queue, or its leader does not respond in time.
     pub async fn describe_queue(self: &Arc<Self>, name: &str) -> Result<Description, Error> {
-        let Known { topic, queue } = self.known_queue(name).await?;
-        let at = topic.partitions.first().ok_or_else(|| unknown(name))?;
+        let CatalogQueue { topic, queue } = self.catalog_queue(name).await?;
+        let at = topic.partitions.first().ok_or_else(|| unknown_queue(name))?;
         let counts = self.queue_counts(name, at.partition, at.shard).await?;
         let [sent, delivered, acknowledged, leases_ended, dropped, moved, purged, duplicates] =
             counts.totals;
@@ -235,9 +235,10 @@ impl Queues {
     /// # Errors
     /// Unknown queue, or catalog unavailable.
     pub async fn delete_queue(self: &Arc<Self>, name: &str) -> Result<(), Error> {
-        let id = self.known_queue(name).await?.topic.topic;
-        let deleted = self.topics.delete_of(id, name, self.node.default_deadline()).await;
-        deleted.map_err(|error| if error.kind == Kind::NotFound { unknown(name) } else { error })
+        let id = self.catalog_queue(name).await?.topic.topic;
+        let deleted = self.topics.delete_by_id(id, name, self.node.default_deadline()).await;
+        deleted
+            .map_err(|error| if error.kind == Kind::NotFound { unknown_queue(name) } else { error })
     }
 
     /// Removes the currently available and scheduled messages. Leased messages stay, unless
@@ -248,18 +249,20 @@ impl Queues {
     pub async fn purge_queue(self: &Arc<Self>, name: &str) -> Result<u64, Error> {
         let (place, settings) = self.queue(name)?;
         if settings.purge_interval_ms > 0 {
-            self.begin_purge(place).await.map_err(|error| of_queue(name, error))?;
+            self.begin_purge(place).await.map_err(|error| queue_error(name, error))?;
         }
         let counts = self.queue_counts(name, place.partition, place.shard).await?;
         let before = Offset(counts.end_offset);
         let mut all = 0;
         loop {
             let queue = place.partition;
-            let command = Command::Purge { queue, before, limit: PURGED_AT_ONCE };
+            let command = Command::Purge { queue, before, limit: PURGE_BATCH_MAX };
             let deadline = self.node.default_deadline();
-            let reply = self.node.ask_queue(place.shard, command, Vec::new(), deadline).await;
-            let reply = reply.map_err(|error| of_queue(name, error))?;
-            let Reply::Purged { removed, more } = reply else { return Err(misunderstood(&reply)) };
+            let reply = self.node.call_queue(place.shard, command, Vec::new(), deadline).await;
+            let reply = reply.map_err(|error| queue_error(name, error))?;
+            let Reply::Purged { removed, more } = reply else {
+                return Err(unexpected_reply(&reply));
+            };
             all += removed;
             if !more {
                 return Ok(all);
@@ -267,11 +270,11 @@ impl Queues {
         }
     }
 
-    async fn begin_purge(&self, place: Place) -> Result<(), Error> {
+    async fn begin_purge(&self, place: PartitionLocation) -> Result<(), Error> {
         let command = Command::BeginPurge { queue: place.partition };
         let deadline = self.node.default_deadline();
-        let reply = self.node.ask_queue(place.shard, command, Vec::new(), deadline).await?;
-        let Reply::PurgeTurn { wait_ms } = reply else { return Err(misunderstood(&reply)) };
+        let reply = self.node.call_queue(place.shard, command, Vec::new(), deadline).await?;
+        let Reply::PurgeTurn { wait_ms } = reply else { return Err(unexpected_reply(&reply)) };
         if wait_ms == 0 {
             return Ok(());
         }
@@ -280,13 +283,14 @@ impl Queues {
         Err(Error { retry_after_ms, ..Error::new(Kind::Conflict, Code::PURGE_TOO_SOON, detail) })
     }
 
-    async fn known_queue(self: &Arc<Self>, name: &str) -> Result<Known, Error> {
-        let known = self.node.known_topic(name, self.node.default_deadline(), Topic::clone).await;
-        let topic = known.map_err(|error| of_queue(name, error))?;
+    async fn catalog_queue(self: &Arc<Self>, name: &str) -> Result<CatalogQueue, Error> {
+        let known =
+            self.node.with_current_topic(name, self.node.default_deadline(), Topic::clone).await;
+        let topic = known.map_err(|error| queue_error(name, error))?;
         match topic.queue.clone() {
-            Some(queue) => Ok(Known { topic, queue }),
+            Some(queue) => Ok(CatalogQueue { topic, queue }),
             // The lookup returns the error for a topic that is not a queue.
-            None => Err(self.queue(name).err().unwrap_or_else(|| unknown(name))),
+            None => Err(self.queue(name).err().unwrap_or_else(|| unknown_queue(name))),
         }
     }
 }
@@ -294,7 +298,7 @@ impl Queues {
 impl Queues {
     /// Rejects a topic as a dead-letter queue: its dead letters could never be transferred. A name
     /// that does not exist is allowed, because the queue may be created later.
-    fn takes_dead_letters(&self, target: Option<&str>) -> Result<(), Error> {
+    fn check_dead_letter(&self, target: Option<&str>) -> Result<(), Error> {
         match target.map(|target| self.queue(target)) {
             Some(Err(error)) if error.code == Code::NOT_A_QUEUE => {
                 Err(error.about("setting dead_letter"))
@@ -311,14 +315,14 @@ impl Queues {
         shard: ShardId,
     ) -> Result<QueueCounts, Error> {
         let request = Request::Queues(vec![queue.0]);
-        let answer = self.node.read_shard(shard, request, self.node.default_deadline()).await;
-        let (response, _) = answer.map_err(|error| of_queue(name, error))?;
+        let result = self.node.read_shard(shard, request, self.node.default_deadline()).await;
+        let (response, _) = result.map_err(|error| queue_error(name, error))?;
         let Response::Queues(mut parts) = response else {
             return Err(Error::internal("unexpected response to a queue counts request"));
         };
         let part = parts.pop().ok_or_else(|| Error::internal("empty queue counts response"))?;
         let counts: Result<QueueCounts, Error> = part.into();
-        counts.map_err(|error| of_queue(name, error))
+        counts.map_err(|error| queue_error(name, error))
     }
 }
 

@@ -6,7 +6,7 @@ use prometheus_client::registry::Registry;
 
 use crate::gauges::Gauges;
 use crate::state::Queues;
-use crate::{moves, redrives, ticks, unused};
+use crate::{cleanup, redrive_runner, ticks, transfers};
 
 impl Queues {
     /// Runs the background tasks for the queues that this node leads. Never returns.
@@ -14,7 +14,12 @@ impl Queues {
     /// The tasks fire timers, transfer messages between queues, advance redrives and delete unused
     /// queues. They propose only commands that change state, so an idle cluster stays cheap.
     pub async fn run(self: &Arc<Self>) {
-        tokio::join!(ticks::run(self), moves::run(self), redrives::run(self), unused::run(self));
+        tokio::join!(
+            ticks::run(self),
+            transfers::run(self),
+            redrive_runner::run(self),
+            cleanup::run(self)
+        );
     }
 
     /// Registers the counters that are aggregated over all queues.

@@ -85,7 +85,11 @@ impl Breaker {
 
     /// Updates the state from the queue's counters. Returns how many messages may be delivered
     /// (`None`: unlimited) and, if the breaker is open, when it becomes half-open.
-    pub(super) fn look(&mut self, now: Instant, totals: &Totals) -> (Option<u32>, Option<Instant>) {
+    pub(super) fn update(
+        &mut self,
+        now: Instant,
+        totals: &Totals,
+    ) -> (Option<u32>, Option<Instant>) {
         if let Phase::Open { until } = self.phase
             && until <= now
         {
@@ -93,9 +97,9 @@ impl Breaker {
         }
         match self.phase {
             Phase::Open { until } => (Some(0), Some(until)),
-            Phase::HalfOpen { since } => self.look_half_open(now, since, totals),
+            Phase::HalfOpen { since } => self.update_half_open(now, since, totals),
             Phase::Closed => {
-                if self.fails(now, totals) {
+                if self.should_open(now, totals) {
                     self.open(now)
                 } else {
                     (None, None)
@@ -104,27 +108,27 @@ impl Breaker {
         }
     }
 
-    fn look_half_open(
+    fn update_half_open(
         &mut self,
         now: Instant,
         since: Totals,
         totals: &Totals,
     ) -> (Option<u32>, Option<Instant>) {
         let probes = u64::from(self.settings.half_open_probes);
-        let grown = |count: fn(&Totals) -> u64| count(totals).saturating_sub(count(&since));
-        let succeeded = grown(|totals| totals.acknowledged);
-        if grown(|totals| totals.failed) > 0 {
+        let delta = |count: fn(&Totals) -> u64| count(totals).saturating_sub(count(&since));
+        let succeeded = delta(|totals| totals.acknowledged);
+        if delta(|totals| totals.failed) > 0 {
             return self.open(now);
         }
         if succeeded >= probes {
             self.phase = Phase::Closed;
             self.samples.clear();
-            self.fails(now, totals);
+            self.should_open(now, totals);
             return (None, None);
         }
-        let ended = succeeded + grown(|totals| totals.released);
-        let under_way = grown(|totals| totals.acquired).saturating_sub(ended);
-        let left = probes.saturating_sub(succeeded + under_way);
+        let ended = succeeded + delta(|totals| totals.released);
+        let in_flight = delta(|totals| totals.acquired).saturating_sub(ended);
+        let left = probes.saturating_sub(succeeded + in_flight);
         (Some(u32::try_from(left).unwrap_or(u32::MAX)), None)
     }
 
@@ -136,15 +140,15 @@ impl Breaker {
     }
 
     /// Whether too many of the attempts in the window have failed.
-    fn fails(&mut self, now: Instant, totals: &Totals) -> bool {
+    fn should_open(&mut self, now: Instant, totals: &Totals) -> bool {
         let queue::Breaker { window_ms, failure_milli, min_attempts, .. } = self.settings;
         let window = millis(window_ms);
-        let part = window / u32::try_from(SAMPLES).expect("SAMPLES fits in u32");
+        let interval = window / u32::try_from(SAMPLES).expect("SAMPLES fits in u32");
         // Keep the newest sample that is older than the window as the baseline.
         while self.samples.get(1).is_some_and(|(at, ..)| now.duration_since(*at) >= window) {
             self.samples.pop_front();
         }
-        let fresh = self.samples.back().is_some_and(|(at, ..)| now.duration_since(*at) < part);
+        let fresh = self.samples.back().is_some_and(|(at, ..)| now.duration_since(*at) < interval);
         if !fresh {
             self.samples.push_back((now, totals.acknowledged, totals.failed));
         }
@@ -163,8 +167,8 @@ pub(super) fn millis(millis: i64) -> Duration {
 mod tests {
     use super::*;
 
-    fn totals(acknowledged: u64, failed: u64, under_way: u64) -> Totals {
-        let acquired = acknowledged + failed + under_way;
+    fn totals(acknowledged: u64, failed: u64, in_flight: u64) -> Totals {
+        let acquired = acknowledged + failed + in_flight;
         Totals { acknowledged, failed, acquired, ..Totals::default() }
     }
 
@@ -179,49 +183,49 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_at_its_share_lets_some_through_and_closes() {
+    fn opens_at_the_failure_rate_and_closes_after_probes() {
         let mut breaker = breaker();
         let begin = Instant::now();
         let at = |ms| begin + Duration::from_millis(ms);
-        assert_eq!(breaker.look(at(0), &totals(100, 50, 0)), (None, None));
+        assert_eq!(breaker.update(at(0), &totals(100, 50, 0)), (None, None));
         // Too few attempts, then too few failures.
-        assert_eq!(breaker.look(at(1), &totals(100, 53, 0)), (None, None));
-        assert_eq!(breaker.look(at(2), &totals(104, 53, 0)), (None, None));
-        assert_eq!(breaker.look(at(3), &totals(104, 54, 0)).0, Some(0));
+        assert_eq!(breaker.update(at(1), &totals(100, 53, 0)), (None, None));
+        assert_eq!(breaker.update(at(2), &totals(104, 53, 0)), (None, None));
+        assert_eq!(breaker.update(at(3), &totals(104, 54, 0)).0, Some(0));
         assert_eq!(breaker.state(at(3)), BreakerState::Open);
-        assert_eq!(breaker.look(at(900), &totals(104, 54, 0)), (Some(0), Some(at(1_003))));
+        assert_eq!(breaker.update(at(900), &totals(104, 54, 0)), (Some(0), Some(at(1_003))));
         assert_eq!(breaker.state(at(1_003)), BreakerState::HalfOpen);
-        assert_eq!(breaker.look(at(1_003), &totals(104, 54, 0)).0, Some(2));
-        assert_eq!(breaker.look(at(1_004), &totals(104, 54, 2)).0, Some(0));
-        assert_eq!(breaker.look(at(1_005), &totals(105, 54, 1)).0, Some(0));
+        assert_eq!(breaker.update(at(1_003), &totals(104, 54, 0)).0, Some(2));
+        assert_eq!(breaker.update(at(1_004), &totals(104, 54, 2)).0, Some(0));
+        assert_eq!(breaker.update(at(1_005), &totals(105, 54, 1)).0, Some(0));
         // A probe released without failure is inconclusive, so another probe is allowed.
         let released = Totals { released: 1, ..totals(105, 54, 1) };
-        assert_eq!(breaker.look(at(1_006), &released).0, Some(1));
-        assert_eq!(breaker.look(at(1_007), &totals(106, 54, 0)), (None, None));
+        assert_eq!(breaker.update(at(1_006), &released).0, Some(1));
+        assert_eq!(breaker.update(at(1_007), &totals(106, 54, 0)), (None, None));
         assert_eq!(breaker.state(at(1_007)), BreakerState::Closed);
         // Attempts from before the breaker closed no longer count.
-        assert_eq!(breaker.look(at(1_008), &totals(106, 57, 0)).0, None);
+        assert_eq!(breaker.update(at(1_008), &totals(106, 57, 0)).0, None);
     }
 
     #[test]
-    fn a_failed_probe_opens_it_again() {
+    fn a_failed_probe_reopens_the_breaker() {
         let mut breaker = breaker();
         let begin = Instant::now();
-        breaker.look(begin, &totals(0, 0, 4));
-        assert_eq!(breaker.look(begin, &totals(0, 4, 0)).0, Some(0));
+        breaker.update(begin, &totals(0, 0, 4));
+        assert_eq!(breaker.update(begin, &totals(0, 4, 0)).0, Some(0));
         let later = begin + Duration::from_secs(1);
-        assert_eq!(breaker.look(later, &totals(0, 4, 0)).0, Some(2));
+        assert_eq!(breaker.update(later, &totals(0, 4, 0)).0, Some(2));
         let again = later + Duration::from_secs(1);
-        assert_eq!(breaker.look(later, &totals(1, 5, 0)), (Some(0), Some(again)));
+        assert_eq!(breaker.update(later, &totals(1, 5, 0)), (Some(0), Some(again)));
         assert_eq!(breaker.state(later), BreakerState::Open);
     }
 
     #[test]
-    fn what_failed_before_the_window_does_not_count() {
+    fn failures_before_the_window_do_not_count() {
         let mut breaker = breaker();
         let mut now = Instant::now();
         for failed in 0..100 {
-            assert_eq!(breaker.look(now, &totals(0, failed, 0)).0, None, "{failed}");
+            assert_eq!(breaker.update(now, &totals(0, failed, 0)).0, None, "{failed}");
             assert!(breaker.samples.len() <= SAMPLES + 2);
             // Three attempts per window stay below `min_attempts`.
             now += Duration::from_millis(800);

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use kontiki_shards::batch::Record;
 use kontiki_shards::{Claim, Error, Share};
-use kontiki_state::queue::{self, Attributes, Reason, Settlement};
+use kontiki_state::queue::{self, Attributes, FailureReport, Settlement};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::message::Sent;
-use crate::pool::{Pooled, Size};
+use crate::message::SendOutcome;
+use crate::pending_calls::{BatchItem, Size};
 
 /// Delivers the result of a send to its caller.
-pub(crate) type SentAnswer = oneshot::Sender<Result<Vec<Sent>, Error>>;
+pub(crate) type SendResponder = oneshot::Sender<Result<Vec<SendOutcome>, Error>>;
 
 /// The messages of one send call.
 pub(crate) struct SendCall {
@@ -21,14 +21,14 @@ pub(crate) struct SendCall {
     pub(crate) attributes: Vec<Attributes>,
     pub(crate) bytes: usize,
     pub(crate) deadline: Instant,
-    pub(crate) answer: SentAnswer,
+    pub(crate) responder: SendResponder,
     /// Taken by whichever comes first: the proposal or the caller's timeout.
     pub(crate) claim: Claim,
     /// Memory reservation, held as long as the records exist, even after the caller has gone.
     pub(crate) share: Arc<Share>,
 }
 
-impl Pooled for SendCall {
+impl BatchItem for SendCall {
     fn size(&self) -> Size {
         Size { messages: self.records.len(), bytes: self.bytes }
     }
@@ -37,12 +37,12 @@ impl Pooled for SendCall {
 /// Leases that one call settles.
 pub(crate) struct SettleCall {
     pub(crate) settlements: Vec<Settlement>,
-    pub(crate) reasons: Vec<Reason>,
+    pub(crate) reasons: Vec<FailureReport>,
     pub(crate) deadline: Instant,
-    pub(crate) answer: oneshot::Sender<Result<Vec<queue::Settled>, Error>>,
+    pub(crate) responder: oneshot::Sender<Result<Vec<queue::SettleOutcome>, Error>>,
 }
 
-impl Pooled for SettleCall {
+impl BatchItem for SettleCall {
     fn size(&self) -> Size {
         let bytes = self.reasons.iter().map(|reason| reason.class.len() + reason.error.len()).sum();
         Size { messages: self.settlements.len(), bytes }

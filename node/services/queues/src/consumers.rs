@@ -25,14 +25,14 @@ const CONSUMERS_MAX: usize = 16_384;
 const LEASES_MAX: usize = 1_024;
 
 /// Minimum time that consumers have to reconnect to a new leader.
-const RETURN: Duration = Duration::from_secs(10);
+const RECONNECT_MIN: Duration = Duration::from_secs(10);
 
 /// Tests whether the message at an offset is still held under the given lease.
 type IsLive<'a> = &'a dyn Fn(Offset, u64) -> bool;
 
 /// The queue settings that affect consumer tracking.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Rules {
+struct ConsumerRules {
     single_active: bool,
     exclusive: bool,
     auto_delete: bool,
@@ -40,7 +40,7 @@ struct Rules {
     expires: Option<Duration>,
 }
 
-impl Rules {
+impl ConsumerRules {
     fn of(settings: &QueueSettings) -> Self {
         Self {
             single_active: settings.single_active_consumer && !mutant::is(Mutant::ManyActive),
@@ -63,12 +63,12 @@ struct Consumer {
     /// Number of pending receives.
     waiting: usize,
     /// Time of the consumer's last request or response.
-    seen: Instant,
+    last_seen: Instant,
     leases: VecDeque<(Offset, u64)>,
 }
 
 impl Consumer {
-    fn holds(&mut self, is_live: IsLive<'_>) -> bool {
+    fn has_live_lease(&mut self, is_live: IsLive<'_>) -> bool {
         while let Some((offset, lease)) = self.leases.front() {
             if is_live(*offset, *lease) {
                 return true;
@@ -78,27 +78,27 @@ impl Consumer {
         false
     }
 
-    fn is_there(&mut self, now: Instant, timeout: Duration, is_live: IsLive<'_>) -> bool {
-        self.waiting > 0 || now < self.seen + timeout || self.holds(is_live)
+    fn is_alive(&mut self, now: Instant, timeout: Duration, is_live: IsLive<'_>) -> bool {
+        self.waiting > 0 || now < self.last_seen + timeout || self.has_live_lease(is_live)
     }
 }
 
 /// The reason for deleting a queue automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum DeleteReason {
     /// The last consumer of an `auto_delete` queue has left.
-    LastConsumerGone,
+    LastConsumerLeft,
     /// The owner of an `exclusive` queue has left.
-    HolderGone,
+    OwnerLeft,
     /// The queue was unused for `expires_ms`.
     Unused,
 }
 
-impl Why {
+impl DeleteReason {
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Self::LastConsumerGone => "last consumer left (auto_delete)",
-            Self::HolderGone => "owner left (exclusive)",
+            Self::LastConsumerLeft => "last consumer left (auto_delete)",
+            Self::OwnerLeft => "owner left (exclusive)",
             Self::Unused => "unused for expires_ms",
         }
     }
@@ -106,18 +106,18 @@ impl Why {
 
 /// Current restrictions on delivery.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Plan {
+pub(super) struct DeliveryPlan {
     /// If set, the only consumer that may be served.
     pub(super) only: Option<Arc<str>>,
     /// If set, the maximum number of messages to deliver.
     pub(super) at_most: Option<u32>,
     /// When to recompute the plan even if no event occurs.
-    pub(super) again: Option<Instant>,
+    pub(super) recheck_at: Option<Instant>,
 }
 
 /// A queue's consumer statistics, for descriptions and metrics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Shown {
+pub(crate) struct ConsumerStats {
     pub(crate) consumers: u32,
     pub(crate) active: Option<Arc<str>>,
     pub(crate) breaker: BreakerState,
@@ -125,51 +125,51 @@ pub(crate) struct Shown {
 
 /// The state of one queue's consumers during one leader term.
 #[derive(Debug)]
-pub(crate) struct Attached {
+pub(crate) struct ConsumerRegistry {
     term: u64,
-    began: Instant,
-    rules: Rules,
+    started_at: Instant,
+    rules: ConsumerRules,
     consumers: HashMap<Arc<str>, Consumer>,
     /// Consumers that detached while they had pending receives.
-    gone: Vec<Arc<str>>,
+    detached: Vec<Arc<str>>,
     active: Option<Arc<str>>,
-    holder: Option<Arc<str>>,
+    owner: Option<Arc<str>>,
     /// The exclusive consumer: while it is present, others are rejected.
     sole: Option<Arc<str>>,
-    had_one: bool,
+    had_consumer: bool,
     /// Whether a client has received messages without registering as a consumer.
-    pub(crate) passed: bool,
+    pub(crate) had_unregistered: bool,
     /// Whether the queue's `kontiki.consumed` label in the catalog needs no update.
     pub(crate) is_labelled: bool,
-    used: Instant,
+    last_used: Instant,
     /// Whether the queue is being deleted.
-    going: bool,
+    deleting: bool,
     breaker: Option<Breaker>,
 }
 
-impl Attached {
+impl ConsumerRegistry {
     fn new(term: u64, now: Instant) -> Self {
         Self {
             term,
-            began: now,
-            rules: Rules::of(&QueueSettings::default()),
+            started_at: now,
+            rules: ConsumerRules::of(&QueueSettings::default()),
             consumers: HashMap::new(),
-            gone: Vec::new(),
+            detached: Vec::new(),
             active: None,
-            holder: None,
+            owner: None,
             sole: None,
-            had_one: false,
-            passed: false,
+            had_consumer: false,
+            had_unregistered: false,
             is_labelled: false,
-            used: now,
-            going: false,
+            last_used: now,
+            deleting: false,
             breaker: None,
         }
     }
 
     /// Applies the queue's current settings.
-    fn set(&mut self, settings: &QueueSettings) {
-        self.rules = Rules::of(settings);
+    fn apply_settings(&mut self, settings: &QueueSettings) {
+        self.rules = ConsumerRules::of(settings);
         let known = self.breaker.as_ref().map(Breaker::settings);
         if known != settings.breaker() {
             self.breaker = settings.breaker().map(Breaker::new);
@@ -181,26 +181,26 @@ impl Attached {
 
     /// Records a receive (`waits`) or a heartbeat of a consumer. Fails if the queue is exclusive to
     /// another consumer or is being deleted.
-    pub(crate) fn attend(
+    pub(crate) fn register(
         &mut self,
         now: Instant,
         id: &Arc<str>,
         priority: i32,
         waits: bool,
     ) -> Result<(), Error> {
-        if self.going {
+        if self.deleting {
             let detail =
                 "queue is being deleted automatically because of its settings: recreate it";
             return Err(Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail));
         }
-        self.own(id)?;
+        self.claim_ownership(id)?;
         self.sole.take_if(|sole| !self.consumers.contains_key(sole));
         if self.sole.as_ref().is_some_and(|sole| sole != id) {
             let detail = "queue has an exclusive consumer: retry after that consumer leaves";
             return Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail));
         }
-        self.used = now;
-        self.had_one = true;
+        self.last_used = now;
+        self.had_consumer = true;
         let full = self.consumers.len() >= CONSUMERS_MAX;
         if full && !self.consumers.contains_key(id) {
             if self.rules.watched() {
@@ -211,10 +211,10 @@ impl Attached {
         let consumer = self.consumers.entry(Arc::clone(id)).or_insert_with(|| Consumer {
             priority,
             waiting: 0,
-            seen: now,
+            last_seen: now,
             leases: VecDeque::new(),
         });
-        consumer.seen = now;
+        consumer.last_seen = now;
         if waits {
             consumer.priority = priority;
             consumer.waiting += 1;
@@ -223,66 +223,66 @@ impl Attached {
     }
 
     /// Registers a consumer as the queue's exclusive consumer.
-    pub(crate) fn reserve(&mut self, now: Instant, id: &Arc<str>) -> Result<(), Error> {
+    pub(crate) fn register_sole(&mut self, now: Instant, id: &Arc<str>) -> Result<(), Error> {
         if self.consumers.keys().any(|other| other != id) {
             let detail = "queue has other consumers: consume non-exclusively, or retry later";
             return Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail));
         }
-        self.attend(now, id, 0, false)?;
+        self.register(now, id, 0, false)?;
         self.sole = Some(Arc::clone(id));
         Ok(())
     }
 
     /// Records a receive by a client that does not register as a consumer.
-    pub(super) fn pass(&mut self, now: Instant) {
-        self.used = now;
-        self.passed = true;
+    pub(super) fn record_unregistered(&mut self, now: Instant) {
+        self.last_used = now;
+        self.had_unregistered = true;
     }
 
     /// Makes the consumer the owner of an exclusive queue. Fails if it has another owner.
-    pub(super) fn own(&mut self, id: &Arc<str>) -> Result<(), Error> {
+    pub(super) fn claim_ownership(&mut self, id: &Arc<str>) -> Result<(), Error> {
         if !self.rules.exclusive {
             return Ok(());
         }
-        let holder = self.holder.get_or_insert_with(|| Arc::clone(id));
-        if holder == id {
+        let owner = self.owner.get_or_insert_with(|| Arc::clone(id));
+        if owner == id {
             return Ok(());
         }
         let detail = format!(
-            "queue is exclusive to consumer {holder:?}: use another queue, or use that consumer id"
+            "queue is exclusive to consumer {owner:?}: use another queue, or use that consumer id"
         );
         self.consumers.remove(id);
         Err(Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail))
     }
 
     /// Records that a consumer's receive has completed with these leases.
-    pub(super) fn answered(&mut self, now: Instant, id: &str, grants: &[Grant]) {
+    pub(super) fn complete_receive(&mut self, now: Instant, id: &str, grants: &[Grant]) {
         let watched = self.rules.watched();
         let Some(consumer) = self.consumers.get_mut(id) else { return };
         consumer.waiting = consumer.waiting.saturating_sub(1);
-        consumer.seen = now;
-        self.used = now;
+        consumer.last_seen = now;
+        self.last_used = now;
         if watched {
             consumer.leases.extend(grants.iter().map(|grant| (grant.offset, grant.lease)));
-            let many = consumer.leases.len().saturating_sub(LEASES_MAX);
-            consumer.leases.drain(..many);
+            let excess = consumer.leases.len().saturating_sub(LEASES_MAX);
+            consumer.leases.drain(..excess);
         }
     }
 
     /// Unregisters a consumer. Its leases are not released.
     pub(crate) fn detach(&mut self, now: Instant, id: &str) {
-        self.used = now;
+        self.last_used = now;
         if self.rules.exclusive {
             // The owner may reconnect until its timeout expires.
             if let Some(consumer) = self.consumers.get_mut(id) {
-                consumer.seen = now;
+                consumer.last_seen = now;
             }
             return;
         }
         if let Some((id, consumer)) = self.consumers.remove_entry(id)
             && consumer.waiting > 0
         {
-            self.gone.push(id);
+            self.detached.push(id);
         }
         if self.active.as_deref() == Some(id) {
             self.active = None;
@@ -295,13 +295,13 @@ impl Attached {
     }
 
     /// Takes the detached consumers whose pending receives must be completed.
-    pub(super) fn take_gone(&mut self) -> Vec<Arc<str>> {
-        std::mem::take(&mut self.gone)
+    pub(super) fn take_detached(&mut self) -> Vec<Arc<str>> {
+        std::mem::take(&mut self.detached)
     }
 
     /// Resets the expiry timer because a client declared the queue.
-    pub(crate) fn declared(&mut self, now: Instant) {
-        self.used = now;
+    pub(crate) fn record_declare(&mut self, now: Instant) {
+        self.last_used = now;
     }
 
     /// Plans the next delivery. `first` is the longest-waiting consumer of the highest priority.
@@ -311,40 +311,40 @@ impl Attached {
         totals: &kontiki_state::queue::Totals,
         first: Option<(&Arc<str>, i32)>,
         is_live: IsLive<'_>,
-    ) -> Plan {
-        let mut plan = Plan::default();
+    ) -> DeliveryPlan {
+        let mut plan = DeliveryPlan::default();
         if let Some(breaker) = &mut self.breaker {
-            (plan.at_most, plan.again) = breaker.look(now, totals);
+            (plan.at_most, plan.recheck_at) = breaker.update(now, totals);
         }
         if self.rules.single_active {
-            let again = self.choose(now, first, is_live);
+            let recheck_at = self.select_active(now, first, is_live);
             plan.only.clone_from(&self.active);
-            plan.again = plan.again.into_iter().chain(again).min();
+            plan.recheck_at = plan.recheck_at.into_iter().chain(recheck_at).min();
         }
         plan
     }
 
     /// Selects the active consumer if there is none or it must yield. Returns when to check again.
-    fn choose(
+    fn select_active(
         &mut self,
         now: Instant,
         first: Option<(&Arc<str>, i32)>,
         is_live: IsLive<'_>,
     ) -> Option<Instant> {
         let timeout = self.rules.timeout;
-        let mut again = None;
+        let mut recheck_at = None;
         if let Some(id) = &self.active {
             let stays = match self.consumers.get_mut(id) {
                 Some(active) => {
                     // A higher-priority consumer takes over once the active one holds no leases.
                     let higher = first.is_some_and(|(_, priority)| priority > active.priority);
-                    let makes_way = higher && !active.holds(is_live);
+                    let yields = higher && !active.has_live_lease(is_live);
                     if active.waiting == 0 {
-                        let until = active.seen + timeout;
+                        let until = active.last_seen + timeout;
                         let soon = now + timeout / 4;
-                        again = Some(if until > now { until } else { soon });
+                        recheck_at = Some(if until > now { until } else { soon });
                     }
-                    !makes_way && active.is_there(now, timeout, is_live)
+                    !yields && active.is_alive(now, timeout, is_live)
                 }
                 None => false,
             };
@@ -356,9 +356,9 @@ impl Attached {
             && let Some((id, _)) = first
         {
             self.active = Some(Arc::clone(id));
-            again = None;
+            recheck_at = None;
         }
-        again
+        recheck_at
     }
 
     /// Evicts timed-out consumers and returns a reason if the queue must be deleted. `consumed`:
@@ -368,57 +368,59 @@ impl Attached {
         now: Instant,
         consumed: bool,
         is_live: IsLive<'_>,
-    ) -> Option<Why> {
-        let Rules { exclusive, auto_delete, timeout, expires, .. } = self.rules;
+    ) -> Option<DeleteReason> {
+        let ConsumerRules { exclusive, auto_delete, timeout, expires, .. } = self.rules;
         let had_some = !self.consumers.is_empty();
-        self.consumers.retain(|_, consumer| consumer.is_there(now, timeout, is_live));
+        self.consumers.retain(|_, consumer| consumer.is_alive(now, timeout, is_live));
         if self.active.as_ref().is_some_and(|id| !self.consumers.contains_key(id)) {
             self.active = None;
         }
         if had_some {
-            self.used = now;
+            self.last_used = now;
         }
-        let known = self.had_one;
+        let known = self.had_consumer;
         let empty = self.consumers.is_empty();
         // Consumers of an earlier leader get a full timeout to reconnect.
-        let had_one = known || (consumed && now >= self.began + timeout.max(RETURN));
-        let why = if !empty || self.going {
+        let had_consumer =
+            known || (consumed && now >= self.started_at + timeout.max(RECONNECT_MIN));
+        let reason = if !empty || self.deleting {
             None
-        } else if exclusive && had_one {
-            Some(Why::HolderGone)
-        } else if auto_delete && had_one {
-            Some(Why::LastConsumerGone)
-        } else if expires.is_some_and(|expires| now >= self.used + expires) {
-            Some(Why::Unused)
+        } else if exclusive && had_consumer {
+            Some(DeleteReason::OwnerLeft)
+        } else if auto_delete && had_consumer {
+            Some(DeleteReason::LastConsumerLeft)
+        } else if expires.is_some_and(|expires| now >= self.last_used + expires) {
+            Some(DeleteReason::Unused)
         } else {
             None
         };
-        self.going |= why.is_some();
-        why
+        self.deleting |= reason.is_some();
+        reason
     }
 
     /// The earliest time at which a [`sweep`](Self::sweep) can find something to do, unless the
-    /// queue is [woken](OfQueue::wake).
+    /// queue is [woken](ConsumerTracker::wake).
     pub(crate) fn next_sweep(&self, now: Instant) -> Instant {
-        let Rules { timeout, expires, .. } = self.rules;
-        if self.going || (self.has_consumer() && !self.is_labelled) {
+        let ConsumerRules { timeout, expires, .. } = self.rules;
+        if self.deleting || (self.has_consumer() && !self.is_labelled) {
             return now;
         }
-        let seen = self.consumers.values().map(|one| if one.waiting > 0 { now } else { one.seen });
-        if let Some(seen) = seen.min() {
-            return seen + timeout;
+        let last_seen =
+            self.consumers.values().map(|one| if one.waiting > 0 { now } else { one.last_seen });
+        if let Some(last_seen) = last_seen.min() {
+            return last_seen + timeout;
         }
-        if self.had_one && (self.rules.exclusive || self.rules.auto_delete) {
+        if self.had_consumer && (self.rules.exclusive || self.rules.auto_delete) {
             return now;
         }
-        let returned = Some(self.began + timeout.max(RETURN)).filter(|at| *at > now);
-        let expired = expires.map(|expires| self.used + expires);
+        let returned = Some(self.started_at + timeout.max(RECONNECT_MIN)).filter(|at| *at > now);
+        let expired = expires.map(|expires| self.last_used + expires);
         returned.into_iter().chain(expired).fold(now + timeout, Instant::min)
     }
 
     /// Clears the deletion mark because the queue was not deleted.
-    pub(crate) fn stays(&mut self) {
-        self.going = false;
+    pub(crate) fn cancel_deletion(&mut self) {
+        self.deleting = false;
     }
 
     pub(crate) fn has_consumer(&self) -> bool {
@@ -426,55 +428,55 @@ impl Attached {
     }
 
     /// Whether the sweep needs to know if the queue had a consumer under an earlier leader.
-    pub(crate) fn asks_whether_consumed(&self) -> bool {
-        !self.had_one && (self.rules.exclusive || self.rules.auto_delete)
+    pub(crate) fn needs_history(&self) -> bool {
+        !self.had_consumer && (self.rules.exclusive || self.rules.auto_delete)
     }
 
-    pub(crate) fn show(&self, now: Instant) -> Shown {
+    pub(crate) fn stats(&self, now: Instant) -> ConsumerStats {
         let breaker = self.breaker.as_ref();
-        Shown {
+        ConsumerStats {
             consumers: u32::try_from(self.consumers.len()).unwrap_or(u32::MAX),
-            active: self.active.clone().or_else(|| self.holder.clone()),
+            active: self.active.clone().or_else(|| self.owner.clone()),
             breaker: breaker.map_or(BreakerState::Off, |breaker| breaker.state(now)),
         }
     }
 
-    fn is_of_no_use(&self) -> bool {
+    fn is_disposable(&self) -> bool {
         self.consumers.is_empty() && !self.rules.watched() && self.breaker.is_none()
     }
 }
 
 /// One queue's consumer state, shared between its dispatcher and the cleanup task.
 #[derive(Debug)]
-pub(crate) struct OfQueue {
+pub(crate) struct ConsumerTracker {
     pub(crate) shard: ShardId,
     queue: PartitionId,
     woken: Arc<Mutex<BTreeSet<PartitionId>>>,
     watched: AtomicBool,
-    attached: Mutex<Attached>,
+    registry: Mutex<ConsumerRegistry>,
 }
 
-impl OfQueue {
+impl ConsumerTracker {
     /// Locks the state, resetting it first if it is from an earlier term.
-    pub(crate) fn of_term(&self, term: u64) -> MutexGuard<'_, Attached> {
-        let mut attached = self.look();
-        if attached.term < term {
-            *attached = Attached::new(term, Instant::now());
+    pub(crate) fn lock_term(&self, term: u64) -> MutexGuard<'_, ConsumerRegistry> {
+        let mut registry = self.lock();
+        if registry.term < term {
+            *registry = ConsumerRegistry::new(term, Instant::now());
         }
-        attached
+        registry
     }
 
     /// Locks the state without checking the term.
-    pub(crate) fn look(&self) -> MutexGuard<'_, Attached> {
-        self.attached.lock().expect("nothing panics under this lock")
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ConsumerRegistry> {
+        self.registry.lock().expect("nothing panics under this lock")
     }
 
     /// Applies the queue's current settings, and requests a sweep if the rules changed.
-    pub(crate) fn set(&self, attached: &mut Attached, settings: &QueueSettings) {
-        let before = attached.rules;
-        attached.set(settings);
-        self.watched.store(attached.rules.watched(), Ordering::Relaxed);
-        if attached.rules != before {
+    pub(crate) fn apply_settings(&self, registry: &mut ConsumerRegistry, settings: &QueueSettings) {
+        let before = registry.rules;
+        registry.apply_settings(settings);
+        self.watched.store(registry.rules.watched(), Ordering::Relaxed);
+        if registry.rules != before {
             self.wake();
         }
     }
@@ -494,49 +496,60 @@ impl OfQueue {
 /// The consumers of all queues that this node leads, and the queues that requested a sweep.
 #[derive(Debug, Default)]
 pub(crate) struct Consumers(
-    Mutex<HashMap<PartitionId, Arc<OfQueue>>>,
+    Mutex<HashMap<PartitionId, Arc<ConsumerTracker>>>,
     Arc<Mutex<BTreeSet<PartitionId>>>,
 );
 
 impl Consumers {
     /// Returns a queue's tracker, creating it if necessary.
-    pub(crate) fn of(&self, queue: PartitionId, shard: ShardId, term: u64) -> Arc<OfQueue> {
+    pub(crate) fn get_or_create(
+        &self,
+        queue: PartitionId,
+        shard: ShardId,
+        term: u64,
+    ) -> Arc<ConsumerTracker> {
         let mut all = self.0.lock().expect("nothing panics under this lock");
         Arc::clone(all.entry(queue).or_insert_with(|| {
-            let attached = Mutex::new(Attached::new(term, Instant::now()));
+            let registry = Mutex::new(ConsumerRegistry::new(term, Instant::now()));
             let woken = Arc::clone(&self.1);
-            Arc::new(OfQueue { shard, queue, woken, watched: AtomicBool::new(false), attached })
+            Arc::new(ConsumerTracker {
+                shard,
+                queue,
+                woken,
+                watched: AtomicBool::new(false),
+                registry,
+            })
         }))
     }
 
     /// Returns a queue's tracker, if it has one.
-    pub(crate) fn known(&self, queue: PartitionId) -> Option<Arc<OfQueue>> {
+    pub(crate) fn tracker(&self, queue: PartitionId) -> Option<Arc<ConsumerTracker>> {
         self.0.lock().expect("nothing panics under this lock").get(&queue).cloned()
     }
 
-    /// The queues that were [woken](OfQueue::wake) since the last call.
+    /// The queues that were [woken](ConsumerTracker::wake) since the last call.
     pub(crate) fn take_woken(&self) -> BTreeSet<PartitionId> {
         std::mem::take(&mut *self.1.lock().expect("nothing panics under this lock"))
     }
 
     /// Evicts timed-out consumers of queues that are not swept, and removes the trackers of queues
     /// that have no state left or that another node leads.
-    pub(crate) fn tidy(&self, leads: impl Fn(ShardId) -> bool) {
+    pub(crate) fn prune(&self, leads: impl Fn(ShardId) -> bool) {
         let now = Instant::now();
         let mut all = self.0.lock().expect("nothing panics under this lock");
         all.retain(|_, one| {
             // Another reference means that a dispatcher uses the tracker.
-            let used = Arc::strong_count(one) > 1;
-            if !used && !leads(one.shard) {
+            let last_used = Arc::strong_count(one) > 1;
+            if !last_used && !leads(one.shard) {
                 return false;
             }
             if one.is_watched() {
                 return true;
             }
-            let mut attached = one.look();
-            let timeout = attached.rules.timeout;
-            attached.consumers.retain(|_, one| one.is_there(now, timeout, &|_, _| false));
-            used || !attached.is_of_no_use()
+            let mut registry = one.lock();
+            let timeout = registry.rules.timeout;
+            registry.consumers.retain(|_, one| one.is_alive(now, timeout, &|_, _| false));
+            last_used || !registry.is_disposable()
         });
     }
 
@@ -546,7 +559,7 @@ impl Consumers {
     }
 
     /// Removes the tracker of a deleted queue.
-    pub(crate) fn forget(&self, queue: PartitionId) {
+    pub(crate) fn remove(&self, queue: PartitionId) {
         self.0.lock().expect("nothing panics under this lock").remove(&queue);
     }
 }

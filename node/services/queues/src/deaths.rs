@@ -52,7 +52,7 @@ pub fn deaths(headers: &[Header]) -> Vec<Death> {
 }
 
 /// Removes a message's dead-letter history.
-pub(crate) fn forget(headers: &mut Vec<Header>) {
+pub(crate) fn clear(headers: &mut Vec<Header>) {
     headers.retain(|header| header.name != PATH.as_bytes() && header.name != ROUTES.as_bytes());
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn add(
     let came_direct = former.first().is_some_and(|last| last.direct);
     let (exchange, routing_keys) = match text(headers, ROUTING_KEY).filter(|_| !came_direct) {
         Some(key) => {
-            let all = std::iter::once(key.to_owned()).chain(keys::kept(headers));
+            let all = std::iter::once(key.to_owned()).chain(keys::cc_keys(headers));
             (text(headers, EXCHANGE).unwrap_or_default().to_owned(), all.collect())
         }
         None => (String::new(), vec![queue.to_owned()]),
@@ -76,16 +76,16 @@ pub(crate) fn add(
     former.retain(|death| death.queue != queue || death.reason != reason);
     let latest = Death { time_ms, direct, exchange, routing_keys, ..Death::default() };
     let mut path = Path::of(headers);
-    path.leave(queue, reason);
+    path.record(queue, reason);
     let all = std::iter::once(&latest).chain(&former).take(path.0.len());
     let routes: Vec<String> = all.map(route).collect();
-    forget(headers);
+    clear(headers);
     headers.extend([path.header(), Header::new(ROUTES, routes.join(", "))]);
 }
 
 fn route(death: &Death) -> String {
-    let way = if death.direct { "direct" } else { "routed" };
-    let start = format!("{} {way} {}", death.time_ms, escape(&death.exchange));
+    let mode = if death.direct { "direct" } else { "routed" };
+    let start = format!("{} {mode} {}", death.time_ms, escape(&death.exchange));
     death.routing_keys.iter().fold(start, |text, key| text + " " + &escape(key))
 }
 
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_death_keeps_its_route_whatever_the_names_are() {
+    fn each_death_keeps_its_route_with_any_names() {
         let odd = "a, b %20 ü";
         let mut headers = vec![Header::new(EXCHANGE, odd), Header::new(ROUTING_KEY, "")];
         add(&mut headers, odd, "rejected", 1, true);
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_of_an_earlier_release_goes_on() {
+    fn a_path_from_an_earlier_release_is_extended() {
         let mut headers = vec![Header::new(PATH, "jobs rejected 2")];
         add(&mut headers, "retry", "expired", 5, false);
         let seen = deaths(&headers).into_iter().map(|one| (one.count, one.time_ms));

@@ -5,13 +5,13 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use kontiki_records::Header;
 use kontiki_shards::batch::Record;
-use kontiki_state::queue::read::Outgoing;
-use kontiki_state::queue::{Attempt, History, How, RedriveSpec, Transfer};
+use kontiki_state::queue::read::OutboxRow;
+use kontiki_state::queue::{FailedAttempt, FailureHistory, FailureKind, RedriveSpec, Transfer};
 
 use crate::deaths;
 use crate::message::{DELIVER_AT, EXPIRES_AT, SENT_AT};
 use crate::receipt::Ids;
-use crate::requests::waits_until;
+use crate::requests::caller_deadline;
 
 /// Header with the queue that a message was in before its first move.
 pub(super) const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
@@ -49,13 +49,13 @@ pub(crate) fn bare(record: kontiki_records::Record) -> Record {
     let mut record = unchanged(record);
     // Timing headers apply only to the source queue. A request keeps its expiry, because its
     // caller's deadline does not change.
-    let is_asked = waits_until(&record.headers).is_some();
-    let over = |header: &Header| {
+    let is_request = caller_deadline(&record.headers).is_some();
+    let is_obsolete = |header: &Header| {
         header.name == DELIVER_AT.as_bytes()
             || header.name == SENT_AT.as_bytes()
-            || header.name == EXPIRES_AT.as_bytes() && !is_asked
+            || header.name == EXPIRES_AT.as_bytes() && !is_request
     };
-    record.headers.retain(|header| !over(header));
+    record.headers.retain(|header| !is_obsolete(header));
     record
 }
 
@@ -64,16 +64,16 @@ pub(crate) fn envelope(
     source: &str,
     ids: &Ids,
     direct: bool,
-    outgoing: &Outgoing,
-    history: Option<&History>,
+    outgoing: &OutboxRow,
+    history: Option<&FailureHistory>,
     edits: Option<&RedriveSpec>,
     record: kontiki_records::Record,
 ) -> Record {
     let mut record = bare(record);
     let headers = &mut record.headers;
     // A move requested by an operator clears the dead-letter history.
-    if outgoing.transfer.wanted().is_some() {
-        deaths::forget(headers);
+    if outgoing.transfer.explicit_target().is_some() {
+        deaths::clear(headers);
     } else {
         let sent = record.timestamp_ms.to_string();
         let since = outgoing.since_ms.to_string();
@@ -93,7 +93,7 @@ pub(crate) fn envelope(
         ];
         headers.extend(LATEST.into_iter().zip(latest).map(|(name, text)| Header::new(name, text)));
         deaths::add(headers, source, reason(&outgoing.transfer), outgoing.since_ms, direct);
-        if let Some(History { attempts, error }) = history {
+        if let Some(FailureHistory { attempts, error }) = history {
             headers.push(Header::new(ATTEMPTS, json(attempts)));
             if !error.is_empty() {
                 headers.push(Header::new(ERROR, error.clone()));
@@ -132,14 +132,14 @@ fn reason(transfer: &Transfer) -> &'static str {
 }
 
 /// Formats attempts as `[{"at_ms":1700000000000,"how":"released","class":"timeout"}]`.
-fn json(attempts: &[Attempt]) -> String {
+fn json(attempts: &[FailedAttempt]) -> String {
     let mut text = String::from("[");
-    for (number, Attempt { at_ms, how, class }) in attempts.iter().enumerate() {
+    for (number, FailedAttempt { at_ms, kind: how, class }) in attempts.iter().enumerate() {
         let comma = if number > 0 { "," } else { "" };
         let how = match how {
-            How::Released => "released",
-            How::LeaseEnded => "lease-ended",
-            How::Rejected => "rejected",
+            FailureKind::Released => "released",
+            FailureKind::LeaseExpired => "lease-ended",
+            FailureKind::Rejected => "rejected",
         };
         // An error class has no characters that need JSON escaping.
         let class =
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
     use crate::path::PATH;
 
-    fn outgoing(transfer: Transfer) -> Outgoing {
+    fn outgoing(transfer: Transfer) -> OutboxRow {
         let message = Message {
             acquired: 3,
             failed: 2,
@@ -170,11 +170,15 @@ mod tests {
             first_acquired_ms: None,
             immediate: false,
         };
-        Outgoing { offset: Offset(7), transfer, message, since_ms: 9_000 }
+        OutboxRow { offset: Offset(7), transfer, message, since_ms: 9_000 }
     }
 
-    fn moved(transfer: Transfer, history: Option<&History>, headers: &[Header]) -> Vec<String> {
-        let limits = &kontiki_shards::batch::ANY;
+    fn moved(
+        transfer: Transfer,
+        history: Option<&FailureHistory>,
+        headers: &[Header],
+    ) -> Vec<String> {
+        let limits = &kontiki_shards::batch::STORED_LIMITS;
         let mut builder = kontiki_records::BatchBuilder::new(*limits);
         builder.push(1_000, None, Some(b"body"), headers).unwrap();
         let batch = builder.finish(kontiki_records::Compression::None, None).unwrap();
@@ -189,47 +193,48 @@ mod tests {
     }
 
     #[test]
-    fn how_it_failed_goes_with_a_message() {
-        let attempt = |at_ms, how, class: &str| Attempt { at_ms, how, class: class.to_owned() };
-        let history = History {
+    fn a_dead_letter_carries_its_failure_history() {
+        let attempt =
+            |at_ms, how, class: &str| FailedAttempt { at_ms, kind: how, class: class.to_owned() };
+        let history = FailureHistory {
             attempts: vec![
-                attempt(7_000, How::Released, "timeout"),
-                attempt(8_000, How::LeaseEnded, ""),
-                attempt(9_000, How::Rejected, "http.500"),
+                attempt(7_000, FailureKind::Released, "timeout"),
+                attempt(8_000, FailureKind::LeaseExpired, ""),
+                attempt(9_000, FailureKind::Rejected, "http.500"),
             ],
             error: "it said \"no\"".to_owned(),
         };
-        let former = [
+        let previous = [
             Header::new(ERROR, "of a former move".to_owned()),
             Header::new("kontiki.dlq.original-queue", "first".to_owned()),
         ];
-        let headers = moved(Transfer::Rejected, Some(&history), &former);
+        let headers = moved(Transfer::Rejected, Some(&history), &previous);
         let attempts = "kontiki.dlq.attempts [{\"at_ms\":7000,\"how\":\"released\",\
                         \"class\":\"timeout\"},{\"at_ms\":8000,\"how\":\"lease-ended\"},\
                         {\"at_ms\":9000,\"how\":\"rejected\",\"class\":\"http.500\"}]";
-        let said = |text: &str| headers.iter().filter(|header| *header == text).count();
-        assert_eq!(said(attempts), 1, "{headers:?}");
-        assert_eq!(said("kontiki.dlq.error it said \"no\""), 1, "{headers:?}");
-        assert_eq!(said("kontiki.dlq.error of a former move"), 0, "{headers:?}");
-        assert_eq!(said("kontiki.dlq.original-queue first"), 1, "{headers:?}");
-        assert_eq!(said("kontiki.dlq.reason rejected"), 1, "{headers:?}");
+        let count = |text: &str| headers.iter().filter(|header| *header == text).count();
+        assert_eq!(count(attempts), 1, "{headers:?}");
+        assert_eq!(count("kontiki.dlq.error it said \"no\""), 1, "{headers:?}");
+        assert_eq!(count("kontiki.dlq.error of a former move"), 0, "{headers:?}");
+        assert_eq!(count("kontiki.dlq.original-queue first"), 1, "{headers:?}");
+        assert_eq!(count("kontiki.dlq.reason rejected"), 1, "{headers:?}");
     }
 
     #[test]
-    fn a_path_grows_until_an_operator_ends_it() {
-        let former = [Header::new(PATH, "retry expired 2, jobs rejected 2".to_owned())];
-        let headers = moved(Transfer::Rejected, None, &former);
+    fn the_path_grows_until_an_operator_moves_the_message() {
+        let previous = [Header::new(PATH, "retry expired 2, jobs rejected 2".to_owned())];
+        let headers = moved(Transfer::Rejected, None, &previous);
         let path = "kontiki.dlq.path jobs rejected 3, retry expired 2";
         assert_eq!(headers.iter().filter(|header| header.starts_with(PATH)).count(), 1);
         assert!(headers.iter().any(|header| header == path), "{headers:?}");
-        let headers = moved(Transfer::Diverted { target: "jobs".to_owned() }, None, &former);
+        let headers = moved(Transfer::Diverted { target: "jobs".to_owned() }, None, &previous);
         assert_eq!(headers, [""; 0]);
     }
 
     #[test]
-    fn nothing_of_a_former_move_is_left_where_nothing_failed() {
-        let former = [Header::new(ATTEMPTS, "[]".to_owned())];
-        let headers = moved(Transfer::Expired, None, &former);
+    fn earlier_attempts_are_removed_if_no_delivery_failed() {
+        let previous = [Header::new(ATTEMPTS, "[]".to_owned())];
+        let headers = moved(Transfer::Expired, None, &previous);
         assert!(headers.iter().all(|header| !header.starts_with(ATTEMPTS)), "{headers:?}");
         assert!(headers.contains(&"kontiki.dlq.reason expired".to_owned()), "{headers:?}");
     }

@@ -1,7 +1,7 @@
 //! Per-queue metrics for `/metrics`, for a limited number of the queues that this node leads.
 //! Non-empty queues rank first, by most recent consumer (so abandoned ones rank lower) and length.
 //!
-//! Values are read at scrape time. One scrape scans at most [`LOOKED_AT_MAX`] queues, continuing
+//! Values are read at scrape time. One scrape scans at most [`SCANNED_MAX`] queues, continuing
 //! where the last one stopped, so with more queues the ranking takes several scrapes.
 
 use std::collections::{BTreeMap, HashMap};
@@ -23,12 +23,12 @@ use tokio::time::Instant;
 use crate::state::Queues;
 
 /// Maximum number of queues that one scrape scans.
-const LOOKED_AT_MAX: usize = 20_000;
+const SCANNED_MAX: usize = 20_000;
 /// Queues read in one step.
 const PAGE: usize = 1_000;
 
 /// The gauge values of one queue.
-struct Figures {
+struct QueueSample {
     queue: String,
     available: u64,
     leased: u64,
@@ -38,7 +38,7 @@ struct Figures {
     breaker: u64,
 }
 
-type Column = (&'static str, &'static str, fn(&Figures) -> u64);
+type Column = (&'static str, &'static str, fn(&QueueSample) -> u64);
 
 const COLUMNS: [Column; 6] = [
     ("broker_queue_available", "Messages available for delivery, by queue", |one| one.available),
@@ -59,9 +59,9 @@ const COLUMNS: [Column; 6] = [
 
 /// The scan position and the highest-ranked queues so far.
 #[derive(Debug, Default)]
-struct Round {
+struct GaugeScan {
     at: (ShardId, Option<PartitionId>),
-    longest: HashMap<PartitionId, (ShardId, Rank)>,
+    top: HashMap<PartitionId, (ShardId, Rank)>,
     /// When each queue was last seen with a consumer; only existing queues that this node leads.
     consumed_at: BTreeMap<PartitionId, Instant>,
 }
@@ -72,7 +72,7 @@ type Rank = (bool, Option<Instant>, u64);
 /// The Prometheus collector of per-queue metrics.
 pub struct Gauges {
     queues: Weak<Queues>,
-    round: Mutex<Round>,
+    scan: Mutex<GaugeScan>,
 }
 
 impl fmt::Debug for Gauges {
@@ -83,34 +83,40 @@ impl fmt::Debug for Gauges {
 
 impl Gauges {
     pub(crate) fn new(queues: &Arc<Queues>) -> Self {
-        Self { queues: Arc::downgrade(queues), round: Mutex::default() }
+        Self { queues: Arc::downgrade(queues), scan: Mutex::default() }
     }
 
     fn dead_letters(&self) -> Vec<(String, u64)> {
         let Some(queues) = self.queues.upgrade() else { return Vec::new() };
-        let most = queues.node.options.queues.gauges_max;
+        let limit = queues.node.options.queues.gauges_max;
         let counts = &queues.metrics.queue.dead_letters;
-        queues.node.catalog.look(|catalog| counts.shown(most, |queue| name_of(catalog, queue)))
+        queues
+            .node
+            .catalog
+            .read(|catalog| counts.most_recent(limit, |queue| name_of(catalog, queue)))
     }
 
-    fn figures(&self, queues: &Queues) -> Vec<Figures> {
-        let most = queues.node.options.queues.gauges_max;
+    fn samples(&self, queues: &Queues) -> Vec<QueueSample> {
+        let limit = queues.node.options.queues.gauges_max;
         let shards: BTreeMap<ShardId, Shard> =
-            queues.node.led().into_iter().map(|shard| (shard.id(), shard)).collect();
-        let mut round = self.round.lock().expect("nothing panics under this lock");
+            queues.node.led_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
+        let mut scan = self.scan.lock().expect("nothing panics under this lock");
         let now = Instant::now();
-        queues.node.catalog.look(|catalog| {
+        queues.node.catalog.read(|catalog| {
             let is_led =
                 |id| catalog.partition(id).is_some_and(|it| shards.contains_key(&it.shard));
-            round.consumed_at.retain(|queue, _| is_led(*queue));
+            scan.consumed_at.retain(|queue, _| is_led(*queue));
         });
         let has_consumer = |queue: PartitionId| {
-            queues.consumers.known(queue).is_some_and(|known| known.look().show(now).consumers > 0)
+            queues
+                .consumers
+                .tracker(queue)
+                .is_some_and(|known| known.lock().stats(now).consumers > 0)
         };
-        round.go_on(&shards, most, has_consumer);
-        let figures = round.longest.iter().filter_map(|(queue, (shard, _))| {
+        scan.advance(&shards, limit, has_consumer);
+        let samples = scan.top.iter().filter_map(|(queue, (shard, _))| {
             let shard = shards.get(shard)?;
-            let name = queues.node.catalog.look(|catalog| name_of(catalog, *queue))?;
+            let name = queues.node.catalog.read(|catalog| name_of(catalog, *queue))?;
             let (view, space) = shard.view();
             let partition = partitions::partition(view.as_ref(), space, *queue).ok()??;
             let state = rows::queue(view.as_ref(), space, *queue).ok()??;
@@ -118,10 +124,10 @@ impl Gauges {
             let oldest = rows::batches(view.as_ref(), space, *queue, first, 1).ok()?;
             let oldest_ms =
                 oldest.first().map_or(0, |batch| shard.time_ms() - batch.row.append_time);
-            let known = queues.consumers.known(*queue).map(|known| known.look().show(now));
+            let known = queues.consumers.tracker(*queue).map(|known| known.lock().stats(now));
             let known = known.unwrap_or_default();
             let counts = state.counts();
-            Some(Figures {
+            Some(QueueSample {
                 queue: name,
                 available: counts.available,
                 leased: counts.leased,
@@ -131,9 +137,9 @@ impl Gauges {
                 breaker: known.breaker.number().into(),
             })
         });
-        let mut figures: Vec<Figures> = figures.collect();
-        figures.sort_by(|one, other| one.queue.cmp(&other.queue));
-        figures
+        let mut samples: Vec<QueueSample> = samples.collect();
+        samples.sort_by(|one, other| one.queue.cmp(&other.queue));
+        samples
     }
 }
 
@@ -143,12 +149,12 @@ fn name_of(catalog: &Catalog, queue: PartitionId) -> Option<String> {
     topic.is_active().then(|| topic.name.clone())
 }
 
-impl Round {
+impl GaugeScan {
     /// Re-ranks the current top queues and scans the next ones.
-    fn go_on(
+    fn advance(
         &mut self,
         shards: &BTreeMap<ShardId, Shard>,
-        most: usize,
+        limit: usize,
         has_consumer: impl Fn(PartitionId) -> bool,
     ) {
         let (now, consumed_at) = (Instant::now(), &mut self.consumed_at);
@@ -159,7 +165,7 @@ impl Round {
             (state.unsettled > 0, consumed_at.get(&queue).copied(), state.unsettled)
         };
         let mut lengths: HashMap<PartitionId, (ShardId, Rank)> = HashMap::new();
-        for (queue, (shard, _)) in std::mem::take(&mut self.longest) {
+        for (queue, (shard, _)) in std::mem::take(&mut self.top) {
             let state = shards.get(&shard).and_then(|shard| {
                 let (view, space) = shard.view();
                 rows::queue(view.as_ref(), space, queue).ok().flatten()
@@ -168,7 +174,7 @@ impl Round {
                 lengths.insert(queue, (shard, rank(queue, &state)));
             }
         }
-        let mut left = LOOKED_AT_MAX;
+        let mut left = SCANNED_MAX;
         let mut ends = 0;
         while left > 0 && ends <= shards.len() {
             let (id, after) = self.at;
@@ -192,41 +198,41 @@ impl Round {
             ends += usize::from(page.is_empty());
             lengths
                 .extend(page.iter().map(|(queue, state)| (*queue, (*next, rank(*queue, state)))));
-            if lengths.len() > most + PAGE {
-                longest(&mut lengths, most);
+            if lengths.len() > limit + PAGE {
+                keep_top(&mut lengths, limit);
             }
         }
-        longest(&mut lengths, most);
-        self.longest = lengths;
+        keep_top(&mut lengths, limit);
+        self.top = lengths;
     }
 }
 
 /// The number of queues on the shards that this node leads.
 fn led_count(queues: &Queues) -> usize {
-    let led: Vec<ShardId> = queues.node.led().iter().map(Shard::id).collect();
-    queues.node.catalog.look(|catalog| {
+    let led: Vec<ShardId> = queues.node.led_shards().iter().map(Shard::id).collect();
+    queues.node.catalog.read(|catalog| {
         let all = catalog.active_topics().filter(|topic| topic.queue.is_some());
         all.filter(|topic| topic.partitions.iter().any(|it| led.contains(&it.shard))).count()
     })
 }
 
-/// Keeps only the `most` highest-ranked queues.
-fn longest(lengths: &mut HashMap<PartitionId, (ShardId, Rank)>, most: usize) {
-    if lengths.len() <= most {
+/// Keeps only the `limit` highest-ranked queues.
+fn keep_top(lengths: &mut HashMap<PartitionId, (ShardId, Rank)>, limit: usize) {
+    if lengths.len() <= limit {
         return;
     }
     let mut all: Vec<_> = lengths.drain().collect();
     all.sort_by_key(|(queue, (_, length))| (std::cmp::Reverse(*length), *queue));
-    all.truncate(most);
+    all.truncate(limit);
     lengths.extend(all);
 }
 
 impl Collector for Gauges {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
-        let figures = self.queues.upgrade().map(|queues| self.figures(&queues)).unwrap_or_default();
+        let samples = self.queues.upgrade().map(|queues| self.samples(&queues)).unwrap_or_default();
         for (name, help, value) in COLUMNS {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for one in &figures {
+            for one in &samples {
                 let labels = [("queue", one.queue.as_str())];
                 ConstGauge::new(value(one)).encode(family.encode_family(&labels)?)?;
             }
@@ -235,7 +241,7 @@ impl Collector for Gauges {
         let help = "Queues led by this node that have no per-queue metrics";
         let family =
             encoder.encode_descriptor("broker_queues_omitted", help, None, MetricType::Gauge)?;
-        ConstGauge::new(count.saturating_sub(figures.len()) as u64).encode(family)?;
+        ConstGauge::new(count.saturating_sub(samples.len()) as u64).encode(family)?;
         let help = "Messages dead-lettered while this node was the leader, by source queue";
         let name = "broker_queue_dead_letters";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;

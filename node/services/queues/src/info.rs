@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::{Error, Seen};
+use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::Topic;
 use kontiki_state::queue::QueueSettings;
 
-use crate::lookup::{find, unknown};
+use crate::lookup::{find, unknown_queue};
 use crate::state::Queues;
 
 /// The metadata of a queue.
@@ -47,7 +47,7 @@ impl Queues {
     pub fn queue_info(&self, name: &str) -> Result<QueueInfo, Error> {
         self.node.catalog.look_up(|catalog| {
             let found = catalog.topic_named(name).and_then(QueueInfo::of);
-            found.ok_or_else(|| find(catalog, name).err().unwrap_or_else(|| unknown(name)))
+            found.ok_or_else(|| find(catalog, name).err().unwrap_or_else(|| unknown_queue(name)))
         })
     }
 
@@ -60,9 +60,9 @@ impl Queues {
         prefix: &str,
         after: &str,
         max: u32,
-        seen: &Seen,
+        seen: &NameFilter,
     ) -> Result<Vec<QueueInfo>, Error> {
-        let show = |topic: &Topic| QueueInfo::of(topic).filter(|_| seen.has(&topic.name));
+        let show = |topic: &Topic| QueueInfo::of(topic).filter(|_| seen.allows(&topic.name));
         Ok(self.topics.list(prefix, after, max, show)?.0)
     }
 }

@@ -9,14 +9,14 @@ use kontiki_state::queue::{Action, Command, Grant, Settlement};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::runtime::Handle;
 
-pub(crate) struct Leased {
+pub(crate) struct LeaseGuard {
     node: Arc<Node>,
     shard: ShardId,
     queue: PartitionId,
     grants: Vec<Grant>,
 }
 
-impl Leased {
+impl LeaseGuard {
     pub(crate) fn new(
         node: &Arc<Node>,
         shard: ShardId,
@@ -30,19 +30,19 @@ impl Leased {
         &self.grants
     }
 
-    /// Consumes the guard: keeps the leases that match `is_given` and releases the others.
-    pub(crate) fn given(mut self, is_given: impl Fn(&Grant) -> bool) {
-        self.grants.retain(|grant| !is_given(grant));
+    /// Consumes the guard: keeps the leases that match `is_delivered` and releases the others.
+    pub(crate) fn hand_over(mut self, is_delivered: impl Fn(&Grant) -> bool) {
+        self.grants.retain(|grant| !is_delivered(grant));
     }
 }
 
-impl fmt::Debug for Leased {
+impl fmt::Debug for LeaseGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Leased").field(&self.queue).field(&self.grants).finish()
     }
 }
 
-impl Drop for Leased {
+impl Drop for LeaseGuard {
     fn drop(&mut self) {
         if self.grants.is_empty() {
             return;
@@ -55,9 +55,9 @@ impl Drop for Leased {
         let settlements = self.grants.iter().map(settlement).collect();
         let command = Command::Settle { queue: self.queue, settlements, reasons: Vec::new() };
         let deadline = self.node.default_deadline();
-        let asked = self.node.ask_queue(self.shard, command, Vec::new(), deadline);
+        let proposal = self.node.call_queue(self.shard, command, Vec::new(), deadline);
         runtime.spawn(async move {
-            if let Err(error) = asked.await {
+            if let Err(error) = proposal.await {
                 tracing::debug!(%error, "failed to release leases; they will expire");
             }
         });

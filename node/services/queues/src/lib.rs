@@ -24,14 +24,14 @@
 #![recursion_limit = "256"]
 
 mod admin;
-mod attend;
 mod background;
+mod batcher;
 mod breaker;
 mod calls;
+mod cleanup;
 mod consumers;
 mod deaths;
 mod dispatcher;
-mod dues;
 mod envelope;
 pub mod exchanges;
 mod gauges;
@@ -42,49 +42,49 @@ mod list;
 mod lookup;
 mod message;
 mod metrics;
-mod moves;
 mod origins;
 mod outbox;
 mod path;
 mod peek;
-mod pool;
-mod pooling;
+mod pending_calls;
 mod prepared;
+mod presence;
 mod rates;
 mod receipt;
 mod receive;
 mod redrive;
-mod redrives;
+mod redrive_runner;
+mod redrive_step;
 pub mod requests;
 mod send;
 mod serve;
 mod settle;
-mod sift;
 mod state;
 mod ticks;
+mod timers;
 mod traffic;
-mod unused;
-mod waiting;
+mod transfers;
+mod waiter;
 
 pub use kontiki_records::Header;
 pub use kontiki_state::queue::{
-    Backoff, Counter, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,
+    AttemptCounter, Backoff, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,
     PurgeScope, QueueSettings, Scope,
 };
 
 pub use self::admin::{Create, Description, Totals};
 pub use self::breaker::BreakerState;
+pub use self::cleanup::CONSUMED_LABEL;
 pub use self::deaths::{Death, deaths};
 pub use self::info::QueueInfo;
 pub use self::limits::{CONSUMER_BYTES_MAX, ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
-pub use self::list::{Counts, List, Listed};
-pub use self::message::{Outgoing, Sent};
-pub use self::peek::{Peeked, Standing};
+pub use self::list::{Counts, List, QueueListing};
+pub use self::message::{NewMessage, SendOutcome};
+pub use self::peek::{DeliveryState, PeekPage};
 pub use self::receipt::{offset_of, sequence_of};
 pub use self::receive::{Message, Receive};
-pub use self::redrive::{Language, Progress, Redrive, Redriving, Status, Task};
+pub use self::redrive::{Language, Progress, Redrive, RedriveHandle, Status, Task};
 pub use self::send::Send;
 pub use self::serve::QueueRequest;
-pub use self::settle::{Action, Said, Settle, Settled};
+pub use self::settle::{Action, FailureReason, Settle, SettlementResult};
 pub use self::state::{Events, Queues};
-pub use self::unused::CONSUMED_LABEL;

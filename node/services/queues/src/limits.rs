@@ -14,12 +14,12 @@ pub const ID_BYTES_MAX: usize = 128;
 pub const CONSUMER_BYTES_MAX: usize = 128;
 
 /// Maximum in-flight proposals per node for each kind of background work.
-pub(crate) const PROPOSALS_AT_ONCE: usize = 16;
+pub(crate) const PROPOSALS_MAX: usize = 16;
 /// Timeout of a background request for one queue; short, because it delays other queues.
-pub(crate) const ASKED: Duration = Duration::from_secs(3);
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Checks that a call has 1 to [`MESSAGES_MAX`] items.
-pub(crate) fn within(field: &str, count: usize) -> Result<(), Error> {
+pub(crate) fn check_count(field: &str, count: usize) -> Result<(), Error> {
     if (1..=MESSAGES_MAX).contains(&count) {
         return Ok(());
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
 use kontiki_shards::wire::{QueueCounts, QueuePart, Request, Response};
-use kontiki_shards::{Error, Seen};
+use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
@@ -14,11 +14,11 @@ use tokio::time::Instant;
 use crate::state::Queues;
 
 /// Maximum number of queues in one counts request to a leader.
-const COUNTED_AT_ONCE: usize = 1_000;
+const QUEUES_PER_REQUEST: usize = 1_000;
 /// Maximum concurrent counts requests for one page.
 const REQUESTS_MAX: usize = 8;
 /// Timeout for counts. After it, the list is returned without the missing counts.
-const COUNTED_WITHIN: Duration = Duration::from_secs(2);
+const COUNTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request to list queues.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub struct List {
 
 /// A queue in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
+pub struct QueueListing {
     /// The queue's name.
     pub queue: String,
     /// The queue's id.
@@ -67,18 +67,19 @@ impl Queues {
     pub async fn list_queues(
         self: &Arc<Self>,
         list: List,
-        seen: &Seen,
-    ) -> Result<(Vec<Listed>, bool), Error> {
+        seen: &NameFilter,
+    ) -> Result<(Vec<QueueListing>, bool), Error> {
         let List { prefix, after, limit, counts } = list;
         let (found, more) = self.topics.list(&prefix, &after, limit, |topic| {
-            listed(topic).filter(|_| seen.has(&topic.name))
+            listed(topic).filter(|_| seen.allows(&topic.name))
         })?;
-        let (mut queues, places): (Vec<Listed>, Vec<_>) = found.into_iter().unzip();
+        let (mut queues, placements): (Vec<QueueListing>, Vec<_>) = found.into_iter().unzip();
         if counts {
-            let placed = places.iter().flatten().copied().collect();
+            let placed = placements.iter().flatten().copied().collect();
             let known = self.count_all(placed).await;
-            for (queue, place) in queues.iter_mut().zip(places) {
-                queue.counts = place.and_then(|place| known.get(&place.partition).copied());
+            for (queue, placement) in queues.iter_mut().zip(placements) {
+                queue.counts =
+                    placement.and_then(|placement| known.get(&placement.partition).copied());
             }
         }
         Ok((queues, more))
@@ -89,21 +90,21 @@ impl Queues {
     /// Requests the counts of queues, omitting those whose leader does not respond in time.
     async fn count_all(
         self: &Arc<Self>,
-        places: Vec<PartitionPlacement>,
+        placements: Vec<PartitionPlacement>,
     ) -> BTreeMap<PartitionId, Counts> {
         let mut by_shard: BTreeMap<ShardId, Vec<u64>> = BTreeMap::new();
-        for PartitionPlacement { partition, shard } in places {
+        for PartitionPlacement { partition, shard } in placements {
             by_shard.entry(shard).or_default().push(partition.0);
         }
         let mut parts: Vec<(ShardId, Vec<u64>)> = Vec::new();
         for (shard, queues) in by_shard {
-            parts.extend(queues.chunks(COUNTED_AT_ONCE).map(|some| (shard, some.to_vec())));
+            parts.extend(queues.chunks(QUEUES_PER_REQUEST).map(|some| (shard, some.to_vec())));
         }
-        let deadline = (Instant::now() + COUNTED_WITHIN).min(self.node.default_deadline());
-        let asked = parts.into_iter().map(|(shard, queues)| async move {
+        let deadline = (Instant::now() + COUNTS_TIMEOUT).min(self.node.default_deadline());
+        let requests = parts.into_iter().map(|(shard, queues)| async move {
             let request = Request::Queues(queues.clone());
-            let answer = self.node.read_shard(shard, request, deadline).await;
-            match answer {
+            let result = self.node.read_shard(shard, request, deadline).await;
+            match result {
                 Ok((Response::Queues(parts), _)) => queues.into_iter().zip(parts).collect(),
                 Ok(_) => Vec::new(),
                 Err(error) => {
@@ -112,10 +113,10 @@ impl Queues {
                 }
             }
         });
-        let answers: Vec<Vec<(u64, QueuePart)>> =
-            iter(asked).buffer_unordered(REQUESTS_MAX).collect().await;
-        let known = answers.into_iter().flatten().filter_map(|(queue, part)| match part {
-            QueuePart::Done(counts) => Some((PartitionId(queue), shown(counts))),
+        let results: Vec<Vec<(u64, QueuePart)>> =
+            iter(requests).buffer_unordered(REQUESTS_MAX).collect().await;
+        let known = results.into_iter().flatten().filter_map(|(queue, part)| match part {
+            QueuePart::Done(counts) => Some((PartitionId(queue), to_counts(counts))),
             QueuePart::Failed(_) => None,
         });
         known.collect()
@@ -123,13 +124,13 @@ impl Queues {
 }
 
 /// Returns a queue's list entry, without counts, and its placement.
-fn listed(topic: &Topic) -> Option<(Listed, Option<PartitionPlacement>)> {
+fn listed(topic: &Topic) -> Option<(QueueListing, Option<PartitionPlacement>)> {
     topic.queue.as_ref()?;
-    let listed = Listed { queue: topic.name.clone(), queue_id: topic.topic.0, counts: None };
+    let listed = QueueListing { queue: topic.name.clone(), queue_id: topic.topic.0, counts: None };
     Some((listed, topic.partitions.first().copied()))
 }
 
-fn shown(counts: QueueCounts) -> Counts {
+fn to_counts(counts: QueueCounts) -> Counts {
     let QueueCounts { available, leased, scheduled, moving, consumers, .. } = counts;
     let consumers = consumers.map_or(0, |consumers| consumers.count);
     Counts { available, leased, scheduled, moving, consumers }

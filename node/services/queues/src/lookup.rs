@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::{CatalogCopy, Code, Error, Kind, Place};
+use kontiki_shards::{CatalogCopy, Code, Error, Kind, PartitionLocation};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::queue::{QueueSettings, Reply};
 use kontiki_storage::id::{PartitionId, TopicId};
@@ -11,24 +11,30 @@ use kontiki_storage::id::{PartitionId, TopicId};
 ///
 /// # Errors
 /// No queue has that name.
-pub(crate) fn find(catalog: &Catalog, name: &str) -> Result<(Place, Arc<QueueSettings>), Error> {
+pub(crate) fn find(
+    catalog: &Catalog,
+    name: &str,
+) -> Result<(PartitionLocation, Arc<QueueSettings>), Error> {
     if catalog.cluster().is_none() {
         return Err(Error::not_ready());
     }
-    let topic = catalog.topic_named(name).ok_or_else(|| unknown(name))?;
+    let topic = catalog.topic_named(name).ok_or_else(|| unknown_queue(name))?;
     let settings = topic.queue.clone().ok_or_else(|| {
         let detail =
             format!("{name} is a topic and not a queue: specify a queue, or use produce and fetch");
         Error::new(Kind::Invalid, Code::NOT_A_QUEUE, detail)
     })?;
-    let at = topic.partitions.first().ok_or_else(|| unknown(name))?;
-    Ok((Place { topic: topic.topic, partition: at.partition, shard: at.shard }, settings))
+    let at = topic.partitions.first().ok_or_else(|| unknown_queue(name))?;
+    Ok((
+        PartitionLocation { topic: topic.topic, partition: at.partition, shard: at.shard },
+        settings,
+    ))
 }
 
 /// A queue or stream that messages are routed to.
 pub(crate) struct Destination {
     pub(crate) name: String,
-    pub(crate) place: Place,
+    pub(crate) place: PartitionLocation,
     /// `None` for a stream.
     pub(crate) settings: Option<Arc<QueueSettings>>,
     /// Maximum size of a batch, in bytes.
@@ -37,39 +43,39 @@ pub(crate) struct Destination {
 
 /// Looks up a routing destination by id. `None`: it was deleted.
 pub(crate) fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Destination> {
-    catalog.look(|catalog| {
+    catalog.read(|catalog| {
         let found = catalog.topic(topic).filter(|found| found.is_active())?;
         let at = found.partitions.first()?;
         Some(Destination {
             name: found.name.clone(),
-            place: Place { topic, partition: at.partition, shard: at.shard },
+            place: PartitionLocation { topic, partition: at.partition, shard: at.shard },
             settings: found.queue.clone(),
             bytes_max: found.settings().message_bytes_max as usize,
         })
     })
 }
 
-pub(crate) fn unknown(name: &str) -> Error {
+pub(crate) fn unknown_queue(name: &str) -> Error {
     let detail = format!("queue {name} does not exist: create it, or check the name");
     Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail)
 }
 
 /// Adds the queue's name to an error; any not-found error becomes an unknown-queue error.
-pub(crate) fn of_queue(name: &str, error: Error) -> Error {
+pub(crate) fn queue_error(name: &str, error: Error) -> Error {
     if error.kind == Kind::NotFound {
-        return unknown(name);
+        return unknown_queue(name);
     }
     error.about(format_args!("queue {name}"))
 }
 
 /// Returns the error for a state machine reply of the wrong type.
-pub(crate) fn misunderstood(reply: &Reply) -> Error {
+pub(crate) fn unexpected_reply(reply: &Reply) -> Error {
     Error::internal(format!("unexpected reply from the queue: {reply:?}"))
 }
 
 /// Returns a queue's settings from a local copy of the catalog.
 pub(crate) fn settings_of(catalog: &CatalogCopy, queue: PartitionId) -> Option<Arc<QueueSettings>> {
-    catalog.look(|catalog| {
+    catalog.read(|catalog| {
         let found = catalog.partition(queue)?;
         catalog.topic(found.topic)?.queue.clone()
     })

@@ -21,7 +21,7 @@ const OWN_HEADERS_BYTES: usize = 192;
 
 /// A message to be sent.
 #[derive(Debug, Clone, Default)]
-pub struct Outgoing {
+pub struct NewMessage {
     /// The optional key.
     pub key: Option<Bytes>,
     /// The body.
@@ -46,7 +46,7 @@ pub struct Outgoing {
 
 /// The result of sending one message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sent {
+pub struct SendOutcome {
     /// The message's id; for a duplicate, the id of the original.
     pub message_id: String,
     /// Whether the message was a duplicate and therefore not stored.
@@ -54,8 +54,8 @@ pub struct Sent {
 }
 
 /// Returns an upper bound on a message's record size, including the broker's headers.
-pub(crate) fn bytes_of(message: &Outgoing) -> usize {
-    let Outgoing { key, body, headers, group, deduplication_id, .. } = message;
+pub(crate) fn bytes_of(message: &NewMessage) -> usize {
+    let NewMessage { key, body, headers, group, deduplication_id, .. } = message;
     let own = OWN_HEADERS_BYTES + group.len() + deduplication_id.len();
     own + BatchBuilder::record_bytes_max(key.as_deref(), Some(body), headers)
 }
@@ -70,7 +70,7 @@ pub(crate) fn digest(kind: &[u8], bytes: &[u8]) -> [u8; 16] {
 
 /// Hashes a group name. A collision is harmless: the two groups are only ordered together, or split
 /// one fair share.
-pub(crate) fn group(name: &str) -> u64 {
+pub(crate) fn group_hash(name: &str) -> u64 {
     let digest = digest(b"group", name.as_bytes());
     u64::from_be_bytes(digest[..8].try_into().expect("the slice has 8 bytes"))
 }

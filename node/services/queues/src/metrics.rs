@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use kontiki_state::queue::{Action, Settled};
+use kontiki_state::queue::{Action, SettleOutcome};
 use kontiki_storage::id::PartitionId;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
@@ -55,14 +55,14 @@ impl DeadLetters {
     }
 
     /// Removes the counts of queues that no longer exist.
-    pub(crate) fn retain(&self, is_there: impl Fn(PartitionId) -> bool) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| is_there(*queue));
+    pub(crate) fn retain(&self, exists: impl Fn(PartitionId) -> bool) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| exists(*queue));
     }
 
-    /// Returns the counts of the `most` queues that dead-lettered most recently and still exist.
-    pub(crate) fn shown(
+    /// Returns the counts of the `limit` queues that dead-lettered most recently and still exist.
+    pub(crate) fn most_recent(
         &self,
-        most: usize,
+        limit: usize,
         name: impl Fn(PartitionId) -> Option<String>,
     ) -> Vec<(String, u64)> {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -70,7 +70,7 @@ impl DeadLetters {
         counts.retain(|queue, count| name(*queue).map(|name| named.push((name, *count))).is_some());
         drop(counts);
         named.sort_by(|(name, count), (other, more)| more.cmp(count).then_with(|| name.cmp(other)));
-        let latest = named.into_iter().take(most).map(|(name, (_, count))| (name, count));
+        let latest = named.into_iter().take(limit).map(|(name, (_, count))| (name, count));
         let mut named: Vec<(String, u64)> = latest.collect();
         named.sort();
         named
@@ -79,12 +79,12 @@ impl DeadLetters {
 
 impl QueueMetrics {
     /// Counts settlements by outcome.
-    pub(crate) fn count(&self, actions: &[Action], settled: &[Settled]) {
+    pub(crate) fn count(&self, actions: &[Action], settled: &[SettleOutcome]) {
         let (mut acknowledged, mut released, mut failed, mut rejected) = (0, 0, 0, 0);
         let (mut extended, mut late) = (0, 0);
         for (action, settled) in actions.iter().zip(settled) {
             let counter = match (settled, action) {
-                (Settled::LeaseEnded, _) => &mut late,
+                (SettleOutcome::LeaseEnded, _) => &mut late,
                 (_, Action::Acknowledge | Action::Delete) => &mut acknowledged,
                 (_, Action::Release { failed: false, .. }) => &mut released,
                 (_, Action::Release { failed: true, .. }) => &mut failed,

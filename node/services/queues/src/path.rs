@@ -14,7 +14,7 @@ pub(super) const PATH: &str = "kontiki.dlq.path";
 /// Maximum number of steps kept. Longer cycles are not detected.
 const STEPS_MAX: usize = 32;
 /// Reasons that involve a consumer. A loop with such a step is not treated as a cycle.
-const OF_CONSUMERS: [&str; 2] = ["rejected", "delivery_limit"];
+const CONSUMER_REASONS: [&str; 2] = ["rejected", "delivery_limit"];
 
 /// The queues that have dead-lettered a message, most recent first.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl Path {
     }
 
     /// Records that a queue has dead-lettered the message.
-    pub(super) fn leave(&mut self, queue: &str, reason: &str) {
+    pub(super) fn record(&mut self, queue: &str, reason: &str) {
         let known = self.0.iter().position(|step| step.queue == queue && step.reason == reason);
         let before = known.map_or(0, |at| self.0.remove(at).count);
         let (queue, reason) = (queue.to_owned(), reason.to_owned());
@@ -62,9 +62,9 @@ impl Path {
 
     /// Whether the message came from `queue` without any consumer involved, so that sending it
     /// there again would create an endless cycle.
-    pub(crate) fn goes_round(&self, queue: &str) -> bool {
+    pub(crate) fn is_cycle(&self, queue: &str) -> bool {
         let Some(last) = self.0.iter().position(|step| step.queue == queue) else { return false };
-        self.0[..=last].iter().all(|step| !OF_CONSUMERS.contains(&step.reason.as_str()))
+        self.0[..=last].iter().all(|step| !CONSUMER_REASONS.contains(&step.reason.as_str()))
     }
 
     pub(super) fn header(&self) -> Header {
@@ -88,38 +88,38 @@ mod tests {
         for (queue, reason) in steps {
             // Round-trip through the header, as a real transfer does.
             path = Path::of(&[path.header()]);
-            path.leave(queue, reason);
+            path.record(queue, reason);
         }
         path
     }
 
     #[test]
-    fn a_round_without_a_consumer_is_noticed() {
+    fn a_cycle_without_a_consumer_is_detected() {
         let expired = path(&[("a", "expired"), ("b", "maxlen")]);
-        assert!(expired.goes_round("a"));
-        assert!(!expired.goes_round("c"));
-        for reason in OF_CONSUMERS {
-            assert!(!path(&[("a", reason), ("b", "expired")]).goes_round("a"), "{reason}");
-            assert!(!path(&[("a", "expired"), ("b", reason)]).goes_round("a"), "{reason}");
+        assert!(expired.is_cycle("a"));
+        assert!(!expired.is_cycle("c"));
+        for reason in CONSUMER_REASONS {
+            assert!(!path(&[("a", reason), ("b", "expired")]).is_cycle("a"), "{reason}");
+            assert!(!path(&[("a", "expired"), ("b", reason)]).is_cycle("a"), "{reason}");
         }
         // Steps before that queue are kept, but do not affect its cycle check.
         let later = path(&[("x", "rejected"), ("a", "expired"), ("b", "expired")]);
-        assert!(later.goes_round("a"));
-        assert!(!later.goes_round("x"));
+        assert!(later.is_cycle("a"));
+        assert!(!later.is_cycle("x"));
     }
 
     #[test]
-    fn a_path_counts_and_has_an_end() {
+    fn a_path_counts_repeats_and_is_bounded() {
         let steps = [("jobs", "rejected"), ("retry", "expired")].repeat(3);
         let path_of_retries = path(&steps);
         let header = path_of_retries.header();
         assert_eq!(header.value.as_deref(), Some(&b"retry expired 3, jobs rejected 3"[..]));
-        assert!(!path_of_retries.goes_round("jobs"));
+        assert!(!path_of_retries.is_cycle("jobs"));
         let names: Vec<String> = (0..40).map(|number| format!("q{number}")).collect();
         let steps: Vec<_> = names.iter().map(|name| (name.as_str(), "expired")).collect();
         let long = path(&steps);
         assert_eq!(long.0.len(), STEPS_MAX);
-        assert!(long.goes_round("q39") && !long.goes_round("q3"));
+        assert!(long.is_cycle("q39") && !long.is_cycle("q3"));
         let odd = Header::new(PATH, "x, a expired, b expired many, c expired 2".to_owned());
         assert_eq!(Path::of(&[odd]).header().value.as_deref(), Some(&b"c expired 2"[..]));
     }

@@ -7,13 +7,13 @@ use kontiki_shards::wire::{self, Request, Response};
 use kontiki_storage::id::{PartitionId, ShardId};
 
 use crate::limits::MESSAGES_MAX;
-use crate::lookup::of_queue;
+use crate::lookup::queue_error;
 use crate::receive::{Message, message, records_of};
 use crate::state::Queues;
 
 /// The delivery state of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum DeliveryState {
     /// The message can be received.
     Available,
     /// The message is leased to a consumer.
@@ -24,7 +24,7 @@ pub enum Standing {
     Moving,
 }
 
-impl Standing {
+impl DeliveryState {
     /// Returns the state's number in messages between nodes.
     pub(crate) fn number(self) -> u8 {
         match self {
@@ -47,9 +47,9 @@ impl Standing {
 
 /// A page of messages.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Peeked {
+pub struct PeekPage {
     /// The messages, oldest first. Their receipts are empty.
-    pub messages: Vec<(Message, Standing)>,
+    pub messages: Vec<(Message, DeliveryState)>,
     /// Offset of the next page; `None`: this is the last page.
     pub next: Option<u64>,
 }
@@ -59,13 +59,18 @@ impl Queues {
     ///
     /// # Errors
     /// Unknown queue, `max` out of range, or no leader in time.
-    pub async fn peek(self: &Arc<Self>, queue: &str, from: u64, max: u32) -> Result<Peeked, Error> {
+    pub async fn peek(
+        self: &Arc<Self>,
+        queue: &str,
+        from: u64,
+        max: u32,
+    ) -> Result<PeekPage, Error> {
         if max == 0 || max as usize > MESSAGES_MAX {
             return Err(Error::invalid("max_messages", max, &format!("1 to {MESSAGES_MAX}")));
         }
         let (place, _) = self.queue(queue)?;
         let peeked = self.peek_at(place.shard, place.partition, from, max).await;
-        peeked.map_err(|error| of_queue(queue, error))
+        peeked.map_err(|error| queue_error(queue, error))
     }
 }
 
@@ -77,7 +82,7 @@ impl Queues {
         queue: PartitionId,
         from: u64,
         max: u32,
-    ) -> Result<Peeked, Error> {
+    ) -> Result<PeekPage, Error> {
         let request = Request::Peek(wire::Peek { queue: queue.0, from, max });
         let (response, payloads) =
             self.node.read_shard(shard, request, self.node.default_deadline()).await?;
@@ -89,8 +94,8 @@ impl Queues {
         let seen = messages.iter().zip(records).map(|(delivered, record)| {
             let message = message(&ids, delivered, record);
             let receipt = String::new();
-            (Message { receipt, ..message }, Standing::from_number(delivered.standing))
+            (Message { receipt, ..message }, DeliveryState::from_number(delivered.state))
         });
-        Ok(Peeked { messages: seen.collect(), next })
+        Ok(PeekPage { messages: seen.collect(), next })
     }
 }

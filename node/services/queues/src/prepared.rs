@@ -13,28 +13,28 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use kontiki_raft::{Pending, Shard};
-use kontiki_state::queue::Brings;
+use kontiki_state::queue::ConsumerWakeup;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::oneshot;
 
 /// The prepared commands, by queue.
 #[derive(Debug, Default)]
-pub(crate) struct Prepared {
-    queues: Mutex<HashMap<PartitionId, OfQueue>>,
+pub(crate) struct PreparedLeases {
+    queues: Mutex<HashMap<PartitionId, QueueEntry>>,
     dispatchers: AtomicU64,
 }
 
 /// A queue that has a dispatcher.
 #[derive(Debug)]
-struct OfQueue {
+struct QueueEntry {
     /// The dispatcher's id: a new dispatcher may start before the old one has exited.
     dispatcher: u64,
-    order: Option<Order>,
-    missed: Missed,
+    order: Option<LeaseCommand>,
+    missed: MissedTriggers,
 }
 
 #[derive(Debug)]
-struct Order {
+struct LeaseCommand {
     command: Bytes,
     /// Whether messages are blocked until others are settled, so a settlement may unblock them.
     turns: bool,
@@ -43,30 +43,33 @@ struct Order {
 
 /// Kinds of commands submitted since the last lease attempt with no lease command after them.
 #[derive(Debug, Default)]
-struct Missed {
+struct MissedTriggers {
     messages: bool,
     turns: bool,
 }
 
-impl Prepared {
-    fn lock(&self) -> MutexGuard<'_, HashMap<PartitionId, OfQueue>> {
+impl PreparedLeases {
+    fn lock(&self) -> MutexGuard<'_, HashMap<PartitionId, QueueEntry>> {
         self.queues.lock().expect("nothing panics under this lock")
     }
 
     /// Registers a queue's dispatcher until the returned slot is dropped.
-    pub(crate) fn open(self: &Arc<Self>, queue: PartitionId) -> Place {
+    pub(crate) fn open(self: &Arc<Self>, queue: PartitionId) -> PreparedSlot {
         let dispatcher = self.dispatchers.fetch_add(1, Ordering::Relaxed);
-        self.lock().insert(queue, OfQueue { dispatcher, order: None, missed: Missed::default() });
-        Place(At { prepared: Arc::clone(self), queue, dispatcher })
+        self.lock().insert(
+            queue,
+            QueueEntry { dispatcher, order: None, missed: MissedTriggers::default() },
+        );
+        PreparedSlot(SlotKey { prepared: Arc::clone(self), queue, dispatcher })
     }
 
     /// Whether a queue has a prepared command.
-    pub(crate) fn is_left(&self, queue: PartitionId) -> bool {
-        self.lock().get(&queue).is_some_and(|of_queue| of_queue.order.is_some())
+    pub(crate) fn is_prepared(&self, queue: PartitionId) -> bool {
+        self.lock().get(&queue).is_some_and(|entry| entry.order.is_some())
     }
 
     /// Submits the queue's prepared command after a command that may make messages available.
-    pub(crate) fn follow(&self, replica: &Shard, brings: Brings) {
+    pub(crate) fn submit_after(&self, replica: &Shard, brings: ConsumerWakeup) {
         let Some(order) = self.take(brings) else { return };
         let pending = replica.submit(order.command, Vec::new());
         // If the dispatcher has exited, the messages stay undelivered until their leases expire.
@@ -74,18 +77,18 @@ impl Prepared {
     }
 
     /// Takes the prepared command if this event triggers it; otherwise records a miss.
-    fn take(&self, brings: Brings) -> Option<Order> {
-        let (Brings::Messages(queue) | Brings::Turns(queue)) = brings;
+    fn take(&self, brings: ConsumerWakeup) -> Option<LeaseCommand> {
+        let (ConsumerWakeup::Messages(queue) | ConsumerWakeup::Unblocked(queue)) = brings;
         let mut queues = self.lock();
-        let of_queue = queues.get_mut(&queue)?;
-        let order = of_queue.order.take_if(|order| match brings {
-            Brings::Messages(_) => true,
-            Brings::Turns(_) => order.turns,
+        let entry = queues.get_mut(&queue)?;
+        let order = entry.order.take_if(|order| match brings {
+            ConsumerWakeup::Messages(_) => true,
+            ConsumerWakeup::Unblocked(_) => order.turns,
         });
         match (&order, brings) {
-            (Some(_), _) => of_queue.missed = Missed::default(),
-            (None, Brings::Messages(_)) => of_queue.missed.messages = true,
-            (None, Brings::Turns(_)) => of_queue.missed.turns = true,
+            (Some(_), _) => entry.missed = MissedTriggers::default(),
+            (None, ConsumerWakeup::Messages(_)) => entry.missed.messages = true,
+            (None, ConsumerWakeup::Unblocked(_)) => entry.missed.turns = true,
         }
         order
     }
@@ -93,53 +96,50 @@ impl Prepared {
 
 /// Identifies one dispatcher's entry.
 #[derive(Debug, Clone)]
-struct At {
-    prepared: Arc<Prepared>,
+struct SlotKey {
+    prepared: Arc<PreparedLeases>,
     queue: PartitionId,
     dispatcher: u64,
 }
 
-impl At {
+impl SlotKey {
     /// Calls a function on the dispatcher's entry, unless a newer dispatcher has replaced it.
-    fn with<T>(&self, look: impl FnOnce(&mut OfQueue) -> T) -> Option<T> {
+    fn with<T>(&self, access: impl FnOnce(&mut QueueEntry) -> T) -> Option<T> {
         let mut queues = self.prepared.lock();
-        queues
-            .get_mut(&self.queue)
-            .filter(|of_queue| of_queue.dispatcher == self.dispatcher)
-            .map(look)
+        queues.get_mut(&self.queue).filter(|entry| entry.dispatcher == self.dispatcher).map(access)
     }
 }
 
 /// A dispatcher's slot for its prepared command.
 #[derive(Debug)]
-pub(crate) struct Place(At);
+pub(crate) struct PreparedSlot(SlotKey);
 
-impl Place {
+impl PreparedSlot {
     /// Clears recorded misses, because the dispatcher is submitting a lease command now.
-    pub(crate) fn ask(&self) {
-        self.0.with(|of_queue| of_queue.missed = Missed::default());
+    pub(crate) fn clear_missed(&self) {
+        self.0.with(|entry| entry.missed = MissedTriggers::default());
     }
 
     /// Stores a command; at most one at a time. `turns`: a settlement also triggers it. Returns
     /// `None` if a trigger was missed, in which case the caller must submit the command itself.
-    pub(crate) fn leave(&self, command: Bytes, turns: bool) -> Option<Left> {
+    pub(crate) fn prepare(&self, command: Bytes, turns: bool) -> Option<PreparedHandle> {
         let (sender, submitted) = oneshot::channel();
-        let left = self.0.with(|of_queue| {
-            let missed = of_queue.missed.messages || turns && of_queue.missed.turns;
+        let stored = self.0.with(|entry| {
+            let missed = entry.missed.messages || turns && entry.missed.turns;
             if !missed {
-                of_queue.order = Some(Order { command, turns, submitted: sender });
+                entry.order = Some(LeaseCommand { command, turns, submitted: sender });
             }
             !missed
         });
-        left.unwrap_or(true).then(|| Left { at: self.0.clone(), submitted })
+        stored.unwrap_or(true).then(|| PreparedHandle { at: self.0.clone(), submitted })
     }
 }
 
-impl Drop for Place {
+impl Drop for PreparedSlot {
     fn drop(&mut self) {
-        let At { prepared, queue, dispatcher } = &self.0;
+        let SlotKey { prepared, queue, dispatcher } = &self.0;
         let mut queues = prepared.lock();
-        if queues.get(queue).is_some_and(|of_queue| of_queue.dispatcher == *dispatcher) {
+        if queues.get(queue).is_some_and(|entry| entry.dispatcher == *dispatcher) {
             queues.remove(queue);
         }
     }
@@ -147,12 +147,12 @@ impl Drop for Place {
 
 /// A handle to a prepared command. Dropping it cancels the command.
 #[derive(Debug)]
-pub(crate) struct Left {
-    at: At,
+pub(crate) struct PreparedHandle {
+    at: SlotKey,
     submitted: oneshot::Receiver<Pending>,
 }
 
-impl Left {
+impl PreparedHandle {
     /// Resolves when the command has been submitted.
     pub(crate) async fn submitted(&mut self) -> Pending {
         match (&mut self.submitted).await {
@@ -163,8 +163,8 @@ impl Left {
     }
 
     /// Cancels the command, or returns its pending result if it was already submitted.
-    pub(crate) async fn take_back(&mut self) -> Option<Pending> {
-        match self.at.with(|of_queue| of_queue.order.take()).flatten() {
+    pub(crate) async fn cancel(&mut self) -> Option<Pending> {
+        match self.at.with(|entry| entry.order.take()).flatten() {
             Some(_) => None,
             // The command has been submitted, or is being submitted right now.
             None => (&mut self.submitted).await.ok(),
@@ -172,9 +172,9 @@ impl Left {
     }
 }
 
-impl Drop for Left {
+impl Drop for PreparedHandle {
     fn drop(&mut self) {
-        self.at.with(|of_queue| of_queue.order = None);
+        self.at.with(|entry| entry.order = None);
     }
 }
 
@@ -183,16 +183,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_came_while_a_desk_was_busy_is_asked_for_at_once() {
-        let (prepared, queue) = (Arc::new(Prepared::default()), PartitionId(1));
-        let place = prepared.open(queue);
-        let leave = |turns| place.leave(Bytes::new(), turns).is_some();
-        assert!(leave(true));
-        assert!(prepared.take(Brings::Messages(queue)).is_none(), "the command was canceled");
-        assert!(!leave(false), "an enqueue is in flight with no lease command after it");
-        place.ask();
-        assert!(leave(true));
-        assert!(prepared.take(Brings::Turns(queue)).is_none());
-        assert!(leave(false) && !leave(true), "a missed settlement matters only with `turns`");
+    fn a_trigger_missed_by_a_busy_dispatcher_prevents_preparing() {
+        let (prepared, queue) = (Arc::new(PreparedLeases::default()), PartitionId(1));
+        let slot = prepared.open(queue);
+        let prepare = |turns| slot.prepare(Bytes::new(), turns).is_some();
+        assert!(prepare(true));
+        assert!(
+            prepared.take(ConsumerWakeup::Messages(queue)).is_none(),
+            "the command was canceled"
+        );
+        assert!(!prepare(false), "an enqueue is in flight with no lease command after it");
+        slot.clear_missed();
+        assert!(prepare(true));
+        assert!(prepared.take(ConsumerWakeup::Unblocked(queue)).is_none());
+        assert!(prepare(false) && !prepare(true), "a missed settlement matters only with `turns`");
     }
 }

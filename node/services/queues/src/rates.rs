@@ -9,25 +9,25 @@ use kontiki_shards::Error;
 use kontiki_state::queue::{QueueSettings, Scope};
 use kontiki_storage::id::PartitionId;
 
-use crate::message::{Outgoing, group};
+use crate::message::{NewMessage, group_hash};
 
 #[derive(Debug, Default)]
-pub(crate) struct Rates(Mutex<Second>);
+pub(crate) struct SendRates(Mutex<RateWindow>);
 
 #[derive(Debug, Default)]
-struct Second {
+struct RateWindow {
     number: i64,
     taken: BTreeMap<(PartitionId, Option<u64>), u32>,
 }
 
-impl Rates {
+impl SendRates {
     /// Counts the messages of a send, or rejects it if the limit was already reached. A single send
     /// may therefore exceed the limit.
     pub(crate) fn take(
         &self,
         queue: PartitionId,
         settings: &QueueSettings,
-        messages: &[Outgoing],
+        messages: &[NewMessage],
         now_ms: i64,
     ) -> Result<(), Error> {
         let max = settings.send_rate_max;
@@ -35,12 +35,12 @@ impl Rates {
             return Ok(());
         }
         let by_group = settings.send_rate_scope == Scope::Group;
-        let key = |message: &Outgoing| (queue, by_group.then(|| group(&message.group)));
+        let key = |message: &NewMessage| (queue, by_group.then(|| group_hash(&message.group)));
         let keys: Vec<_> = messages.iter().map(key).collect();
         let mut second = self.0.lock().expect("nothing panics under this lock");
         let number = now_ms.div_euclid(1_000);
         if second.number != number {
-            *second = Second { number, taken: BTreeMap::new() };
+            *second = RateWindow { number, taken: BTreeMap::new() };
         }
         if keys.iter().any(|key| second.taken.get(key).is_some_and(|taken| *taken >= max)) {
             let left_ms =
@@ -59,13 +59,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_busy_group_stops_the_others_only_where_the_limit_is_that_of_the_queue() {
+    fn a_busy_group_throttles_others_only_with_queue_scope() {
         for send_rate_scope in [Scope::Queue, Scope::Group] {
             let settings =
                 QueueSettings { send_rate_max: 2, send_rate_scope, ..QueueSettings::default() };
-            let rates = Rates::default();
+            let rates = SendRates::default();
             let send = |group: &str, now_ms| {
-                let message = Outgoing { group: group.to_owned(), ..Outgoing::default() };
+                let message = NewMessage { group: group.to_owned(), ..NewMessage::default() };
                 let taken = rates.take(PartitionId(1), &settings, &[message], now_ms);
                 taken.map_err(|error| error.retry_after_ms)
             };

@@ -75,7 +75,7 @@ impl Queues {
         let eras = self
             .node
             .catalog
-            .look(|catalog| catalog.topic(catalog.partition(queue)?.topic)?.eras.clone());
+            .read(|catalog| catalog.topic(catalog.partition(queue)?.topic)?.eras.clone());
         Ids { queue, eras }
     }
 }
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_receipt_is_refused() {
+    fn an_invalid_receipt_is_rejected() {
         let receipt =
             Receipt { queue: PartitionId(3), offset: Offset(258), lease: 7, era: Era::FIRST };
         let text = receipt.encode();

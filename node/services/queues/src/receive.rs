@@ -9,17 +9,17 @@ use kontiki_shards::Error;
 use kontiki_shards::Node;
 use kontiki_shards::Routing;
 use kontiki_shards::options::bounds;
-use kontiki_shards::wire::{self, Delivered};
+use kontiki_shards::wire::{self, DeliveredMessage};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::Grant;
 use kontiki_storage::id::Offset;
 use tokio::time::Instant;
 
-use crate::attend;
-use crate::leased::Leased;
+use crate::leased::LeaseGuard;
 use crate::limits::{ID_BYTES_MAX, MESSAGES_MAX, WAIT_MS_MAX};
-use crate::lookup::of_queue;
-use crate::message::{GROUP, PRIORITY, SENT_AT, group};
+use crate::lookup::queue_error;
+use crate::message::{GROUP, PRIORITY, SENT_AT, group_hash};
+use crate::presence;
 use crate::receipt::Ids;
 use crate::state::Queues;
 
@@ -43,11 +43,11 @@ pub struct Receive {
     /// leases are unchanged. At most [`ID_BYTES_MAX`] bytes; empty: none.
     pub attempt_id: String,
     /// Whether to receive without registering as a consumer, so `auto_delete` is not triggered.
-    pub passing: bool,
+    pub unregistered: bool,
     /// Whether to share the available messages evenly with pending receives of equal priority.
     pub evenly: bool,
     /// Whether to fail at `in_flight_max` instead of returning no messages.
-    pub refuse_at_limit: bool,
+    pub fail_at_limit: bool,
     /// Whether the consumer is exclusive. Sent with each receive, so that a new leader learns it.
     pub sole: bool,
 }
@@ -101,9 +101,9 @@ impl Queues {
             return Err(Error::invalid("lease_ms", lease_ms, "1 to 604800000 (7 days)"));
         }
         let (place, settings) = self.queue(&queue)?;
-        attend::check(&consumer, &settings)?;
-        let spare = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT.into());
-        let deadline = Instant::now() + Duration::from_millis(wait_ms.into()) + spare;
+        presence::check(&consumer, &settings)?;
+        let margin = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT.into());
+        let deadline = Instant::now() + Duration::from_millis(wait_ms.into()) + margin;
         let request = wire::Receive {
             queue: place.partition.0,
             max,
@@ -112,27 +112,27 @@ impl Queues {
             consumer: (!consumer.is_empty()).then_some(consumer),
             priority: (priority != 0).then_some(priority),
             attempt: self.attempt(&receive.attempt_id)?,
-            passing: receive.passing.then_some(true),
-            evenly: receive.evenly.then_some(true),
-            refuse_at_limit: receive.refuse_at_limit.then_some(true),
+            anonymous: receive.unregistered.then_some(true),
+            fair_share: receive.evenly.then_some(true),
+            refuse_at_limit: receive.fail_at_limit.then_some(true),
             sole: receive.sole.then_some(true),
         };
         // Look this up before waiting, because the queue may be deleted meanwhile.
         let ids = self.ids(place.partition);
         let request = wire::Request::Receive(request);
         let read = self.node.read(place.shard, request, deadline, Routing::Forward).await;
-        let (response, payloads) = read.map_err(|error| of_queue(&queue, error))?;
+        let (response, payloads) = read.map_err(|error| queue_error(&queue, error))?;
         let wire::Response::Received(delivered) = response else {
-            return Err(Node::misunderstood(place.shard));
+            return Err(Node::unexpected_response(place.shard));
         };
         let grants = delivered.iter().map(grant).collect();
         // The guard releases the leases on an early return.
-        let leased = Leased::new(&self.node, place.shard, place.partition, grants);
+        let leased = LeaseGuard::new(&self.node, place.shard, place.partition, grants);
         let records = payloads.and_then(|payloads| records_of(&delivered, &payloads));
-        let records = records.map_err(|error| of_queue(&queue, error))?;
-        leased.given(|_| true);
+        let records = records.map_err(|error| queue_error(&queue, error))?;
+        leased.hand_over(|_| true);
         self.metrics.queue.delivered.inc_by(delivered.len() as u64);
-        self.traffic.went(place.topic, records.iter().map(bytes_of).sum());
+        self.traffic.add_out(place.topic, records.iter().map(bytes_of).sum());
         Ok(delivered
             .iter()
             .zip(records)
@@ -149,10 +149,10 @@ impl Queues {
             let expected = format!("at most {ID_BYTES_MAX} bytes");
             return Err(Error::invalid("attempt_id", format!("{} bytes", id.len()), &expected));
         }
-        if !self.node.is_at(FeatureLevel::SQS_AMQP) {
+        if !self.node.supports(FeatureLevel::SQS_AMQP) {
             return Err(Error::invalid("attempt_id", id, "no value until all nodes are upgraded"));
         }
-        Ok(Some(group(id)))
+        Ok(Some(group_hash(id)))
     }
 }
 
@@ -161,7 +161,7 @@ fn bytes_of(record: &kontiki_records::Record) -> usize {
     [&record.key, &record.value].into_iter().flatten().map(Bytes::len).sum()
 }
 
-fn grant(delivered: &Delivered) -> Grant {
+fn grant(delivered: &DeliveredMessage) -> Grant {
     Grant {
         offset: Offset(delivered.offset),
         lease: delivered.lease,
@@ -174,18 +174,18 @@ fn grant(delivered: &Delivered) -> Grant {
 
 /// Returns the record of each message, decoding each batch once.
 pub(crate) fn records_of(
-    delivered: &[Delivered],
+    delivered: &[DeliveredMessage],
     payloads: &[Bytes],
 ) -> Result<Vec<kontiki_records::Record>, Error> {
     let mut decoded: Vec<Vec<kontiki_records::Record>> = Vec::with_capacity(payloads.len());
-    let damaged = |error: kontiki_records::Error| {
+    let corrupt = |error: kontiki_records::Error| {
         Error::internal(format!("failed to decode message: {error}"))
     };
     for payload in payloads {
-        let limits = &kontiki_shards::batch::ANY;
-        let batch = kontiki_records::Batch::parse(payload.clone(), limits).map_err(damaged)?;
-        let records = batch.records(limits).map_err(damaged)?;
-        decoded.push(records.collect::<Result<_, _>>().map_err(damaged)?);
+        let limits = &kontiki_shards::batch::STORED_LIMITS;
+        let batch = kontiki_records::Batch::parse(payload.clone(), limits).map_err(corrupt)?;
+        let records = batch.records(limits).map_err(corrupt)?;
+        decoded.push(records.collect::<Result<_, _>>().map_err(corrupt)?);
     }
     let missing = || Error::internal("response lacks the record of a message");
     delivered
@@ -199,7 +199,7 @@ pub(crate) fn records_of(
 
 pub(super) fn message(
     ids: &Ids,
-    delivered: &Delivered,
+    delivered: &DeliveredMessage,
     record: kontiki_records::Record,
 ) -> Message {
     let offset = Offset(delivered.offset);

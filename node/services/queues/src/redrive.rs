@@ -10,22 +10,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{Request, Response};
-use kontiki_shards::{Code, Error, Kind, Place};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::filter::FilterText;
 pub use kontiki_state::filter::Language;
 use kontiki_state::queue::{Command, RedriveSpec, RedriveTask, Reply};
 pub use kontiki_state::queue::{RedriveProgress as Progress, RedriveStatus as Status};
 
-use crate::lookup::misunderstood;
-use crate::lookup::of_queue;
+use crate::lookup::queue_error;
+use crate::lookup::unexpected_reply;
 use crate::state::Queues;
 
 /// Prefix of the reserved headers that a redrive may remove.
 const REMOVABLE: &str = "kontiki.dlq.";
 /// Initial interval for polling a redrive's progress; doubles after each poll.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum polling interval.
-const LOOK_AGAIN_MAX: Duration = Duration::from_millis(500);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// A request to start a redrive.
 #[derive(Debug, Clone, Default)]
@@ -76,11 +76,11 @@ pub struct Task {
 }
 
 /// A handle for following the progress of a redrive.
-pub struct Redriving {
+pub struct RedriveHandle {
     queues: Arc<Queues>,
     queue: String,
     number: u64,
-    known: Option<Progress>,
+    last_progress: Option<Progress>,
 }
 
 impl Queues {
@@ -100,7 +100,7 @@ impl Queues {
         }
         let name = redrive.queue.clone();
         let command = Command::StartRedrive { queue: place.partition, spec: spec(redrive)? };
-        self.ask_redrive(&name, place, command).await.map(|(number, _)| number)
+        self.propose_redrive(&name, place, command).await.map(|(number, _)| number)
     }
 
     /// Returns a queue's running redrive and its last ten finished ones, newest first.
@@ -110,12 +110,12 @@ impl Queues {
     pub async fn redrives(self: &Arc<Self>, queue: &str) -> Result<Vec<Task>, Error> {
         let (place, _) = self.queue(queue)?;
         let request = Request::Redrives(place.partition.0);
-        let answer = self.node.read_shard(place.shard, request, self.node.default_deadline()).await;
-        let (response, _) = answer.map_err(|error| of_queue(queue, error))?;
+        let result = self.node.read_shard(place.shard, request, self.node.default_deadline()).await;
+        let (response, _) = result.map_err(|error| queue_error(queue, error))?;
         let Response::Redrives(tasks) = response else {
             return Err(Error::internal("unexpected response to a redrive list request"));
         };
-        Ok(tasks.into_iter().rev().map(shown).collect())
+        Ok(tasks.into_iter().rev().map(to_task).collect())
     }
 
     /// Returns one redrive of a queue.
@@ -150,36 +150,36 @@ impl Queues {
         self.describe_redrive(queue, number).await?;
         let (place, _) = self.queue(queue)?;
         let command = Command::CancelRedrive { queue: place.partition, redrive: number };
-        self.ask_redrive(queue, place, command).await.map(|(_, status)| status)
+        self.propose_redrive(queue, place, command).await.map(|(_, status)| status)
     }
 
     /// Starts a redrive and returns a handle for following its progress.
     ///
     /// # Errors
     /// As [`Broker::start_redrive`].
-    pub async fn redrive(self: &Arc<Self>, redrive: Redrive) -> Result<Redriving, Error> {
+    pub async fn redrive(self: &Arc<Self>, redrive: Redrive) -> Result<RedriveHandle, Error> {
         let queue = redrive.queue.clone();
         let number = self.start_redrive(redrive).await?;
-        Ok(Redriving { queues: Arc::clone(self), queue, number, known: None })
+        Ok(RedriveHandle { queues: Arc::clone(self), queue, number, last_progress: None })
     }
 
-    async fn ask_redrive(
+    async fn propose_redrive(
         self: &Arc<Self>,
         name: &str,
-        place: Place,
+        place: PartitionLocation,
         command: Command,
     ) -> Result<(u64, Status), Error> {
         let deadline = self.node.default_deadline();
-        let reply = self.node.ask_queue(place.shard, command, Vec::new(), deadline).await;
-        let reply = reply.map_err(|error| of_queue(name, error))?;
+        let reply = self.node.call_queue(place.shard, command, Vec::new(), deadline).await;
+        let reply = reply.map_err(|error| queue_error(name, error))?;
         let Reply::Redriving { redrive, status, .. } = reply else {
-            return Err(misunderstood(&reply));
+            return Err(unexpected_reply(&reply));
         };
         Ok((redrive, status))
     }
 }
 
-impl Redriving {
+impl RedriveHandle {
     /// Returns the redrive's number.
     #[must_use]
     pub fn number(&self) -> u64 {
@@ -191,7 +191,7 @@ impl Redriving {
     /// # Errors
     /// The redrive was canceled or failed, or polling failed (the redrive then keeps running).
     pub async fn step(&mut self) -> Result<(Progress, bool), Error> {
-        let mut pause = LOOK_AGAIN;
+        let mut pause = POLL_INTERVAL;
         loop {
             let task = self.queues.describe_redrive(&self.queue, self.number).await?;
             let ended = match task.status {
@@ -207,12 +207,12 @@ impl Redriving {
                 );
                 return Err(Error::new(Kind::Conflict, Code::REDRIVE_ENDED, detail));
             }
-            if self.known != Some(task.progress) {
-                self.known = Some(task.progress);
+            if self.last_progress != Some(task.progress) {
+                self.last_progress = Some(task.progress);
                 return Ok((task.progress, false));
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LOOK_AGAIN_MAX);
+            pause = (pause * 2).min(POLL_INTERVAL_MAX);
         }
     }
 
@@ -233,22 +233,22 @@ fn spec(redrive: Redrive) -> Result<RedriveSpec, Error> {
         FilterText { language: kind, text: filter }
     });
     if let Some(filter) = &filter {
-        kontiki_shards::filters::compile(filter).map_err(|why| {
-            Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("filter: {why}"))
+        kontiki_shards::filters::compile(filter).map_err(|error| {
+            Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("filter: {error}"))
         })?;
     }
-    let wrong =
+    let invalid =
         |field: &str, name: &String, expected: &str| Err(Error::invalid(field, name, expected));
     for (name, _) in &set_headers {
         if name.is_empty() || name.starts_with(bounds::RESERVED_PREFIX) {
             let expected = format!("a name without the prefix {}", bounds::RESERVED_PREFIX);
-            return wrong("the name of a header to set", name, &expected);
+            return invalid("the name of a header to set", name, &expected);
         }
     }
     for name in &remove_headers {
         if name.starts_with(bounds::RESERVED_PREFIX) && !name.starts_with(REMOVABLE) {
             let expected = format!("an unreserved name or {REMOVABLE}*");
-            return wrong("the name of a header to remove", name, &expected);
+            return invalid("the name of a header to remove", name, &expected);
         }
     }
     let set_headers = set_headers.into_iter().map(|(name, value)| (name, value.to_vec().into()));
@@ -263,7 +263,7 @@ fn spec(redrive: Redrive) -> Result<RedriveSpec, Error> {
     })
 }
 
-fn shown((number, task): (u64, RedriveTask)) -> Task {
+fn to_task((number, task): (u64, RedriveTask)) -> Task {
     let RedriveTask { spec, status, progress, started_ms, changed_ms, failure, .. } = task;
     let RedriveSpec { target, dry_run, per_second, .. } = spec;
     let total = task.total.unwrap_or(0);

@@ -9,37 +9,37 @@ use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch;
 use kontiki_shards::batch::Record;
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Claim, Error, Kind, Place, ProposeOptions, Retries, Share};
+use kontiki_shards::{Claim, Error, Kind, PartitionLocation, ProposeOptions, Retries, Share};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{
-    Attributes, Command, Deduplication, Enqueue, Enqueued, LimitScope, Overflow, QueueSettings,
+    Attributes, Command, Deduplication, Enqueue, EnqueueReply, LimitScope, Overflow, QueueSettings,
     Reply, Scope,
 };
 use kontiki_storage::id::{Offset, PartitionId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::batcher::BatchedCall;
 use crate::calls::SendCall;
-use crate::calls::SentAnswer;
-use crate::limits::{ID_BYTES_MAX, within};
-use crate::lookup::misunderstood;
-use crate::lookup::of_queue;
+use crate::calls::SendResponder;
+use crate::limits::{ID_BYTES_MAX, check_count};
+use crate::lookup::queue_error;
+use crate::lookup::unexpected_reply;
 use crate::message::DEDUPLICATION;
 use crate::message::DELIVER_AT;
 use crate::message::EXPIRES_AT;
 use crate::message::GROUP;
-use crate::message::Outgoing;
+use crate::message::NewMessage;
 use crate::message::PRIORITY;
 use crate::message::SENT_AT;
-use crate::message::Sent;
-use crate::message::{bytes_of, digest, group};
-use crate::pool::Pools;
-use crate::pooling::Batched;
+use crate::message::SendOutcome;
+use crate::message::{bytes_of, digest, group_hash};
+use crate::pending_calls::PendingCalls;
 use crate::receipt::Ids;
 use crate::state::Queues;
 
 /// Grace period after the deadline for a proposed command to report its own result.
-const LAST_WORD: Duration = Duration::from_millis(20);
+const RESULT_GRACE: Duration = Duration::from_millis(20);
 
 /// A request to send messages to one queue.
 #[derive(Debug, Clone)]
@@ -47,7 +47,7 @@ pub struct Send {
     /// The queue's name.
     pub queue: String,
     /// The messages, 1 to [`super::MESSAGES_MAX`]. All are stored, or none.
-    pub messages: Vec<Outgoing>,
+    pub messages: Vec<NewMessage>,
     /// Timeout for the whole request.
     pub timeout: Duration,
 }
@@ -59,9 +59,9 @@ impl Queues {
     pub fn send(
         self: &Arc<Self>,
         send: Send,
-    ) -> impl Future<Output = Result<Vec<Sent>, Error>> + std::marker::Send + use<> {
-        let begun = self.begin_send(send);
-        async move { begun?.await }
+    ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + std::marker::Send + use<> {
+        let started = self.begin_send(send);
+        async move { started?.await }
     }
 }
 
@@ -69,94 +69,103 @@ impl Queues {
     fn begin_send(
         self: &Arc<Self>,
         send: Send,
-    ) -> Result<impl Future<Output = Result<Vec<Sent>, Error>> + use<>, Error> {
+    ) -> Result<impl Future<Output = Result<Vec<SendOutcome>, Error>> + use<>, Error> {
         let Send { queue, messages, timeout } = send;
-        within("messages", messages.len())?;
+        check_count("messages", messages.len())?;
         let timeout_max = Duration::from_millis(bounds::TIMEOUT_MS_MAX.into());
         let deadline = Instant::now() + timeout.min(timeout_max);
         let bytes = messages.iter().map(bytes_of).sum();
-        let share = self.node.take_write(bytes)?;
+        let share = self.node.reserve_write(bytes)?;
         let (place, settings) = self.queue(&queue)?;
         let sent = self.enqueue(place, &settings, messages, deadline, Arc::new(share));
-        Ok(async move { sent.await.map_err(|error| of_queue(&queue, error)) })
+        Ok(async move { sent.await.map_err(|error| queue_error(&queue, error)) })
     }
 
     /// Sends messages to a queue. Their order in the queue is fixed when this function returns.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
-        place: Place,
+        place: PartitionLocation,
         settings: &QueueSettings,
-        messages: Vec<Outgoing>,
+        messages: Vec<NewMessage>,
         deadline: Instant,
         share: Arc<Share>,
-    ) -> impl Future<Output = Result<Vec<Sent>, Error>> + std::marker::Send + use<> {
-        let (answer, mut answered) = oneshot::channel();
+    ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + std::marker::Send + use<> {
+        let (responder, mut response) = oneshot::channel();
         let (claim, router) = (Claim::default(), self.node.router.clone());
         let taken = self.rates.take(place.partition, settings, &messages, self.node.time_ms());
-        let begun = taken.and_then(|()| self.parcel(settings, messages, deadline, answer, share));
-        let begun = begun.map(|parcel| SendCall { claim: claim.clone(), ..parcel });
-        let begun = begun.and_then(|parcel| self.pool(place, parcel));
+        let started =
+            taken.and_then(|()| self.send_call(settings, messages, deadline, responder, share));
+        let started = started.map(|parcel| SendCall { claim: claim.clone(), ..parcel });
+        let started = started.and_then(|parcel| self.submit_call(place, parcel));
         async move {
-            begun?;
-            let mut answer = tokio::time::timeout_at(deadline, &mut answered).await;
-            if answer.is_err() {
+            started?;
+            let mut result = tokio::time::timeout_at(deadline, &mut response).await;
+            if result.is_err() {
                 if claim.take() {
                     return Err(router.no_leader(place.shard));
                 }
                 // The command has the same deadline, and its error is more specific.
-                answer = tokio::time::timeout(LAST_WORD, answered).await;
+                result = tokio::time::timeout(RESULT_GRACE, response).await;
             }
-            answer.ok().and_then(Result::ok).unwrap_or_else(|| Err(router.unknown(place.shard)))
+            result
+                .ok()
+                .and_then(Result::ok)
+                .unwrap_or_else(|| Err(router.outcome_unknown(place.shard)))
         }
     }
 
-    fn parcel(
+    fn send_call(
         &self,
         settings: &QueueSettings,
-        messages: Vec<Outgoing>,
+        messages: Vec<NewMessage>,
         deadline: Instant,
-        answer: SentAnswer,
+        responder: SendResponder,
         share: Arc<Share>,
     ) -> Result<SendCall, Error> {
         let (now_ms, skew_ms) = (self.node.time_ms(), self.node.raft.clock_skew_ms());
         let mut attributes: Vec<Attributes> = Vec::new();
         for (number, message) in (0..).zip(&messages) {
-            let asked = asks(number, message, settings);
-            let asked = asked.map_err(|error| error.about(format_args!("messages[{number}]")))?;
-            attributes.extend(asked);
+            let own = attributes_of(number, message, settings);
+            let own = own.map_err(|error| error.about(format_args!("messages[{number}]")))?;
+            attributes.extend(own);
         }
         for at_ms in attributes.iter_mut().filter_map(|one| one.deliver_at_ms.as_mut()) {
             *at_ms = self.node.raft.time_at_wall_ms(*at_ms);
         }
         let bytes = messages.iter().map(bytes_of).sum();
         // Nodes of earlier releases would show the header to consumers.
-        let has_sent_at = skew_ms > 0 && self.node.is_at(FeatureLevel::WALL_TIME);
+        let has_sent_at = skew_ms > 0 && self.node.supports(FeatureLevel::WALL_TIME);
         let records =
             messages.into_iter().map(|one| record(one, now_ms, skew_ms, has_sent_at)).collect();
         let claim = Claim::default();
-        Ok(SendCall { records, attributes, bytes, deadline, answer, claim, share })
+        Ok(SendCall { records, attributes, bytes, deadline, responder, claim, share })
     }
 
     /// Proposes messages of a queue as one batch: all are stored, or none.
     fn store<'a>(
         &self,
-        place: Place,
+        place: PartitionLocation,
         records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
         attributes: Vec<Attributes>,
         deadline: Instant,
-    ) -> Result<Storing, Error> {
+    ) -> Result<StoreFuture, Error> {
         let settings = self.node.catalog.settings_of(place.topic);
         let (records, queue) = (records.into_iter(), place.partition);
-        let (header, payload) = batch::own(records.clone(), &self.node.options.produce, &settings)?;
+        let (header, payload) =
+            batch::build_for_topic(records.clone(), &self.node.options.produce, &settings)?;
         let sizes = self.sizes(queue, records);
-        let served = self.stored(queue, header.record_count, &attributes, deadline);
+        let retries = self.send_retries(queue, header.record_count, &attributes, deadline);
         let enqueue = Enqueue { queue, payload: 0, header, attributes, origin: None, sizes };
-        let options = ProposeOptions::applied_by(deadline).of(served);
-        let asked =
-            self.node.ask_queue_so(place.shard, Command::Enqueue(enqueue), vec![payload], options);
+        let options = ProposeOptions::applied_by(deadline).with_retries(retries);
+        let proposal = self.node.call_queue_with(
+            place.shard,
+            Command::Enqueue(enqueue),
+            vec![payload],
+            options,
+        );
         Ok(Box::pin(async move {
-            let reply = asked.await?;
-            let Reply::Enqueued(enqueued) = reply else { return Err(misunderstood(&reply)) };
+            let reply = proposal.await?;
+            let Reply::Enqueued(enqueued) = reply else { return Err(unexpected_reply(&reply)) };
             Ok(enqueued)
         }))
     }
@@ -167,7 +176,7 @@ impl Queues {
         queue: PartitionId,
         records: impl Iterator<Item = &'a Record>,
     ) -> Vec<u32> {
-        if !self.node.is_at(FeatureLevel::MESSAGE_LIMITS) {
+        if !self.node.supports(FeatureLevel::MESSAGE_LIMITS) {
             return Vec::new();
         }
         let scope = self.queue_settings(queue).map(|settings| settings.limit_scope);
@@ -182,7 +191,7 @@ impl Queues {
 
     /// Returns whether a send is safe to retry: only if every message has a deduplication id and
     /// the deduplication window lasts until the deadline.
-    fn stored(
+    fn send_retries(
         &self,
         queue: PartitionId,
         count: u32,
@@ -200,26 +209,30 @@ impl Queues {
     }
 }
 
-type Storing = BoxFuture<'static, Result<Enqueued, Error>>;
-type Spilling = BoxFuture<'static, Result<Reply, Error>>;
+type StoreFuture = BoxFuture<'static, Result<EnqueueReply, Error>>;
+type SpillFuture = BoxFuture<'static, Result<Reply, Error>>;
 
-impl Batched for SendCall {
-    fn pools(queues: &Queues) -> &Pools<Self> {
+impl BatchedCall for SendCall {
+    fn pending(queues: &Queues) -> &PendingCalls<Self> {
         &queues.sends
     }
 
-    fn propose(queues: Arc<Queues>, place: Place, all: Vec<Self>) -> BoxFuture<'static, ()> {
+    fn propose(
+        queues: Arc<Queues>,
+        place: PartitionLocation,
+        all: Vec<Self>,
+    ) -> BoxFuture<'static, ()> {
         Box::pin(store_all(queues, place, all))
     }
 }
 
-async fn store_all(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
+async fn store_all(queues: Arc<Queues>, place: PartitionLocation, all: Vec<SendCall>) {
     let now = Instant::now();
     let all = all.into_iter().filter(|one| one.claim.take());
     let (all, late): (Vec<_>, Vec<_>) = all.partition(|one| one.deadline > now);
     for parcel in late {
         let error = queues.node.router.no_leader(place.shard);
-        parcel.end(&queues, place, Err(&error), 0);
+        parcel.respond(&queues, place, Err(&error), 0);
     }
     let Some(deadline) = all.iter().map(|parcel| parcel.deadline).max() else { return };
     let mut attributes = Vec::new();
@@ -236,18 +249,18 @@ async fn store_all(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
     };
     match &stored {
         // Propose the calls separately, so that one rejected call does not fail the others.
-        Err(error) if all.len() > 1 && may_be_one(error) => {
+        Err(error) if all.len() > 1 && may_be_message_error(error) => {
             store_each(queues, place, all).await;
         }
         Err(error) => {
-            let refused = all.into_iter().map(|parcel| (parcel, error.clone())).collect();
-            refuse(&queues, place, refused).await;
+            let failed = all.into_iter().map(|parcel| (parcel, error.clone())).collect();
+            fail_calls(&queues, place, failed).await;
         }
         Ok(enqueued) => {
             let mut first = 0;
             for parcel in all {
                 let count = parcel.count();
-                parcel.end(&queues, place, Ok(enqueued), first);
+                parcel.respond(&queues, place, Ok(enqueued), first);
                 first += count;
             }
         }
@@ -255,41 +268,41 @@ async fn store_all(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
 }
 
 /// Proposes one command per call, in order.
-async fn store_each(queues: Arc<Queues>, place: Place, all: Vec<SendCall>) {
-    let begun: Vec<_> = (all.into_iter())
+async fn store_each(queues: Arc<Queues>, place: PartitionLocation, all: Vec<SendCall>) {
+    let started: Vec<_> = (all.into_iter())
         .map(|parcel| {
             let attributes = parcel.attributes.clone();
             let stored = queues.store(place, &parcel.records, attributes, parcel.deadline);
             (parcel, stored)
         })
         .collect();
-    let mut refused = Vec::new();
-    for (parcel, stored) in begun {
+    let mut failed = Vec::new();
+    for (parcel, stored) in started {
         let stored = match stored {
             Ok(stored) => stored.await,
             Err(error) => Err(error),
         };
         match stored {
-            Ok(enqueued) => parcel.end(&queues, place, Ok(&enqueued), 0),
-            Err(error) => refused.push((parcel, error)),
+            Ok(enqueued) => parcel.respond(&queues, place, Ok(&enqueued), 0),
+            Err(error) => failed.push((parcel, error)),
         }
     }
-    refuse(&queues, place, refused).await;
+    fail_calls(&queues, place, failed).await;
 }
 
 /// Fails calls, after dead-lettering their messages if the queue is full and configured to.
-async fn refuse(queues: &Queues, place: Place, refused: Vec<(SendCall, Error)>) {
+async fn fail_calls(queues: &Queues, place: PartitionLocation, failed: Vec<(SendCall, Error)>) {
     let spills = queues.queue_settings(place.partition).is_some_and(|settings| {
         settings.overflow == Overflow::RejectDeadLetter && settings.has_dead_letter()
     });
-    let begun: Vec<_> = (refused.into_iter())
+    let started: Vec<_> = (failed.into_iter())
         .map(|(parcel, error)| {
-            let is_full = error.kind == Kind::Throttled && may_be_one(&error);
+            let is_full = error.kind == Kind::Throttled && may_be_message_error(&error);
             let spilled = (spills && is_full).then(|| parcel.spill(queues, place));
             (parcel, error, spilled)
         })
         .collect();
-    for (parcel, error, spilled) in begun {
+    for (parcel, error, spilled) in started {
         // If dead-lettering fails, return that error so that the sender retries. An AMQP channel
         // without confirms would take "queue full" to mean that the dead letters were stored.
         let failure = match spilled {
@@ -297,16 +310,16 @@ async fn refuse(queues: &Queues, place: Place, refused: Vec<(SendCall, Error)>) 
             Some(Err(failure)) => Some(failure),
             None => None,
         };
-        parcel.end(queues, place, Err(&failure.unwrap_or(error)), 0);
+        parcel.respond(queues, place, Err(&failure.unwrap_or(error)), 0);
     }
 }
 
 /// Whether a single message may have caused the batch's rejection. Nothing was stored then.
-pub(crate) fn may_be_one(error: &Error) -> bool {
+pub(crate) fn may_be_message_error(error: &Error) -> bool {
     match error.kind {
         Kind::Invalid | Kind::Conflict | Kind::Denied => true,
         // A full queue may accept a smaller batch; an overloaded node must not get more requests.
-        Kind::Throttled => error.code.is_of_a_state_machine(),
+        Kind::Throttled => error.code.is_state_machine_code(),
         Kind::NotFound
         | Kind::Exists
         | Kind::NotLeader
@@ -323,35 +336,42 @@ impl SendCall {
     }
 
     /// Proposes to dead-letter the call's messages.
-    fn spill(&self, queues: &Queues, place: Place) -> Result<Spilling, Error> {
+    fn spill(&self, queues: &Queues, place: PartitionLocation) -> Result<SpillFuture, Error> {
         let (node, queue) = (&queues.node, place.partition);
         let settings = node.catalog.settings_of(place.topic);
-        let (header, payload) = batch::own(&self.records, &node.options.produce, &settings)?;
+        let (header, payload) =
+            batch::build_for_topic(&self.records, &node.options.produce, &settings)?;
         let (attributes, sizes) = (Vec::new(), Vec::new());
         let spill =
             Command::Spill(Enqueue { queue, payload: 0, header, attributes, origin: None, sizes });
-        Ok(Box::pin(node.ask_queue(place.shard, spill, vec![payload], self.deadline)))
+        Ok(Box::pin(node.call_queue(place.shard, spill, vec![payload], self.deadline)))
     }
 
     /// Responds to the caller; `first` is the index of the call's first message in the batch.
-    fn end(self, queues: &Queues, place: Place, stored: Result<&Enqueued, &Error>, first: u32) {
+    fn respond(
+        self,
+        queues: &Queues,
+        place: PartitionLocation,
+        stored: Result<&EnqueueReply, &Error>,
+        first: u32,
+    ) {
         let ids = queues.ids(place.partition);
-        let answer = stored.map(|enqueued| sent(&ids, first, self.count(), enqueued));
-        if let Ok(sent) = &answer {
+        let result = stored.map(|enqueued| outcomes(&ids, first, self.count(), enqueued));
+        if let Ok(sent) = &result {
             let duplicates = sent.iter().filter(|sent| sent.duplicate).count();
             queues.metrics.queue.sent.inc_by(sent.len() as u64);
-            queues.traffic.came(place.topic, self.bytes);
+            queues.traffic.add_in(place.topic, self.bytes);
             queues.metrics.queue.duplicates.inc_by(duplicates as u64);
         }
-        let Self { answer: asked, records, share, .. } = self;
+        let Self { responder, records, share, .. } = self;
         // Free the memory first: the caller may send again as soon as it has the response.
         drop((records, share));
         // The caller may have gone.
-        let _ = asked.send(answer.map_err(Error::clone));
+        let _ = responder.send(result.map_err(Error::clone));
     }
 }
 
-fn sent(ids: &Ids, first: u32, count: u32, enqueued: &Enqueued) -> Vec<Sent> {
+fn outcomes(ids: &Ids, first: u32, count: u32, enqueued: &EnqueueReply) -> Vec<SendOutcome> {
     let begin = enqueued.duplicates.partition_point(|(at, _)| *at < first);
     let mut duplicates = enqueued.duplicates[begin..].iter().peekable();
     (first..first + count)
@@ -359,23 +379,23 @@ fn sent(ids: &Ids, first: u32, count: u32, enqueued: &Enqueued) -> Vec<Sent> {
             let before = duplicates.next_if(|(at, _)| *at == number).map(|(_, offset)| *offset);
             let offset = before.unwrap_or(enqueued.base_offset.0 + u64::from(number));
             let message_id = ids.message_id(Offset(offset));
-            Sent { message_id, duplicate: before.is_some() }
+            SendOutcome { message_id, duplicate: before.is_some() }
         })
         .collect()
 }
 
 /// Validates a message against a queue's settings.
-pub(crate) fn check(message: &Outgoing, settings: &QueueSettings) -> Result<(), Error> {
-    asks(0, message, settings).map(drop)
+pub(crate) fn check(message: &NewMessage, settings: &QueueSettings) -> Result<(), Error> {
+    attributes_of(0, message, settings).map(drop)
 }
 
 /// Validates a message and returns its delivery attributes; `None` if all are defaults.
-fn asks(
+fn attributes_of(
     number: u32,
-    message: &Outgoing,
+    message: &NewMessage,
     settings: &QueueSettings,
 ) -> Result<Option<Attributes>, Error> {
-    let Outgoing { delay_ms, deliver_at_ms, time_to_live_ms, priority, .. } = message;
+    let NewMessage { delay_ms, deliver_at_ms, time_to_live_ms, priority, .. } = message;
     for (field, value) in [("delay_ms", delay_ms), ("time_to_live_ms", time_to_live_ms)] {
         if let Some(value) = value.filter(|value| *value < 0) {
             return Err(Error::invalid(field, value, "0 or more"));
@@ -401,7 +421,7 @@ fn asks(
         expires_at_ms: None,
         priority: *priority,
         group: ((settings.fifo || settings.fair_groups) && !message.group.is_empty())
-            .then(|| group(&message.group)),
+            .then(|| group_hash(&message.group)),
         deduplication: deduplication(message, settings),
     };
     let nothing = Attributes { number, ..Attributes::default() };
@@ -409,7 +429,7 @@ fn asks(
 }
 
 /// Returns the digest by which a queue detects duplicates of a message.
-fn deduplication(message: &Outgoing, settings: &QueueSettings) -> Option<[u8; 16]> {
+fn deduplication(message: &NewMessage, settings: &QueueSettings) -> Option<[u8; 16]> {
     let of_header = settings.deduplication_header.as_ref().and_then(|name| {
         message.headers.iter().rfind(|header| header.name == name.as_bytes())?.value.as_deref()
     });
@@ -428,18 +448,19 @@ fn deduplication(message: &Outgoing, settings: &QueueSettings) -> Option<[u8; 16
 
 /// Returns the priority and group hash from a message's headers. A queue's own state stores them
 /// only if its settings use them.
-pub(crate) fn asked(headers: &[Header]) -> (Option<u8>, Option<u64>) {
+pub(crate) fn priority_and_group(headers: &[Header]) -> (Option<u8>, Option<u64>) {
     let text = |name: &str| {
         let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;
         std::str::from_utf8(header.value.as_deref()?).ok()
     };
     let priority = text(PRIORITY).and_then(|text| text.parse().ok());
-    (priority, text(GROUP).map(group))
+    (priority, text(GROUP).map(group_hash))
 }
 
-fn record(message: Outgoing, now_ms: i64, skew_ms: i64, has_sent_at: bool) -> Record {
+fn record(message: NewMessage, now_ms: i64, skew_ms: i64, has_sent_at: bool) -> Record {
     let wall_ms = now_ms.saturating_add(skew_ms);
-    let Outgoing { key, body, mut headers, delay_ms, deliver_at_ms, time_to_live_ms, .. } = message;
+    let NewMessage { key, body, mut headers, delay_ms, deliver_at_ms, time_to_live_ms, .. } =
+        message;
     let mut own = |name: &'static str, text: String| headers.push(Header::new(name, text));
     if !message.group.is_empty() {
         own(GROUP, message.group);
@@ -469,7 +490,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_counts_before_the_deduplication_header_and_that_before_the_body() {
+    fn deduplication_prefers_the_id_then_the_header_then_the_body() {
         let settings = QueueSettings {
             deduplication_header: Some("order".to_owned()),
             deduplication: Deduplication::Content,
@@ -477,7 +498,10 @@ mod tests {
         };
         let of = |id: &str, name: &'static str, value: &'static str| {
             let (deduplication_id, headers) = (id.to_owned(), vec![Header::new(name, value)]);
-            deduplication(&Outgoing { deduplication_id, headers, ..Outgoing::default() }, &settings)
+            deduplication(
+                &NewMessage { deduplication_id, headers, ..NewMessage::default() },
+                &settings,
+            )
         };
         assert_eq!(of("", "order", "7"), of("7", "order", "8"));
         assert_ne!(of("", "order", "7"), of("", "order", "8"));
@@ -485,11 +509,11 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_may_have_room_for_some_and_a_busy_node_is_not_asked_again() {
+    fn a_batch_is_split_for_a_full_queue_but_not_for_an_overloaded_node() {
         let full = QueueFull { queue: PartitionId(1), messages: 20, more: 1, limit: 20 };
-        assert!(may_be_one(&Error::from(Rejection::QueueFull(full))));
-        assert!(may_be_one(&Error::invalid("delay_ms", 5, "less")));
-        assert!(!may_be_one(&Error::throttled("broker.route.waiting_max", 4_096, 100)));
-        assert!(!may_be_one(&Error::outcome_unknown("the leader")));
+        assert!(may_be_message_error(&Error::from(Rejection::QueueFull(full))));
+        assert!(may_be_message_error(&Error::invalid("delay_ms", 5, "less")));
+        assert!(!may_be_message_error(&Error::throttled("broker.route.waiting_max", 4_096, 100)));
+        assert!(!may_be_message_error(&Error::outcome_unknown("the leader")));
     }
 }

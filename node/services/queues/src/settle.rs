@@ -4,19 +4,19 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use kontiki_shards::{Code, Error, Kind, Place};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation};
 use kontiki_state::queue::{
-    self, CLASS_BYTES_MAX, Command, ERROR_BYTES_MAX, Reason, Reply, Settlement, is_class,
+    self, CLASS_BYTES_MAX, Command, ERROR_BYTES_MAX, FailureReport, Reply, Settlement, is_class,
 };
 
 use tokio::sync::oneshot;
 
+use crate::batcher::BatchedCall;
 use crate::calls::SettleCall;
-use crate::limits::within;
-use crate::lookup::misunderstood;
-use crate::lookup::of_queue;
-use crate::pool::Pools;
-use crate::pooling::Batched;
+use crate::limits::check_count;
+use crate::lookup::queue_error;
+use crate::lookup::unexpected_reply;
+use crate::pending_calls::PendingCalls;
 use crate::receipt::Receipt;
 use crate::state::Queues;
 
@@ -51,7 +51,7 @@ pub enum Action {
 /// A consumer's description of a failed delivery, for [`Action::Reject`] and for
 /// [`Action::Release`] with `failed`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Said {
+pub struct FailureReason {
     /// The class of the error, 1 to 64 characters of a-z A-Z 0-9 . _ -; empty: none.
     pub class: String,
     /// A human-readable error text, at most 1 KiB; may be empty.
@@ -66,12 +66,12 @@ pub struct Settle {
     /// The action to apply.
     pub action: Action,
     /// The optional failure reason, which several messages may share.
-    pub said: Option<Arc<Said>>,
+    pub cause: Option<Arc<FailureReason>>,
 }
 
 /// The result of settling one message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Settled {
+pub struct SettlementResult {
     /// After [`Action::Extend`]: when the lease expires, in milliseconds since 1970.
     pub lease_until_ms: Option<i64>,
 }
@@ -89,14 +89,15 @@ impl Queues {
         self: &Arc<Self>,
         name: &str,
         settlements: Vec<Settle>,
-    ) -> Result<Vec<Result<Settled, Error>>, Error> {
-        within("receipts", settlements.len())?;
+    ) -> Result<Vec<Result<SettlementResult, Error>>, Error> {
+        check_count("receipts", settlements.len())?;
         let (place, _) = self.queue(name)?;
-        let mut answers: Vec<Result<Settled, Error>> = Vec::with_capacity(settlements.len());
-        let mut asked: Vec<Settlement> = Vec::with_capacity(settlements.len());
+        let mut results: Vec<Result<SettlementResult, Error>> =
+            Vec::with_capacity(settlements.len());
+        let mut valid: Vec<Settlement> = Vec::with_capacity(settlements.len());
         let (mut reasons, ids) = (Reasons::default(), self.ids(place.partition));
-        for Settle { receipt, action, said } in &settlements {
-            let checked = check(*action, said.as_deref()).and_then(|action| {
+        for Settle { receipt, action, cause } in &settlements {
+            let checked = check(*action, cause.as_deref()).and_then(|action| {
                 let receipt = Receipt::decode(receipt)?;
                 if receipt.queue != place.partition {
                     let detail = format!(
@@ -113,45 +114,49 @@ impl Queues {
                 Ok(Settlement { offset: receipt.offset, lease: receipt.lease, action })
             });
             // A valid settlement gets a placeholder, replaced below by the queue's result.
-            answers.push(checked.map(|settlement| {
-                reasons.note(asked.len(), said.as_ref());
-                asked.push(settlement);
-                Settled { lease_until_ms: None }
+            results.push(checked.map(|settlement| {
+                reasons.add(valid.len(), cause.as_ref());
+                valid.push(settlement);
+                SettlementResult { lease_until_ms: None }
             }));
         }
-        if asked.is_empty() {
-            return Ok(answers);
+        if valid.is_empty() {
+            return Ok(results);
         }
         let deadline = self.node.default_deadline();
-        let (answer, answered) = oneshot::channel();
-        let call = SettleCall { settlements: asked, reasons: reasons.all, deadline, answer };
-        self.pool(place, call).map_err(|error| of_queue(name, error))?;
+        let (responder, response) = oneshot::channel();
+        let call = SettleCall { settlements: valid, reasons: reasons.all, deadline, responder };
+        self.submit_call(place, call).map_err(|error| queue_error(name, error))?;
         let unknown = || Error::outcome_unknown(&format!("the leader of shard {}", place.shard));
-        let settled = match tokio::time::timeout_at(deadline, answered).await {
+        let settled = match tokio::time::timeout_at(deadline, response).await {
             Ok(Ok(settled)) => settled,
             Ok(Err(_)) | Err(_) => Err(unknown()),
         };
-        let settled = settled.map_err(|error| of_queue(name, error))?;
+        let settled = settled.map_err(|error| queue_error(name, error))?;
         let mut settled = settled.into_iter();
-        for answer in answers.iter_mut().filter(|answer| answer.is_ok()) {
+        for result in results.iter_mut().filter(|answer| answer.is_ok()) {
             let done = settled.next();
-            *answer = done.map_or_else(|| Err(Error::internal("missing settle result")), outcome);
+            *result = done.map_or_else(|| Err(Error::internal("missing settle result")), outcome);
         }
-        Ok(answers)
+        Ok(results)
     }
 }
 
-impl Batched for SettleCall {
-    fn pools(queues: &Queues) -> &Pools<Self> {
+impl BatchedCall for SettleCall {
+    fn pending(queues: &Queues) -> &PendingCalls<Self> {
         &queues.settlements
     }
 
-    fn propose(queues: Arc<Queues>, place: Place, all: Vec<Self>) -> BoxFuture<'static, ()> {
+    fn propose(
+        queues: Arc<Queues>,
+        place: PartitionLocation,
+        all: Vec<Self>,
+    ) -> BoxFuture<'static, ()> {
         Box::pin(settle_all(queues, place, all))
     }
 }
 
-async fn settle_all(queues: Arc<Queues>, place: Place, mut all: Vec<SettleCall>) {
+async fn settle_all(queues: Arc<Queues>, place: PartitionLocation, mut all: Vec<SettleCall>) {
     let deadline = all.iter().map(|requests| requests.deadline).max();
     let deadline = deadline.unwrap_or_else(|| queues.node.default_deadline());
     let counts: Vec<usize> = all.iter().map(|requests| requests.settlements.len()).collect();
@@ -159,14 +164,15 @@ async fn settle_all(queues: Arc<Queues>, place: Place, mut all: Vec<SettleCall>)
     for requests in &mut all {
         let before = u32::try_from(settlements.len()).expect("bounded");
         settlements.append(&mut requests.settlements);
-        let moved = |reason: Reason| Reason { first: before + reason.first, ..reason };
+        let moved =
+            |reason: FailureReport| FailureReport { first: before + reason.first, ..reason };
         reasons.extend(requests.reasons.drain(..).map(moved));
     }
     let actions: Vec<queue::Action> = settlements.iter().map(|one| one.action).collect();
     let command = Command::Settle { queue: place.partition, settlements, reasons };
-    let settled = match queues.node.ask_queue(place.shard, command, Vec::new(), deadline).await {
+    let settled = match queues.node.call_queue(place.shard, command, Vec::new(), deadline).await {
         Ok(Reply::Settled(settled)) if settled.len() == actions.len() => Ok(settled),
-        Ok(reply) => Err(misunderstood(&reply)),
+        Ok(reply) => Err(unexpected_reply(&reply)),
         Err(error) => Err(error),
     };
     if let Ok(settled) = &settled {
@@ -177,35 +183,35 @@ async fn settle_all(queues: Arc<Queues>, place: Place, mut all: Vec<SettleCall>)
         let own = settled.as_ref().map(|settled| settled[first..first + count].to_vec());
         first += count;
         // The caller may have gone.
-        let _ = requests.answer.send(own.map_err(Error::clone));
+        let _ = requests.responder.send(own.map_err(Error::clone));
     }
 }
 
 /// The failure reasons of a command. Consecutive settlements share an identical reason.
 #[derive(Default)]
 struct Reasons<'a> {
-    all: Vec<Reason>,
-    last: Option<&'a Arc<Said>>,
+    all: Vec<FailureReport>,
+    last: Option<&'a Arc<FailureReason>>,
 }
 
 impl<'a> Reasons<'a> {
-    fn note(&mut self, number: usize, said: Option<&'a Arc<Said>>) {
-        let last = std::mem::replace(&mut self.last, said);
-        let Some(said) = said else { return };
-        let same = last.is_some_and(|last| Arc::ptr_eq(last, said));
+    fn add(&mut self, number: usize, cause: Option<&'a Arc<FailureReason>>) {
+        let last = std::mem::replace(&mut self.last, cause);
+        let Some(cause) = cause else { return };
+        let same = last.is_some_and(|last| Arc::ptr_eq(last, cause));
         match self.all.last_mut().filter(|_| same) {
             Some(reason) => reason.count += 1,
             None => {
                 let first = u32::try_from(number).expect("bounded");
-                let Said { class, error } = Said::clone(said);
-                self.all.push(Reason { first, count: 1, class, error });
+                let FailureReason { class, error } = FailureReason::clone(cause);
+                self.all.push(FailureReport { first, count: 1, class, error });
             }
         }
     }
 }
 
-fn check(action: Action, said: Option<&Said>) -> Result<queue::Action, Error> {
-    if let Some(Said { class, error }) = said {
+fn check(action: Action, cause: Option<&FailureReason>) -> Result<queue::Action, Error> {
+    if let Some(FailureReason { class, error }) = cause {
         match action {
             Action::Reject | Action::Release { failed: true, .. } => {}
             Action::Release { failed: false, .. }
@@ -243,11 +249,13 @@ fn check(action: Action, said: Option<&Said>) -> Result<queue::Action, Error> {
     })
 }
 
-fn outcome(settled: queue::Settled) -> Result<Settled, Error> {
+fn outcome(settled: queue::SettleOutcome) -> Result<SettlementResult, Error> {
     match settled {
-        queue::Settled::Done => Ok(Settled { lease_until_ms: None }),
-        queue::Settled::Extended { until_ms } => Ok(Settled { lease_until_ms: Some(until_ms) }),
-        queue::Settled::LeaseEnded => {
+        queue::SettleOutcome::Done => Ok(SettlementResult { lease_until_ms: None }),
+        queue::SettleOutcome::Extended { until_ms } => {
+            Ok(SettlementResult { lease_until_ms: Some(until_ms) })
+        }
+        queue::SettleOutcome::LeaseEnded => {
             let detail = "lease has ended: the message was already settled, or is redelivered with \
                           a new receipt";
             Err(Error::new(Kind::Conflict, Code::LEASE_ENDED, detail))
@@ -259,35 +267,35 @@ fn outcome(settled: queue::Settled) -> Result<Settled, Error> {
 mod tests {
     use super::*;
 
-    fn said(class: &str, error: &str) -> Option<Arc<Said>> {
-        Some(Arc::new(Said { class: class.to_owned(), error: error.to_owned() }))
+    fn cause(class: &str, error: &str) -> Option<Arc<FailureReason>> {
+        Some(Arc::new(FailureReason { class: class.to_owned(), error: error.to_owned() }))
     }
 
     #[test]
-    fn what_is_said_of_neighbours_is_said_once() {
-        let (one, other) = (said("a", ""), said("b", "it broke"));
+    fn consecutive_identical_reasons_are_merged() {
+        let (one, other) = (cause("a", ""), cause("b", "it broke"));
         let all = [&one, &one, &None, &one, &other, &other];
         let mut reasons = Reasons::default();
-        for (number, said) in all.into_iter().enumerate() {
-            reasons.note(number, said.as_ref());
+        for (number, cause) in all.into_iter().enumerate() {
+            reasons.add(number, cause.as_ref());
         }
         let seen = reasons.all.iter().map(|one| (one.first, one.count, one.class.as_str()));
         assert_eq!(seen.collect::<Vec<_>>(), [(0, 2, "a"), (3, 1, "a"), (4, 2, "b")]);
     }
 
     #[test]
-    fn only_failures_have_reasons_and_those_have_bounds() {
+    fn only_failures_have_reasons_and_reasons_are_bounded() {
         let failed = Action::Release { delay_ms: None, failed: true };
         let released = Action::Release { delay_ms: None, failed: false };
-        let refused = |action, said: Option<Arc<Said>>| {
-            check(action, said.as_deref()).expect_err("refused").detail
+        let rejected = |action, cause: Option<Arc<FailureReason>>| {
+            check(action, cause.as_deref()).expect_err("refused").detail
         };
-        assert!(check(failed, said("timeout", "no answer").as_deref()).is_ok());
-        assert!(check(Action::Reject, said("", "no answer").as_deref()).is_ok());
-        assert!(refused(released, said("timeout", "")).contains("only a failure"));
-        assert!(refused(Action::Acknowledge, said("", "x")).contains("only a failure"));
-        assert!(refused(failed, said("a b", "")).contains("error_class is \"a b\""));
-        let long = refused(Action::Reject, said("", &"x".repeat(1_025)));
+        assert!(check(failed, cause("timeout", "no answer").as_deref()).is_ok());
+        assert!(check(Action::Reject, cause("", "no answer").as_deref()).is_ok());
+        assert!(rejected(released, cause("timeout", "")).contains("only a failure"));
+        assert!(rejected(Action::Acknowledge, cause("", "x")).contains("only a failure"));
+        assert!(rejected(failed, cause("a b", "")).contains("error_class is \"a b\""));
+        let long = rejected(Action::Reject, cause("", &"x".repeat(1_025)));
         assert!(long.contains("error is 1025 bytes, expected at most 1024 bytes"), "{long}");
     }
 }

@@ -5,55 +5,55 @@ use std::sync::Arc;
 
 use kontiki_proto::node::PassReplyRequest;
 use kontiki_raft::Shard;
-use kontiki_shards::{Error, Node, Place, QueueEvents};
+use kontiki_shards::{Error, Node, PartitionLocation, QueueEvents};
 use kontiki_state::catalog::{Routes, RoutingChange};
-use kontiki_state::queue::{self, Brings, QueueSettings};
+use kontiki_state::queue::{self, ConsumerWakeup, QueueSettings};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_topics::Topics;
 
 use crate::calls::{SendCall, SettleCall};
 use crate::consumers::Consumers;
-use crate::dues::{Due, Dues};
-use crate::exchanges::compiled::Compiled;
+use crate::exchanges::compiled::CompiledRoutes;
 use crate::lookup::{find, settings_of};
 use crate::metrics::Metrics;
-use crate::pool::Pools;
-use crate::prepared::Prepared;
-use crate::rates::Rates;
-use crate::requests::waiting::Callers;
+use crate::pending_calls::PendingCalls;
+use crate::prepared::PreparedLeases;
+use crate::rates::SendRates;
+use crate::requests::callers::Callers;
+use crate::timers::{PendingWork, QueueTimers};
 use crate::traffic::Traffic;
-use crate::waiting::Dispatchers;
+use crate::waiter::Dispatchers;
 
 /// The queues and exchanges of a cluster, as seen from one node.
 pub struct Queues {
     pub(crate) node: Arc<Node>,
     pub(crate) topics: Arc<Topics>,
-    pub(crate) exchanges: Arc<Compiled>,
-    pub(crate) dues: Arc<Dues>,
-    pub(crate) prepared: Arc<Prepared>,
+    pub(crate) exchanges: Arc<CompiledRoutes>,
+    pub(crate) timers: Arc<QueueTimers>,
+    pub(crate) prepared: Arc<PreparedLeases>,
     pub(crate) dispatchers: Dispatchers,
-    pub(crate) sends: Pools<SendCall>,
-    pub(crate) settlements: Pools<SettleCall>,
+    pub(crate) sends: PendingCalls<SendCall>,
+    pub(crate) settlements: PendingCalls<SettleCall>,
     pub(crate) callers: Callers,
     pub(crate) consumers: Consumers,
     pub(crate) metrics: Metrics,
-    pub(crate) rates: Rates,
+    pub(crate) rates: SendRates,
     pub(crate) traffic: Traffic,
 }
 
 /// Receives queue and exchange events from replicas. Created before the node itself.
 pub struct Events {
-    exchanges: Arc<Compiled>,
-    dues: Arc<Dues>,
-    prepared: Arc<Prepared>,
+    exchanges: Arc<CompiledRoutes>,
+    timers: Arc<QueueTimers>,
+    prepared: Arc<PreparedLeases>,
 }
 
 impl Events {
     /// Creates the event handler. `seed` seeds the hash tables and must be unpredictable.
     #[must_use]
     pub fn new(seed: u64) -> Arc<Self> {
-        let (dues, prepared) = Default::default();
-        Arc::new(Self { exchanges: Arc::new(Compiled::new(seed)), dues, prepared })
+        let (timers, prepared) = Default::default();
+        Arc::new(Self { exchanges: Arc::new(CompiledRoutes::new(seed)), timers, prepared })
     }
 }
 
@@ -67,7 +67,7 @@ impl QueueEvents for Events {
     }
 
     fn queues_loaded(&self, shard: ShardId, queues: &queue::Queues) {
-        self.dues.replace(shard, queues.iter().map(|(id, _)| (id, Due::of(queues, id))));
+        self.timers.replace(shard, queues.iter().map(|(id, _)| (id, PendingWork::of(queues, id))));
     }
 
     fn queues_changed(
@@ -76,12 +76,12 @@ impl QueueEvents for Events {
         queues: Option<&queue::Queues>,
         ids: BTreeSet<PartitionId>,
     ) {
-        let due = |id| (id, queues.map(|queues| Due::of(queues, id)).unwrap_or_default());
-        self.dues.note(shard, ids.into_iter().map(due));
+        let due = |id| (id, queues.map(|queues| PendingWork::of(queues, id)).unwrap_or_default());
+        self.timers.update(shard, ids.into_iter().map(due));
     }
 
-    fn submitted(&self, replica: &Shard, brings: Brings) {
-        self.prepared.follow(replica, brings);
+    fn submitted(&self, replica: &Shard, brings: ConsumerWakeup) {
+        self.prepared.submit_after(replica, brings);
     }
 }
 
@@ -91,15 +91,15 @@ impl Queues {
     pub fn new(node: &Arc<Node>, topics: &Arc<Topics>, events: &Events) -> Arc<Self> {
         Arc::new(Self {
             exchanges: Arc::clone(&events.exchanges),
-            dues: Arc::clone(&events.dues),
+            timers: Arc::clone(&events.timers),
             prepared: Arc::clone(&events.prepared),
             dispatchers: Dispatchers::default(),
-            sends: Pools::default(),
-            settlements: Pools::default(),
+            sends: PendingCalls::default(),
+            settlements: PendingCalls::default(),
             callers: Callers::new(node.options.requests.waiting_max),
             consumers: Consumers::default(),
             metrics: Metrics::default(),
-            rates: Rates::default(),
+            rates: SendRates::default(),
             traffic: Traffic::default(),
             node: Arc::clone(node),
             topics: Arc::clone(topics),
@@ -110,7 +110,7 @@ impl Queues {
     ///
     /// # Errors
     /// No queue has that name.
-    pub fn queue(&self, name: &str) -> Result<(Place, Arc<QueueSettings>), Error> {
+    pub fn queue(&self, name: &str) -> Result<(PartitionLocation, Arc<QueueSettings>), Error> {
         self.node.catalog.look_up(|catalog| find(catalog, name))
     }
 
@@ -128,20 +128,20 @@ impl Queues {
     /// Returns the bytes sent to and received from each queue through this node.
     #[must_use]
     pub fn traffic(&self) -> Vec<(TopicId, [u64; 2])> {
-        self.node.catalog.look(|catalog| self.traffic.all(|queue| catalog.topic(queue).is_some()))
+        self.node.catalog.read(|catalog| self.traffic.all(|queue| catalog.topic(queue).is_some()))
     }
 
     /// Delivers a reply that another node forwarded to a caller on this node.
     ///
     /// # Errors
     /// No caller is waiting for the reply.
-    pub fn take_reply(&self, reply: PassReplyRequest) -> Result<(), Error> {
-        self.callers.take_over(reply)
+    pub fn accept_forwarded_reply(&self, reply: PassReplyRequest) -> Result<(), Error> {
+        self.callers.complete_forwarded(reply)
     }
 
     /// Whether a queue has pending receives with a prepared lease command.
     #[must_use]
     pub fn has_receivers(&self, queue: PartitionId) -> bool {
-        self.prepared.is_left(queue)
+        self.prepared.is_prepared(queue)
     }
 }

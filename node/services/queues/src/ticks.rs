@@ -11,11 +11,11 @@ use kontiki_state::queue::read as rows;
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 
-use crate::limits::{ASKED, PROPOSALS_AT_ONCE};
+use crate::limits::{PROPOSALS_MAX, STEP_TIMEOUT};
 use crate::state::Queues;
 
 /// Maximum number of queues per shard that one round ticks.
-const QUEUES_AT_ONCE: usize = 256;
+const QUEUES_PER_ROUND: usize = 256;
 /// Maximum number of timers that one tick processes.
 const TICK_MAX: u32 = 4_096;
 /// The longest pause between two rounds.
@@ -25,9 +25,9 @@ pub(super) async fn run(queues: &Arc<Queues>) {
     loop {
         let mut next: Option<i64> = None;
         let mut due = Vec::new();
-        for shard in queues.node.led() {
+        for shard in queues.node.led_shards() {
             let now_ms = shard.time_ms();
-            let (some, later) = queues.dues.due(shard.id(), now_ms, QUEUES_AT_ONCE);
+            let (some, later) = queues.timers.due(shard.id(), now_ms, QUEUES_PER_ROUND);
             due.extend(some.into_iter().map(|queue| (shard.clone(), queue)));
             let later = later.map(|at| at.saturating_sub(now_ms));
             next = next.into_iter().chain(later).min();
@@ -38,16 +38,16 @@ pub(super) async fn run(queues: &Arc<Queues>) {
                 Duration::from_millis(left).min(PAUSE_MAX)
             });
             tokio::select! {
-                () = queues.dues.changed() => {}
+                () = queues.timers.tick_advanced() => {}
                 () = tokio::time::sleep(pause) => {}
             }
             continue;
         }
         let ticks = stream::iter(due).map(|(shard, queue)| async move {
             let command = Command::Tick { queue, limit: TICK_MAX };
-            let deadline = Instant::now() + ASKED;
+            let deadline = Instant::now() + STEP_TIMEOUT;
             let before = leases_ended(&shard, queue);
-            let done = queues.node.ask_queue(shard.id(), command, Vec::new(), deadline).await;
+            let done = queues.node.call_queue(shard.id(), command, Vec::new(), deadline).await;
             let ended = leases_ended(&shard, queue).saturating_sub(before);
             queues.metrics.queue.leases_ended.inc_by(ended);
             if let Err(error) = done {
@@ -56,7 +56,7 @@ pub(super) async fn run(queues: &Arc<Queues>) {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         });
-        ticks.buffer_unordered(PROPOSALS_AT_ONCE).collect::<()>().await;
+        ticks.buffer_unordered(PROPOSALS_MAX).collect::<()>().await;
     }
 }
 

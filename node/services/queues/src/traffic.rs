@@ -12,21 +12,21 @@ use kontiki_storage::id::TopicId;
 
 /// Bytes in and bytes out.
 #[derive(Debug, Default)]
-struct Bytes([AtomicU64; 2]);
+struct ByteCounters([AtomicU64; 2]);
 
 #[derive(Debug, Default)]
-pub(crate) struct Traffic(RwLock<HashMap<TopicId, Arc<Bytes>>>);
+pub(crate) struct Traffic(RwLock<HashMap<TopicId, Arc<ByteCounters>>>);
 
 impl Traffic {
-    pub(crate) fn came(&self, queue: TopicId, bytes: usize) {
+    pub(crate) fn add_in(&self, queue: TopicId, bytes: usize) {
         self.of(queue).0[0].fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(crate) fn went(&self, queue: TopicId, bytes: usize) {
+    pub(crate) fn add_out(&self, queue: TopicId, bytes: usize) {
         self.of(queue).0[1].fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    fn of(&self, queue: TopicId) -> Arc<Bytes> {
+    fn of(&self, queue: TopicId) -> Arc<ByteCounters> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&queue).cloned();
         known.unwrap_or_else(|| {
             let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
@@ -35,15 +35,16 @@ impl Traffic {
     }
 
     /// Removes the counters of queues that no longer exist.
-    pub(crate) fn retain(&self, is_there: impl Fn(TopicId) -> bool) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| is_there(*queue));
+    pub(crate) fn retain(&self, exists: impl Fn(TopicId) -> bool) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| exists(*queue));
     }
 
     /// Returns bytes in and bytes out for each existing queue.
-    pub(crate) fn all(&self, is_there: impl Fn(TopicId) -> bool) -> Vec<(TopicId, [u64; 2])> {
-        self.retain(is_there);
+    pub(crate) fn all(&self, exists: impl Fn(TopicId) -> bool) -> Vec<(TopicId, [u64; 2])> {
+        self.retain(exists);
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let bytes = |bytes: &Bytes| bytes.0.each_ref().map(|count| count.load(Ordering::Relaxed));
+        let bytes =
+            |bytes: &ByteCounters| bytes.0.each_ref().map(|count| count.load(Ordering::Relaxed));
         all.iter().map(|(queue, counts)| (*queue, bytes(counts))).collect()
     }
 }
@@ -53,12 +54,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_add_up_and_those_of_deleted_queues_are_forgotten() {
+    fn bytes_accumulate_and_deleted_queues_are_removed() {
         let traffic = Traffic::default();
-        traffic.came(TopicId(1), 10);
-        traffic.came(TopicId(1), 5);
-        traffic.went(TopicId(1), 3);
-        traffic.went(TopicId(2), 1);
+        traffic.add_in(TopicId(1), 10);
+        traffic.add_in(TopicId(1), 5);
+        traffic.add_out(TopicId(1), 3);
+        traffic.add_out(TopicId(2), 1);
         assert_eq!(traffic.all(|queue| queue != TopicId(2)), [(TopicId(1), [15, 3])]);
         assert_eq!(traffic.all(|_| true).len(), 1);
     }

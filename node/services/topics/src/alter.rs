@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_shards::{Code, Error, Kind, Repeat};
+use kontiki_shards::{Code, Error, Kind, RetryPolicy};
 use kontiki_state::catalog::{AlterTopic, Command, Reply, Topic};
 use kontiki_state::partition;
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::settings::Settings;
 use tokio::time::Instant;
 
-use crate::create::unexpected;
+use crate::create::unexpected_reply;
 use crate::entity::Entity;
-use crate::{Topics, no_queue, settings};
+use crate::{Topics, require_topic, settings};
 
 impl Topics {
     /// Changes a topic's settings and returns all effective settings. With `validate_only`, returns
@@ -29,18 +29,18 @@ impl Topics {
         let deadline = self.node.default_deadline();
         let set = settings::parse(&set)?;
         let reset = settings::parse_names(&reset)?;
-        let look = |topic: &Topic| {
-            let is_topic = no_queue(topic, "use AlterQueue (kontiki queue alter)");
+        let inspect = |topic: &Topic| {
+            let is_topic = require_topic(topic, "use AlterQueue (kontiki queue alter)");
             is_topic.map(|()| (topic.topic, topic.overrides.clone()))
         };
-        let (id, mut overrides) = self.node.known_topic(topic, deadline, look).await??;
+        let (id, mut overrides) = self.node.with_current_topic(topic, deadline, inspect).await??;
         for name in &reset {
             overrides.reset(*name);
         }
         overrides.set(&set);
         let (settings_version, queue) = (None, None);
         let alter = AlterTopic { topic: id, set, reset, settings_version, validate_only, queue };
-        let changed = self.change(topic, alter, deadline).await?;
+        let changed = self.apply_alter(topic, alter, deadline).await?;
         Ok(settings::show(&changed.unwrap_or_else(|| overrides.effective())))
     }
 
@@ -50,7 +50,7 @@ impl Topics {
     /// # Errors
     /// The topic or queue does not exist or was modified concurrently, or the catalog is
     /// unavailable.
-    pub async fn change(
+    pub async fn apply_alter(
         &self,
         name: &str,
         alter: AlterTopic,
@@ -59,20 +59,20 @@ impl Topics {
         let (node, queue) = (&self.node, alter.queue.clone().map(QueueSettings::without_labels));
         let entity = Entity::new(queue.is_some());
         let command = Command::AlterTopic(alter);
-        let asked = node.propose_to_catalog(command, Repeat::IfNotDone, deadline).await;
-        let reply = asked.done().map_err(|error| entity.named(name, error))?;
+        let proposal = node.propose_to_catalog(command, RetryPolicy::IfNotApplied, deadline).await;
+        let reply = proposal.into_result().map_err(|error| entity.named(name, error))?;
         if reply == Reply::Valid {
             return Ok(None);
         }
         let Reply::TopicAltered { settings_version, settings, partitions } = reply else {
-            return Err(unexpected(name));
+            return Err(unexpected_reply(name));
         };
-        let told = self.tell_partitions(entity, name, partitions, deadline, |at| {
+        let updated = self.propose_to_partitions(entity, name, partitions, deadline, |at| {
             let (partition, settings, queue) = (at.partition, settings.clone(), queue.clone());
             partition::Command::UpdateSettings { partition, settings, settings_version, queue }
         });
-        let (told, ()) = tokio::join!(told, node.catalog_everywhere());
-        told.map_err(|error| {
+        let (updated, ()) = tokio::join!(updated, node.sync_catalog_all());
+        updated.map_err(|error| {
             let detail = format!(
                 "{name} was changed in the catalog, but some partitions are not updated yet and \
                  will be updated in the background: {}",

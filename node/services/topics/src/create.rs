@@ -1,6 +1,6 @@
 //! Creates topics and adds partitions: first in the catalog, then on the shards.
 
-use kontiki_shards::{Asked, Code, Error, Kind, Repeat};
+use kontiki_shards::{Code, Error, Kind, RetryOutcome, RetryPolicy};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
     Command, CreateTopic, PartitionPlacement, Reply, RequestId, Topic, validate_new,
@@ -12,13 +12,13 @@ use kontiki_storage::id::TopicId;
 use tokio::time::Instant;
 
 use crate::entity::Entity;
-use crate::{Create, Topics, settings};
+use crate::{NewTopic, Topics, settings};
 
 /// The settings version of a new topic.
-const FIRST_SETTINGS: u64 = 1;
+const INITIAL_SETTINGS_VERSION: u64 = 1;
 
 /// A topic that is in the catalog and whose partitions still have to be created.
-struct Planned {
+struct PartitionPlan {
     topic: TopicId,
     partitions: Vec<PartitionPlacement>,
     settings: Settings,
@@ -26,7 +26,7 @@ struct Planned {
     queue: Option<QueueSettings>,
 }
 
-impl Planned {
+impl PartitionPlan {
     fn of(topic: &Topic) -> Self {
         Self {
             topic: topic.topic,
@@ -45,7 +45,7 @@ impl Topics {
     /// # Errors
     /// The topic exists, the name or a setting is invalid, a limit is reached, or the catalog is
     /// unavailable.
-    pub async fn create_topic(&self, create: Create) -> Result<(u64, u32), Error> {
+    pub async fn create_topic(&self, create: NewTopic) -> Result<(u64, u32), Error> {
         let node = &self.node;
         let entity = Entity::new(create.queue.is_some());
         validate_new(&create.topic, create.queue.as_ref(), node.feature_level())
@@ -62,19 +62,25 @@ impl Topics {
             queue: create.queue.clone(),
         });
         // Retry only if the command was not applied: otherwise it could recreate a deleted topic.
-        let asked = node.propose_to_catalog(command, Repeat::IfNotDone, deadline).await;
-        let planned = match asked.done() {
+        let proposal = node.propose_to_catalog(command, RetryPolicy::IfNotApplied, deadline).await;
+        let plan = match proposal.into_result() {
             Ok(Reply::Valid) => return Ok((0, partitions)),
             Ok(Reply::TopicCreated { topic, partitions, settings, existed: _ }) => {
                 let queue = create.queue.clone();
-                Planned { topic, partitions, settings, settings_version: FIRST_SETTINGS, queue }
+                PartitionPlan {
+                    topic,
+                    partitions,
+                    settings,
+                    settings_version: INITIAL_SETTINGS_VERSION,
+                    queue,
+                }
             }
-            Ok(_) => return Err(unexpected(&create.topic)),
+            Ok(_) => return Err(unexpected_reply(&create.topic)),
             Err(error) if create.if_not_exists && is_topic_exists(&error) => {
                 self.existing(&create.topic, partitions, create.queue.as_ref(), deadline).await?
             }
             Err(error) if is_topic_exists(&error) => {
-                let owner = node.catalog.look(|it| it.topic_named(&create.topic).map(Entity::of));
+                let owner = node.catalog.read(|it| it.topic_named(&create.topic).map(Entity::of));
                 return Err(entity.name_in_use(&create.topic, owner, error));
             }
             Err(error) if error.kind == Kind::Unknown => {
@@ -84,9 +90,9 @@ impl Topics {
             }
             Err(error) => return Err(entity.relabel(error)),
         };
-        let topic = planned.topic.0;
+        let topic = plan.topic.0;
         if !create.validate_only {
-            self.make_partitions(&create.topic, planned, deadline).await?;
+            self.create_partitions(&create.topic, plan, deadline).await?;
         }
         Ok((topic, partitions))
     }
@@ -103,19 +109,19 @@ impl Topics {
     ) -> Result<u32, Error> {
         let node = &self.node;
         let deadline = node.default_deadline();
-        let look = |topic: &kontiki_state::catalog::Topic| {
+        let inspect = |topic: &kontiki_state::catalog::Topic| {
             (topic.topic, Entity::of(topic), topic.partitions.len(), topic.settings_version)
         };
         let (id, entity, before, settings_version) =
-            node.known_topic(topic, deadline, look).await?;
+            node.with_current_topic(topic, deadline, inspect).await?;
         if total as usize == before {
             let expected =
                 format!("more than {before}, the current partition count of {entity} {topic}");
             return Err(Error::invalid("partitions", total, &expected));
         }
         let command = Command::AddPartitions { topic: id, total, validate_only };
-        let asked = node.propose_to_catalog(command, Repeat::Always, deadline).await;
-        let Asked { outcome, maybe_before } = asked;
+        let proposal = node.propose_to_catalog(command, RetryPolicy::Always, deadline).await;
+        let RetryOutcome { outcome, maybe_applied: maybe_before } = proposal;
         let reply = outcome.map_err(|error| {
             if maybe_before && error.kind == Kind::Invalid {
                 // An earlier attempt may have succeeded, and another client added more since.
@@ -127,16 +133,17 @@ impl Topics {
             return Ok(total);
         }
         let Reply::PartitionsAdded { first: _, mut partitions, settings } = reply else {
-            return Err(unexpected(topic));
+            return Err(unexpected_reply(topic));
         };
         if partitions.is_empty() && maybe_before {
             // An earlier attempt has already added the partitions.
-            let all = node.known_topic(topic, deadline, |topic| topic.partitions.clone()).await?;
+            let all =
+                node.with_current_topic(topic, deadline, |topic| topic.partitions.clone()).await?;
             partitions = all.into_iter().skip(before).collect();
         }
         let queue = None;
-        let planned = Planned { topic: id, partitions, settings, settings_version, queue };
-        self.make_partitions(topic, planned, deadline).await?;
+        let plan = PartitionPlan { topic: id, partitions, settings, settings_version, queue };
+        self.create_partitions(topic, plan, deadline).await?;
         Ok(total)
     }
 
@@ -146,9 +153,10 @@ impl Topics {
         request: RequestId,
         name: &str,
         deadline: Instant,
-    ) -> Option<Planned> {
-        let ours = |topic: &Topic| (topic.request == Some(request)).then(|| Planned::of(topic));
-        self.node.known_topic(name, deadline, ours).await.ok().flatten()
+    ) -> Option<PartitionPlan> {
+        let plan_if_ours =
+            |topic: &Topic| (topic.request == Some(request)).then(|| PartitionPlan::of(topic));
+        self.node.with_current_topic(name, deadline, plan_if_ours).await.ok().flatten()
     }
 
     /// Returns the existing topic if its partition count and queue settings match the request.
@@ -158,20 +166,20 @@ impl Topics {
         partitions: u32,
         queue: Option<&QueueSettings>,
         deadline: Instant,
-    ) -> Result<Planned, Error> {
-        let planned = self.node.known_topic(name, deadline, Planned::of);
-        let planned = planned.await?;
-        let count = planned.partitions.len();
-        let same = match (&planned.queue, queue) {
-            (Some(known), Some(asked)) => known.is_as(asked),
-            (known, asked) => known.is_none() && asked.is_none(),
+    ) -> Result<PartitionPlan, Error> {
+        let plan = self.node.with_current_topic(name, deadline, PartitionPlan::of);
+        let plan = plan.await?;
+        let count = plan.partitions.len();
+        let same = match (&plan.queue, queue) {
+            (Some(known), Some(requested)) => known.satisfies(requested),
+            (known, requested) => known.is_none() && requested.is_none(),
         };
         if count == partitions as usize && same {
-            return Ok(planned);
+            return Ok(plan);
         }
-        let exists = Rejection::TopicExists { name: name.to_owned(), topic: planned.topic };
+        let exists = Rejection::TopicExists { name: name.to_owned(), topic: plan.topic };
         let mut error = Error::from(exists);
-        let (entity, owner) = (Entity::new(queue.is_some()), Entity::new(planned.queue.is_some()));
+        let (entity, owner) = (Entity::new(queue.is_some()), Entity::new(plan.queue.is_some()));
         if entity != owner {
             return Err(entity.name_in_use(name, Some(owner), error));
         }
@@ -191,13 +199,13 @@ impl Topics {
 
     /// Creates the assigned partitions on their shards, and waits for all nodes to see the catalog
     /// change.
-    async fn make_partitions(
+    async fn create_partitions(
         &self,
         name: &str,
-        planned: Planned,
+        plan: PartitionPlan,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let Planned { topic, partitions, settings, settings_version, queue } = planned;
+        let PartitionPlan { topic, partitions, settings, settings_version, queue } = plan;
         let (entity, level) = (Entity::new(queue.is_some()), self.node.shard_level());
         let command = |at: PartitionPlacement| partition::Command::CreatePartition {
             partition: at.partition,
@@ -207,9 +215,9 @@ impl Topics {
             queue: queue.clone().map(QueueSettings::without_labels),
             level,
         };
-        let made = self.tell_partitions(entity, name, partitions, deadline, command);
-        let (made, ()) = tokio::join!(made, self.node.catalog_everywhere());
-        made.map_err(|error| {
+        let created = self.propose_to_partitions(entity, name, partitions, deadline, command);
+        let (created, ()) = tokio::join!(created, self.node.sync_catalog_all());
+        created.map_err(|error| {
             let detail = format!(
                 "{entity} {name} is in the catalog, but some partitions do not exist yet and will \
                  be created in the background: {}",
@@ -227,6 +235,6 @@ fn is_topic_exists(error: &Error) -> bool {
 }
 
 /// Returns the error for a catalog reply that does not match the command.
-pub(crate) fn unexpected(name: &str) -> Error {
+pub(crate) fn unexpected_reply(name: &str) -> Error {
     Error::internal(format!("{name}: unexpected reply from the catalog"))
 }

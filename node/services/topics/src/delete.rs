@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
-use kontiki_shards::{Asked, Code, Error, Repeat};
+use kontiki_shards::{Code, Error, RetryOutcome, RetryPolicy};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{Command, PartitionPlacement, Reply, Topic};
 use kontiki_storage::id::TopicId;
 use tokio::time::Instant;
 
-use crate::create::unexpected;
+use crate::create::unexpected_reply;
 use crate::entity::Entity;
-use crate::{Topics, drain, no_queue};
+use crate::{Topics, drain, require_topic};
 
 impl Topics {
     /// Deletes a topic. On return, its name can be reused.
@@ -21,36 +21,36 @@ impl Topics {
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
         let node = &self.node;
         let deadline = node.default_deadline();
-        let look = |topic: &Topic| {
-            no_queue(topic, "use DeleteQueue (kontiki queue delete)").map(|()| topic.topic)
+        let inspect = |topic: &Topic| {
+            require_topic(topic, "use DeleteQueue (kontiki queue delete)").map(|()| topic.topic)
         };
-        let id = node.known_topic(topic, deadline, look).await??;
-        self.delete_of(id, topic, deadline).await
+        let id = node.with_current_topic(topic, deadline, inspect).await??;
+        self.delete_by_id(id, topic, deadline).await
     }
 
     /// Deletes the topic or queue with this id. `topic` is its name, for error messages.
     ///
     /// # Errors
     /// No topic has this id, or the catalog is unavailable.
-    pub async fn delete_of(
+    pub async fn delete_by_id(
         &self,
         id: TopicId,
         topic: &str,
         deadline: Instant,
     ) -> Result<(), Error> {
-        let entity = self.node.catalog.look(|it| it.topic(id).map_or(Entity::Topic, Entity::of));
+        let entity = self.node.catalog.read(|it| it.topic(id).map_or(Entity::Topic, Entity::of));
         let command = Command::DeleteTopic { topic: id };
-        let Asked { outcome, maybe_before } =
-            self.node.propose_to_catalog(command, Repeat::Always, deadline).await;
-        let forgotten = Code(Rejection::UnknownTopic { topic: id }.code().into());
+        let RetryOutcome { outcome, maybe_applied: maybe_before } =
+            self.node.propose_to_catalog(command, RetryPolicy::Always, deadline).await;
+        let unknown_topic_code = Code(Rejection::UnknownTopic { topic: id }.code().into());
         let partitions = match outcome {
             Ok(Reply::TopicDeleted { partitions }) => partitions,
-            Ok(_) => return Err(unexpected(topic)),
+            Ok(_) => return Err(unexpected_reply(topic)),
             // An earlier attempt deleted the topic, and it has been purged since.
-            Err(error) if maybe_before && error.code == forgotten => Vec::new(),
+            Err(error) if maybe_before && error.code == unknown_topic_code => Vec::new(),
             Err(error) => return Err(entity.named(topic, error)),
         };
-        tokio::join!(self.close_partitions(partitions), self.node.catalog_everywhere());
+        tokio::join!(self.close_partitions(partitions), self.node.sync_catalog_all());
         Ok(())
     }
 
@@ -61,7 +61,7 @@ impl Topics {
         let closed = partitions.into_iter().map(|at| async move {
             let PartitionPlacement { partition, shard } = at;
             let command = drain::command(&self.node, partition);
-            if let Err(error) = self.node.ask_partitions(shard, command, deadline).await {
+            if let Err(error) = self.node.call_partitions(shard, command, deadline).await {
                 tracing::debug!(%partition, %error, "failed to close a deleted partition; the \
                      reconciler will retry");
             }

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 
 use crate::settings::Setting;
 use crate::{
-    Description, PartitionDescription, PartitionSize, Topics, no_queue, queue_settings, settings,
+    PartitionDescription, PartitionSize, TopicDescription, Topics, queue_settings, require_topic,
+    settings,
 };
 
 impl Topics {
@@ -18,27 +19,28 @@ impl Topics {
     ///
     /// # Errors
     /// No topic or queue has this name.
-    pub async fn describe_topic(&self, topic: &str) -> Result<Description, Error> {
+    pub async fn describe_topic(&self, topic: &str) -> Result<TopicDescription, Error> {
         let node = &self.node;
         let deadline = node.default_deadline();
-        let look = |topic: &kontiki_state::catalog::Topic| {
+        let inspect = |topic: &kontiki_state::catalog::Topic| {
             let settings = match &topic.queue {
                 Some(queue) => queue_settings::show_all(&topic.settings(), queue),
                 None => settings::show(&topic.settings()),
             };
             (topic.topic, settings, topic.queue.is_some(), topic.partitions.clone())
         };
-        let (id, settings, is_queue, placed) = node.known_topic(topic, deadline, look).await?;
-        let known = self.all_sizes(&placed, deadline).await;
-        let infos = self.shard_infos().partitions(&placed);
-        let partitions = infos.into_iter().zip(&placed);
+        let (id, settings, is_queue, placements) =
+            node.with_current_topic(topic, deadline, inspect).await?;
+        let known = self.all_sizes(&placements, deadline).await;
+        let infos = self.shard_infos().partitions(&placements);
+        let partitions = infos.into_iter().zip(&placements);
         let partitions = partitions
             .map(|(info, at)| PartitionDescription {
                 info,
-                known: known.get(&at.partition).copied(),
+                size: known.get(&at.partition).copied(),
             })
             .collect();
-        Ok(Description { topic_id: id.0, settings, is_queue, partitions })
+        Ok(TopicDescription { topic_id: id.0, settings, is_queue, partitions })
     }
 
     /// Returns a topic's settings, with their defaults and whether they are overridden.
@@ -46,24 +48,24 @@ impl Topics {
     /// # Errors
     /// The topic does not exist or is a queue.
     pub async fn topic_settings(&self, topic: &str) -> Result<Vec<Setting>, Error> {
-        let look = |topic: &kontiki_state::catalog::Topic| {
-            no_queue(topic, "use DescribeQueue (kontiki queue describe)")
+        let inspect = |topic: &kontiki_state::catalog::Topic| {
+            require_topic(topic, "use DescribeQueue (kontiki queue describe)")
                 .map(|()| settings::all(&topic.overrides))
         };
-        self.node.known_topic(topic, self.node.default_deadline(), look).await?
+        self.node.with_current_topic(topic, self.node.default_deadline(), inspect).await?
     }
 
     /// Returns the sizes of the partitions, omitting shards whose leader does not respond.
     async fn all_sizes(
         &self,
-        placed: &[PartitionPlacement],
+        placements: &[PartitionPlacement],
         deadline: Instant,
     ) -> BTreeMap<PartitionId, PartitionSize> {
         let mut by_shard: BTreeMap<ShardId, Vec<PartitionId>> = BTreeMap::new();
-        for at in placed {
+        for at in placements {
             by_shard.entry(at.shard).or_default().push(at.partition);
         }
-        let asked = by_shard.into_iter().map(|(shard, partitions)| async move {
+        let requests = by_shard.into_iter().map(|(shard, partitions)| async move {
             match self.known_sizes(shard, &partitions, deadline).await {
                 Ok(sizes) => partitions.into_iter().zip(sizes).collect(),
                 Err(error) => {
@@ -72,9 +74,9 @@ impl Topics {
                 }
             }
         });
-        let asked = iter(asked).buffer_unordered(self.node.options.topics.partitions_at_once);
-        let answers: Vec<Vec<(PartitionId, Option<PartitionSize>)>> = asked.collect().await;
-        let known = answers.into_iter().flatten();
+        let requests = iter(requests).buffer_unordered(self.node.options.topics.partitions_at_once);
+        let responses: Vec<Vec<(PartitionId, Option<PartitionSize>)>> = requests.collect().await;
+        let known = responses.into_iter().flatten();
         known.filter_map(|(partition, size)| size.map(|size| (partition, size))).collect()
     }
 }

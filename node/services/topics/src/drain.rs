@@ -23,7 +23,7 @@ use tokio::time::Instant;
 /// cluster's feature level supports that.
 pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
     let limit = node.options.timers.purge_rows;
-    if node.is_at(FeatureLevel::DRAINING) && !mutant::is(Mutant::DeleteDropsOutbox) {
+    if node.supports(FeatureLevel::DRAINING) && !mutant::is(Mutant::DeleteDropsOutbox) {
         Command::DrainPartition { partition, limit }
     } else {
         Command::DeletePartition { partition, limit }
@@ -31,7 +31,7 @@ pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
 }
 
 /// The next step for a deleted partition.
-pub(crate) enum Next {
+pub(crate) enum DrainStep {
     /// The partition's rows are removed, and it cannot be created again.
     Done,
     Delete,
@@ -67,14 +67,14 @@ impl Drains {
     }
 
     /// Whether a queue was last seen with messages in transit.
-    pub(crate) fn is_waiting(&self, shard: ShardId, queue: PartitionId) -> bool {
+    pub(crate) fn is_tracked(&self, shard: ShardId, queue: PartitionId) -> bool {
         self.lock().contains_key(&(shard, queue))
     }
 
     /// Returns a shard's draining queues. If they exceed the shard's share of `drain_queues_max`,
     /// marks those stalled longest for discarding.
     pub(crate) fn poll(&self, node: &Node, shard: ShardId) -> Vec<PartitionId> {
-        let shards = node.catalog.look(|catalog| catalog.cluster().map_or(1, |it| it.shard_count));
+        let shards = node.catalog.read(|catalog| catalog.cluster().map_or(1, |it| it.shard_count));
         let share = (node.options.timers.drain_queues_max / shards.max(1)).max(1);
         let mut all = self.lock();
         let of_shard = all.range_mut((shard, PartitionId(0))..=(shard, PartitionId(u64::MAX)));
@@ -89,12 +89,12 @@ impl Drains {
 
     /// Returns the next step for a deleted partition. Only reads rows, so waiting costs no Raft
     /// commands.
-    pub(crate) fn next(
+    pub(crate) fn next_step(
         &self,
         node: &Node,
         shard: &Shard,
         queue: PartitionId,
-    ) -> Result<Next, Error> {
+    ) -> Result<DrainStep, Error> {
         let (view, space) = shard.view();
         let partition = read::partition(view.as_ref(), space, queue)?;
         let is_purged = match &partition {
@@ -105,10 +105,11 @@ impl Drains {
         let state = rows::queue(view.as_ref(), space, queue)?;
         let Some(state) = state.filter(|state| is_draining && state.moving() > 0) else {
             self.lock().remove(&(shard.id(), queue));
-            return Ok(if is_purged { Next::Done } else { Next::Delete });
+            return Ok(if is_purged { DrainStep::Done } else { DrainStep::Delete });
         };
         let is_target_missing = state.in_outbox() == 0
-            && rows::parked_targets(view.as_ref(), space, queue, None, 2)? == [rows::NOWHERE];
+            && rows::parked_targets(view.as_ref(), space, queue, None, 2)?
+                == [rows::MISSING_TARGET];
         let moving = state.moving();
         let at = Instant::now();
         let now = Progress { moving, is_target_missing, at, is_excess: false };
@@ -121,9 +122,9 @@ impl Drains {
         let limit_ms =
             if is_target_missing { timers.drain_missing_ms } else { timers.drain_stalled_ms };
         if !last.is_excess && last.at.elapsed() < Duration::from_millis(limit_ms) {
-            return Ok(Next::Wait);
+            return Ok(DrainStep::Wait);
         }
-        Ok(Next::Discard(moving))
+        Ok(DrainStep::Discard(moving))
     }
 
     /// Deletes a queue and discards its messages in transit.
@@ -136,9 +137,10 @@ impl Drains {
     ) -> Result<(), kontiki_shards::Error> {
         let name = node
             .catalog
-            .look(|catalog| Some(catalog.topic(catalog.partition(partition)?.topic)?.name.clone()));
+            .read(|catalog| Some(catalog.topic(catalog.partition(partition)?.topic)?.name.clone()));
         let limit = node.options.timers.purge_rows;
-        node.ask_in_time(shard.id(), Command::DeletePartition { partition, limit }).await?;
+        node.call_partitions_default(shard.id(), Command::DeletePartition { partition, limit })
+            .await?;
         self.lock().remove(&(shard.id(), partition));
         self.discarded.inc_by(messages);
         tracing::warn!(

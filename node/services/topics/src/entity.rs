@@ -84,7 +84,7 @@ mod tests {
             assert_eq!(error.code, Code::UNKNOWN_TOPIC);
             assert!(error.detail.starts_with("queue a does not exist"), "{error}");
         }
-        let falls = Rejection::PartitionsFall { topic, partitions: 2, asked: 1 };
+        let falls = Rejection::PartitionCountDecrease { topic, partitions: 2, requested: 1 };
         let error = Entity::Topic.named("a", falls.into());
         assert_eq!(error.kind, Kind::Invalid);
         assert!(error.detail.starts_with("topic a: "), "{error}");

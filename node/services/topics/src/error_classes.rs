@@ -5,7 +5,7 @@ use kontiki_shards::Error;
 use kontiki_state::queue::{Backoff, QueueSettings, Retry};
 use kontiki_state::settings::Unit;
 
-use crate::queue_settings::{milli, number, quantity, show_milli, wrong};
+use crate::queue_settings::{invalid_value, milli, number, quantity, show_milli};
 
 /// Prefix of these settings' names, followed by the error class.
 pub(crate) const PREFIX: &str = "backoff.class.";
@@ -36,25 +36,32 @@ pub(crate) fn set(
 fn parse(name: &str, value: &str) -> Result<Backoff, Error> {
     let mut backoff = Backoff::default();
     let Backoff { base_ms, factor_milli, first_exponent, max_ms, jitter_milli } = &mut backoff;
-    let mut known = Vec::new();
+    let mut seen_keys = Vec::new();
     for part in value.split(',') {
         let (key, text) = part.split_once('=').unwrap_or((part, ""));
-        let of = format!("{name}, {key}");
+        let field = format!("{name}, {key}");
         match key {
-            _ if known.contains(&key) => return Err(wrong(&of, value, "each key at most once")),
-            "base" => *base_ms = quantity(Unit::Time, &of, text)?,
-            "factor" => *factor_milli = milli(&of, text)?,
-            "first_exponent" => *first_exponent = number(&of, text)?,
-            "max" => *max_ms = quantity(Unit::Time, &of, text)?,
-            "jitter" => {
-                let milli = milli(&of, text)?;
-                *jitter_milli = u16::try_from(milli).map_err(|_| wrong(&of, text, "0 to 1"))?;
+            _ if seen_keys.contains(&key) => {
+                return Err(invalid_value(&field, value, "each key at most once"));
             }
-            _ => return Err(wrong(name, value, EXPECTED)),
+            "base" => *base_ms = quantity(Unit::Time, &field, text)?,
+            "factor" => *factor_milli = milli(&field, text)?,
+            "first_exponent" => *first_exponent = number(&field, text)?,
+            "max" => *max_ms = quantity(Unit::Time, &field, text)?,
+            "jitter" => {
+                let milli = milli(&field, text)?;
+                *jitter_milli =
+                    u16::try_from(milli).map_err(|_| invalid_value(&field, text, "0 to 1"))?;
+            }
+            _ => return Err(invalid_value(name, value, EXPECTED)),
         }
-        known.push(key);
+        seen_keys.push(key);
     }
-    if known.contains(&"base") { Ok(backoff) } else { Err(wrong(name, value, EXPECTED)) }
+    if seen_keys.contains(&"base") {
+        Ok(backoff)
+    } else {
+        Err(invalid_value(name, value, EXPECTED))
+    }
 }
 
 /// Returns the name and value of each error class's setting.
@@ -63,13 +70,13 @@ pub(crate) fn show(settings: &QueueSettings) -> impl Iterator<Item = (String, St
         let text = match retry {
             Retry::Reject => "reject".to_owned(),
             Retry::Never => "no-retry".to_owned(),
-            Retry::Backoff(backoff) => text(backoff),
+            Retry::Backoff(backoff) => format_backoff(backoff),
         };
         (format!("{PREFIX}{class}"), text)
     })
 }
 
-fn text(backoff: &Backoff) -> String {
+fn format_backoff(backoff: &Backoff) -> String {
     let Backoff { base_ms, factor_milli, first_exponent, max_ms, jitter_milli } = *backoff;
     let mut text = format!("base={base_ms}");
     if factor_milli > 1_000 {
@@ -96,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_is_shown_as_it_was_set() {
+    fn a_class_policy_round_trips_through_text() {
         let mut settings = QueueSettings::default();
         for text in [
             "base=1000,factor=2,max=60000",
@@ -118,14 +125,14 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_part_is_named() {
+    fn the_error_names_the_invalid_key() {
         let mut settings = QueueSettings::default();
-        let mut refused = |value| set_one(&mut settings, value).unwrap_err().detail;
-        assert!(refused("never").contains("expected reject, no-retry, or base=MS"));
-        assert!(refused("factor=2").contains("expected reject, no-retry, or base=MS"));
-        assert!(refused("base=1,pause=2").contains("setting backoff.class.timeout is"));
-        assert!(refused("base=soon").contains("setting backoff.class.timeout, base is \"soon\""));
-        assert!(refused("base=1,base=2").contains("each key at most once"));
-        assert!(refused("base=1,jitter=70").contains("expected 0 to 1"));
+        let mut rejection = |value| set_one(&mut settings, value).unwrap_err().detail;
+        assert!(rejection("never").contains("expected reject, no-retry, or base=MS"));
+        assert!(rejection("factor=2").contains("expected reject, no-retry, or base=MS"));
+        assert!(rejection("base=1,pause=2").contains("setting backoff.class.timeout is"));
+        assert!(rejection("base=soon").contains("setting backoff.class.timeout, base is \"soon\""));
+        assert!(rejection("base=1,base=2").contains("each key at most once"));
+        assert!(rejection("base=1,jitter=70").contains("expected 0 to 1"));
     }
 }

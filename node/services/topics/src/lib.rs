@@ -17,13 +17,13 @@
 #![recursion_limit = "256"]
 
 mod alter;
+mod cleanup;
 mod create;
 mod delete;
 mod describe;
 mod drain;
 mod entity;
 mod error_classes;
-mod forget;
 mod list;
 pub mod metadata;
 pub mod queue_settings;
@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
-use kontiki_shards::reading::{Answer, Reading};
+use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::{Code, Error, Kind, Node};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_state::partition;
@@ -46,12 +46,12 @@ use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
 use crate::entity::Entity;
-pub use crate::list::Visible;
+pub use crate::list::TopicVisibility;
 use crate::metadata::PartitionInfo;
-pub use crate::sizes::Stored;
+pub use crate::sizes::LocalTopicSize;
 
 /// Maximum concurrent proposals of a background task.
-const AT_ONCE: usize = 16;
+const CONCURRENT_PROPOSALS: usize = 16;
 
 /// The topic and queue administration service of a node.
 pub struct Topics {
@@ -62,7 +62,7 @@ pub struct Topics {
 
 /// A request to create a topic or queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Create {
+pub struct NewTopic {
     /// Name of the topic or queue.
     pub topic: String,
     /// Number of partitions; 0 means 1.
@@ -83,7 +83,7 @@ pub struct PartitionDescription {
     /// The partition's shard, leader and replicas.
     pub info: PartitionInfo,
     /// Offsets and size, or `None` if the leader did not report them.
-    pub known: Option<PartitionSize>,
+    pub size: Option<PartitionSize>,
 }
 
 /// The offset range and size of a partition.
@@ -99,7 +99,7 @@ pub struct PartitionSize {
 
 /// The settings and partitions of a topic or queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Description {
+pub struct TopicDescription {
     /// Id of the topic.
     pub topic_id: u64,
     /// All settings by name; for a queue, the queue settings.
@@ -112,7 +112,7 @@ pub struct Description {
 
 /// An entry in a list of topics and queues.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
+pub struct TopicSummary {
     /// Name of the topic or queue.
     pub topic: String,
     /// Id of the topic.
@@ -140,7 +140,7 @@ impl Topics {
         tokio::join!(
             reconcile::run(&self.node, &self.drains),
             retention::run(&self.node, &self.retained_batches),
-            forget::run(&self.node)
+            cleanup::run(&self.node)
         );
     }
 
@@ -148,7 +148,7 @@ impl Topics {
     ///
     /// # Errors
     /// This node is not the leader, or cannot serve the read.
-    pub async fn sizes(reading: &Reading<'_>, partitions: &[u64]) -> Result<Answer, Error> {
+    pub async fn sizes(reading: &ReadContext<'_>, partitions: &[u64]) -> Result<ReadOutput, Error> {
         sizes::serve(reading, partitions).await
     }
 
@@ -162,7 +162,7 @@ impl Topics {
     }
 
     /// Proposes a command to each partition, with bounded concurrency. Stops at the first error.
-    async fn tell_partitions(
+    async fn propose_to_partitions(
         &self,
         entity: Entity,
         name: &str,
@@ -170,25 +170,26 @@ impl Topics {
         deadline: Instant,
         command: impl Fn(PartitionPlacement) -> partition::Command,
     ) -> Result<(), Error> {
-        let told = partitions.into_iter().map(|at| {
+        let proposals = partitions.into_iter().map(|at| {
             let command = command(at);
             async move {
-                let told = self.node.propose_to_partition(at.shard, command, deadline).await;
-                told.map(drop).map_err(|error| entity.named(name, error))
+                let proposals = self.node.propose_to_partition(at.shard, command, deadline).await;
+                proposals.map(drop).map_err(|error| entity.named(name, error))
             }
         });
-        let mut told = iter(told).buffer_unordered(self.node.options.topics.partitions_at_once);
-        while told.try_next().await?.is_some() {}
+        let mut proposals =
+            iter(proposals).buffer_unordered(self.node.options.topics.partitions_at_once);
+        while proposals.try_next().await?.is_some() {}
         Ok(())
     }
 }
 
 /// Fails if `topic` is a queue. `advice` names the equivalent queue operation.
-fn no_queue(topic: &Topic, do_this: &str) -> Result<(), Error> {
+fn require_topic(topic: &Topic, advice: &str) -> Result<(), Error> {
     if topic.queue.is_none() {
         return Ok(());
     }
     let name = &topic.name;
-    let detail = format!("{name} is a queue, not a topic: {do_this}");
+    let detail = format!("{name} is a queue, not a topic: {advice}");
     Err(Error::new(Kind::Invalid, Code::NOT_A_TOPIC, detail))
 }

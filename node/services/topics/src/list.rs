@@ -3,29 +3,29 @@
 use kontiki_state::catalog::{Catalog, Topic};
 
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, Seen};
+use kontiki_shards::{Error, NameFilter};
 
-use crate::{Listed, Topics};
+use crate::{TopicSummary, Topics};
 
 /// The topics and queues that a client may describe. They share one namespace, but have separate
 /// access rules.
 #[derive(Debug, Clone)]
-pub struct Visible {
+pub struct TopicVisibility {
     /// Filter for topic names.
-    pub topics: Seen,
+    pub topics: NameFilter,
     /// Filter for queue names.
-    pub queues: Seen,
+    pub queues: NameFilter,
 }
 
-impl Visible {
-    pub(crate) fn has(&self, topic: &Topic) -> bool {
-        let seen = if topic.queue.is_some() { &self.queues } else { &self.topics };
-        seen.has(&topic.name)
+impl TopicVisibility {
+    pub(crate) fn allows(&self, topic: &Topic) -> bool {
+        let filter = if topic.queue.is_some() { &self.queues } else { &self.topics };
+        filter.allows(&topic.name)
     }
 
     /// Whether a topic or a queue of this name would be visible.
-    pub(crate) fn has_name(&self, name: &str) -> bool {
-        self.topics.has(name) || self.queues.has(name)
+    pub(crate) fn allows_name(&self, name: &str) -> bool {
+        self.topics.allows(name) || self.queues.allows(name)
     }
 }
 
@@ -40,9 +40,9 @@ impl Topics {
         prefix: &str,
         after: &str,
         limit: u32,
-        visible: &Visible,
-    ) -> Result<(Vec<Listed>, bool), Error> {
-        self.list(prefix, after, limit, |topic| visible.has(topic).then(|| listed(topic)))
+        visible: &TopicVisibility,
+    ) -> Result<(Vec<TopicSummary>, bool), Error> {
+        self.list(prefix, after, limit, |topic| visible.allows(topic).then(|| summarize(topic)))
     }
 
     /// Like [`Topics::list_topics`], but maps each topic with `select` and skips those for which it
@@ -55,11 +55,11 @@ impl Topics {
         prefix: &str,
         after: &str,
         limit: u32,
-        show: impl Fn(&Topic) -> Option<T>,
+        select: impl Fn(&Topic) -> Option<T>,
     ) -> Result<(Vec<T>, bool), Error> {
         let limit = bounds::LIST.size(limit)? as usize;
         self.node.catalog.require_current()?;
-        Ok(self.node.catalog.look(|catalog| page(catalog, prefix, after, limit, show)))
+        Ok(self.node.catalog.read(|catalog| page(catalog, prefix, after, limit, select)))
     }
 }
 
@@ -69,22 +69,22 @@ fn page<T>(
     prefix: &str,
     after: &str,
     limit: usize,
-    show: impl Fn(&Topic) -> Option<T>,
+    select: impl Fn(&Topic) -> Option<T>,
 ) -> (Vec<T>, bool) {
     // A name equal to the prefix sorts first, and the exclusive range below would skip it.
     let first = catalog.topic_named(prefix).filter(|_| after < prefix);
     let rest = catalog.active_topics_after(after.max(prefix));
     let matching = first.into_iter().chain(rest);
     let matching = matching.take_while(|topic| topic.name.starts_with(prefix));
-    let mut matching = matching.filter_map(show);
+    let mut matching = matching.filter_map(select);
     let listed = matching.by_ref().take(limit).collect();
     (listed, matching.next().is_some())
 }
 
-fn listed(topic: &Topic) -> Listed {
+fn summarize(topic: &Topic) -> TopicSummary {
     let partitions = u32::try_from(topic.partitions.len()).expect("bounded by a u32 limit");
     let is_queue = topic.queue.is_some();
-    Listed { topic: topic.name.clone(), topic_id: topic.topic.0, partitions, is_queue }
+    TopicSummary { topic: topic.name.clone(), topic_id: topic.topic.0, partitions, is_queue }
 }
 
 #[cfg(test)]

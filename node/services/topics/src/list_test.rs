@@ -72,14 +72,15 @@ const NAMES: [&str; 6] = ["b", "ba", "a", "b-1", "c", "B"];
 
 fn names(machine: &ShardMachine, prefix: &str, after: &str, limit: usize) -> (Vec<String>, bool) {
     let (found, more) =
-        page(machine.catalog().unwrap(), prefix, after, limit, |topic| Some(listed(topic)));
+        page(machine.catalog().unwrap(), prefix, after, limit, |topic| Some(summarize(topic)));
     (found.into_iter().map(|listed| listed.topic).collect(), more)
 }
 
 #[test]
-fn names_come_in_the_order_of_their_bytes_with_what_they_are() {
+fn topics_are_listed_in_byte_order_with_id_and_partition_count() {
     let machine = with_topics(&NAMES);
-    let (found, more) = page(machine.catalog().unwrap(), "", "", 10, |topic| Some(listed(topic)));
+    let (found, more) =
+        page(machine.catalog().unwrap(), "", "", 10, |topic| Some(summarize(topic)));
     let seen: Vec<(&str, u64, u32)> = found
         .iter()
         .map(|listed| (listed.topic.as_str(), listed.topic_id, listed.partitions))
@@ -89,7 +90,7 @@ fn names_come_in_the_order_of_their_bytes_with_what_they_are() {
 }
 
 #[test]
-fn a_prefix_keeps_what_begins_with_it() {
+fn listing_filters_by_prefix() {
     let machine = with_topics(&NAMES);
     let cases: [(&str, &str, &[&str]); 8] = [
         ("b", "", &["b", "b-1", "ba"]),
@@ -112,7 +113,7 @@ fn to_owned(names: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn pages_of_any_size_together_are_the_whole() {
+fn pagination_returns_every_topic_for_any_page_size() {
     let machine = with_topics(&NAMES);
     for prefix in ["", "b"] {
         let (whole, more) = names(&machine, prefix, "", 100);

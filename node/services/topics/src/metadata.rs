@@ -8,15 +8,15 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId, TopicId};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind};
 
-use crate::{Topics, Visible};
+use crate::{TopicVisibility, Topics};
 
 /// Selects the topics of a metadata request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Which {
+pub enum TopicSelector {
     /// Topics by name; at most [`kontiki_shards::options::bounds::TOPICS_MAX`].
-    Named(Vec<String>),
+    ByName(Vec<String>),
     /// Topics by id, with the same limit as for names.
-    Identified(Vec<u64>),
+    ById(Vec<u64>),
     /// All topics.
     All,
     /// One page of topics, sorted by name.
@@ -94,20 +94,20 @@ struct ShardInfo {
 
 impl ShardInfos {
     /// Returns the metadata of a topic's partitions, in order.
-    pub(crate) fn partitions(&self, placed: &[PartitionPlacement]) -> Vec<PartitionInfo> {
+    pub(crate) fn partitions(&self, placements: &[PartitionPlacement]) -> Vec<PartitionInfo> {
         let one = |(partition, at): (u32, &PartitionPlacement)| {
             let ShardInfo { leader, term, replicas } =
                 self.0.get(&at.shard).cloned().unwrap_or_default();
             PartitionInfo { partition, shard: at.shard.0, leader, leader_epoch: term, replicas }
         };
-        (0..).zip(placed).map(one).collect()
+        (0..).zip(placements).map(one).collect()
     }
 }
 
 impl Topics {
     /// Returns this node's current view of all shards.
     pub(crate) fn shard_infos(&self) -> ShardInfos {
-        let placed: Vec<(ShardId, Vec<u32>)> = self.node.catalog.look(|catalog| {
+        let placed: Vec<(ShardId, Vec<u32>)> = self.node.catalog.read(|catalog| {
             let placements = catalog.placements();
             placements.map(|placement| (placement.shard, nodes_of(&placement.voters))).collect()
         });
@@ -136,11 +136,11 @@ fn topic_info(topic: &Topic, shards: &ShardInfos) -> TopicInfo {
     }
 }
 
-fn failed(why: Error, topic: String) -> TopicInfo {
-    TopicInfo { topic, outcome: Err(why), is_queue: false }
+fn failed(error: Error, topic: String) -> TopicInfo {
+    TopicInfo { topic, outcome: Err(error), is_queue: false }
 }
 
-fn hidden(name: &str) -> Error {
+fn describe_denied(name: &str) -> Error {
     let detail = format!(
         "permission denied: you may not describe topic {name:?}; an administrator can allow it \
          with `kontiki rule allow`"
@@ -152,21 +152,21 @@ fn hidden(name: &str) -> Error {
 fn topics(
     catalog: &Catalog,
     is_current: bool,
-    which: Which,
+    selector: TopicSelector,
     shards: &ShardInfos,
-    seen: &Visible,
+    visibility: &TopicVisibility,
 ) -> (Vec<TopicInfo>, bool) {
-    let is_seen = |topic: &&Topic| seen.has(topic);
+    let is_visible = |topic: &&Topic| visibility.allows(topic);
     let unknown = |name: &str| {
         if is_current { Error::unknown_topic(name) } else { Error::not_caught_up() }
     };
-    let found = match which {
-        Which::All => {
-            let all = catalog.active_topics().filter(is_seen);
+    let found = match selector {
+        TopicSelector::All => {
+            let all = catalog.active_topics().filter(is_visible);
             all.map(|topic| topic_info(topic, shards)).collect()
         }
-        Which::After { name, partitions_max } => {
-            let mut rest = catalog.active_topics_after(&name).filter(is_seen).peekable();
+        TopicSelector::After { name, partitions_max } => {
+            let mut rest = catalog.active_topics_after(&name).filter(is_visible).peekable();
             let (mut page, mut partitions) = (Vec::new(), 0);
             while partitions < partitions_max
                 && let Some(topic) = rest.next()
@@ -176,19 +176,19 @@ fn topics(
             }
             return (page, rest.peek().is_some());
         }
-        Which::Named(names) => {
+        TopicSelector::ByName(names) => {
             let one = |name: String| match catalog.topic_named(&name) {
-                Some(topic) if seen.has(topic) => topic_info(topic, shards),
-                None if seen.has_name(&name) => failed(unknown(&name), name),
+                Some(topic) if visibility.allows(topic) => topic_info(topic, shards),
+                None if visibility.allows_name(&name) => failed(unknown(&name), name),
                 // Also returned for topics that do not exist, so that existence is not revealed.
-                Some(_) | None if is_current => failed(hidden(&name), name),
+                Some(_) | None if is_current => failed(describe_denied(&name), name),
                 Some(_) | None => failed(Error::not_caught_up(), name),
             };
             names.into_iter().map(one).collect()
         }
-        Which::Identified(ids) => {
+        TopicSelector::ById(ids) => {
             // Hidden topics are reported as unknown, so that existence is not revealed.
-            let one = |id: u64| match catalog.topic(TopicId(id)).filter(is_seen) {
+            let one = |id: u64| match catalog.topic(TopicId(id)).filter(is_visible) {
                 Some(topic) if topic.is_active() => topic_info(topic, shards),
                 Some(_) | None => failed(unknown(&format!("with id {id}")), String::new()),
             };
@@ -206,25 +206,25 @@ impl Topics {
     /// The cluster is not bootstrapped, the catalog is stale, or too many topics are requested.
     pub fn metadata(
         &self,
-        which: Which,
+        selector: TopicSelector,
         address: impl Fn(&NodeSpec) -> Option<String>,
-        seen: &Visible,
+        visibility: &TopicVisibility,
     ) -> Result<Metadata, Error> {
-        let named = match &which {
-            Which::Named(names) => names.len(),
-            Which::Identified(ids) => ids.len(),
-            Which::All | Which::After { .. } => 0,
+        let named = match &selector {
+            TopicSelector::ByName(names) => names.len(),
+            TopicSelector::ById(ids) => ids.len(),
+            TopicSelector::All | TopicSelector::After { .. } => 0,
         };
         if named > bounds::TOPICS_MAX {
             let expected = format!("at most {}", bounds::TOPICS_MAX);
             return Err(Error::invalid("number of topics", named, &expected));
         }
         let shards = self.shard_infos();
-        if matches!(which, Which::All | Which::After { .. }) {
+        if matches!(selector, TopicSelector::All | TopicSelector::After { .. }) {
             self.node.catalog.require_current()?;
         }
         let is_current = self.node.catalog.is_current();
-        self.node.catalog.look(|catalog| {
+        self.node.catalog.read(|catalog| {
             let cluster = catalog.cluster().ok_or_else(Error::not_ready)?;
             let present = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             let nodes = present.filter_map(|node| {
@@ -234,7 +234,7 @@ impl Topics {
             });
             let active = catalog.nodes().filter(|node| node.state == NodeState::Active).count();
             let active = u32::try_from(active).unwrap_or(u32::MAX);
-            let (topics, more) = topics(catalog, is_current, which, &shards, seen);
+            let (topics, more) = topics(catalog, is_current, selector, &shards, visibility);
             Ok(Metadata {
                 cluster_id: cluster.cluster_id.clone(),
                 nodes: nodes.collect(),
@@ -253,18 +253,18 @@ impl Topics {
         node: NodeId,
         address: impl Fn(&NodeSpec) -> Option<String>,
     ) -> Option<String> {
-        self.node.catalog.look(|catalog| address(&catalog.node(node)?.spec))
+        self.node.catalog.read(|catalog| address(&catalog.node(node)?.spec))
     }
 
     /// Whether every node has its own distinct advertised address, as selected by `address`.
     #[must_use]
-    pub fn are_apart(&self, address: impl Fn(&NodeSpec) -> Option<String>) -> bool {
-        self.node.catalog.look(|catalog| {
-            let mut known = Vec::new();
+    pub fn has_distinct_addresses(&self, address: impl Fn(&NodeSpec) -> Option<String>) -> bool {
+        self.node.catalog.read(|catalog| {
+            let mut addresses = Vec::new();
             let mut present = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             present.all(|node| match address(&node.spec) {
-                Some(address) if !known.contains(&address) => {
-                    known.push(address);
+                Some(address) if !addresses.contains(&address) => {
+                    addresses.push(address);
                     true
                 }
                 Some(_) | None => false,
@@ -276,13 +276,13 @@ impl Topics {
     #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
         let of = |catalog: &Catalog| Some(catalog.cluster()?.cluster_id.clone());
-        self.node.catalog.look(of)
+        self.node.catalog.read(of)
     }
 
     /// Returns the name of the active topic with this id.
     #[must_use]
     pub fn name_of(&self, id: u64) -> Option<String> {
-        self.node.catalog.look(|catalog| {
+        self.node.catalog.read(|catalog| {
             let topic = catalog.topic(TopicId(id)).filter(|topic| topic.is_active())?;
             Some(topic.name.clone())
         })

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use kontiki_shards::Error;
 use kontiki_state::queue::{
-    Backoff, Breaker, Counter, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,
-    PurgeScope, QueueSettings, Scope,
+    AttemptCounter, Backoff, Breaker, Deduplication, LengthCounted, LimitScope, Overflow,
+    PriorityOrder, PurgeScope, QueueSettings, Scope,
 };
 use kontiki_state::settings::{Settings, UNLIMITED, Unit};
 
@@ -77,14 +77,14 @@ const LIMIT: [(&str, LimitScope); 2] =
 const DEDUPLICATION: [(&str, Deduplication); 2] =
     [("explicit", Deduplication::Explicit), ("content", Deduplication::Content)];
 const BOOL: [(&str, bool); 2] = [("false", false), ("true", true)];
-const COUNTED: [(&str, Counter); 2] =
-    [("deliveries", Counter::Acquired), ("failures", Counter::Failed)];
+const COUNTED: [(&str, AttemptCounter); 2] =
+    [("deliveries", AttemptCounter::Acquired), ("failures", AttemptCounter::Failed)];
 
 const ORDER: [(&str, PriorityOrder); 2] =
     [("strict", PriorityOrder::Strict), ("weighted", PriorityOrder::Weighted)];
 
 /// Maximum characters of a value quoted in an error.
-const SHOWN_MAX: usize = 64;
+const QUOTED_CHARS_MAX: usize = 64;
 
 /// Whether `name` is a queue setting.
 #[must_use]
@@ -117,37 +117,37 @@ pub fn set(
     }
     let default = show(defaults);
     let value = value.unwrap_or_else(|| default.get(name).map_or("", String::as_str));
-    if set_life(settings, name, value)? {
+    if set_lifecycle(settings, name, value)? {
         return Ok(());
     }
     match name {
-        "attempts_counted" => settings.attempts_counted = word(name, value, &COUNTED)?,
+        "attempts_counted" => settings.attempts_counted = parse_keyword(name, value, &COUNTED)?,
         "attempts_max" => settings.attempts_max = number(name, value)?,
         "bytes_max" => settings.bytes_max = number(name, value)?,
-        "dead_letter" => settings.dead_letter = named(value),
-        "dead_letter_exchange" => settings.dead_letter_exchange = named(value),
-        "dead_letter_routing_key" => settings.dead_letter_routing_key = named(value),
-        "deduplication" => settings.deduplication = word(name, value, &DEDUPLICATION)?,
-        "deduplication_header" => settings.deduplication_header = named(value),
+        "dead_letter" => settings.dead_letter = non_empty(value),
+        "dead_letter_exchange" => settings.dead_letter_exchange = non_empty(value),
+        "dead_letter_routing_key" => settings.dead_letter_routing_key = non_empty(value),
+        "deduplication" => settings.deduplication = parse_keyword(name, value, &DEDUPLICATION)?,
+        "deduplication_header" => settings.deduplication_header = non_empty(value),
         "deduplication_window_ms" => settings.deduplication_window_ms = number(name, value)?,
         "delay_ms" => settings.delay_ms = number(name, value)?,
-        "fair_groups" => settings.fair_groups = word(name, value, &BOOL)?,
-        "fifo" => settings.fifo = word(name, value, &BOOL)?,
+        "fair_groups" => settings.fair_groups = parse_keyword(name, value, &BOOL)?,
+        "fifo" => settings.fifo = parse_keyword(name, value, &BOOL)?,
         "in_flight_max" => settings.in_flight_max = number(name, value)?,
         "lease_ms" => settings.lease_ms = number(name, value)?,
         "length_max" => settings.length_max = number(name, value)?,
-        "overflow" => settings.overflow = word(name, value, &OVERFLOW)?,
+        "overflow" => settings.overflow = parse_keyword(name, value, &OVERFLOW)?,
         "priority_max" => settings.priority_max = number(name, value)?,
         "priority_min" => settings.priority_min = number(name, value)?,
-        "priority_order" => settings.priority_order = word(name, value, &ORDER)?,
-        "rejected_may_return" => settings.rejected_may_return = word(name, value, &BOOL)?,
-        "deduplication_scope" => settings.deduplication_scope = word(name, value, &SCOPE)?,
-        "length_counted" => settings.length_counted = word(name, value, &LENGTH)?,
-        "limit_scope" => settings.limit_scope = word(name, value, &LIMIT)?,
+        "priority_order" => settings.priority_order = parse_keyword(name, value, &ORDER)?,
+        "rejected_may_return" => settings.rejected_may_return = parse_keyword(name, value, &BOOL)?,
+        "deduplication_scope" => settings.deduplication_scope = parse_keyword(name, value, &SCOPE)?,
+        "length_counted" => settings.length_counted = parse_keyword(name, value, &LENGTH)?,
+        "limit_scope" => settings.limit_scope = parse_keyword(name, value, &LIMIT)?,
         "purge_interval_ms" => settings.purge_interval_ms = number(name, value)?,
-        "purge_scope" => settings.purge_scope = word(name, value, &PURGE)?,
+        "purge_scope" => settings.purge_scope = parse_keyword(name, value, &PURGE)?,
         "send_rate_max" => settings.send_rate_max = number(name, value)?,
-        "send_rate_scope" => settings.send_rate_scope = word(name, value, &SCOPE)?,
+        "send_rate_scope" => settings.send_rate_scope = parse_keyword(name, value, &SCOPE)?,
         "retention_ms" => settings.retention_ms = number(name, value)?,
         "time_to_live_ms" => settings.time_to_live_ms = number(name, value)?,
         _ => return Err(unknown(name)),
@@ -157,7 +157,7 @@ pub fn set(
 
 fn unknown(name: &str) -> Error {
     let expected = format!("one of {}, {}NAME, {LABEL}KEY", NAMES.join(", "), classes::PREFIX);
-    Error::invalid("setting name", shown(name), &expected)
+    Error::invalid("setting name", quoted(name), &expected)
 }
 
 /// Sets one of the `backoff_*` settings. Setting the base on a queue with the default backoff makes
@@ -188,7 +188,8 @@ fn set_backoff(
                 "backoff_first_exponent" => backoff.first_exponent = number(name, value)?,
                 "backoff_jitter" => {
                     let milli = milli(name, value)?;
-                    let milli = u16::try_from(milli).map_err(|_| wrong(name, value, "0 to 1"));
+                    let milli =
+                        u16::try_from(milli).map_err(|_| invalid_value(name, value, "0 to 1"));
                     backoff.jitter_milli = milli?;
                 }
                 "backoff_max_ms" => backoff.max_ms = number(name, value)?,
@@ -200,14 +201,14 @@ fn set_backoff(
 }
 
 /// Sets a consumer, circuit breaker or lifecycle setting. Returns false for any other name.
-fn set_life(settings: &mut QueueSettings, name: &str, value: &str) -> Result<bool, Error> {
+fn set_lifecycle(settings: &mut QueueSettings, name: &str, value: &str) -> Result<bool, Error> {
     let mut breaker = settings.breaker.unwrap_or_default();
     match name {
-        "auto_delete" => settings.auto_delete = word(name, value, &BOOL)?,
+        "auto_delete" => settings.auto_delete = parse_keyword(name, value, &BOOL)?,
         "breaker_failure_rate" => {
             let milli = milli(name, value)?;
             breaker.failure_milli =
-                u16::try_from(milli).map_err(|_| wrong(name, value, "0 to 1"))?;
+                u16::try_from(milli).map_err(|_| invalid_value(name, value, "0 to 1"))?;
         }
         "breaker_half_open_probes" => breaker.half_open_probes = number(name, value)?,
         "breaker_min_attempts" => breaker.min_attempts = number(name, value)?,
@@ -218,12 +219,14 @@ fn set_life(settings: &mut QueueSettings, name: &str, value: &str) -> Result<boo
             let default = QueueSettings::default().consumer_timeout_ms();
             settings.consumer_timeout_ms = (timeout_ms != default).then_some(timeout_ms);
         }
-        "exclusive" => settings.exclusive = word(name, value, &BOOL)?,
+        "exclusive" => settings.exclusive = parse_keyword(name, value, &BOOL)?,
         "expires_ms" => {
             let expires_ms: i64 = number(name, value)?;
             settings.expires_ms = (expires_ms != UNLIMITED).then_some(expires_ms);
         }
-        "single_active_consumer" => settings.single_active_consumer = word(name, value, &BOOL)?,
+        "single_active_consumer" => {
+            settings.single_active_consumer = parse_keyword(name, value, &BOOL)?
+        }
         _ => return Ok(false),
     }
     // Normalize a default breaker to `None`, so that equivalent settings compare equal.
@@ -237,7 +240,7 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
     let QueueSettings { backoff, .. } = settings;
     let breaker = settings.breaker.unwrap_or_default();
     let one = |name: &str| match name {
-        "attempts_counted" => word_of(&COUNTED, settings.attempts_counted),
+        "attempts_counted" => keyword_of(&COUNTED, settings.attempts_counted),
         "attempts_max" => settings.attempts_max.to_string(),
         "auto_delete" => settings.auto_delete.to_string(),
         "backoff_base_ms" => backoff.base_ms.to_string(),
@@ -255,7 +258,7 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
         "dead_letter" => settings.dead_letter.clone().unwrap_or_default(),
         "dead_letter_exchange" => settings.dead_letter_exchange.clone().unwrap_or_default(),
         "dead_letter_routing_key" => settings.dead_letter_routing_key.clone().unwrap_or_default(),
-        "deduplication" => word_of(&DEDUPLICATION, settings.deduplication),
+        "deduplication" => keyword_of(&DEDUPLICATION, settings.deduplication),
         "deduplication_header" => settings.deduplication_header.clone().unwrap_or_default(),
         "deduplication_window_ms" => settings.deduplication_window_ms.to_string(),
         "delay_ms" => settings.delay_ms.to_string(),
@@ -266,18 +269,18 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
         "in_flight_max" => settings.in_flight_max.to_string(),
         "lease_ms" => settings.lease_ms.to_string(),
         "length_max" => settings.length_max.to_string(),
-        "overflow" => word_of(&OVERFLOW, settings.overflow),
+        "overflow" => keyword_of(&OVERFLOW, settings.overflow),
         "priority_max" => settings.priority_max.to_string(),
         "priority_min" => settings.priority_min.to_string(),
-        "priority_order" => word_of(&ORDER, settings.priority_order),
-        "rejected_may_return" => word_of(&BOOL, settings.rejected_may_return),
-        "deduplication_scope" => word_of(&SCOPE, settings.deduplication_scope),
-        "length_counted" => word_of(&LENGTH, settings.length_counted),
-        "limit_scope" => word_of(&LIMIT, settings.limit_scope),
+        "priority_order" => keyword_of(&ORDER, settings.priority_order),
+        "rejected_may_return" => keyword_of(&BOOL, settings.rejected_may_return),
+        "deduplication_scope" => keyword_of(&SCOPE, settings.deduplication_scope),
+        "length_counted" => keyword_of(&LENGTH, settings.length_counted),
+        "limit_scope" => keyword_of(&LIMIT, settings.limit_scope),
         "purge_interval_ms" => settings.purge_interval_ms.to_string(),
-        "purge_scope" => word_of(&PURGE, settings.purge_scope),
+        "purge_scope" => keyword_of(&PURGE, settings.purge_scope),
         "send_rate_max" => settings.send_rate_max.to_string(),
-        "send_rate_scope" => word_of(&SCOPE, settings.send_rate_scope),
+        "send_rate_scope" => keyword_of(&SCOPE, settings.send_rate_scope),
         "retention_ms" => settings.retention_ms.to_string(),
         "single_active_consumer" => settings.single_active_consumer.to_string(),
         "time_to_live_ms" => settings.time_to_live_ms.to_string(),
@@ -290,7 +293,7 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
 
 /// Whether `name` is a topic setting that also applies to queues.
 #[must_use]
-pub fn is_of_topic(name: &str) -> bool {
+pub fn is_topic_setting(name: &str) -> bool {
     matches!(name, "message_bytes_max" | "durability") && !is_known(name)
 }
 
@@ -298,12 +301,12 @@ pub fn is_of_topic(name: &str) -> bool {
 #[must_use]
 pub fn show_all(settings: &Settings, queue: &QueueSettings) -> BTreeMap<String, String> {
     let mut all = show(queue);
-    all.extend(topics::show(settings).into_iter().filter(|(name, _)| is_of_topic(name)));
+    all.extend(topics::show(settings).into_iter().filter(|(name, _)| is_topic_setting(name)));
     all
 }
 
 /// Maps an empty string to `None`.
-fn named(value: &str) -> Option<String> {
+fn non_empty(value: &str) -> Option<String> {
     (!value.is_empty()).then(|| value.to_owned())
 }
 
@@ -315,7 +318,7 @@ where
     if let Some(unit) = Unit::of(name) {
         return quantity(unit, name, value);
     }
-    value.parse().map_err(|_| wrong(name, value, "an integer within the allowed range"))
+    value.parse().map_err(|_| invalid_value(name, value, "an integer within the allowed range"))
 }
 
 /// Parses milliseconds or bytes, with an optional unit.
@@ -323,7 +326,7 @@ pub(crate) fn quantity<T: TryFrom<i64>>(unit: Unit, name: &str, value: &str) -> 
     let parsed = unit.parse(value).and_then(|number| T::try_from(number).ok());
     parsed.ok_or_else(|| {
         let expected = format!("an integer within the allowed range ({})", unit.examples());
-        wrong(name, value, &expected)
+        invalid_value(name, value, &expected)
     })
 }
 
@@ -333,7 +336,7 @@ pub(crate) fn milli(name: &str, value: &str) -> Result<u32, Error> {
     let (whole, rest) = value.split_once('.').unwrap_or((value, ""));
     let digits = rest.len() <= 3 && rest.bytes().all(|byte| byte.is_ascii_digit());
     let parsed = digits.then(|| format!("{whole}{rest:0<3}").parse::<u32>().ok()).flatten();
-    parsed.filter(|_| !whole.is_empty()).ok_or_else(|| wrong(name, value, expected))
+    parsed.filter(|_| !whole.is_empty()).ok_or_else(|| invalid_value(name, value, expected))
 }
 
 pub(crate) fn show_milli(milli: u32) -> String {
@@ -341,25 +344,25 @@ pub(crate) fn show_milli(milli: u32) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-fn word<T: Copy>(name: &str, value: &str, words: &[(&str, T)]) -> Result<T, Error> {
+fn parse_keyword<T: Copy>(name: &str, value: &str, words: &[(&str, T)]) -> Result<T, Error> {
     let found = words.iter().find(|(word, _)| *word == value);
     found.map(|(_, meaning)| *meaning).ok_or_else(|| {
         let known: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-        wrong(name, value, &known.join(" or "))
+        invalid_value(name, value, &known.join(" or "))
     })
 }
 
-fn word_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
+fn keyword_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
     let found = words.iter().find(|(_, known)| *known == value);
     found.map(|(word, _)| (*word).to_owned()).expect("the table lists every value")
 }
 
-pub(crate) fn wrong(name: &str, value: &str, expected: &str) -> Error {
-    Error::invalid(&format!("setting {name}"), shown(value), expected)
+pub(crate) fn invalid_value(name: &str, value: &str, expected: &str) -> Error {
+    Error::invalid(&format!("setting {name}"), quoted(value), expected)
 }
 
-fn shown(text: &str) -> String {
-    format!("{:?}", text.chars().take(SHOWN_MAX).collect::<String>())
+fn quoted(text: &str) -> String {
+    format!("{:?}", text.chars().take(QUOTED_CHARS_MAX).collect::<String>())
 }
 
 #[cfg(test)]
@@ -370,11 +373,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_can_be_set() {
+    fn settings_round_trip_through_text() {
         let settings = QueueSettings {
             fifo: true,
             attempts_max: 7,
-            attempts_counted: Counter::Failed,
+            attempts_counted: AttemptCounter::Failed,
             overflow: Overflow::DropHead,
             deduplication: Deduplication::Content,
             dead_letter: Some("dead".to_owned()),
@@ -410,7 +413,7 @@ mod tests {
             breaker: Some(Breaker { failure_milli: 250, ..Breaker::default() }),
             ..QueueSettings::default()
         };
-        let defaults = QueueSettings::of_new(FeatureLevel::NEWEST);
+        let defaults = QueueSettings::defaults_at(FeatureLevel::NEWEST);
         let mut read = defaults.clone();
         for (name, value) in show(&settings) {
             set(&mut read, &name, Some(&value), &defaults).unwrap();
@@ -445,8 +448,8 @@ mod tests {
     }
 
     #[test]
-    fn whoever_chooses_a_pause_after_failures_has_that_and_no_other() {
-        let defaults = QueueSettings::of_new(FeatureLevel::NEWEST);
+    fn setting_only_the_backoff_base_gives_a_constant_backoff() {
+        let defaults = QueueSettings::defaults_at(FeatureLevel::NEWEST);
         let with = |changes: &[(&str, Option<&str>)]| {
             let mut settings = defaults.clone();
             for (name, value) in changes {
@@ -459,26 +462,28 @@ mod tests {
         assert_eq!(with(&[base]), constant);
         let factor = ("backoff_factor", Some("3"));
         assert_eq!(with(&[base, factor]), Backoff { factor_milli: 3_000, ..constant });
-        let grows = Backoff { factor_milli: 3_000, ..Backoff::OF_NEW_QUEUES };
+        let grows = Backoff { factor_milli: 3_000, ..Backoff::NEW_QUEUE_DEFAULT };
         assert_eq!(with(&[factor]), grows);
         assert_eq!(with(&[base, factor, ("backoff_factor", None)]).delay_ms(5, 1), 90_000);
         assert_eq!(with(&[("backoff_base_ms", Some("0"))]), Backoff::default());
         for changes in [vec![base], vec![factor, ("backoff_factor", None)]] {
             let reset = [changes, vec![("backoff_base_ms", None)]].concat();
-            assert_eq!(with(&reset), Backoff::OF_NEW_QUEUES, "{reset:?}");
+            assert_eq!(with(&reset), Backoff::NEW_QUEUE_DEFAULT, "{reset:?}");
         }
     }
 
     #[test]
-    fn a_wrong_value_is_named_with_what_it_may_be() {
+    fn errors_name_the_invalid_value_and_the_accepted_values() {
         let mut settings = QueueSettings::default();
         let defaults = QueueSettings::default();
-        let mut refused =
+        let mut rejection =
             |name, value| set(&mut settings, name, Some(value), &defaults).unwrap_err().detail;
-        assert!(refused("fifo", "yes").contains("setting fifo is \"yes\", expected false or true"));
-        assert!(refused("backoff_factor", "1.2345").contains("three decimals"));
-        assert!(refused("backoff_factor", ".5").contains("three decimals"));
-        assert!(refused("lease_ms", "soon").contains("setting lease_ms"));
-        assert!(refused("color", "red").contains("attempts_counted, attempts_max"));
+        assert!(
+            rejection("fifo", "yes").contains("setting fifo is \"yes\", expected false or true")
+        );
+        assert!(rejection("backoff_factor", "1.2345").contains("three decimals"));
+        assert!(rejection("backoff_factor", ".5").contains("three decimals"));
+        assert!(rejection("lease_ms", "soon").contains("setting lease_ms"));
+        assert!(rejection("color", "red").contains("attempts_counted, attempts_max"));
     }
 }

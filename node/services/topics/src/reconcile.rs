@@ -18,13 +18,13 @@ use kontiki_state::settings::Settings;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use tokio::time::Instant;
 
-use kontiki_shards::{Error, Node, leads, sound};
+use kontiki_shards::{Error, Node, check_corruption, is_ready_leader};
 
-use crate::drain::{self, Drains, Next};
-use crate::{AT_ONCE, forget};
+use crate::drain::{self, DrainStep, Drains};
+use crate::{CONCURRENT_PROPOSALS, cleanup};
 
 /// Interval between full comparisons, which run even if no change was seen.
-const ALL_AGAIN: Duration = Duration::from_secs(300);
+const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(300);
 
 pub(crate) async fn run(node: &Arc<Node>, drains: &Drains) {
     let mut reconciler = Reconciler::default();
@@ -44,69 +44,73 @@ struct Reconciler {
     /// The confirmed settings version of each partition, by shard.
     known: HashMap<ShardId, HashMap<PartitionId, u64>>,
     /// Shards that have no markers of deleted partitions to remove.
-    unmarked: BTreeSet<ShardId>,
-    all_again: Option<Instant>,
+    without_markers: BTreeSet<ShardId>,
+    next_full_scan: Option<Instant>,
 }
 
 /// The state that a partition should have according to the catalog.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wanted {
+enum DesiredState {
     /// The partition exists, with settings of this version.
     Live { settings_version: u64 },
     /// All rows of the partition are removed.
-    Gone,
+    Deleted,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Item {
+struct ReconcileItem {
     topic: TopicId,
     partition: PartitionId,
-    wanted: Wanted,
+    desired: DesiredState,
 }
 
 impl Reconciler {
     async fn check(&mut self, node: &Arc<Node>, drains: &Drains) {
-        let shards = node.led();
+        let shards = node.led_shards();
         let term = |shard: &Shard| (shard.id(), shard.role().term);
         let terms: BTreeMap<ShardId, u64> = shards.iter().map(term).collect();
         let now = Instant::now();
-        if self.all_again.is_none_or(|at| at <= now) {
-            self.all_again = Some(now + ALL_AGAIN);
+        if self.next_full_scan.is_none_or(|at| at <= now) {
+            self.next_full_scan = Some(now + FULL_SCAN_INTERVAL);
             self.known.clear();
-            self.unmarked.clear();
+            self.without_markers.clear();
             self.settled = None;
         }
         // Drop the cached state of shards whose term changed: another leader may have modified
         // them.
         let is_same = |id: &ShardId| terms.get(id).is_some_and(|t| self.terms.get(id) == Some(t));
         self.known.retain(|id, _| is_same(id));
-        self.unmarked.retain(is_same);
+        self.without_markers.retain(is_same);
         drains.retain(is_same);
         let since = self.settled.take().filter(|_| self.terms == terms);
         self.terms = terms;
         for shard in &shards {
             self.known.entry(shard.id()).or_default();
         }
-        let (version, next_partition, mut changed) = node.catalog.look(|catalog| {
-            (catalog.version(), catalog.next_partition(), unsettled(catalog, since, &self.known))
+        let (version, next_partition, mut changed) = node.catalog.read(|catalog| {
+            (
+                catalog.version(),
+                catalog.next_partition(),
+                pending_items(catalog, since, &self.known),
+            )
         });
         let mut settled = true;
         for shard in &shards {
             let waiting = drains.poll(node, shard.id());
             let mut items = changed.remove(&shard.id()).unwrap_or_default();
-            items.retain(|item| !drains.is_waiting(shard.id(), item.partition));
-            items.extend(node.catalog.look(|catalog| draining(catalog, &waiting)));
+            items.retain(|item| !drains.is_tracked(shard.id(), item.partition));
+            items.extend(node.catalog.read(|catalog| draining(catalog, &waiting)));
             if since != Some(version) {
-                settled &= follow(node, shard).await;
+                settled &= raise_feature_level(node, shard).await;
             }
-            settled &= self.bring(node, shard, drains, &items).await;
+            settled &= self.reconcile_shard(node, shard, drains, &items).await;
             let floor = self.first_missing(shard.id(), &items).unwrap_or(next_partition);
-            if node.is_at(FeatureLevel::FORGET_DELETED)
-                && !self.unmarked.contains(&shard.id())
-                && forget::markers(node, shard, floor).await
+            if node.supports(FeatureLevel::DELETED_CLEANUP)
+                && !self.without_markers.contains(&shard.id())
+                && cleanup::remove_markers(node, shard, floor).await
                 && floor == next_partition
             {
-                self.unmarked.insert(shard.id());
+                self.without_markers.insert(shard.id());
             }
         }
         self.settled = settled.then_some(version);
@@ -114,49 +118,50 @@ impl Reconciler {
 
     /// Returns the lowest partition id that may still have to be created. Active partitions that
     /// are not in `items` are known to exist.
-    fn first_missing(&self, shard: ShardId, items: &[Item]) -> Option<PartitionId> {
+    fn first_missing(&self, shard: ShardId, items: &[ReconcileItem]) -> Option<PartitionId> {
         let exists =
             |id: &PartitionId| self.known.get(&shard).is_some_and(|it| it.contains_key(id));
-        let live = items.iter().filter(|item| item.wanted != Wanted::Gone);
+        let live = items.iter().filter(|item| item.desired != DesiredState::Deleted);
         live.map(|item| item.partition).filter(|id| !exists(id)).min()
     }
 
     /// Reconciles partitions of one shard. Returns whether each is now up to date or draining.
-    async fn bring(
+    async fn reconcile_shard(
         &mut self,
         node: &Arc<Node>,
         shard: &Shard,
         drains: &Drains,
-        items: &[Item],
+        items: &[ReconcileItem],
     ) -> bool {
         let known = self.known.entry(shard.id()).or_default();
         let mut settled = true;
         let mut purged: BTreeMap<TopicId, Vec<PartitionId>> = BTreeMap::new();
-        for some in items.chunks(node.options.timers.partitions_at_once) {
-            let done = stream::iter(some.to_vec())
-                .map(|item| async move { (item, bring_one(node, shard, drains, item).await) });
-            let mut done = done.buffer_unordered(AT_ONCE);
+        for chunk in items.chunks(node.options.timers.partitions_at_once) {
+            let done = stream::iter(chunk.to_vec()).map(|item| async move {
+                (item, reconcile_partition(node, shard, drains, item).await)
+            });
+            let mut done = done.buffer_unordered(CONCURRENT_PROPOSALS);
             while let Some((item, done)) = done.next().await {
-                match (done, item.wanted) {
-                    (true, Wanted::Live { settings_version }) => {
+                match (done, item.desired) {
+                    (true, DesiredState::Live { settings_version }) => {
                         known.insert(item.partition, settings_version);
                     }
-                    (true, Wanted::Gone) => {
+                    (true, DesiredState::Deleted) => {
                         known.remove(&item.partition);
                         purged.entry(item.topic).or_default().push(item.partition);
                     }
-                    (false, _) => settled &= drains.is_waiting(shard.id(), item.partition),
+                    (false, _) => settled &= drains.is_tracked(shard.id(), item.partition),
                 }
             }
         }
         if !purged.is_empty() {
-            self.unmarked.remove(&shard.id());
+            self.without_markers.remove(&shard.id());
         }
         let reports = stream::iter(purged).map(|(topic, partitions)| async move {
             let command = catalog::Command::PartitionsPurged { topic, partitions };
-            (topic, node.ask_catalog(command, node.default_deadline()).await)
+            (topic, node.call_catalog(command, node.default_deadline()).await)
         });
-        let mut reports = reports.buffer_unordered(AT_ONCE);
+        let mut reports = reports.buffer_unordered(CONCURRENT_PROPOSALS);
         while let Some((topic, reported)) = reports.next().await {
             if let Err(error) = reported {
                 tracing::debug!(%topic, %error, "failed to report purged partitions; will retry");
@@ -168,16 +173,18 @@ impl Reconciler {
 }
 
 /// Raises a shard to the cluster's feature level. Returns whether the shard is at that level.
-async fn follow(node: &Arc<Node>, shard: &Shard) -> bool {
+async fn raise_feature_level(node: &Arc<Node>, shard: &Shard) -> bool {
     let Some(level) = node.shard_level() else { return true };
     let (view, space) = shard.view();
     let known = read::level(view.as_ref(), space);
     drop(view);
-    match sound(shard, known).await {
+    match check_corruption(shard, known).await {
         None => false,
         Some(known) if known >= level => true,
         Some(_) => {
-            let done = node.ask_in_time(shard.id(), partition::Command::Follow { level }).await;
+            let done = node
+                .call_partitions_default(shard.id(), partition::Command::RaiseLevel { level })
+                .await;
             if let Err(error) = &done {
                 tracing::debug!(shard = %shard.id(), %error, "failed to raise the feature level; \
                      will retry");
@@ -189,29 +196,30 @@ async fn follow(node: &Arc<Node>, shard: &Shard) -> bool {
 
 /// Returns, for each shard in `known`, the partitions to reconcile because of catalog changes after
 /// `since`.
-fn unsettled(
+fn pending_items(
     catalog: &Catalog,
     since: Option<CatalogVersion>,
     known: &HashMap<ShardId, HashMap<PartitionId, u64>>,
-) -> BTreeMap<ShardId, Vec<Item>> {
-    let mut items: BTreeMap<ShardId, Vec<Item>> = BTreeMap::new();
+) -> BTreeMap<ShardId, Vec<ReconcileItem>> {
+    let mut items: BTreeMap<ShardId, Vec<ReconcileItem>> = BTreeMap::new();
     for topic in catalog.topics_changed_since(since) {
-        let wanted = if topic.is_active() {
-            Wanted::Live { settings_version: topic.settings_version }
+        let desired = if topic.is_active() {
+            DesiredState::Live { settings_version: topic.settings_version }
         } else {
-            Wanted::Gone
+            DesiredState::Deleted
         };
-        for place in &topic.partitions {
-            let Some(known) = known.get(&place.shard) else { continue };
-            let so = match wanted {
-                Wanted::Live { settings_version } => {
-                    known.get(&place.partition).is_some_and(|known| *known >= settings_version)
+        for placement in &topic.partitions {
+            let Some(known) = known.get(&placement.shard) else { continue };
+            let is_current = match desired {
+                DesiredState::Live { settings_version } => {
+                    known.get(&placement.partition).is_some_and(|known| *known >= settings_version)
                 }
-                Wanted::Gone => false,
+                DesiredState::Deleted => false,
             };
-            if !so {
-                let item = Item { topic: topic.topic, partition: place.partition, wanted };
-                items.entry(place.shard).or_default().push(item);
+            if !is_current {
+                let item =
+                    ReconcileItem { topic: topic.topic, partition: placement.partition, desired };
+                items.entry(placement.shard).or_default().push(item);
             }
         }
     }
@@ -219,18 +227,29 @@ fn unsettled(
 }
 
 /// Returns the items for draining queues, without scanning all topics.
-fn draining(catalog: &Catalog, queues: &[PartitionId]) -> Vec<Item> {
+fn draining(catalog: &Catalog, queues: &[PartitionId]) -> Vec<ReconcileItem> {
     let item = |&partition: &PartitionId| {
-        Some(Item { topic: catalog.partition(partition)?.topic, partition, wanted: Wanted::Gone })
+        Some(ReconcileItem {
+            topic: catalog.partition(partition)?.topic,
+            partition,
+            desired: DesiredState::Deleted,
+        })
     };
     queues.iter().filter_map(item).collect()
 }
 
 /// Reconciles one partition. Returns whether it now matches the catalog.
-async fn bring_one(node: &Arc<Node>, shard: &Shard, drains: &Drains, item: Item) -> bool {
-    let done = match item.wanted {
-        Wanted::Live { settings_version } => make(node, shard, item, settings_version).await,
-        Wanted::Gone => purge(node, shard, drains, item.partition).await,
+async fn reconcile_partition(
+    node: &Arc<Node>,
+    shard: &Shard,
+    drains: &Drains,
+    item: ReconcileItem,
+) -> bool {
+    let done = match item.desired {
+        DesiredState::Live { settings_version } => {
+            create_or_update(node, shard, item, settings_version).await
+        }
+        DesiredState::Deleted => purge(node, shard, drains, item.partition).await,
     };
     done.unwrap_or_else(|error| {
         let (shard, partition) = (shard.id(), item.partition);
@@ -239,16 +258,16 @@ async fn bring_one(node: &Arc<Node>, shard: &Shard, drains: &Drains, item: Item)
     })
 }
 
-async fn make(
+async fn create_or_update(
     node: &Arc<Node>,
     shard: &Shard,
-    item: Item,
+    item: ReconcileItem,
     settings_version: u64,
 ) -> Result<bool, Error> {
     let (view, space) = shard.view();
     let found = read::partition(view.as_ref(), space, item.partition);
     drop(view);
-    let Some(found) = sound(shard, found).await else { return Ok(false) };
+    let Some(found) = check_corruption(shard, found).await else { return Ok(false) };
     let Some((settings, queue)) = settings(node, item.topic, settings_version) else {
         return Ok(false);
     };
@@ -271,7 +290,7 @@ async fn make(
             level: node.shard_level(),
         },
     };
-    node.ask_in_time(shard.id(), command).await.map(|_| true)
+    node.call_partitions_default(shard.id(), command).await.map(|_| true)
 }
 
 /// Returns the settings of a topic if they still have this version.
@@ -280,7 +299,7 @@ fn settings(
     topic: TopicId,
     version: u64,
 ) -> Option<(Settings, Option<QueueSettings>)> {
-    node.catalog.look(|catalog| {
+    node.catalog.read(|catalog| {
         let topic = catalog.topic(topic).filter(|topic| topic.is_active());
         let topic = topic.filter(|topic| topic.settings_version == version);
         topic.map(|topic| {
@@ -297,14 +316,17 @@ async fn purge(
     drains: &Drains,
     partition: PartitionId,
 ) -> Result<bool, Error> {
-    match sound(shard, drains.next(node, shard, partition)).await {
-        None | Some(Next::Wait) => return Ok(false),
-        Some(Next::Discard(messages)) => drains.discard(node, shard, partition, messages).await?,
-        Some(Next::Done) => return Ok(true),
-        Some(Next::Delete) => {}
+    match check_corruption(shard, drains.next_step(node, shard, partition)).await {
+        None | Some(DrainStep::Wait) => return Ok(false),
+        Some(DrainStep::Discard(messages)) => {
+            drains.discard(node, shard, partition, messages).await?
+        }
+        Some(DrainStep::Done) => return Ok(true),
+        Some(DrainStep::Delete) => {}
     }
-    while leads(shard) {
-        let reply = node.ask_in_time(shard.id(), drain::command(node, partition)).await?;
+    while is_ready_leader(shard) {
+        let reply =
+            node.call_partitions_default(shard.id(), drain::command(node, partition)).await?;
         if reply == partition::Reply::Draining {
             return Ok(false);
         }

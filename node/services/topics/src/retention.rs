@@ -1,7 +1,7 @@
 //! Sweeps the partitions that this node leads: deletes records beyond their retention, and expires
 //! idle producers.
 //!
-//! A sweep takes at most [`ROUND`] regardless of the number of partitions, and checking a partition
+//! A sweep takes at most [`SWEEP_DURATION_MAX`] regardless of the number of partitions, and checking a partition
 //! takes two short row reads. It iterates over the catalog, so deleted partitions cost nothing.
 //! Memory: about 40 bytes per partition that this node leads.
 
@@ -17,15 +17,15 @@ use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-use kontiki_shards::{Node, leads, sound};
+use kontiki_shards::{Node, check_corruption, is_ready_leader};
 
-use crate::AT_ONCE;
+use crate::CONCURRENT_PROPOSALS;
 
 /// Maximum duration of one sweep over all partitions.
-const ROUND: Duration = Duration::from_secs(60);
+const SWEEP_DURATION_MAX: Duration = Duration::from_secs(60);
 /// Interval between removals of old partition deletion markers, in a cluster below
-/// [`FeatureLevel::FORGET_DELETED`].
-const MARKERS_EVERY: Duration = Duration::from_secs(3_600);
+/// [`FeatureLevel::DELETED_CLEANUP`].
+const MARKER_CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
 
 pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     let options = &node.options.timers;
@@ -33,34 +33,34 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     let expiry = Duration::from_millis(options.expiry_check_ms);
     let mut sweep = Sweep { retained: retained.clone(), ..Sweep::default() };
     let mut expire_at = Instant::now() + expiry;
-    let mut markers_at = Instant::now() + MARKERS_EVERY;
+    let mut markers_at = Instant::now() + MARKER_CLEANUP_INTERVAL;
     loop {
         // Sweep at the shorter of the two intervals, because the sweep also tracks producer expiry.
         tokio::time::sleep(tick.min(expiry)).await;
-        let shards = node.led();
+        let shards = node.led_shards();
         sweep.producers.retain(|id, _| shards.iter().any(|shard| shard.id() == *id));
-        let hosted = |shard: &Shard| node.catalog.look(|c| c.partitions_on(shard.id())) as usize;
+        let hosted = |shard: &Shard| node.catalog.read(|c| c.partitions_on(shard.id())) as usize;
         let all: usize = shards.iter().map(hosted).sum();
-        let mut quota = quota(all, options.partitions_at_once, tick.min(expiry));
+        let mut quota = partitions_per_tick(all, options.partitions_at_once, tick.min(expiry));
         // Scan to the last partition, and wrap around at most once.
         let mut ends_left: u8 = if sweep.next == PartitionId(0) { 1 } else { 2 };
         while quota > 0 && ends_left > 0 && !shards.is_empty() {
             let page = quota.min(options.partitions_at_once);
-            let found = node.catalog.look(|catalog| active(catalog, &shards, sweep.next, page));
+            let found = node.catalog.read(|catalog| active(catalog, &shards, sweep.next, page));
             quota -= found.len();
             let last = found.last().filter(|_| found.len() == page);
             sweep.next = last.map_or(PartitionId(0), |(id, _)| PartitionId(id.0 + 1));
             ends_left -= u8::from(last.is_none());
-            sweep.look(node, found).await;
+            sweep.sweep_partitions(node, found).await;
         }
         if Instant::now() >= expire_at {
             expire_at = Instant::now() + expiry;
             let is_hour_over = Instant::now() >= markers_at;
             if is_hour_over {
-                markers_at = Instant::now() + MARKERS_EVERY;
+                markers_at = Instant::now() + MARKER_CLEANUP_INTERVAL;
             }
-            let has_markers = is_hour_over && !node.is_at(FeatureLevel::FORGET_DELETED);
-            for shard in shards.iter().filter(|shard| leads(shard)) {
+            let has_markers = is_hour_over && !node.supports(FeatureLevel::DELETED_CLEANUP);
+            for shard in shards.iter().filter(|shard| is_ready_leader(shard)) {
                 if sweep.take_due(node, shard) || has_markers {
                     expire(node, shard).await;
                 }
@@ -77,26 +77,26 @@ fn active(
     limit: usize,
 ) -> Vec<(PartitionId, Shard)> {
     let shards: BTreeMap<ShardId, &Shard> = shards.iter().map(|it| (it.id(), it)).collect();
-    let found = catalog.partitions_from(first).filter_map(|(id, place)| {
-        let shard = *shards.get(&place.shard)?;
-        catalog.topic(place.topic).is_some_and(Topic::is_active).then(|| (id, shard.clone()))
+    let found = catalog.partitions_from(first).filter_map(|(id, placement)| {
+        let shard = *shards.get(&placement.shard)?;
+        catalog.topic(placement.topic).is_some_and(Topic::is_active).then(|| (id, shard.clone()))
     });
     found.take(limit).collect()
 }
 
-/// Returns how many partitions to check per tick to finish a sweep within [`ROUND`].
-fn quota(partitions: usize, at_once: usize, tick: Duration) -> usize {
-    let ticks = ROUND.as_millis() / tick.as_millis().max(1);
+/// Returns how many partitions to check per tick to finish a sweep within [`SWEEP_DURATION_MAX`].
+fn partitions_per_tick(partitions: usize, batch_size: usize, tick: Duration) -> usize {
+    let ticks = SWEEP_DURATION_MAX.as_millis() / tick.as_millis().max(1);
     let ticks = usize::try_from(ticks).unwrap_or(usize::MAX).max(1);
-    partitions.div_ceil(ticks).max(at_once).max(1)
+    partitions.div_ceil(ticks).max(batch_size).max(1)
 }
 
 /// A shard whose time is further ahead of the cluster time than this has had a wrong clock.
-const AHEAD_MS: i64 = 60_000;
+const CLOCK_AHEAD_MS_MAX: i64 = 60_000;
 
 /// The earliest time at which a producer of a partition can expire, under one settings version.
 #[derive(Debug, Clone, Copy)]
-struct Due {
+struct ProducerExpiry {
     settings_version: u64,
     at_ms: i64,
 }
@@ -107,23 +107,23 @@ struct Sweep {
     retained: Counter,
     /// The partition at which the sweep continues.
     next: PartitionId,
-    producers: HashMap<ShardId, HashMap<PartitionId, Due>>,
+    producers: HashMap<ShardId, HashMap<PartitionId, ProducerExpiry>>,
 }
 
 impl Sweep {
     /// Applies retention to the given partitions.
-    async fn look(&mut self, node: &Arc<Node>, partitions: Vec<(PartitionId, Shard)>) {
+    async fn sweep_partitions(&mut self, node: &Arc<Node>, partitions: Vec<(PartitionId, Shard)>) {
         let mut due = Vec::new();
         for (id, shard) in partitions {
             let is_due = self.inspect(node, &shard, id);
-            if sound(&shard, is_due).await == Some(true) {
+            if check_corruption(&shard, is_due).await == Some(true) {
                 due.push((id, shard));
             }
         }
         let counter = &self.retained;
         let retained = stream::iter(due)
-            .map(|(id, shard)| async move { retain(node, &shard, id, counter).await });
-        retained.buffer_unordered(AT_ONCE).collect::<()>().await;
+            .map(|(id, shard)| async move { apply_retention(node, &shard, id, counter).await });
+        retained.buffer_unordered(CONCURRENT_PROPOSALS).collect::<()>().await;
         tokio::task::yield_now().await;
     }
 
@@ -138,24 +138,25 @@ impl Sweep {
         let state = read::partition(view.as_ref(), space, id)?;
         let Some(state) = state.filter(PartitionState::is_live) else { return Ok(false) };
         let now_ms = shard.time_ms();
-        self.note(shard, id, &state, now_ms)?;
+        self.track_producer_expiry(shard, id, &state, now_ms)?;
         let now_ms = now_ms.min(node.time_ms()).min(node.wall_ms());
         read::retention_due(view.as_ref(), space, id, &state, now_ms)
     }
 
     /// Records the earliest time at which a producer of the partition can expire.
-    fn note(
+    fn track_producer_expiry(
         &mut self,
         shard: &Shard,
         id: PartitionId,
         state: &PartitionState,
         now_ms: i64,
     ) -> Result<(), kontiki_storage::Error> {
-        let known = self.producers.entry(shard.id()).or_default();
+        let expiries = self.producers.entry(shard.id()).or_default();
         let settings_version = state.settings_version;
         // Later appends only postpone expiry, so a cached future time is still a valid lower bound.
-        let is_valid = |due: &Due| due.settings_version == settings_version && due.at_ms > now_ms;
-        if known.get(&id).is_some_and(is_valid) {
+        let is_valid =
+            |due: &ProducerExpiry| due.settings_version == settings_version && due.at_ms > now_ms;
+        if expiries.get(&id).is_some_and(is_valid) {
             return Ok(());
         }
         let (view, space) = shard.view();
@@ -164,7 +165,7 @@ impl Sweep {
         let oldest = producers.iter().map(|(_, producer)| producer.last_append_ms());
         let at_ms =
             oldest.min().unwrap_or(now_ms).saturating_add(state.settings.producer_expiry_ms);
-        known.insert(id, Due { settings_version, at_ms });
+        expiries.insert(id, ProducerExpiry { settings_version, at_ms });
         Ok(())
     }
 
@@ -172,21 +173,21 @@ impl Sweep {
     /// were due.
     fn take_due(&mut self, node: &Node, shard: &Shard) -> bool {
         let now_ms = shard.time_ms();
-        let Some(known) = self.producers.get_mut(&shard.id()) else { return false };
-        node.catalog.look(|catalog| known.retain(|id, _| !catalog.is_purged(*id)));
-        let before = known.len();
+        let Some(expiries) = self.producers.get_mut(&shard.id()) else { return false };
+        node.catalog.read(|catalog| expiries.retain(|id, _| !catalog.is_purged(*id)));
+        let before = expiries.len();
         // The next sweep recomputes the dropped entries.
-        known.retain(|_, due| due.at_ms > now_ms);
-        known.len() < before
+        expiries.retain(|_, due| due.at_ms > now_ms);
+        expiries.len() < before
     }
 }
 
 /// Removes a shard's idle producers and old deletion markers.
 async fn expire(node: &Node, shard: &Shard) {
     let limit = node.options.timers.expiry_producers;
-    while leads(shard) {
+    while is_ready_leader(shard) {
         let command = partition::Command::Expire { limit };
-        match node.ask_in_time(shard.id(), command).await {
+        match node.call_partitions_default(shard.id(), command).await {
             Ok(partition::Reply::Expired { more: true, .. }) => {}
             Ok(_) => return,
             Err(error) => {
@@ -199,13 +200,20 @@ async fn expire(node: &Node, shard: &Shard) {
 }
 
 /// Deletes a partition's records that are beyond its retention.
-async fn retain(node: &Arc<Node>, shard: &Shard, partition: PartitionId, retained: &Counter) {
+async fn apply_retention(
+    node: &Arc<Node>,
+    shard: &Shard,
+    partition: PartitionId,
+    retained: &Counter,
+) {
     let limit = node.options.timers.retention_batches;
-    while leads(shard) {
-        let Some(command) = sound(shard, to_retain(node, shard, partition, limit)).await else {
+    while is_ready_leader(shard) {
+        let Some(command) =
+            check_corruption(shard, retention_command(node, shard, partition, limit)).await
+        else {
             return;
         };
-        match node.ask_in_time(shard.id(), command).await {
+        match node.call_partitions_default(shard.id(), command).await {
             Ok(partition::Reply::Retained(trimmed) | partition::Reply::RecordsDeleted(trimmed)) => {
                 retained.inc_by(trimmed.batches.into());
                 if !trimmed.more && trimmed.batches < limit {
@@ -228,13 +236,13 @@ async fn retain(node: &Arc<Node>, shard: &Shard, partition: PartitionId, retaine
 /// records. This happens after the wall clocks step back, or if an earlier release took the time
 /// from a fast clock.
 fn earlier_time_ms(shard_ms: i64, cluster_ms: i64, skew_ms: i64) -> Option<i64> {
-    let is_ahead = skew_ms < 0 || shard_ms > cluster_ms.saturating_add(AHEAD_MS);
+    let is_ahead = skew_ms < 0 || shard_ms > cluster_ms.saturating_add(CLOCK_AHEAD_MS_MAX);
     is_ahead.then_some(cluster_ms.saturating_add(skew_ms.min(0)))
 }
 
 /// Returns the retention command. `Retain` uses the command's own timestamp; if the shard's time is
 /// ahead, this function finds the expired records itself and deletes them by offset.
-fn to_retain(
+fn retention_command(
     node: &Node,
     shard: &Shard,
     partition: PartitionId,
@@ -267,11 +275,11 @@ mod tests {
     }
 
     #[test]
-    fn a_round_takes_a_minute_at_most() {
+    fn a_sweep_takes_at_most_a_minute() {
         let tick = Duration::from_secs(5);
-        assert_eq!(quota(10, 256, tick), 256);
-        assert_eq!(quota(120_000, 256, tick), 10_000);
-        assert_eq!(quota(120_000, 256, Duration::from_secs(600)), 120_000);
-        assert_eq!(quota(0, 256, Duration::ZERO), 256);
+        assert_eq!(partitions_per_tick(10, 256, tick), 256);
+        assert_eq!(partitions_per_tick(120_000, 256, tick), 10_000);
+        assert_eq!(partitions_per_tick(120_000, 256, Duration::from_secs(600)), 120_000);
+        assert_eq!(partitions_per_tick(0, 256, Duration::ZERO), 256);
     }
 }

@@ -11,7 +11,7 @@ use kontiki_state::settings::{
 };
 
 /// Maximum characters of a value or name quoted in an error.
-const SHOWN_MAX: usize = 64;
+const QUOTED_CHARS_MAX: usize = 64;
 
 const DURABILITY: [(&str, Durability); 3] = [
     ("quorum-fsync", Durability::QuorumFsync),
@@ -44,17 +44,17 @@ pub struct Setting {
     /// The default value.
     pub default: String,
     /// Whether the value was set explicitly for this topic.
-    pub is_chosen: bool,
+    pub is_overridden: bool,
 }
 
 /// Returns all settings of a topic with the given overrides.
-pub(crate) fn all(chosen: &Overrides) -> Vec<Setting> {
-    let (settings, defaults) = (chosen.effective(), Settings::default());
+pub(crate) fn all(overrides: &Overrides) -> Vec<Setting> {
+    let (settings, defaults) = (overrides.effective(), Settings::default());
     let one = |name: SettingName| Setting {
         name: name.as_str(),
         value: show_one(&settings, name),
         default: show_one(&defaults, name),
-        is_chosen: chosen.is_set(name),
+        is_overridden: overrides.is_set(name),
     };
     SettingName::ALL.into_iter().map(one).collect()
 }
@@ -63,8 +63,8 @@ pub(crate) fn all(chosen: &Overrides) -> Vec<Setting> {
 ///
 /// # Errors
 /// Returns the first unknown name or invalid value, with what is accepted.
-pub fn with(chosen: &BTreeMap<String, String>) -> Result<Vec<Setting>, Error> {
-    parse(chosen).map(|chosen| all(&chosen))
+pub fn resolve(overrides: &BTreeMap<String, String>) -> Result<Vec<Setting>, Error> {
+    parse(overrides).map(|overrides| all(&overrides))
 }
 
 /// Parses settings from names and values.
@@ -124,21 +124,25 @@ fn set(overrides: &mut Overrides, name: SettingName, text: &str) -> Result<(), E
         }
         SettingName::MessageBytesMax => {
             let most = i64::from(bounds::BATCH_BYTES_MAX);
-            overrides.message_bytes_max = Some(small(number(name, text, 1_024, most)?));
+            overrides.message_bytes_max = Some(to_u32(number(name, text, 1_024, most)?));
         }
-        SettingName::Durability => overrides.durability = Some(word(name, text, &DURABILITY)?),
-        SettingName::Compression => overrides.compression = Some(word(name, text, &COMPRESSION)?),
+        SettingName::Durability => {
+            overrides.durability = Some(parse_keyword(name, text, &DURABILITY)?)
+        }
+        SettingName::Compression => {
+            overrides.compression = Some(parse_keyword(name, text, &COMPRESSION)?)
+        }
         SettingName::TimestampType => {
-            overrides.timestamp_type = Some(word(name, text, &TIMESTAMP_TYPE)?);
+            overrides.timestamp_type = Some(parse_keyword(name, text, &TIMESTAMP_TYPE)?);
         }
         SettingName::CleanupPolicy => {
-            overrides.cleanup_policy = Some(word(name, text, &CLEANUP_POLICY)?);
+            overrides.cleanup_policy = Some(parse_keyword(name, text, &CLEANUP_POLICY)?);
         }
         SettingName::ProducerExpiryMs => {
             overrides.producer_expiry_ms = Some(number(name, text, 60_000, i64::MAX)?);
         }
         SettingName::ProducersMax => {
-            overrides.producers_max = Some(small(number(name, text, 1, 50_000)?));
+            overrides.producers_max = Some(to_u32(number(name, text, 1, 50_000)?));
         }
         SettingName::TimestampAheadMsMax => {
             overrides.timestamp_ahead_ms_max = Some(number(name, text, UNLIMITED, i64::MAX)?);
@@ -155,9 +159,9 @@ fn show_one(settings: &Settings, name: SettingName) -> String {
         SettingName::RetentionMs => settings.retention_ms.to_string(),
         SettingName::RetentionBytes => settings.retention_bytes.to_string(),
         SettingName::MessageBytesMax => settings.message_bytes_max.to_string(),
-        SettingName::Durability => word_of(&DURABILITY, settings.durability),
-        SettingName::Compression => word_of(&COMPRESSION, settings.compression),
-        SettingName::TimestampType => word_of(&TIMESTAMP_TYPE, settings.timestamp_type),
+        SettingName::Durability => keyword_of(&DURABILITY, settings.durability),
+        SettingName::Compression => keyword_of(&COMPRESSION, settings.compression),
+        SettingName::TimestampType => keyword_of(&TIMESTAMP_TYPE, settings.timestamp_type),
         SettingName::CleanupPolicy => settings.cleanup_policy.to_string(),
         SettingName::ProducerExpiryMs => settings.producer_expiry_ms.to_string(),
         SettingName::ProducersMax => settings.producers_max.to_string(),
@@ -176,33 +180,33 @@ fn number(name: SettingName, text: &str, low: i64, high: i64) -> Result<i64, Err
             (low, high) => format!("a whole number from {low} to {high}"),
         };
         let unit = unit.map(|unit| format!(" ({})", unit.examples())).unwrap_or_default();
-        wrong(name, text, &(expected + &unit))
+        invalid_value(name, text, &(expected + &unit))
     })
 }
 
-fn small(value: i64) -> u32 {
+fn to_u32(value: i64) -> u32 {
     u32::try_from(value).expect("the setting's range fits into a u32")
 }
 
-fn word<T: Copy>(name: SettingName, text: &str, words: &[(&str, T)]) -> Result<T, Error> {
+fn parse_keyword<T: Copy>(name: SettingName, text: &str, words: &[(&str, T)]) -> Result<T, Error> {
     let found = words.iter().find(|(word, _)| *word == text);
     found.map(|(_, value)| *value).ok_or_else(|| {
         let known: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-        wrong(name, text, &known.join(" or "))
+        invalid_value(name, text, &known.join(" or "))
     })
 }
 
-fn word_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
+fn keyword_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
     let found = words.iter().find(|(_, known)| *known == value);
     found.map(|(word, _)| (*word).to_owned()).expect("the table lists every value")
 }
 
-fn wrong(name: SettingName, value: &str, expected: &str) -> Error {
+fn invalid_value(name: SettingName, value: &str, expected: &str) -> Error {
     Error::invalid(&format!("setting {name}"), quoted(value), expected)
 }
 
 fn quoted(text: &str) -> String {
-    let shown: String = text.chars().take(SHOWN_MAX).collect();
+    let shown: String = text.chars().take(QUOTED_CHARS_MAX).collect();
     let more = if shown.len() < text.len() { "..." } else { "" };
     format!("{shown:?}{more}")
 }

@@ -59,7 +59,7 @@ const TABLE: [(&str, &[&str], &[&str], &str); 11] = [
 ];
 
 #[test]
-fn every_setting_takes_what_it_may_be_and_shows_it_again() {
+fn valid_values_round_trip_for_every_setting() {
     let mut named: Vec<&str> = TABLE.iter().map(|row| row.0).collect();
     let mut known: Vec<&str> = SettingName::ALL.iter().map(|name| name.as_str()).collect();
     named.sort_unstable();
@@ -67,22 +67,23 @@ fn every_setting_takes_what_it_may_be_and_shows_it_again() {
     assert_eq!(named, known, "a setting is not tested");
     for (name, good, _, _) in TABLE {
         for value in good {
-            let settings = one(name, value).unwrap_or_else(|why| panic!("{name}={value}: {why}"));
+            let settings =
+                one(name, value).unwrap_or_else(|error| panic!("{name}={value}: {error}"));
             assert_eq!(show(&settings)[name], *value);
         }
     }
 }
 
 #[test]
-fn a_value_that_cant_be_is_named_with_what_may_be() {
+fn errors_name_the_invalid_value_and_the_accepted_values() {
     for (name, _, bad, expected) in TABLE {
         for value in bad {
             let error = one(name, value).expect_err("the value is invalid");
             let unit = Unit::of(name).map(|unit| format!(" ({})", unit.examples()));
             let unit = unit.unwrap_or_default();
-            let said = format!("setting {name} is {value:?}, expected {expected}{unit}");
+            let message = format!("setting {name} is {value:?}, expected {expected}{unit}");
             assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD), "{error}");
-            assert_eq!(error.detail, said);
+            assert_eq!(error.detail, message);
         }
     }
 }
@@ -98,7 +99,7 @@ fn times_and_sizes_may_have_units() {
 
 /// The parser and the state machine must accept and reject the same values at the boundaries.
 #[test]
-fn the_bounds_are_those_of_the_domain() {
+fn the_bounds_match_the_state_machine() {
     let valid = |change: fn(&mut Settings, i64), value: i64| {
         let mut settings = Settings::default();
         change(&mut settings, value);
@@ -131,8 +132,8 @@ fn the_bounds_are_those_of_the_domain() {
 }
 
 #[test]
-fn all_settings_survive_as_texts() {
-    let chosen = Overrides {
+fn all_settings_round_trip_through_text() {
+    let overrides = Overrides {
         retention_ms: Some(1),
         retention_bytes: Some(2),
         message_bytes_max: Some(4_096),
@@ -146,32 +147,32 @@ fn all_settings_survive_as_texts() {
         timestamp_behind_ms_max: Some(9),
     };
     for name in SettingName::ALL {
-        assert!(chosen.is_set(name), "{name} is not overridden");
+        assert!(overrides.is_set(name), "{name} is not overridden");
     }
-    let shown = show(&chosen.effective());
+    let shown = show(&overrides.effective());
     assert_eq!(shown.len(), SettingName::ALL.len());
-    assert_eq!(parse(&shown), Ok(chosen));
+    assert_eq!(parse(&shown), Ok(overrides));
     let defaults = parse(&show(&Settings::default())).expect("the defaults parse");
     assert_eq!(defaults.effective(), Settings::default());
 }
 
 #[test]
-fn what_is_chosen_is_told_from_the_defaults() {
-    let chosen = BTreeMap::from([("retention_ms".to_owned(), "1d".to_owned())]);
-    let settings = with(&chosen).expect("the setting is valid");
+fn overridden_settings_are_distinguished_from_defaults() {
+    let overrides = BTreeMap::from([("retention_ms".to_owned(), "1d".to_owned())]);
+    let settings = resolve(&overrides).expect("the setting is valid");
     assert_eq!(settings.len(), SettingName::ALL.len());
     let retention = Setting {
         name: "retention_ms",
         value: "86400000".to_owned(),
         default: "604800000".to_owned(),
-        is_chosen: true,
+        is_overridden: true,
     };
     assert_eq!(settings[0], retention);
-    assert!(settings[1..].iter().all(|one| !one.is_chosen && one.value == one.default));
+    assert!(settings[1..].iter().all(|one| !one.is_overridden && one.value == one.default));
 }
 
 #[test]
-fn an_unknown_name_is_told_the_known_ones() {
+fn the_error_for_an_unknown_name_lists_the_valid_names() {
     for error in [
         one("retention.ms", "1").expect_err("unknown"),
         parse_names(&["retention.ms".to_owned()]).expect_err("unknown"),
@@ -188,7 +189,7 @@ fn an_unknown_name_is_told_the_known_ones() {
 }
 
 #[test]
-fn what_is_too_long_or_too_many_is_refused_in_few_words() {
+fn oversized_input_is_rejected_with_a_short_message() {
     let error = one("retention_ms", &"9".repeat(100_000)).expect_err("too long");
     assert!(error.detail.len() < 300, "{} bytes", error.detail.len());
     let many: BTreeMap<String, String> =

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_shards::reading::{Answer, Reading};
+use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Request, Response, Size};
-use kontiki_shards::{Error, Node, Seen, sound};
+use kontiki_shards::{Error, NameFilter, Node, check_corruption};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_state::partition::{PartitionState, read};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -26,9 +26,9 @@ impl Topics {
     ) -> Result<Vec<Result<Size, Error>>, Error> {
         let request = Request::Sizes(partitions.iter().map(|partition| partition.0).collect());
         let (response, _) = self.node.read_shard(shard, request, deadline).await?;
-        let Response::Sizes(parts) = response else { return Err(Node::misunderstood(shard)) };
+        let Response::Sizes(parts) = response else { return Err(Node::unexpected_response(shard)) };
         if parts.len() != partitions.len() {
-            return Err(Node::misunderstood(shard));
+            return Err(Node::unexpected_response(shard));
         }
         Ok(parts.into_iter().map(Result::from).collect())
     }
@@ -52,7 +52,7 @@ impl Topics {
 
 /// The sizes of a topic's partitions that have a replica on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stored {
+pub struct LocalTopicSize {
     /// The topic's name.
     pub topic: String,
     /// Index and stored bytes of each partition.
@@ -61,29 +61,30 @@ pub struct Stored {
 
 impl Topics {
     /// Returns the local sizes of all topics that pass `filter`, sorted by name. Excludes queues.
-    pub async fn stored_here(&self, seen: &Seen) -> Vec<Stored> {
-        let is_wanted = |topic: &&Topic| topic.queue.is_none() && seen.has(&topic.name);
-        let placed: Vec<(String, Vec<PartitionPlacement>)> = self.node.catalog.look(|catalog| {
-            let topics = catalog.active_topics().filter(is_wanted);
-            topics.map(|topic| (topic.name.clone(), topic.partitions.clone())).collect()
-        });
+    pub async fn local_sizes(&self, filter: &NameFilter) -> Vec<LocalTopicSize> {
+        let is_selected = |topic: &&Topic| topic.queue.is_none() && filter.allows(&topic.name);
+        let placements: Vec<(String, Vec<PartitionPlacement>)> =
+            self.node.catalog.read(|catalog| {
+                let topics = catalog.active_topics().filter(is_selected);
+                topics.map(|topic| (topic.name.clone(), topic.partitions.clone())).collect()
+            });
         let mut replicas = BTreeMap::new();
-        let mut all = Vec::with_capacity(placed.len());
-        for (topic, placed) in placed {
-            let mut partitions = Vec::with_capacity(placed.len());
-            for (number, at) in (0..).zip(placed) {
+        let mut all = Vec::with_capacity(placements.len());
+        for (topic, placements) in placements {
+            let mut partitions = Vec::with_capacity(placements.len());
+            for (number, at) in (0..).zip(placements) {
                 let replica = replicas.entry(at.shard);
                 let replica = replica.or_insert_with(|| self.node.raft.shard(at.shard));
                 let Some(replica) = replica else { continue };
                 let (view, space) = replica.view();
                 let found = read::partition(view.as_ref(), space, at.partition);
                 drop(view);
-                if let Some(Some(state)) = sound(replica, found).await {
+                if let Some(Some(state)) = check_corruption(replica, found).await {
                     partitions.push((number, state.bytes));
                 }
             }
             if !partitions.is_empty() {
-                all.push(Stored { topic, partitions });
+                all.push(LocalTopicSize { topic, partitions });
             }
             // Yield between topics, because there may be many.
             tokio::task::yield_now().await;
@@ -93,7 +94,7 @@ impl Topics {
 }
 
 /// Serves a size request on the partitions' leader.
-pub(crate) async fn serve(reading: &Reading<'_>, ids: &[u64]) -> Result<Answer, Error> {
+pub(crate) async fn serve(reading: &ReadContext<'_>, ids: &[u64]) -> Result<ReadOutput, Error> {
     let states = reading.states(ids).await?;
     let size = |state: PartitionState| Size {
         log_start_offset: state.log_start_offset.0,

@@ -9,7 +9,7 @@ pub struct Code(pub u32);
 
 impl Code {
     /// Whether this is the code of a state machine rejection.
-    pub fn is_of_a_state_machine(self) -> bool {
+    pub fn is_state_machine_code(self) -> bool {
         self < Self::INVALID_FIELD
     }
 
@@ -18,11 +18,11 @@ impl Code {
     /// A record batch is malformed or inconsistent.
     pub const INVALID_BATCH: Self = Self(1001);
     /// A record batch fails its checksum: it was corrupted in transit.
-    pub const DAMAGED_BATCH: Self = Self(1002);
+    pub const CORRUPT_BATCH: Self = Self(1002);
     /// A record batch is too large, before or after decompression.
     pub const BATCH_TOO_LARGE: Self = Self(1003);
     /// The feature is not supported.
-    pub const NOT_OFFERED: Self = Self(1004);
+    pub const UNSUPPORTED: Self = Self(1004);
     /// The topic does not exist.
     pub const UNKNOWN_TOPIC: Self = Self(1010);
     /// The partition does not exist.
@@ -76,13 +76,13 @@ impl Code {
     /// Too few of a shard's nodes are reachable for writes or reads.
     pub const NO_QUORUM: Self = Self(1035);
     /// The client's permissions have changed: streams and long polls must be restarted.
-    pub const RIGHTS_CHANGED: Self = Self(1036);
+    pub const PERMISSIONS_CHANGED: Self = Self(1036);
     /// The request may or may not have been applied.
     pub const OUTCOME_UNKNOWN: Self = Self(1040);
     /// Request/reply: the request was sent, but no reply arrived in time.
     pub const NO_REPLY: Self = Self(1041);
     /// Request/reply: the requester is no longer waiting for the reply.
-    pub const NOBODY_WAITS: Self = Self(1042);
+    pub const REQUESTER_GONE: Self = Self(1042);
     /// The queue has reached its limit of leased messages.
     pub const IN_FLIGHT_LIMIT: Self = Self(1043);
     /// The shard's replica on this node has failed.

@@ -5,7 +5,7 @@ use kontiki_state::codec::Undecodable;
 use kontiki_storage::id::ShardId;
 
 use super::{Code, Error, Kind};
-use crate::route::Missing;
+use crate::route::QuorumShortfall;
 
 /// The retry delay suggested to a client when the disk is full.
 const DISK_FULL_RETRY_MS: u32 = 5_000;
@@ -63,9 +63,9 @@ impl Error {
 
 impl Error {
     /// Too few of a shard's nodes are reachable; the request was not applied.
-    pub fn no_quorum(missing: &Missing) -> Self {
+    pub fn no_quorum(shortfall: &QuorumShortfall) -> Self {
         let detail = format!(
-            "{missing}; the request was not applied: start the unreachable nodes or repair the \
+            "{shortfall}; the request was not applied: start the unreachable nodes or repair the \
              network, then retry"
         );
         let error = Self::new(Kind::Unavailable, Code::NO_QUORUM, detail);
@@ -85,7 +85,7 @@ impl From<kontiki_records::Error> for Error {
         let code = if error.is_too_large() {
             Code::BATCH_TOO_LARGE
         } else if error.is_corruption() {
-            Code::DAMAGED_BATCH
+            Code::CORRUPT_BATCH
         } else {
             Code::INVALID_BATCH
         };

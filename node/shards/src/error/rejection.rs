@@ -1,7 +1,7 @@
 //! Converts a state machine's committed rejection into an [`Error`].
 
 use kontiki_state::Rejection;
-use kontiki_state::rejection::{AccessRefusal, ExchangeRefusal};
+use kontiki_state::rejection::{AccessRejection, ExchangeRejection};
 
 use super::{Code, Error, Kind};
 
@@ -20,7 +20,9 @@ fn detail(rejection: &Rejection) -> String {
             "the cluster has {topics} topics and queues, and topics_max is {topics_max}: delete \
              some (a deleted one counts until it is purged) or raise the limit"
         )
-    } else if let Rejection::PartitionsLimit { asked, partitions, partitions_max } = rejection {
+    } else if let Rejection::PartitionsLimit { requested: asked, partitions, partitions_max } =
+        rejection
+    {
         format!(
             "adding {asked} partitions to the existing {partitions} would exceed partitions_max \
              {partitions_max} (a queue counts as one): delete topics or queues, or raise the limit"
@@ -43,18 +45,22 @@ fn detail(rejection: &Rejection) -> String {
 fn kind(rejection: &Rejection) -> Kind {
     match rejection {
         Rejection::Exchange(refusal) => match refusal {
-            ExchangeRefusal::Unknown { .. } => Kind::NotFound,
-            ExchangeRefusal::Exists { .. } | ExchangeRefusal::OtherFilter { .. } => Kind::Exists,
-            ExchangeRefusal::Reserved { .. } => Kind::Denied,
-            ExchangeRefusal::InUse { .. } => Kind::Conflict,
-            ExchangeRefusal::Loop { .. } => Kind::Invalid,
-            ExchangeRefusal::Limit { .. } => Kind::Throttled,
+            ExchangeRejection::Unknown { .. } => Kind::NotFound,
+            ExchangeRejection::Exists { .. } | ExchangeRejection::FilterMismatch { .. } => {
+                Kind::Exists
+            }
+            ExchangeRejection::Reserved { .. } => Kind::Denied,
+            ExchangeRejection::InUse { .. } => Kind::Conflict,
+            ExchangeRejection::Loop { .. } => Kind::Invalid,
+            ExchangeRejection::Limit { .. } => Kind::Throttled,
         },
         Rejection::Access(refusal) => match refusal {
-            AccessRefusal::Unknown { .. } => Kind::NotFound,
-            AccessRefusal::Exists { .. } => Kind::Exists,
-            AccessRefusal::Limit { .. } => Kind::Throttled,
-            AccessRefusal::InUse { .. } | AccessRefusal::Level { .. } => Kind::Conflict,
+            AccessRejection::Unknown { .. } => Kind::NotFound,
+            AccessRejection::Exists { .. } => Kind::Exists,
+            AccessRejection::Limit { .. } => Kind::Throttled,
+            AccessRejection::InUse { .. } | AccessRejection::FeatureLevelTooLow { .. } => {
+                Kind::Conflict
+            }
         },
         Rejection::InvalidArgument { .. }
         | Rejection::InvalidSetting { .. }
@@ -68,7 +74,7 @@ fn kind(rejection: &Rejection) -> Kind {
         | Rejection::IsAQueue(_)
         | Rejection::TopicNotAQueue(_)
         | Rejection::TopicPartitionsLimit { .. }
-        | Rejection::PartitionsFall { .. } => Kind::Invalid,
+        | Rejection::PartitionCountDecrease { .. } => Kind::Invalid,
         Rejection::UnknownPartition { .. }
         | Rejection::PartitionDeleted { .. }
         | Rejection::OffsetOutOfRange { .. }
@@ -79,7 +85,7 @@ fn kind(rejection: &Rejection) -> Kind {
         | Rejection::UnknownSubscription(_) => Kind::NotFound,
         Rejection::TopicExists { .. }
         | Rejection::TopicNameCollision { .. }
-        | Rejection::AlreadyFounded(_)
+        | Rejection::AlreadyBootstrapped(_)
         | Rejection::AddressInUse { .. }
         | Rejection::SubscriptionExists(_) => Kind::Exists,
         Rejection::ProducerFenced { .. } => Kind::Fenced,
@@ -89,22 +95,22 @@ fn kind(rejection: &Rejection) -> Kind {
         | Rejection::NodeNotReady { .. }
         | Rejection::NodeHasReplicas { .. }
         | Rejection::FeatureLevelUnsupported { .. }
-        | Rejection::FeatureLevelFalls { .. }
+        | Rejection::FeatureLevelDowngrade { .. }
         | Rejection::SettingsChanged { .. }
         | Rejection::TopicNotDeleting(_)
         | Rejection::PlacementChanged { .. }
         | Rejection::TransferOverlaps(_)
         | Rejection::RedriveUnfinished(_)
         | Rejection::NotRestorable(_)
-        | Rejection::ShardNotFounded { .. } => Kind::Conflict,
+        | Rejection::ShardNotInitialized { .. } => Kind::Conflict,
         Rejection::NodesLimit { .. }
         | Rejection::QueueFull(_)
-        | Rejection::QueueBytes(_)
+        | Rejection::QueueBytesExceeded(_)
         | Rejection::TopicsLimit { .. }
         | Rejection::PartitionsLimit { .. }
         | Rejection::ProducerIdsExhausted { .. }
         | Rejection::SubscriptionsLimit(_) => Kind::Throttled,
-        Rejection::NotFounded | Rejection::Restoring(_) => Kind::Unavailable,
+        Rejection::NotBootstrapped | Rejection::Restoring(_) => Kind::Unavailable,
         Rejection::UnsupportedCommand { .. }
         | Rejection::WrongShard { .. }
         | Rejection::PartitionExists { .. } => Kind::Internal,

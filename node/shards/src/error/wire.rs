@@ -29,9 +29,9 @@ impl From<&Error> for Failure {
 impl Error {
     /// Another node is unreachable; the request was not applied.
     #[must_use]
-    pub fn unreachable(node: NodeId, why: &str) -> Self {
+    pub fn unreachable(node: NodeId, reason: &str) -> Self {
         let detail =
-            format!("node {node} is unreachable ({why}); the request was not applied: retry");
+            format!("node {node} is unreachable ({reason}); the request was not applied: retry");
         Self::new(Kind::Unavailable, Code::UNREACHABLE, detail)
     }
 

@@ -27,14 +27,14 @@ pub const HEADER_NAME_BYTES_MAX: usize = 32_767;
 /// Header names with this prefix are reserved for the server.
 pub const RESERVED_PREFIX: &str = "kontiki.";
 /// Page sizes for lists of topics, queues, exchanges, bindings and users.
-pub const LIST: Page = Page { default: 1_000, most: 10_000 };
+pub const LIST: PageLimits = PageLimits { default: 1_000, max: 10_000 };
 /// Page sizes for lists of subscriptions and consumer groups; smaller, because they query other
 /// nodes.
-pub const LIST_ASKED: Page = Page { default: 100, most: 1_000 };
+pub const LIST_REMOTE: PageLimits = PageLimits { default: 100, max: 1_000 };
 /// The maximum number of settings in one request.
 pub const SETTINGS_MAX: usize = 64;
 /// The maximum number of additional (CC and BCC) routing keys of a published message.
-pub const FURTHER_KEYS_MAX: usize = 64;
+pub const EXTRA_KEYS_MAX: usize = 64;
 /// The maximum size of a reply's body and headers, in bytes.
 pub const REPLY_BYTES_MAX: usize = 16 << 20;
 /// The longest error text in a reply, in bytes.
@@ -48,13 +48,13 @@ pub const OFFSET_METADATA_BYTES_MAX: usize = 4_096;
 
 /// The default and maximum page size of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Page {
+pub struct PageLimits {
     /// The page size if the client sets none.
     default: u32,
-    most: u32,
+    max: u32,
 }
 
-impl Page {
+impl PageLimits {
     /// Returns the page size for a client's `limit`; 0 selects the default.
     ///
     /// # Errors
@@ -62,9 +62,9 @@ impl Page {
     pub fn size(self, limit: u32) -> Result<u32, Error> {
         match limit {
             0 => Ok(self.default),
-            limit if limit <= self.most => Ok(limit),
+            limit if limit <= self.max => Ok(limit),
             limit => {
-                let expected = format!("at most {}, or 0 for the default", self.most);
+                let expected = format!("at most {}, or 0 for the default", self.max);
                 Err(Error::invalid("limit", limit, &expected))
             }
         }
@@ -76,9 +76,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_has_a_default_and_a_most() {
+    fn a_page_size_has_a_default_and_a_maximum() {
         assert_eq!((LIST.size(0).unwrap(), LIST.size(10_000).unwrap()), (1_000, 10_000));
-        let refused = LIST_ASKED.size(1_001).expect_err("the limit exceeds the maximum").detail;
-        assert!(refused.contains("limit") && refused.contains("at most 1000"), "{refused}");
+        let detail = LIST_REMOTE.size(1_001).expect_err("the limit exceeds the maximum").detail;
+        assert!(detail.contains("limit") && detail.contains("at most 1000"), "{detail}");
     }
 }

@@ -27,7 +27,7 @@ pub(super) enum Traffic {
     /// Reads that do not wait for data.
     Short,
     /// Receives, fetches and subscriptions that may wait for data.
-    Waiting,
+    LongPoll,
     /// Consumer group requests, kept apart so that other traffic cannot delay heartbeats.
     Group,
 }
@@ -37,7 +37,7 @@ impl Traffic {
         if matches!(request, Request::Group { .. }) {
             Self::Group
         } else if request.wait_ms() > 0 {
-            Self::Waiting
+            Self::LongPoll
         } else {
             Self::Short
         }
@@ -53,7 +53,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    fn leads_to(&self, address: &str) -> bool {
+    fn reaches(&self, address: &str) -> bool {
         self.address == address && !self.is_misdirected.load(Ordering::Relaxed)
     }
 }
@@ -71,7 +71,7 @@ pub(super) struct Connections {
     reads: Family<Vec<(&'static str, &'static str)>, Gauge>,
     /// The members of `reads`, in the order of [`Traffic`].
     in_flight: [Gauge; 3],
-    refused: Counter,
+    rejected: Counter,
 }
 
 impl Connections {
@@ -80,14 +80,14 @@ impl Connections {
         let in_flight = ["short", "waiting", "group"]
             .map(|kind| Gauge::clone(&reads.get_or_create(&vec![("kind", kind)])));
         let (pools, shared) = (Mutex::default(), Mutex::default());
-        Self { dialer, options, pools, shared, reads, in_flight, refused: Counter::default() }
+        Self { dialer, options, pools, shared, reads, in_flight, rejected: Counter::default() }
     }
 
     pub(super) fn register(&self, broker: &mut Registry) {
         let help = "In-flight reads that this node has forwarded to a leader, by kind";
         broker.register("forwarded_reads", help, self.reads.clone());
         let help = "Reads rejected because too many forwarded reads of their kind were in flight";
-        broker.register("forwarded_reads_refused", help, self.refused.clone());
+        broker.register("forwarded_reads_refused", help, self.rejected.clone());
     }
 
     /// Reserves a stream for one read, or rejects the read as throttled.
@@ -101,12 +101,12 @@ impl Connections {
         let (in_flight, limit) =
             (&self.in_flight[traffic as usize], self.options.forward_reads_max);
         if usize::try_from(in_flight.get()).is_ok_and(|count| count >= limit) {
-            self.refused.inc();
+            self.rejected.inc();
             let retry_ms = u32::try_from(self.options.retry_ms).unwrap_or(u32::MAX);
             return Err(Error::throttled("broker.route.forward_reads_max", limit, retry_ms));
         }
         let pool = pools.entry((node, traffic)).or_default();
-        pool.retain(|one| one.leads_to(address));
+        pool.retain(|one| one.reaches(address));
         // One of the references is the pool's own.
         let streams = self.options.connection_reads_max;
         // Spare connections use up the peer's descriptors. Reads take the first free stream, so
@@ -131,7 +131,7 @@ impl Connections {
     pub(super) fn shared(&self, node: NodeId, address: &str) -> Arc<Connection> {
         let mut shared = self.shared.lock().expect("nothing panics under this lock");
         let connection = shared.entry(node).or_insert_with(|| self.open(address));
-        if !connection.leads_to(address) {
+        if !connection.reaches(address) {
             *connection = self.open(address);
         }
         Arc::clone(connection)

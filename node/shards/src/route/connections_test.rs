@@ -43,7 +43,7 @@ fn reserve(connections: &Connections, traffic: Traffic) -> Reservation {
 #[tokio::test(start_paused = true)]
 async fn a_full_connection_takes_no_further_read() {
     let (connections, dialer) = connections(RouteOptions::default());
-    let wait = || reserve(&connections, Traffic::Waiting);
+    let wait = || reserve(&connections, Traffic::LongPoll);
     let mut waiting: Vec<_> = (0..10_000).map(|_| wait()).collect();
     assert_eq!(dialer.count(), 10);
     waiting.swap_remove(0);
@@ -56,8 +56,8 @@ async fn a_full_connection_takes_no_further_read() {
 #[tokio::test(start_paused = true)]
 async fn spare_connections_are_closed() {
     let (connections, _) = connections(RouteOptions::default());
-    let wait = || reserve(&connections, Traffic::Waiting);
-    let open = || connections.pools.lock().unwrap()[&(NODE, Traffic::Waiting)].len();
+    let wait = || reserve(&connections, Traffic::LongPoll);
+    let open = || connections.pools.lock().unwrap()[&(NODE, Traffic::LongPoll)].len();
     let mut waiting: Vec<_> = (0..3_000).map(|_| wait()).collect();
     waiting.truncate(1_999);
     drop(wait());
@@ -71,17 +71,17 @@ async fn spare_connections_are_closed() {
 async fn kinds_of_reads_share_neither_a_limit_nor_a_connection() {
     let options = RouteOptions { forward_reads_max: 1, ..RouteOptions::default() };
     let (connections, dialer) = connections(options);
-    let waiting = reserve(&connections, Traffic::Waiting);
-    let error = connections.reserve(NODE, ADDRESS, Traffic::Waiting).err().expect("refused");
-    assert_eq!((error.kind, connections.refused.get()), (Kind::Throttled, 1));
+    let waiting = reserve(&connections, Traffic::LongPoll);
+    let error = connections.reserve(NODE, ADDRESS, Traffic::LongPoll).err().expect("refused");
+    assert_eq!((error.kind, connections.rejected.get()), (Kind::Throttled, 1));
     let _others = [Traffic::Short, Traffic::Group].map(|traffic| reserve(&connections, traffic));
     assert_eq!(dialer.count(), 3);
     drop(waiting);
-    drop(reserve(&connections, Traffic::Waiting));
+    drop(reserve(&connections, Traffic::LongPoll));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_is_replaced_if_it_leads_to_another_node_or_its_node_has_moved() {
+async fn a_connection_is_replaced_if_it_reaches_the_wrong_node_or_the_address_changes() {
     for is_read in [true, false] {
         let (connections, dialer) = connections(RouteOptions::default());
         let get = |address| match is_read {

@@ -16,15 +16,15 @@ use super::Router;
 use crate::error::{Code, Error};
 
 /// The polling interval for leader changes if there is no local replica to watch.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches a shard for leader changes from its creation on.
-pub(super) struct News {
+pub(super) struct LeaderWatch {
     role: Option<watch::Receiver<Role>>,
     hints: watch::Receiver<BTreeMap<ShardId, NodeId>>,
 }
 
-impl News {
+impl LeaderWatch {
     /// Waits until the leader may have changed.
     pub(super) async fn changed(&mut self) {
         let role = async {
@@ -32,10 +32,10 @@ impl News {
                 // If the local replica is dropped, fall back to polling.
                 Some(role) => match role.changed().await {
                     Ok(()) => {}
-                    Err(_) => tokio::time::sleep(LOOK_AGAIN).await,
+                    Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
                 },
                 // Poll, because a local replica may be created.
-                None => tokio::time::sleep(LOOK_AGAIN).await,
+                None => tokio::time::sleep(POLL_INTERVAL).await,
             }
         };
         let hints = async {
@@ -74,28 +74,28 @@ impl Router {
         (replica.role().term > 0).then_some(replica)
     }
 
-    pub(super) fn news(&self, shard: ShardId) -> News {
+    pub(super) fn leader_watch(&self, shard: ShardId) -> LeaderWatch {
         let role = self.0.raft.shard(shard).map(|replica| replica.watch());
-        News { role, hints: self.0.hints.subscribe() }
+        LeaderWatch { role, hints: self.0.hints.subscribe() }
     }
 
     /// Resolves when a node other than `former` is known to lead.
     pub async fn successor(&self, shard: ShardId, former: NodeId) -> NodeId {
         loop {
-            let mut news = self.news(shard);
+            let mut leader_watch = self.leader_watch(shard);
             if let Some(leader) = self.leader(shard).filter(|leader| *leader != former) {
                 return leader;
             }
-            news.changed().await;
+            leader_watch.changed().await;
         }
     }
 
     /// Updates the leader hints after a node has rejected a request, usually as "not leader".
-    pub(super) fn refused(&self, shard: ShardId, by: NodeId, why: &Error) {
-        if why.code == Code::NO_QUORUM {
-            self.lacks_quorum(shard, by);
+    pub(super) fn record_rejection(&self, shard: ShardId, by: NodeId, error: &Error) {
+        if error.code == Code::NO_QUORUM {
+            self.record_no_quorum(shard, by);
         }
-        let hint = why.leader.filter(|leader| *leader != by);
+        let hint = error.leader.filter(|leader| *leader != by);
         self.0.hints.send_if_modified(|hints| match hint {
             Some(leader) => hints.insert(shard, leader) != Some(leader),
             None => hints.get(&shard) == Some(&by) && hints.remove(&shard).is_some(),
@@ -103,7 +103,7 @@ impl Router {
     }
 
     /// Returns the node to try next: the leader if known, otherwise the replicas in rotation.
-    pub(super) fn candidate(&self, shard: ShardId, turn: usize) -> Option<NodeId> {
+    pub(super) fn candidate(&self, shard: ShardId, attempt: usize) -> Option<NodeId> {
         if let Some(leader) = self.leader(shard) {
             return Some(leader);
         }
@@ -111,55 +111,56 @@ impl Router {
             // This node takes part in the election, and will learn its result.
             return None;
         }
-        let nodes: Vec<NodeId> = self.0.catalog.look(|catalog| {
+        let nodes: Vec<NodeId> = self.0.catalog.read(|catalog| {
             let replicas = catalog.placement(shard).map(|placement| placement.replicas());
             replicas.unwrap_or_default().into_iter().map(ReplicaId::node).collect()
         });
         let others: Vec<NodeId> = nodes.into_iter().filter(|node| *node != self.0.node).collect();
-        (!others.is_empty()).then(|| others[turn % others.len()])
+        (!others.is_empty()).then(|| others[attempt % others.len()])
     }
 
     /// Waits for a leader change, for at most the retry delay.
     pub(super) async fn wait_for_leader(&self, shard: ShardId) {
         let pause = Duration::from_millis(self.0.options.retry_ms);
         // A timeout is not an error: the caller checks again.
-        let _ = tokio::time::timeout(pause, self.news(shard).changed()).await;
+        let _ = tokio::time::timeout(pause, self.leader_watch(shard).changed()).await;
     }
 
     /// Periodically polls other nodes for the leaders of shards without a local replica. Never
     /// returns.
-    pub async fn watch_leaders(&self, every: Duration) {
+    pub async fn watch_leaders(&self, interval: Duration) {
         loop {
-            tokio::time::sleep(every).await;
-            let absent: Vec<ShardId> = self.0.catalog.look(|catalog| {
+            tokio::time::sleep(interval).await;
+            let absent: Vec<ShardId> = self.0.catalog.read(|catalog| {
                 let shards = catalog.placements().map(|placement| placement.shard);
                 shards.filter(|shard| self.0.raft.shard(*shard).is_none()).collect()
             });
             if absent.is_empty() {
                 continue;
             }
-            self.ask_for_leaders(&absent, every).await;
+            self.poll_leaders(&absent, interval).await;
         }
     }
 
-    async fn ask_for_leaders(&self, absent: &[ShardId], within: Duration) {
-        let nodes: Vec<(NodeId, String)> = self.0.catalog.look(|catalog| {
+    async fn poll_leaders(&self, absent: &[ShardId], within: Duration) {
+        let nodes: Vec<(NodeId, String)> = self.0.catalog.read(|catalog| {
             let others = catalog.nodes().filter(|node| node.spec.node != self.0.node);
             others.map(|node| (node.spec.node, node.spec.peer_address.clone())).collect()
         });
         let nodes = nodes.into_iter().filter(|(node, _)| self.0.raft.reachable(*node));
         // Concurrently, so that an unresponsive node does not delay the others.
-        let asked = nodes.map(|(node, address)| async move {
+        let requests = nodes.map(|(node, address)| async move {
             let mut client = self.client(node, &address);
-            let asked = tokio::time::timeout(within, client.status(StatusRequest::default())).await;
-            if !matches!(asked, Ok(Ok(_))) {
+            let requests =
+                tokio::time::timeout(within, client.status(StatusRequest::default())).await;
+            if !matches!(requests, Ok(Ok(_))) {
                 tracing::debug!(%node, "leader status request failed");
             }
-            asked.ok()?.ok()
+            requests.ok()?.ok()
         });
         let mut newest: BTreeMap<ShardId, (u64, NodeId)> = BTreeMap::new();
-        for answer in join_all(asked).await.into_iter().flatten() {
-            for status in answer.into_inner().shards {
+        for response in join_all(requests).await.into_iter().flatten() {
+            for status in response.into_inner().shards {
                 let shard = ShardId(status.shard);
                 if status.leader == 0 || !absent.contains(&shard) {
                     continue;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_proto::node::{ProposeRequest, ProposeResponse, propose_request};
-use kontiki_state::queue::Brings;
+use kontiki_state::queue::ConsumerWakeup;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
@@ -17,7 +17,7 @@ use tonic::{Status, Streaming};
 use super::{Ack, Request, Router};
 use crate::error::Error;
 
-type Answer = oneshot::Sender<Result<Bytes, Error>>;
+type Responder = oneshot::Sender<Result<Bytes, Error>>;
 
 /// The proposal stream to one node; opened on first use.
 #[derive(Debug)]
@@ -37,28 +37,28 @@ struct State {
     /// The total size of the in-flight proposals.
     bytes: usize,
     /// The time of the last response, or of the first in-flight proposal if that was sent later.
-    heard: Option<Instant>,
-    open: HashMap<u64, Open>,
+    last_response: Option<Instant>,
+    in_flight: HashMap<u64, InFlightProposal>,
 }
 
 /// A proposal that has no response yet.
 #[derive(Debug)]
-struct Open {
+struct InFlightProposal {
     stream: u64,
     shard: ShardId,
     bytes: usize,
     /// Whether the proposal may have reached the other node.
     sent: bool,
-    answer: Answer,
+    responder: Responder,
 }
 
-impl Open {
+impl InFlightProposal {
     /// Returns the error for a proposal that will get no response.
-    fn fate(&self, node: NodeId, why: &str) -> Error {
+    fn abandon_error(&self, node: NodeId, reason: &str) -> Error {
         if self.sent {
             Error::outcome_unknown(&format!("node {node}"))
         } else {
-            Error::unreachable(node, why)
+            Error::unreachable(node, reason)
         }
     }
 }
@@ -96,13 +96,13 @@ impl Link {
             return Err(Error::throttled("broker.route.forward_bytes_max", limit, retry_ms));
         }
         let limit = options.forward_requests_max;
-        if state.open.len() >= limit {
+        if state.in_flight.len() >= limit {
             return Err(Error::throttled("broker.route.forward_requests_max", limit, retry_ms));
         }
-        let place = loop {
-            let place = state.queue.as_ref().map(|queue| queue.clone().try_reserve_owned());
-            match place {
-                Some(Ok(place)) => break place,
+        let slot = loop {
+            let slot = state.queue.as_ref().map(|queue| queue.clone().try_reserve_owned());
+            match slot {
+                Some(Ok(slot)) => break slot,
                 Some(Err(TrySendError::Full(_))) => {
                     let limit_name = "broker.route.forward_requests_max";
                     return Err(Error::throttled(limit_name, limit, retry_ms));
@@ -112,7 +112,7 @@ impl Link {
                     let (sender, receiver) = mpsc::channel(limit);
                     state.stream += 1;
                     state.queue = Some(sender);
-                    let stream = Stream { link: Arc::clone(self), number: state.stream };
+                    let stream = StreamTask { link: Arc::clone(self), number: state.stream };
                     tokio::spawn(stream.run(router.clone(), state.address.clone(), receiver));
                 }
             }
@@ -133,64 +133,71 @@ impl Link {
             },
             brings: request.options.brings.map(wire),
         };
-        place.send(message);
+        slot.send(message);
         let (answer, receiver) = oneshot::channel();
         let stream = state.stream;
-        if state.open.is_empty() {
-            state.heard = Some(now);
+        if state.in_flight.is_empty() {
+            state.last_response = Some(now);
         }
         state.bytes += bytes;
-        state.open.insert(number, Open { stream, shard, bytes, sent: false, answer });
+        state.in_flight.insert(
+            number,
+            InFlightProposal { stream, shard, bytes, sent: false, responder: answer },
+        );
         Ok(receiver)
     }
 
     /// Returns the time for which proposals have been in flight without any response.
-    pub(super) fn silent_for(&self) -> Duration {
+    pub(super) fn unresponsive_for(&self) -> Duration {
         let state = self.lock();
-        let heard = state.heard.filter(|_| !state.open.is_empty());
-        heard.map_or(Duration::ZERO, |heard| heard.elapsed())
+        let last_response = state.last_response.filter(|_| !state.in_flight.is_empty());
+        last_response.map_or(Duration::ZERO, |last_response| last_response.elapsed())
     }
 
     /// Fails a shard's proposals after this unresponsive node has lost the leadership. Sent
     /// proposals have an unknown outcome; the others are never sent.
-    pub(super) fn give_up(&self, shard: ShardId) {
-        self.end(
+    pub(super) fn abandon(&self, shard: ShardId) {
+        self.fail_matching(
             |open| open.shard == shard,
-            |open| open.fate(self.node, "it is no longer the leader"),
+            |open| open.abandon_error(self.node, "it is no longer the leader"),
         );
     }
 
-    fn end(&self, which: impl Fn(&Open) -> bool, why: impl Fn(&Open) -> Error) {
-        let ended: Vec<Open> = {
+    fn fail_matching(
+        &self,
+        which: impl Fn(&InFlightProposal) -> bool,
+        reason: impl Fn(&InFlightProposal) -> Error,
+    ) {
+        let ended: Vec<InFlightProposal> = {
             let mut state = self.lock();
-            let ended: Vec<Open> =
-                state.open.extract_if(|_, open| which(open)).map(|(_, open)| open).collect();
+            let ended: Vec<InFlightProposal> =
+                state.in_flight.extract_if(|_, open| which(open)).map(|(_, open)| open).collect();
             state.bytes -= ended.iter().map(|open| open.bytes).sum::<usize>();
             ended
         };
         for open in ended {
-            let error = why(&open);
+            let error = reason(&open);
             // The caller may have dropped the receiver.
-            let _ = open.answer.send(Err(error));
+            let _ = open.responder.send(Err(error));
         }
     }
 
     /// Marks a proposal as sent. Returns `false` if it was abandoned and must not be sent.
-    fn begin_to_send(&self, number: u64) -> bool {
+    fn mark_sent(&self, number: u64) -> bool {
         let mut state = self.lock();
-        let open = state.open.get_mut(&number);
+        let open = state.in_flight.get_mut(&number);
         open.is_some_and(|open| {
             open.sent = true;
             true
         })
     }
 
-    fn answered(&self, response: ProposeResponse) {
+    fn complete(&self, response: ProposeResponse) {
         let open = {
             let mut state = self.lock();
-            let Some(open) = state.open.remove(&response.correlation_id) else { return };
+            let Some(open) = state.in_flight.remove(&response.correlation_id) else { return };
             state.bytes -= open.bytes;
-            state.heard = Some(Instant::now());
+            state.last_response = Some(Instant::now());
             open
         };
         let answer = match response.failure {
@@ -198,34 +205,37 @@ impl Link {
             Some(failure) => Err(failure.into()),
         };
         // The caller may have dropped the receiver.
-        let _ = open.answer.send(answer);
+        let _ = open.responder.send(answer);
     }
 }
 
-fn wire(brings: Brings) -> propose_request::Brings {
+fn wire(brings: ConsumerWakeup) -> propose_request::Brings {
     match brings {
-        Brings::Messages(queue) => propose_request::Brings::Messages(queue.0),
-        Brings::Turns(queue) => propose_request::Brings::Turns(queue.0),
+        ConsumerWakeup::Messages(queue) => propose_request::Brings::Messages(queue.0),
+        ConsumerWakeup::Unblocked(queue) => propose_request::Brings::Turns(queue.0),
     }
 }
 
 /// The task that runs one proposal stream.
-struct Stream {
+struct StreamTask {
     link: Arc<Link>,
     number: u64,
 }
 
-impl Stream {
+impl StreamTask {
     async fn run(self, router: Router, address: String, mut queue: mpsc::Receiver<ProposeRequest>) {
-        let why = match self.open(&router, &address).await {
-            Ok((sender, answers)) => self.carry(&mut queue, sender, answers).await,
-            Err(why) => why,
+        let reason = match self.open(&router, &address).await {
+            Ok((sender, responses)) => self.forward(&mut queue, sender, responses).await,
+            Err(reason) => reason,
         };
         // Closing the queue makes the next proposal open a new stream.
         queue.close();
         let node = self.link.node;
-        tracing::debug!(%node, reason = why.message(), "proposal stream closed");
-        self.link.end(|open| open.stream == self.number, |open| open.fate(node, why.message()));
+        tracing::debug!(%node, reason = reason.message(), "proposal stream closed");
+        self.link.fail_matching(
+            |open| open.stream == self.number,
+            |open| open.abandon_error(node, reason.message()),
+        );
     }
 
     /// Opens the stream. No proposal is sent before the peer responds, so a failure here applies
@@ -240,23 +250,23 @@ impl Stream {
         let opened = client.propose_stream(ReceiverStream::new(receiver));
         let within = Duration::from_millis(router.0.options.open_timeout_ms);
         let opened = tokio::time::timeout(within, opened).await;
-        let answers = opened.map_err(|_| Status::unavailable("connection timed out"))??;
-        Ok((sender, answers.into_inner()))
+        let responses = opened.map_err(|_| Status::unavailable("connection timed out"))??;
+        Ok((sender, responses.into_inner()))
     }
 
-    async fn carry(
+    async fn forward(
         &self,
         queue: &mut mpsc::Receiver<ProposeRequest>,
         sender: mpsc::Sender<ProposeRequest>,
-        mut answers: Streaming<ProposeResponse>,
+        mut responses: Streaming<ProposeResponse>,
     ) -> Status {
         loop {
             tokio::select! {
                 biased;
-                answer = answers.message() => match answer {
-                    Ok(Some(answer)) => self.link.answered(answer),
+                answer = responses.message() => match answer {
+                    Ok(Some(answer)) => self.link.complete(answer),
                     Ok(None) => return Status::unavailable("the peer closed the stream"),
-                    Err(why) => return why,
+                    Err(reason) => return reason,
                 },
                 permit = sender.reserve() => {
                     let Ok(permit) = permit else {
@@ -268,16 +278,16 @@ impl Stream {
                             let Some(request) = request else {
                                 return Status::cancelled("the stream is no longer needed");
                             };
-                            if self.link.begin_to_send(request.correlation_id) {
+                            if self.link.mark_sent(request.correlation_id) {
                                 permit.send(request);
                             }
                         }
-                        answer = answers.message() => match answer {
-                            Ok(Some(answer)) => self.link.answered(answer),
+                        answer = responses.message() => match answer {
+                            Ok(Some(answer)) => self.link.complete(answer),
                             Ok(None) => {
                                 return Status::unavailable("the peer closed the stream");
                             }
-                            Err(why) => return why,
+                            Err(reason) => return reason,
                         },
                     }
                 }

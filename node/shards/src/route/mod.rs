@@ -1,6 +1,6 @@
 //! Routes proposals and reads to the leader of a shard. Proposals keep the order of the calls.
 //!
-//! Each shard has a [pipeline](Lane). While the leader is known and stable, a proposal goes
+//! Each shard has a [pipeline](Pipeline). While the leader is known and stable, a proposal goes
 //! straight to it: to the local replica, or over the single stream to the leader's node ([`link`]).
 //! When the leader rejects a proposal as "not leader", changes, or is unknown, the pipeline drains:
 //! rejected and new proposals wait until the in-flight ones have completed, and then all go to the
@@ -12,10 +12,10 @@
 //! its log.
 
 mod connections;
-mod lane;
 mod leaders;
 mod link;
-mod proposed;
+mod pipeline;
+mod proposal;
 mod quorum;
 mod read;
 
@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex, RwLock};
 use bytes::Bytes;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_raft::{Dialer, PeerChannel, RaftNode};
-use kontiki_state::queue::Brings;
+use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::shard::decode_outcome;
 use kontiki_storage::id::{NodeId, ShardId};
 use prometheus_client::registry::Registry;
@@ -34,10 +34,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::connections::{Connection, Connections};
-use self::lane::Lane;
 use self::link::Link;
-pub use self::proposed::Proposed;
-pub use self::quorum::Missing;
+use self::pipeline::Pipeline;
+pub use self::proposal::ProposalFuture;
+pub use self::quorum::QuorumShortfall;
 use self::quorum::Quorums;
 use crate::catalog::CatalogCopy;
 use crate::error::{Code, Error, Kind};
@@ -74,11 +74,11 @@ pub struct ProposeOptions {
     pub routing: Routing,
     /// The effect on a queue's waiting receivers, whose lease command is proposed right behind this
     /// one.
-    pub brings: Option<Brings>,
+    pub brings: Option<ConsumerWakeup>,
     /// Whether the request may be retried after a lost response.
     pub retries: Retries,
     /// The time until which the request waits for a shard that has no quorum.
-    pub patience: Instant,
+    pub quorum_deadline: Instant,
 }
 
 impl ProposeOptions {
@@ -86,16 +86,16 @@ impl ProposeOptions {
     pub fn applied_by(deadline: Instant) -> Self {
         let (ack, routing) = (Ack::Applied, Routing::Forward);
         let (brings, retries) = (None, Retries::Unsafe);
-        Self { deadline, ack, routing, brings, retries, patience: deadline }
+        Self { deadline, ack, routing, brings, retries, quorum_deadline: deadline }
     }
 
     /// Fails early if the shard has no quorum. For callers that have not set their own timeout.
-    pub fn impatient(self) -> Self {
-        Self { patience: Instant::now(), ..self }
+    pub fn fail_fast(self) -> Self {
+        Self { quorum_deadline: Instant::now(), ..self }
     }
 
     /// Sets whether the request may be retried after a lost response.
-    pub fn of(self, retries: Retries) -> Self {
+    pub fn with_retries(self, retries: Retries) -> Self {
         Self { retries, ..self }
     }
 }
@@ -120,7 +120,7 @@ struct Inner {
     dialer: Arc<dyn Dialer>,
     queues: Arc<dyn QueueEvents>,
     options: RouteOptions,
-    lanes: RwLock<HashMap<ShardId, Arc<Lane>>>,
+    pipelines: RwLock<HashMap<ShardId, Arc<Pipeline>>>,
     links: Mutex<HashMap<NodeId, Arc<Link>>>,
     connections: Connections,
     /// The last known leaders of the shards that have no local replica.
@@ -151,7 +151,7 @@ impl Router {
             dialer,
             queues,
             options,
-            lanes: RwLock::default(),
+            pipelines: RwLock::default(),
             links: Mutex::default(),
             hints: watch::Sender::default(),
             quorums: Quorums::default(),
@@ -173,21 +173,23 @@ impl Router {
         command: Bytes,
         payloads: Vec<Bytes>,
         options: ProposeOptions,
-    ) -> Proposed {
+    ) -> ProposalFuture {
         if self.0.stopping.load(Ordering::Acquire) {
-            return Proposed::failed(shard, Error::stopping());
+            return ProposalFuture::failed(shard, Error::stopping());
         }
-        let request = Request { command, payloads, options, maybe_done: false };
-        self.lane(shard).propose(self, request)
+        let request = Request { command, payloads, options, maybe_applied: false };
+        self.pipeline(shard).propose(self, request)
     }
 
-    fn lane(&self, shard: ShardId) -> Arc<Lane> {
-        let lanes = &self.0.lanes;
-        if let Some(lane) = lanes.read().expect("nothing panics under this lock").get(&shard) {
-            return Arc::clone(lane);
+    fn pipeline(&self, shard: ShardId) -> Arc<Pipeline> {
+        let pipelines = &self.0.pipelines;
+        if let Some(pipeline) =
+            pipelines.read().expect("nothing panics under this lock").get(&shard)
+        {
+            return Arc::clone(pipeline);
         }
-        let mut lanes = lanes.write().expect("nothing panics under this lock");
-        Arc::clone(lanes.entry(shard).or_insert_with(|| Arc::new(Lane::new(shard))))
+        let mut pipelines = pipelines.write().expect("nothing panics under this lock");
+        Arc::clone(pipelines.entry(shard).or_insert_with(|| Arc::new(Pipeline::new(shard))))
     }
 
     fn link(&self, node: NodeId) -> Option<Arc<Link>> {
@@ -200,7 +202,7 @@ impl Router {
 
     fn peer_address(&self, node: NodeId) -> Option<String> {
         let recorded =
-            self.0.catalog.look(|c| c.node(node).map(|node| node.spec.peer_address.clone()))?;
+            self.0.catalog.read(|c| c.node(node).map(|node| node.spec.peer_address.clone()))?;
         Some(self.0.raft.peer_address(node, &recorded))
     }
 
@@ -245,7 +247,7 @@ struct Request {
     payloads: Vec<Bytes>,
     options: ProposeOptions,
     /// Whether an earlier attempt reached a leader and has an unknown outcome.
-    maybe_done: bool,
+    maybe_applied: bool,
 }
 
 impl Request {
@@ -254,29 +256,29 @@ impl Request {
     }
 
     /// Whether to resend the proposal after this result. Otherwise the result is final.
-    fn goes_back(&mut self, answer: &Result<Bytes, Error>) -> bool {
-        let Err(error) = answer else { return false };
+    fn should_retry(&mut self, result: &Result<Bytes, Error>) -> bool {
+        let Err(error) = result else { return false };
         if self.options.routing == Routing::LeaderOnly {
             return false;
         }
-        if proposed::is_refusal(error) {
+        if proposal::is_reroutable(error) {
             return true;
         }
         let lost = error.kind == Kind::Unknown && error.code == Code::OUTCOME_UNKNOWN;
-        let again =
+        let retry =
             lost && self.options.retries == Retries::Safe && Instant::now() < self.options.deadline;
-        self.maybe_done |= again;
-        again
+        self.maybe_applied |= retry;
+        retry
     }
 
     /// Returns the final result over all attempts. A failure becomes "outcome unknown" if an
     /// earlier attempt may have been applied.
-    fn told(&self, shard: ShardId, answer: Result<Bytes, Error>) -> Result<Bytes, Error> {
-        let refused =
+    fn final_result(&self, shard: ShardId, result: Result<Bytes, Error>) -> Result<Bytes, Error> {
+        let is_rejection =
             |reply: &Bytes| !reply.is_empty() && !matches!(decode_outcome(reply), Ok(Ok(_)));
-        match answer {
-            Ok(reply) if !(self.maybe_done && refused(&reply)) => Ok(reply),
-            Err(error) if !self.maybe_done => Err(error),
+        match result {
+            Ok(reply) if !(self.maybe_applied && is_rejection(&reply)) => Ok(reply),
+            Err(error) if !self.maybe_applied => Err(error),
             Ok(_) | Err(_) => {
                 Err(Error::outcome_unknown(&format!("a former leader of shard {shard}")))
             }

@@ -19,100 +19,105 @@ use super::Router;
 use crate::error::Error;
 
 /// The interval between reachability checks.
-const LOOK: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The time for which a remote leader's "no quorum" error is trusted before the leader is tried
 /// again.
-const TOLD: Duration = Duration::from_secs(5);
+const REPORT_TTL: Duration = Duration::from_secs(5);
 
 /// The shards that lack a quorum; usually none.
 #[derive(Debug, Default)]
 pub(super) struct Quorums {
-    lacks: watch::Sender<BTreeMap<ShardId, Lack>>,
+    by_shard: watch::Sender<BTreeMap<ShardId, MissingQuorum>>,
     /// Whether any shard lacks a quorum; a fast path that avoids the lock.
     any: AtomicBool,
     /// Remote leaders that have reported a missing quorum, with the time of the report.
-    told: Mutex<BTreeMap<ShardId, (NodeId, Instant)>>,
+    reported: Mutex<BTreeMap<ShardId, (NodeId, Instant)>>,
 }
 
 /// A shard without a quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Lack {
+struct MissingQuorum {
     since: Instant,
-    missing: Missing,
+    shortfall: QuorumShortfall,
 }
 
 /// The reachable and unreachable voters of a shard that has no quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Missing {
+pub struct QuorumShortfall {
     shard: ShardId,
-    there: Vec<NodeId>,
-    away: Vec<NodeId>,
+    reachable: Vec<NodeId>,
+    unreachable: Vec<NodeId>,
 }
 
-impl Missing {
+impl QuorumShortfall {
     /// Returns the shortfall of a shard with these voters; `None` if enough of them are reachable.
-    fn of(shard: ShardId, voters: &[ReplicaId], away: &BTreeSet<NodeId>) -> Option<Self> {
+    fn of(shard: ShardId, voters: &[ReplicaId], unreachable: &BTreeSet<NodeId>) -> Option<Self> {
         let nodes = voters.iter().map(|voter| voter.node());
-        let (away, there): (Vec<_>, Vec<_>) = nodes.partition(|node| away.contains(node));
-        (there.len() <= away.len() && !away.is_empty()).then_some(Self { shard, there, away })
+        let (unreachable, reachable): (Vec<_>, Vec<_>) =
+            nodes.partition(|node| unreachable.contains(node));
+        (reachable.len() <= unreachable.len() && !unreachable.is_empty()).then_some(Self {
+            shard,
+            reachable,
+            unreachable,
+        })
     }
 }
 
-impl fmt::Display for Missing {
+impl fmt::Display for QuorumShortfall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { shard, there, away } = self;
-        let all = there.len() + away.len();
+        let Self { shard, reachable, unreachable } = self;
+        let all = reachable.len() + unreachable.len();
         let needed = all / 2 + 1;
-        let away: Vec<String> = away.iter().map(ToString::to_string).collect();
+        let unreachable: Vec<String> = unreachable.iter().map(ToString::to_string).collect();
         write!(
             f,
             "shard {shard} has no quorum: {} of its {all} nodes reachable, {needed} needed; no \
              response from node {}",
-            there.len(),
-            away.join(" and node ")
+            reachable.len(),
+            unreachable.join(" and node ")
         )
     }
 }
 
-/// Returns the shards that lack a quorum if the nodes in `away` are unreachable.
-fn missing(catalog: &Catalog, away: &BTreeSet<NodeId>) -> Vec<Missing> {
-    let founded = catalog.placements().filter(|placement| placement.founded);
-    founded.filter_map(|of| Missing::of(of.shard, &of.voters, away)).collect()
+/// Returns the shards that lack a quorum if the nodes in `unreachable` are unreachable.
+fn shortfall(catalog: &Catalog, unreachable: &BTreeSet<NodeId>) -> Vec<QuorumShortfall> {
+    let bootstrapped = catalog.placements().filter(|placement| placement.initialized);
+    bootstrapped.filter_map(|of| QuorumShortfall::of(of.shard, &of.voters, unreachable)).collect()
 }
 
 impl Router {
     /// Periodically checks which shards have a reachable quorum. Never returns.
     pub async fn watch_quorums(&self) {
         loop {
-            self.look_for_quorums();
-            tokio::time::sleep(LOOK).await;
+            self.check_quorums();
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
-    fn look_for_quorums(&self) {
+    fn check_quorums(&self) {
         let quorums = &self.0.quorums;
-        let mut lacking = self.0.catalog.look(|catalog| {
+        let mut lacking = self.0.catalog.read(|catalog| {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             let nodes = nodes.map(|node| node.spec.node);
-            let away: BTreeSet<NodeId> =
+            let unreachable: BTreeSet<NodeId> =
                 nodes.filter(|node| !self.0.raft.reachable(*node)).collect();
-            if away.is_empty() { Vec::new() } else { missing(catalog, &away) }
+            if unreachable.is_empty() { Vec::new() } else { shortfall(catalog, &unreachable) }
         });
         if lacking.is_empty() && !quorums.any.load(Ordering::Relaxed) {
             return;
         }
         let now = Instant::now();
         // Trust a remote leader: it may reach nodes that this node cannot.
-        lacking.retain(|missing| !self.is_led_elsewhere(missing.shard, now));
+        lacking.retain(|shortfall| !self.is_led_elsewhere(shortfall.shard, now));
         quorums.any.store(!lacking.is_empty(), Ordering::Relaxed);
-        quorums.lacks.send_if_modified(|lacks| {
-            let lack = |missing: Missing| {
-                let since = lacks.get(&missing.shard).map_or(now, |known| known.since);
-                (missing.shard, Lack { since, missing })
+        quorums.by_shard.send_if_modified(|by_shard| {
+            let entry = |shortfall: QuorumShortfall| {
+                let since = by_shard.get(&shortfall.shard).map_or(now, |known| known.since);
+                (shortfall.shard, MissingQuorum { since, shortfall })
             };
-            let all: BTreeMap<ShardId, Lack> = lacking.into_iter().map(lack).collect();
-            let changed = *lacks != all;
-            *lacks = all;
+            let all: BTreeMap<ShardId, MissingQuorum> = lacking.into_iter().map(entry).collect();
+            let changed = *by_shard != all;
+            *by_shard = all;
             changed
         });
     }
@@ -123,35 +128,35 @@ impl Router {
         let Some(leader) = leader.filter(|leader| self.0.raft.reachable(*leader)) else {
             return false;
         };
-        let mut told = self.0.quorums.told.lock().expect("nothing panics under this lock");
-        told.retain(|_, (_, at)| now.saturating_duration_since(*at) < TOLD);
-        told.get(&shard).is_none_or(|(by, _)| *by != leader)
+        let mut reported = self.0.quorums.reported.lock().expect("nothing panics under this lock");
+        reported.retain(|_, (_, at)| now.saturating_duration_since(*at) < REPORT_TTL);
+        reported.get(&shard).is_none_or(|(by, _)| *by != leader)
     }
 
     /// Records that a remote leader has reported a missing quorum.
-    pub(super) fn lacks_quorum(&self, shard: ShardId, leader: NodeId) {
-        let told = (leader, Instant::now());
-        let mut all = self.0.quorums.told.lock().expect("nothing panics under this lock");
-        all.insert(shard, told);
+    pub(super) fn record_no_quorum(&self, shard: ShardId, leader: NodeId) {
+        let reported = (leader, Instant::now());
+        let mut all = self.0.quorums.reported.lock().expect("nothing panics under this lock");
+        all.insert(shard, reported);
     }
 
     /// Returns the details if the shard currently has no quorum.
-    pub fn missing(&self, shard: ShardId) -> Option<Missing> {
+    pub fn shortfall(&self, shard: ShardId) -> Option<QuorumShortfall> {
         let quorums = &self.0.quorums;
         if !quorums.any.load(Ordering::Relaxed) {
             return None;
         }
-        quorums.lacks.borrow().get(&shard).map(|lack| lack.missing.clone())
+        quorums.by_shard.borrow().get(&shard).map(|entry| entry.shortfall.clone())
     }
 
     /// Resolves when a shard has lacked a quorum for `broker.route.quorum_wait_ms`, but not before
     /// `from`. Lets requests without a longer timeout fail early.
-    pub async fn given_up(&self, shard: ShardId, from: Instant) -> Missing {
+    pub async fn quorum_timeout(&self, shard: ShardId, from: Instant) -> QuorumShortfall {
         let wait = Duration::from_millis(self.0.options.quorum_wait_ms);
-        let mut lacks = self.0.quorums.lacks.subscribe();
+        let mut by_shard = self.0.quorums.by_shard.subscribe();
         loop {
-            let lack = lacks.borrow_and_update().get(&shard).cloned();
-            let at = lack.as_ref().map(|lack| from.max(lack.since + wait));
+            let entry = by_shard.borrow_and_update().get(&shard).cloned();
+            let at = entry.as_ref().map(|entry| from.max(entry.since + wait));
             let time = async {
                 match at {
                     Some(at) => tokio::time::sleep_until(at).await,
@@ -161,10 +166,10 @@ impl Router {
             tokio::select! {
                 biased;
                 // Cannot fail: the router owns the sender.
-                _ = lacks.changed() => {}
+                _ = by_shard.changed() => {}
                 () = time => {
-                    if let Some(lack) = lack {
-                        return lack.missing;
+                    if let Some(entry) = entry {
+                        return entry.shortfall;
                     }
                 }
             }
@@ -173,17 +178,17 @@ impl Router {
 
     /// Returns the error for a request that was not applied because there was no leader.
     pub fn no_leader(&self, shard: ShardId) -> Error {
-        match self.missing(shard) {
-            Some(missing) => Error::no_quorum(&missing),
-            None => Error::not_done_in_time(&format!("shard {shard}")),
+        match self.shortfall(shard) {
+            Some(shortfall) => Error::no_quorum(&shortfall),
+            None => Error::leader_timeout(&format!("shard {shard}")),
         }
     }
 
     /// Returns the error for a request whose outcome is unknown.
-    pub fn unknown(&self, shard: ShardId) -> Error {
+    pub fn outcome_unknown(&self, shard: ShardId) -> Error {
         let leader = format!("the leader of shard {shard}");
-        match self.missing(shard) {
-            Some(missing) => Error::outcome_unknown(&format!("{leader} ({missing})")),
+        match self.shortfall(shard) {
+            Some(shortfall) => Error::outcome_unknown(&format!("{leader} ({shortfall})")),
             None => Error::outcome_unknown(&leader),
         }
     }
@@ -193,28 +198,28 @@ impl Router {
 mod tests {
     use super::*;
 
-    fn missing(voters: &[u32], away: &[u32]) -> Option<Missing> {
+    fn shortfall(voters: &[u32], unreachable: &[u32]) -> Option<QuorumShortfall> {
         let voters: Vec<ReplicaId> =
             voters.iter().map(|node| ReplicaId(u64::from(*node) << 32 | 1)).collect();
-        let away = away.iter().map(|node| NodeId(*node)).collect();
-        Missing::of(ShardId(3), &voters, &away)
+        let unreachable = unreachable.iter().map(|node| NodeId(*node)).collect();
+        QuorumShortfall::of(ShardId(3), &voters, &unreachable)
     }
 
     #[test]
-    fn half_of_the_nodes_are_no_quorum() {
-        assert_eq!(missing(&[1, 2, 3], &[2]), None);
-        assert_eq!(missing(&[1], &[2]), None);
-        assert_eq!(missing(&[], &[2]), None);
-        assert!(missing(&[1, 2, 3], &[1, 2]).is_some());
-        assert!(missing(&[1, 2, 3, 4], &[1, 2]).is_some());
-        assert_eq!(missing(&[1, 2, 3, 4, 5], &[1, 2, 6, 7]), None);
+    fn half_of_the_nodes_are_not_a_quorum() {
+        assert_eq!(shortfall(&[1, 2, 3], &[2]), None);
+        assert_eq!(shortfall(&[1], &[2]), None);
+        assert_eq!(shortfall(&[], &[2]), None);
+        assert!(shortfall(&[1, 2, 3], &[1, 2]).is_some());
+        assert!(shortfall(&[1, 2, 3, 4], &[1, 2]).is_some());
+        assert_eq!(shortfall(&[1, 2, 3, 4, 5], &[1, 2, 6, 7]), None);
     }
 
     #[test]
-    fn it_says_what_is_missing() {
-        let said = missing(&[1, 2, 3], &[1, 2]).expect("no quorum").to_string();
+    fn the_message_names_the_unreachable_nodes() {
+        let message = shortfall(&[1, 2, 3], &[1, 2]).expect("no quorum").to_string();
         let expected = "shard 3 has no quorum: 1 of its 3 nodes reachable, 2 needed; no response \
                         from node 1 and node 2";
-        assert_eq!(said, expected);
+        assert_eq!(message, expected);
     }
 }

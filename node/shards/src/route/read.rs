@@ -14,19 +14,19 @@ use tonic::Status;
 use super::connections::Traffic;
 use super::{ProposeOptions, Retries, Router, Routing};
 use crate::error::{Code, Error, Kind};
-use crate::read::Answer;
+use crate::read::ReadOutput;
 use crate::wire::{Request, Response};
 
 /// A failed read attempt.
-struct Failed {
+struct FailedAttempt {
     /// The node that was tried, if any.
-    asked: Option<NodeId>,
-    why: Error,
+    tried: Option<NodeId>,
+    error: Error,
 }
 
-impl Failed {
-    fn nobody(shard: ShardId) -> Self {
-        Self { asked: None, why: Error::not_leader(&format!("shard {shard}"), None) }
+impl FailedAttempt {
+    fn no_candidate(shard: ShardId) -> Self {
+        Self { tried: None, error: Error::not_leader(&format!("shard {shard}"), None) }
     }
 }
 
@@ -40,63 +40,67 @@ impl Router {
         mut request: Request,
         options: ProposeOptions,
         serve: S,
-    ) -> Result<(Answer, bool), Error>
+    ) -> Result<(ReadOutput, bool), Error>
     where
         S: Fn(Shard, Request) -> F,
-        F: Future<Output = Result<Answer, Error>>,
+        F: Future<Output = Result<ReadOutput, Error>>,
     {
-        let mut turn = 0;
-        let mut hurried = false;
+        let mut round = 0;
+        let mut skip_backoff = false;
         loop {
-            if turn > 0 {
-                let left = options.patience.saturating_duration_since(Instant::now());
+            if round > 0 {
+                let left = options.quorum_deadline.saturating_duration_since(Instant::now());
                 request.set_wait_ms(u32::try_from(left.as_millis()).unwrap_or(u32::MAX));
             }
-            let attempt = self.attempt(shard, turn, request.clone(), options, &serve);
-            let given_up = async {
-                let missing = self.given_up(shard, options.patience).await;
+            let attempt = self.attempt(shard, round, request.clone(), options, &serve);
+            let quorum_lost = async {
+                let shortfall = self.quorum_timeout(shard, options.quorum_deadline).await;
                 if options.retries == Retries::Unsafe {
                     // Give the leader time to respond with a definite result.
-                    tokio::time::sleep(self.settle()).await;
+                    tokio::time::sleep(self.failover_grace()).await;
                 }
-                missing
+                shortfall
             };
             let failed = tokio::select! {
                 biased;
                 outcome = attempt => match outcome {
-                    Ok(answer) => return Ok(answer),
+                    Ok(output) => return Ok(output),
                     Err(failed) => failed,
                 },
-                missing = given_up => return Err(match options.retries {
-                    Retries::Safe => Error::no_quorum(&missing),
-                    Retries::Unsafe => self.unknown(shard),
+                shortfall = quorum_lost => return Err(match options.retries {
+                    Retries::Safe => Error::no_quorum(&shortfall),
+                    Retries::Unsafe => self.outcome_unknown(shard),
                 }),
             };
             // A stopping node returns the error, so that its client moves to another node.
-            let retry = failed.why.is_failover() && failed.why.code != Code::STOPPING;
+            let retry = failed.error.is_failover() && failed.error.code != Code::STOPPING;
             if !retry || options.routing == Routing::LeaderOnly {
-                return Err(failed.why);
+                return Err(failed.error);
             }
-            let Failed { asked, why } = failed;
+            let FailedAttempt { tried, error } = failed;
             if Instant::now() >= options.deadline {
-                return Err(if why.kind == Kind::NotLeader { self.no_leader(shard) } else { why });
+                return Err(if error.kind == Kind::NotLeader {
+                    self.no_leader(shard)
+                } else {
+                    error
+                });
             }
-            if let Some(node) = asked {
-                self.refused(shard, node, &why);
+            if let Some(node) = tried {
+                self.record_rejection(shard, node, &error);
             }
-            turn += 1;
+            round += 1;
             // Never skip the backoff twice in a row: two nodes may each name the other as leader.
             let next = self.leader(shard);
-            hurried = !hurried && asked.is_some() && next.is_some() && next != asked;
-            if hurried {
+            skip_backoff = !skip_backoff && tried.is_some() && next.is_some() && next != tried;
+            if skip_backoff {
                 continue;
             }
             // If the deadline passes between attempts, the request was definitely not served.
             tokio::select! {
                 () = self.wait_for_leader(shard) => {}
                 () = tokio::time::sleep_until(options.deadline) => {}
-                missing = self.given_up(shard, options.patience) => {
-                    return Err(Error::no_quorum(&missing));
+                shortfall = self.quorum_timeout(shard, options.quorum_deadline) => {
+                    return Err(Error::no_quorum(&shortfall));
                 }
             }
         }
@@ -105,32 +109,34 @@ impl Router {
     async fn attempt<S, F>(
         &self,
         shard: ShardId,
-        turn: usize,
+        round: usize,
         request: Request,
         options: ProposeOptions,
         serve: &S,
-    ) -> Result<(Answer, bool), Failed>
+    ) -> Result<(ReadOutput, bool), FailedAttempt>
     where
         S: Fn(Shard, Request) -> F,
-        F: Future<Output = Result<Answer, Error>>,
+        F: Future<Output = Result<ReadOutput, Error>>,
     {
-        let node = self.candidate(shard, turn).ok_or_else(|| Failed::nobody(shard))?;
-        let failed = |why| Failed { asked: Some(node), why };
+        let node =
+            self.candidate(shard, round).ok_or_else(|| FailedAttempt::no_candidate(shard))?;
+        let failed = |error| FailedAttempt { tried: Some(node), error };
         if node == self.0.node {
-            let replica = self.0.raft.shard(shard).ok_or_else(|| Failed::nobody(shard))?;
-            return serve(replica, request).await.map(|answer| (answer, true)).map_err(failed);
+            let replica =
+                self.0.raft.shard(shard).ok_or_else(|| FailedAttempt::no_candidate(shard))?;
+            return serve(replica, request).await.map(|output| (output, true)).map_err(failed);
         }
         if options.routing == Routing::LeaderOnly {
             return Err(failed(Error::not_leader(&format!("shard {shard}"), Some(node))));
         }
         // An unreachable node could not report the outcome, so do not try it while the shard has no
         // quorum.
-        let is_silent = !self.0.raft.reachable(node) && self.missing(shard).is_some();
-        if options.retries == Retries::Unsafe && is_silent {
+        let is_unreachable = !self.0.raft.reachable(node) && self.shortfall(shard).is_some();
+        if options.retries == Retries::Unsafe && is_unreachable {
             return Err(failed(Error::unreachable(node, "the connection is down")));
         }
         let read = self.read_from(node, shard, &request, options).await;
-        read.map(|answer| (answer, false)).map_err(failed)
+        read.map(|output| (output, false)).map_err(failed)
     }
 
     async fn read_from(
@@ -139,7 +145,7 @@ impl Router {
         shard: ShardId,
         request: &Request,
         options: ProposeOptions,
-    ) -> Result<Answer, Error> {
+    ) -> Result<ReadOutput, Error> {
         let address = self.peer_address(node);
         let address = address.ok_or_else(|| Error::unreachable(node, "its address is unknown"))?;
         let stream = self.0.connections.reserve(node, &address, Traffic::of(request))?;
@@ -154,53 +160,53 @@ impl Router {
             let leader = self.successor(shard, node).await;
             if options.retries == Retries::Unsafe {
                 // Give a live former leader time to respond with its result or "not leader".
-                tokio::time::sleep(self.settle()).await;
+                tokio::time::sleep(self.failover_grace()).await;
             }
             leader
         };
-        let answer = tokio::select! {
+        let output = tokio::select! {
             biased;
-            answer = tokio::time::timeout(left, client.read(message)) => answer,
+            output = tokio::time::timeout(left, client.read(message)) => output,
             leader = moved => {
                 tracing::debug!(%shard, %node, %leader, "abandoning unresponsive leader");
                 return Err(match options.retries {
                     Retries::Safe => Error::not_leader(&format!("shard {shard}"), Some(leader)),
-                    Retries::Unsafe => self.unknown(shard),
+                    Retries::Unsafe => self.outcome_unknown(shard),
                 });
             }
         };
-        self.answered(node, shard, options.retries, answer.ok())
+        self.decode_response(node, shard, options.retries, output.ok())
     }
 
     /// Converts a response, a transport error or a timeout (`None`) into the read's result.
-    fn answered(
+    fn decode_response(
         &self,
         node: NodeId,
         shard: ShardId,
         retries: Retries,
-        answer: Option<Result<tonic::Response<ReadResponse>, Status>>,
-    ) -> Result<Answer, Error> {
-        let answer = match answer {
-            Some(Ok(answer)) => answer.into_inner(),
+        output: Option<Result<tonic::Response<ReadResponse>, Status>>,
+    ) -> Result<ReadOutput, Error> {
+        let output = match output {
+            Some(Ok(output)) => output.into_inner(),
             Some(Err(status)) if retries == Retries::Unsafe && may_have_arrived(&status) => {
                 tracing::debug!(%shard, %node, %status, "read response lost");
-                return Err(self.unknown(shard));
+                return Err(self.outcome_unknown(shard));
             }
             Some(Err(status)) => return Err(Error::unreachable(node, status.message())),
-            None if retries == Retries::Unsafe => return Err(self.unknown(shard)),
+            None if retries == Retries::Unsafe => return Err(self.outcome_unknown(shard)),
             None => return Err(Error::unreachable(node, "request timed out")),
         };
-        match answer.failure {
+        match output.failure {
             Some(failure) => Err(failure.into()),
             None => {
-                let response = Response::decode(&answer.response)?;
-                Ok(Answer { response, payloads: answer.payloads })
+                let response = Response::decode(&output.response)?;
+                Ok(ReadOutput { response, payloads: output.payloads })
             }
         }
     }
 
     /// The time that a former leader gets to respond to its in-flight requests.
-    pub(super) fn settle(&self) -> Duration {
+    pub(super) fn failover_grace(&self) -> Duration {
         Duration::from_millis(self.0.options.settle_ms)
     }
 }

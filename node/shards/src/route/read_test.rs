@@ -14,7 +14,7 @@ async fn failure_at(port: u16) -> tonic::Status {
 }
 
 #[tokio::test]
-async fn who_was_never_connected_has_not_served() {
+async fn a_call_that_never_connected_has_not_arrived() {
     // Bound but not listening: connections are refused, and no other process can take the port.
     let refusing = TcpSocket::new_v4().expect("a socket");
     refusing.bind(([127, 0, 0, 1], 0).into()).expect("a port");
@@ -23,7 +23,7 @@ async fn who_was_never_connected_has_not_served() {
 }
 
 #[tokio::test]
-async fn who_hangs_up_may_have_served() {
+async fn a_call_on_a_closed_connection_may_have_arrived() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = listener.local_addr().expect("the socket is bound").port();
     let hangs_up = async {

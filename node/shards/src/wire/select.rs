@@ -3,7 +3,7 @@
 use kontiki_state::filter::FilterText;
 use minicbor::{Decode, Encode};
 
-use super::Failed;
+use super::PartFailure;
 
 /// A request for the records that match a filter, from partitions of one shard.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -36,19 +36,19 @@ pub struct SelectPart {
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum SelectedPart {
     #[n(0)]
-    Done(#[n(0)] Selected),
+    Done(#[n(0)] SelectedRecords),
     #[n(1)]
     Failed {
         #[n(0)]
         partition: u64,
         #[n(1)]
-        failed: Failed,
+        failed: PartFailure,
     },
 }
 
 /// The records selected from one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Selected {
+pub struct SelectedRecords {
     #[n(0)]
     pub partition: u64,
     /// All offsets below this one have been scanned.
@@ -90,12 +90,12 @@ pub struct Attach {
     #[n(2)]
     pub node: u32,
     #[n(3)]
-    pub holding: Holding,
+    pub action: AttachAction,
 }
 
 /// The action of an [`Attach`] request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub enum Holding {
+pub enum AttachAction {
     /// Attach, unless another consumer is attached.
     #[n(0)]
     Begin,
@@ -112,7 +112,7 @@ pub enum Holding {
 
 /// The response to an [`Attach`] request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Attached {
+pub struct AttachResponse {
     /// The node of another consumer that is attached; `None` if the caller is attached.
     #[n(0)]
     pub other: Option<u32>,

@@ -137,7 +137,7 @@ impl Rights {
 
 /// The users that a rule applies to.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub enum Who {
+pub enum RuleSubject {
     /// One user.
     #[n(0)]
     User(#[n(0)] String),
@@ -146,15 +146,15 @@ pub enum Who {
     Role(#[n(0)] String),
     /// All authenticated users.
     #[n(2)]
-    Everybody,
+    AllUsers,
 }
 
 /// The resource names that a rule applies to.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub enum Names {
+pub enum ResourceNames {
     /// Exactly this name.
     #[n(0)]
-    Exactly(#[n(0)] String),
+    Exact(#[n(0)] String),
     /// All names with this prefix. An empty prefix matches every name.
     #[n(1)]
     Prefix(#[n(0)] String),
@@ -165,7 +165,7 @@ pub enum Names {
 pub struct Rule {
     /// The users that the rule applies to.
     #[n(0)]
-    pub who: Who,
+    pub subject: RuleSubject,
     /// Whether the rule allows or denies. A deny rule overrides all allow rules.
     #[n(1)]
     pub allow: bool,
@@ -177,7 +177,7 @@ pub struct Rule {
     pub kind: Option<Kind>,
     /// The resource names.
     #[n(4)]
-    pub names: Names,
+    pub names: ResourceNames,
 }
 
 /// A stored rule.
@@ -396,16 +396,16 @@ impl Access {
     }
 
     pub(super) fn insert_user(&mut self, user: User) {
-        self.take_user(&user.name);
+        self.remove_user(&user.name);
         for key in &user.keys {
             self.keys.insert(key.id.clone(), user.name.clone());
         }
         self.users.insert(user.name.clone(), Arc::new(user));
     }
 
-    pub(super) fn take_user(&mut self, name: &str) {
-        if let Some(former) = self.users.remove(name) {
-            former.keys.iter().for_each(|key| drop(self.keys.remove(&key.id)));
+    pub(super) fn remove_user(&mut self, name: &str) {
+        if let Some(previous) = self.users.remove(name) {
+            previous.keys.iter().for_each(|key| drop(self.keys.remove(&key.id)));
         }
     }
 }

@@ -12,16 +12,16 @@ use crate::codec;
 /// Whether a catalog row can grant permissions. `stripped` is the key without its space prefix
 /// (shard and generation).
 #[must_use]
-pub fn is_about_access(stripped: &[u8]) -> bool {
+pub fn is_access_row(stripped: &[u8]) -> bool {
     let space = Space::first(ShardId::CATALOG);
-    let full = key::with_space(space, stripped);
+    let full_key = key::with_space(space, stripped);
     let ranges = [
         key::access::users(space),
         key::access::roles(space),
         key::access::rules(space),
         key::parameter::all(space),
     ];
-    ranges.iter().any(|range| range.contains(&full))
+    ranges.iter().any(|range| range.contains(&full_key))
 }
 
 /// Removes the password and access keys from a catalog row, if it is a user row.
@@ -32,7 +32,7 @@ pub fn remove_secrets(stripped: &[u8], value: &mut Bytes) -> Result<(), Error> {
     let space = Space::first(ShardId::CATALOG);
     if key::access::users(space).contains(&key::with_space(space, stripped)) {
         let user: User = codec::decode(VERSION, value)
-            .map_err(|fault| Error::corrupt_row(space.shard, "user", fault.to_string()))?;
+            .map_err(|error| Error::corrupt_row(space.shard, "user", error.to_string()))?;
         *value = codec::encode(VERSION, &without_secrets(user));
     }
     Ok(())

@@ -440,7 +440,7 @@ impl CreateExchange {
     }
 
     /// Returns the exchange that this command creates.
-    pub fn at(self, created_ms: i64) -> Exchange {
+    pub fn into_exchange(self, created_ms: i64) -> Exchange {
         let Self { name, kind, alternate, internal, auto_delete, delayed, labels } = self;
         Exchange { name, kind, alternate, internal, created_ms, auto_delete, delayed, labels }
     }

@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 use super::{CreateExchange, FeatureLevel, host};
 use crate::filter::{FilterText, PatternSyntax};
 use crate::name::{TEXT_BYTES_MAX, check_text, check_within};
-use crate::rejection::{ExchangeRefusal, Rejection};
+use crate::rejection::{ExchangeRejection, Rejection};
 
 /// Maximum length of an exchange name, in bytes, including a virtual host prefix.
 pub const EXCHANGE_NAME_BYTES_MAX: usize = 1_024;
@@ -116,7 +116,7 @@ impl Exchange {
     pub fn built_in(name: &str) -> Option<Self> {
         let local = host::local(name);
         let (_, kind) = BUILT_IN_EXCHANGES.into_iter().find(|(known, _)| *known == local)?;
-        Some(CreateExchange::new(name, kind).at(0))
+        Some(CreateExchange::new(name, kind).into_exchange(0))
     }
 }
 
@@ -199,14 +199,14 @@ pub(super) fn check_name(name: &str, level: FeatureLevel) -> Result<(), Rejectio
     let local = if level >= FeatureLevel::SQS_AMQP { host::local(name) } else { name };
     if local.is_empty() || RESERVED_PREFIXES.iter().any(|prefix| local.starts_with(prefix)) {
         let name = name.chars().take(TEXT_BYTES_MAX).collect();
-        return Err(ExchangeRefusal::Reserved { name }.into());
+        return Err(ExchangeRejection::Reserved { name }.into());
     }
     check_name_text("exchange name", name, level)
 }
 
 /// Like [`check_name`], but also accepts built-in exchanges, which may be the source or destination
 /// of a binding.
-pub(super) fn check_end(name: &str, level: FeatureLevel) -> Result<(), Rejection> {
+pub(super) fn check_name_or_built_in(name: &str, level: FeatureLevel) -> Result<(), Rejection> {
     if level >= FeatureLevel::SQS_AMQP && Exchange::built_in(name).is_some() {
         return check_name_text("exchange name", name, level);
     }
@@ -214,12 +214,12 @@ pub(super) fn check_end(name: &str, level: FeatureLevel) -> Result<(), Rejection
 }
 
 pub(super) fn check_name_text(
-    what: &str,
+    field: &str,
     name: &str,
     level: FeatureLevel,
 ) -> Result<(), Rejection> {
     let is_long = level >= FeatureLevel::SQS_AMQP;
-    check_within(what, name, if is_long { EXCHANGE_NAME_BYTES_MAX } else { TEXT_BYTES_MAX })
+    check_within(field, name, if is_long { EXCHANGE_NAME_BYTES_MAX } else { TEXT_BYTES_MAX })
 }
 
 pub(super) fn check_labels(labels: &Labels) -> Result<(), Rejection> {
@@ -248,7 +248,7 @@ impl Route {
     ///
     /// # Errors
     /// The key or an argument is invalid, or there are too many arguments.
-    pub(super) fn normal(&self, kind: &ExchangeKind) -> Result<Self, Rejection> {
+    pub(super) fn normalize(&self, kind: &ExchangeKind) -> Result<Self, Rejection> {
         check_text("routing key", &self.key)?;
         let count = self.arguments.len();
         if count > ARGUMENTS_MAX {
@@ -265,8 +265,8 @@ impl Route {
         }
         let mut route = self.clone();
         route.arguments.sort_unstable();
-        let twice = route.arguments.windows(2).find(|pair| pair[0].name == pair[1].name);
-        if let Some(pair) = twice {
+        let duplicate = route.arguments.windows(2).find(|pair| pair[0].name == pair[1].name);
+        if let Some(pair) = duplicate {
             return Err(Rejection::invalid(
                 "argument",
                 &pair[0].name,

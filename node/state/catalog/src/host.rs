@@ -8,11 +8,11 @@ use std::borrow::Cow;
 /// The default virtual host, which always exists.
 pub const DEFAULT: &str = "/";
 /// The prefix of native names that include a virtual host.
-pub const MARK: &str = "vhost:";
+pub const NATIVE_PREFIX: &str = "vhost:";
 
 /// Returns the prefix of all native names in a virtual host other than `/`.
 pub fn prefix(host: &str) -> String {
-    format!("{MARK}{}:", host.replace('%', "%25").replace(':', "%3A"))
+    format!("{NATIVE_PREFIX}{}:", host.replace('%', "%25").replace(':', "%3A"))
 }
 
 /// Returns the native name of a queue or exchange. The empty name denotes the virtual host's
@@ -20,7 +20,7 @@ pub fn prefix(host: &str) -> String {
 pub fn native<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
     // The native default exchange routes to the queues of every virtual host, so `/` needs a
     // separate default exchange.
-    if host == DEFAULT && !name.is_empty() && !name.starts_with(MARK) {
+    if host == DEFAULT && !name.is_empty() && !name.starts_with(NATIVE_PREFIX) {
         return Cow::Borrowed(name);
     }
     Cow::Owned(prefix(host) + name)
@@ -28,7 +28,7 @@ pub fn native<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
 
 /// Splits a native name into its virtual host and its local name.
 pub fn split(native: &str) -> (Cow<'_, str>, &str) {
-    match native.strip_prefix(MARK).and_then(|rest| rest.split_once(':')) {
+    match native.strip_prefix(NATIVE_PREFIX).and_then(|rest| rest.split_once(':')) {
         Some((host, name)) if host.contains('%') => {
             (host.replace("%3A", ":").replace("%25", "%").into(), name)
         }
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_name_reaches_into_another_host() {
+    fn names_do_not_collide_across_virtual_hosts() {
         assert_eq!(native("/", "jobs"), "jobs");
         assert_eq!(native("shop", "jobs"), "vhost:shop:jobs");
         for host in ["/", "a", "a:b", "a%3Ab", "%253A", "vhost:", "/:"] {

@@ -83,10 +83,10 @@ impl NodeSpec {
         if self.node == NodeId(0) {
             return Err(Rejection::invalid("node", 0, "at least 1"));
         }
-        address("peer_address", &self.peer_address)?;
-        address("client_address", &self.client_address)?;
+        check_address("peer_address", &self.peer_address)?;
+        check_address("client_address", &self.client_address)?;
         if let Some(rack) = &self.rack {
-            text("rack", rack)?;
+            check_text("rack", rack)?;
         }
         for (field, entries) in [("listeners", &self.listeners), ("labels", &self.labels)] {
             if entries.len() > ENTRIES_MAX {
@@ -95,11 +95,11 @@ impl NodeSpec {
             }
         }
         for (name, value) in &self.listeners {
-            text("listeners", name)?;
-            address("listeners", value)?;
+            check_text("listeners", name)?;
+            check_address("listeners", value)?;
         }
         for (name, value) in &self.labels {
-            text("labels", name)?;
+            check_text("labels", name)?;
             if value.len() > TEXT_BYTES_MAX {
                 return Err(too_long("labels", value));
             }
@@ -139,15 +139,15 @@ impl NodeSpec {
 
     /// Rejects a feature level that the node's release does not support.
     pub(crate) fn require_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
-        if self.features.speaks(level) {
+        if self.features.supports(level) {
             return Ok(());
         }
-        let (node, speaks) = (self.node, self.features);
-        Err(Rejection::FeatureLevelUnsupported { node, level, speaks })
+        let (node, supported) = (self.node, self.features);
+        Err(Rejection::FeatureLevelUnsupported { node, level, supported })
     }
 }
 
-fn text(field: &str, value: &str) -> Result<(), Rejection> {
+fn check_text(field: &str, value: &str) -> Result<(), Rejection> {
     if value.is_empty() {
         return Err(Rejection::invalid(field, "\"\"", "a non-empty value"));
     }
@@ -157,8 +157,8 @@ fn text(field: &str, value: &str) -> Result<(), Rejection> {
     Ok(())
 }
 
-fn address(field: &str, value: &str) -> Result<(), Rejection> {
-    text(field, value)?;
+fn check_address(field: &str, value: &str) -> Result<(), Rejection> {
+    check_text(field, value)?;
     let port = value.rsplit_once(':').filter(|(host, _)| !host.is_empty());
     match port.and_then(|(_, port)| port.parse::<u16>().ok()) {
         Some(1..) => Ok(()),

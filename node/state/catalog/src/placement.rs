@@ -23,7 +23,7 @@ pub struct Placement {
     /// Whether the Raft group has been initialized. Until then, `voters` is its initial membership.
     /// Afterwards the group must never be initialized again.
     #[n(2)]
-    pub founded: bool,
+    pub initialized: bool,
     /// The voters of the Raft group as last reported, sorted.
     #[cbor(n(3), with = "crate::codec::id")]
     pub voters: Vec<ReplicaId>,
@@ -40,11 +40,11 @@ pub struct Placement {
 
 impl Placement {
     /// Returns the placement of an uninitialized shard with one replica on each of `nodes`.
-    pub(crate) fn found(shard: ShardId, nodes: &[NodeId]) -> Self {
+    pub(crate) fn initial(shard: ShardId, nodes: &[NodeId]) -> Self {
         let mut placement = Self {
             shard,
             version: PlacementVersion(1),
-            founded: false,
+            initialized: false,
             voters: Vec::new(),
             target: None,
             lost: Vec::new(),
@@ -63,7 +63,7 @@ impl Placement {
     }
 
     /// Whether this replica id was ever issued.
-    pub fn issued(&self, replica: ReplicaId) -> bool {
+    pub fn was_issued(&self, replica: ReplicaId) -> bool {
         let highest = self.incarnations.get(&replica.node()).copied().unwrap_or(0);
         (1..=highest).contains(&replica.incarnation())
     }
@@ -84,13 +84,13 @@ impl Placement {
     }
 
     /// Returns the target voters, or the current voters if no move is in progress.
-    pub fn goal(&self) -> &[ReplicaId] {
+    pub fn desired_voters(&self) -> &[ReplicaId] {
         self.target.as_deref().unwrap_or(&self.voters)
     }
 
     /// Completes a change: drops lost replicas that have left the placement, and increments the
     /// version.
-    pub(crate) fn changed(&mut self) {
+    pub(crate) fn finish_change(&mut self) {
         let replicas = self.replicas();
         self.lost.retain(|replica| replicas.contains(replica));
         self.lost.sort_unstable();
@@ -99,11 +99,11 @@ impl Placement {
 
     pub(crate) fn check(&self) {
         assert!(self.voters.is_sorted(), "shard {}: voters are not sorted", self.shard);
-        assert!(self.goal().is_sorted(), "shard {}: target is not sorted", self.shard);
+        assert!(self.desired_voters().is_sorted(), "shard {}: target is not sorted", self.shard);
         assert!(!self.voters.is_empty(), "shard {}: no voters", self.shard);
         for replica in self.replicas() {
             assert!(
-                self.issued(replica),
+                self.was_issued(replica),
                 "shard {}: replica {replica} was never issued",
                 self.shard
             );

@@ -114,7 +114,7 @@ pub enum Reply {
     },
     /// The exchange or binding is now in the requested state.
     #[n(11)]
-    Rerouted {
+    RoutingUpdated {
         /// Whether this command changed anything.
         #[n(0)]
         changed: bool,

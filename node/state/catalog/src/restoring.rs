@@ -16,20 +16,20 @@ use super::state::Counters;
 use super::{Catalog, Cluster, Parameter, ParameterKey, Subscription, Topic};
 use crate::codec;
 use crate::rejection::Rejection;
-use crate::restore::{Progress, RestoredRow, unreadable};
+use crate::restore::{Progress, RestoredRow, invalid_row};
 
 /// Codec version of the rows that hold staged parts.
 pub(super) const VERSION: u8 = 1;
 
 /// The state of a started restore. It is kept after the restore has finished.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Restoring {
+pub(crate) struct RestoreState {
     pub progress: Progress,
     /// The parts received so far; empty once the restore has finished.
     pub parts: Vec<Vec<RestoredRow>>,
 }
 
-impl Restoring {
+impl RestoreState {
     /// Loads the restore state from storage; `None` if no restore was started.
     pub(super) fn load(view: &dyn View, space: Space) -> Result<Option<Box<Self>>, Error> {
         let Some(row) = view.get(Family::State, &key::restore(space))? else { return Ok(None) };
@@ -44,7 +44,7 @@ impl Restoring {
             for (_, row) in &rows {
                 let part = codec::decode(VERSION, row);
                 let corrupt =
-                    |fault| Error::corrupt_row(space.shard, "restored", format!("{fault}"));
+                    |error| Error::corrupt_row(space.shard, "restored", format!("{error}"));
                 parts.push(part.map_err(corrupt)?);
             }
         }
@@ -61,7 +61,7 @@ impl Catalog {
 
 /// The decoded catalog of a backup.
 #[derive(Debug, Default)]
-pub(super) struct Contents {
+pub(super) struct BackupCatalog {
     pub counters: Option<Counters>,
     pub cluster: Option<Cluster>,
     pub topics: BTreeMap<TopicId, Topic>,
@@ -71,7 +71,7 @@ pub(super) struct Contents {
     pub parameters: BTreeMap<ParameterKey, Parameter>,
 }
 
-impl Contents {
+impl BackupCatalog {
     /// Decodes the rows of a backup, skipping other row types such as users.
     ///
     /// # Errors
@@ -89,43 +89,47 @@ impl Contents {
         ];
         let [topics, exchanges, bindings, subscriptions, parameters] = &ranges;
         let (counters, cluster) = (key::counters(space), key::cluster(space));
-        let mut found = Self::default();
+        let mut contents = Self::default();
         for RestoredRow { key: stripped, value, .. } in rows {
-            let full = key::with_space(space, stripped);
-            let twice = if full == counters {
-                found.counters.replace(decode("counters", value)?).is_some()
-            } else if full == cluster {
-                found.cluster.replace(decode("cluster", value)?).is_some()
-            } else if topics.contains(&full) {
+            let full_key = key::with_space(space, stripped);
+            let is_duplicate = if full_key == counters {
+                contents.counters.replace(decode("counters", value)?).is_some()
+            } else if full_key == cluster {
+                contents.cluster.replace(decode("cluster", value)?).is_some()
+            } else if topics.contains(&full_key) {
                 let topic: Topic = decode("topic", value)?;
-                found.topics.insert(topic.topic, topic).is_some()
-            } else if exchanges.contains(&full) {
+                contents.topics.insert(topic.topic, topic).is_some()
+            } else if exchanges.contains(&full_key) {
                 let exchange: Exchange = decode("exchange", value)?;
-                found.exchanges.insert(exchange.name.clone(), exchange).is_some()
-            } else if bindings.contains(&full) {
+                contents.exchanges.insert(exchange.name.clone(), exchange).is_some()
+            } else if bindings.contains(&full_key) {
                 let binding: Binding = decode("binding", value)?;
-                found.bindings.insert(binding.id, binding).is_some()
-            } else if subscriptions.contains(&full) {
+                contents.bindings.insert(binding.id, binding).is_some()
+            } else if subscriptions.contains(&full_key) {
                 let subscription: Subscription = decode("subscription", value)?;
-                found.subscriptions.insert(subscription.id, subscription).is_some()
-            } else if parameters.contains(&full) {
+                contents.subscriptions.insert(subscription.id, subscription).is_some()
+            } else if parameters.contains(&full_key) {
                 let parameter: Parameter = decode("parameter", value)?;
-                found.parameters.insert(parameter.key.clone(), parameter).is_some()
+                contents.parameters.insert(parameter.key.clone(), parameter).is_some()
             } else {
                 false
             };
-            if twice {
-                return Err(unreadable("duplicated"));
+            if is_duplicate {
+                return Err(invalid_row("duplicated"));
             }
         }
-        if found.is_sound() { Ok(found) } else { Err(unreadable("inconsistent with other rows")) }
+        if contents.is_consistent() {
+            Ok(contents)
+        } else {
+            Err(invalid_row("inconsistent with other rows"))
+        }
     }
 
     /// Whether all ids are unique and below the counters, so that none is allocated again.
-    fn is_sound(&self) -> bool {
+    fn is_consistent(&self) -> bool {
         let Some(counters) = &self.counters else { return false };
         let placed = || self.topics.values().flat_map(|topic| &topic.partitions);
-        let partitions: BTreeSet<_> = placed().map(|place| place.partition).collect();
+        let partitions: BTreeSet<_> = placed().map(|placement| placement.partition).collect();
         let routes: BTreeSet<_> = self.bindings.values().map(|binding| &binding.route).collect();
         let names: BTreeSet<_> = self.subscriptions.values().map(|row| &row.name).collect();
         partitions.len() == placed().count()
@@ -138,7 +142,10 @@ impl Contents {
     }
 }
 
-pub(super) fn decode<T: for<'b> Decode<'b, ()>>(what: &str, value: &[u8]) -> Result<T, Rejection> {
+pub(super) fn decode<T: for<'b> Decode<'b, ()>>(
+    row_type: &str,
+    value: &[u8],
+) -> Result<T, Rejection> {
     codec::decode(super::rows::VERSION, value)
-        .map_err(|_| unreadable(&format!("unreadable (type {what})")))
+        .map_err(|_| invalid_row(&format!("unreadable (type {row_type})")))
 }

@@ -10,7 +10,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use super::exchange::{Binding, BindingId, Destination, Exchange, Route};
-use crate::rejection::{ExchangeRefusal, Rejection};
+use crate::rejection::{ExchangeRejection, Rejection};
 
 /// A change to an exchange or binding. Applied in the order emitted, each change leaves a
 /// consistent state.
@@ -123,7 +123,7 @@ impl Routes {
 
     /// Returns the bindings of the exchange `source`.
     pub fn bindings_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
-        self.from(Route::first_of(source))
+        self.bindings_starting_at(Route::first_of(source))
     }
 
     /// Returns the bindings of the exchange `source` that are not
@@ -150,7 +150,7 @@ impl Routes {
         ids.filter_map(|id| self.bindings.get(id))
     }
 
-    fn from(&self, first: Route) -> impl Iterator<Item = &Arc<Binding>> {
+    fn bindings_starting_at(&self, first: Route) -> impl Iterator<Item = &Arc<Binding>> {
         let source = first.source.clone();
         let rest = self.by_route.range::<Route, _>((Included(first), Unbounded));
         rest.map(|binding| &binding.0).take_while(move |binding| binding.route.source == source)
@@ -159,27 +159,29 @@ impl Routes {
     /// Rejects a binding between exchanges that would create a loop.
     pub(super) fn check_loop(&self, source: &str, destination: &str) -> Result<(), Rejection> {
         // Breadth-first search, so the error reports a shortest loop.
-        let mut from = BTreeMap::from([(destination.to_owned(), String::new())]);
-        let mut waiting = VecDeque::from([destination.to_owned()]);
-        while let Some(at) = waiting.pop_front() {
-            if at == source {
+        let mut predecessors = BTreeMap::from([(destination.to_owned(), String::new())]);
+        let mut pending = VecDeque::from([destination.to_owned()]);
+        while let Some(current) = pending.pop_front() {
+            if current == source {
                 let mut path = vec![source.to_owned()];
-                let mut step = at;
+                let mut step = current;
                 while step != destination {
-                    step.clone_from(&from[&step]);
+                    step.clone_from(&predecessors[&step]);
                     path.push(step.clone());
                 }
                 path.push(source.to_owned());
                 path.reverse();
-                return Err(ExchangeRefusal::Loop { path }.into());
+                return Err(ExchangeRejection::Loop { path }.into());
             }
             // Skip the bindings to queues, which sort first.
             let destination = Destination::Exchange(String::new());
-            for binding in self.from(Route { destination, ..Route::first_of(&at) }) {
+            for binding in
+                self.bindings_starting_at(Route { destination, ..Route::first_of(&current) })
+            {
                 let Destination::Exchange(next) = &binding.route.destination else { continue };
-                if !from.contains_key(next) {
-                    from.insert(next.clone(), at.clone());
-                    waiting.push_back(next.clone());
+                if !predecessors.contains_key(next) {
+                    predecessors.insert(next.clone(), current.clone());
+                    pending.push_back(next.clone());
                 }
             }
         }

@@ -14,7 +14,7 @@ use super::access::{Access, Role, RuleRow, User};
 use super::changes::TopicChanges;
 use super::exchange::{Binding, BindingId, Exchange};
 use super::parameter::{Component, Parameter, ParameterKey};
-use super::restoring::Restoring;
+use super::restoring::RestoreState;
 use super::routes::RoutingChange;
 use super::{Catalog, Cluster, Node, Placement, Subscription, Topic};
 use crate::codec;
@@ -22,7 +22,7 @@ use crate::codec;
 pub(super) const VERSION: u8 = 1;
 
 /// Maximum rows and bytes per scan.
-const STEP: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
+const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
 impl Catalog {
     /// Loads the catalog from storage.
@@ -31,60 +31,60 @@ impl Catalog {
     /// A storage error, or corruption if a row cannot be decoded.
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         let mut catalog = Self::empty(space);
-        let single = |row_key: Bytes| view.get(Family::State, &row_key);
-        if let Some(row) = single(key::counters(space))? {
+        let get_row = |row_key: Bytes| view.get(Family::State, &row_key);
+        if let Some(row) = get_row(key::counters(space))? {
             catalog.counters = decode(space, "counters", &row)?;
         }
-        if let Some(row) = single(key::cluster(space))? {
+        if let Some(row) = get_row(key::cluster(space))? {
             catalog.cluster = Some(Box::new(decode(space, "cluster", &row)?));
         }
-        each(view, key::nodes(space), |row| {
+        for_each_row(view, key::nodes(space), |row| {
             let node: Node = decode(space, "node", row)?;
             catalog.nodes.insert(node.spec.node, node);
             Ok(())
         })?;
-        each(view, key::placements(space), |row| {
+        for_each_row(view, key::placements(space), |row| {
             let placement: Placement = decode(space, "placement", row)?;
             placement.check();
             catalog.placements.insert(placement.shard, placement);
             Ok(())
         })?;
-        each(view, key::topics(space), |row| {
+        for_each_row(view, key::topics(space), |row| {
             catalog.insert_topic(decode(space, "topic", row)?);
             Ok(())
         })?;
-        each(view, key::exchanges(space), |row| {
+        for_each_row(view, key::exchanges(space), |row| {
             catalog.routes.insert_exchange(Arc::new(decode(space, "exchange", row)?));
             Ok(())
         })?;
-        each(view, key::bindings(space), |row| {
+        for_each_row(view, key::bindings(space), |row| {
             catalog.insert_binding(Arc::new(decode(space, "binding", row)?));
             Ok(())
         })?;
-        each(view, key::subscriptions(space), |row| {
+        for_each_row(view, key::subscriptions(space), |row| {
             catalog.insert_subscription(decode(space, "subscription", row)?);
             Ok(())
         })?;
         let access = Arc::make_mut(&mut catalog.access);
-        each(view, key::access::users(space), |row| {
+        for_each_row(view, key::access::users(space), |row| {
             access.insert_user(decode(space, "user", row)?);
             Ok(())
         })?;
-        each(view, key::access::roles(space), |row| {
+        for_each_row(view, key::access::roles(space), |row| {
             let role: Role = decode(space, "role", row)?;
             access.roles.insert(role.name.clone(), role);
             Ok(())
         })?;
-        each(view, key::access::rules(space), |row| {
+        for_each_row(view, key::access::rules(space), |row| {
             let rule: RuleRow = decode(space, "rule", row)?;
             access.rules.insert(rule.number, Arc::new(rule));
             Ok(())
         })?;
-        each(view, key::parameter::all(space), |row| {
+        for_each_row(view, key::parameter::all(space), |row| {
             catalog.insert_parameter(decode(space, "parameter", row)?);
             Ok(())
         })?;
-        catalog.restoring = Restoring::load(view, space)?;
+        catalog.restoring = RestoreState::load(view, space)?;
         *catalog.topic_changes = TopicChanges::after(catalog.counters.version);
         Ok(catalog)
     }
@@ -102,7 +102,7 @@ impl Catalog {
         }
         batch.delete(Family::State, self.parameter_key(key));
         if key.component == Component::Permission {
-            self.change_access().permissions.remove(&(key.name.clone(), key.host.clone()));
+            self.access_mut().permissions.remove(&(key.name.clone(), key.host.clone()));
         }
         self.changed = true;
     }
@@ -123,37 +123,37 @@ impl Catalog {
     pub(super) fn put_user(&mut self, user: User, batch: &mut WriteBatch) {
         let row_key = key::access::user(self.space, &user.name);
         batch.put(Family::State, row_key, codec::encode(VERSION, &user));
-        self.change_access().insert_user(user);
+        self.access_mut().insert_user(user);
     }
 
     pub(super) fn remove_user(&mut self, name: &str, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::access::user(self.space, name));
-        self.change_access().take_user(name);
+        self.access_mut().remove_user(name);
     }
 
     pub(super) fn put_role(&mut self, role: Role, batch: &mut WriteBatch) {
         let row_key = key::access::role(self.space, &role.name);
         batch.put(Family::State, row_key, codec::encode(VERSION, &role));
-        self.change_access().roles.insert(role.name.clone(), role);
+        self.access_mut().roles.insert(role.name.clone(), role);
     }
 
     pub(super) fn remove_role(&mut self, name: &str, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::access::role(self.space, name));
-        self.change_access().roles.remove(name);
+        self.access_mut().roles.remove(name);
     }
 
     pub(super) fn put_rule(&mut self, rule: RuleRow, batch: &mut WriteBatch) {
         let row_key = key::access::rule(self.space, rule.number);
         batch.put(Family::State, row_key, codec::encode(VERSION, &rule));
-        self.change_access().rules.insert(rule.number, Arc::new(rule));
+        self.access_mut().rules.insert(rule.number, Arc::new(rule));
     }
 
     pub(super) fn remove_rule(&mut self, number: u64, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::access::rule(self.space, number));
-        self.change_access().rules.remove(&number);
+        self.access_mut().rules.remove(&number);
     }
 
-    fn change_access(&mut self) -> &mut Access {
+    fn access_mut(&mut self) -> &mut Access {
         self.changed = true;
         Arc::make_mut(&mut self.access)
     }
@@ -196,9 +196,9 @@ impl Catalog {
     pub(super) fn remove_topic(&mut self, topic: TopicId, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::topic(self.space, topic));
         self.topic_changes.record(self.counters.version, topic);
-        let former = self.take_topic(topic);
-        assert!(former.is_some(), "the topic to remove does not exist");
-        if former.is_some_and(|topic| topic.queue.is_none()) {
+        let previous = self.take_topic(topic);
+        assert!(previous.is_some(), "the topic to remove does not exist");
+        if previous.is_some_and(|topic| topic.queue.is_none()) {
             self.topic_changes.record_stream(self.counters.version);
         }
         self.changed = true;
@@ -208,7 +208,7 @@ impl Catalog {
         let row_key = key::exchange(self.space, &exchange.name);
         batch.put(Family::State, row_key, codec::encode(VERSION, &exchange));
         let exchange = Arc::new(exchange);
-        self.rerouted.push(match self.routes.insert_exchange(Arc::clone(&exchange)) {
+        self.routing_changes.push(match self.routes.insert_exchange(Arc::clone(&exchange)) {
             Some(_) => RoutingChange::ExchangeAltered(exchange),
             None => RoutingChange::ExchangeCreated(exchange),
         });
@@ -219,7 +219,7 @@ impl Catalog {
     pub(super) fn remove_exchange(&mut self, name: &str, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::exchange(self.space, name));
         let exchange = self.routes.take_exchange(name);
-        self.rerouted.push(RoutingChange::ExchangeDeleted(exchange));
+        self.routing_changes.push(RoutingChange::ExchangeDeleted(exchange));
         self.changed = true;
     }
 
@@ -228,14 +228,14 @@ impl Catalog {
         batch.put(Family::State, row_key, codec::encode(VERSION, &binding));
         let binding = Arc::new(binding);
         self.insert_binding(Arc::clone(&binding));
-        self.rerouted.push(RoutingChange::Bound(binding));
+        self.routing_changes.push(RoutingChange::Bound(binding));
         self.changed = true;
     }
 
     pub(super) fn remove_binding(&mut self, id: BindingId, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::binding(self.space, id.0));
         let binding = self.routes.take_binding(id);
-        self.rerouted.push(RoutingChange::Unbound(binding));
+        self.routing_changes.push(RoutingChange::Unbound(binding));
         self.changed = true;
     }
 
@@ -249,17 +249,17 @@ impl Catalog {
 
     pub(super) fn remove_subscription(&mut self, id: SubscriptionId, batch: &mut WriteBatch) {
         batch.delete(Family::State, key::subscription(self.space, id));
-        let former = self.subscriptions.remove(&id);
-        let former = former.expect("the subscription to remove exists");
-        self.subscription_names.remove(&former.name);
+        let previous = self.subscriptions.remove(&id);
+        let previous = previous.expect("the subscription to remove exists");
+        self.subscription_names.remove(&previous.name);
         self.topic_changes.record_stream(self.counters.version);
         self.changed = true;
     }
 
     fn insert_subscription(&mut self, row: Subscription) {
         self.subscription_names.insert(row.name.clone(), row.id);
-        let former = self.subscriptions.insert(row.id, row);
-        assert!(former.is_none(), "duplicate subscription id");
+        let previous = self.subscriptions.insert(row.id, row);
+        assert!(previous.is_none(), "duplicate subscription id");
     }
 
     /// Writes the id counters. Does not notify watchers.
@@ -274,23 +274,23 @@ impl Catalog {
     }
 }
 
-fn decode<T>(space: Space, what: &str, row: &Bytes) -> Result<T, Error>
+fn decode<T>(space: Space, row_type: &str, row: &Bytes) -> Result<T, Error>
 where
     T: for<'b> Decode<'b, ()>,
 {
     let decoded = codec::decode(VERSION, row);
-    decoded.map_err(|fault| Error::corrupt_row(space.shard, what, fault.to_string()))
+    decoded.map_err(|error| Error::corrupt_row(space.shard, row_type, error.to_string()))
 }
 
-fn each(
+fn for_each_row(
     view: &dyn View,
     mut range: KeyRange,
-    mut take: impl FnMut(&Bytes) -> Result<(), Error>,
+    mut visit: impl FnMut(&Bytes) -> Result<(), Error>,
 ) -> Result<(), Error> {
     loop {
-        let rows = view.scan(Family::State, range.clone(), Order::Forward, STEP)?;
+        let rows = view.scan(Family::State, range.clone(), Order::Forward, SCAN_LIMIT)?;
         let Some((last, _)) = rows.last() else { return Ok(()) };
         range = range.after(last);
-        rows.iter().try_for_each(|(_, row)| take(row))?;
+        rows.iter().try_for_each(|(_, row)| visit(row))?;
     }
 }

@@ -19,7 +19,7 @@ use super::host;
 use super::node::Node;
 use super::parameter::Parameters;
 use super::placement::Placement;
-use super::restoring::Restoring;
+use super::restoring::RestoreState;
 use super::routes::{Routes, RoutingChange};
 use super::subscription::Subscription;
 use super::topic::{PartitionPlacement, Topic, collision_key};
@@ -96,9 +96,9 @@ pub struct Catalog {
     pub(super) access: Arc<Access>,
     pub(super) parameters: Box<Parameters>,
     /// Exchange and binding changes made by the command being applied.
-    pub(super) rerouted: Vec<RoutingChange>,
+    pub(super) routing_changes: Vec<RoutingChange>,
     /// The restore in progress, or the finished one.
-    pub(super) restoring: Option<Box<Restoring>>,
+    pub(super) restoring: Option<Box<RestoreState>>,
     /// Whether the command being applied has made a change that watchers see.
     pub(super) changed: bool,
 }
@@ -125,7 +125,7 @@ impl Catalog {
             routes: Box::default(),
             access: Arc::default(),
             parameters: Box::default(),
-            rerouted: Vec::new(),
+            routing_changes: Vec::new(),
             restoring: None,
             changed: false,
         }
@@ -239,7 +239,7 @@ impl Catalog {
         &self,
         first: PartitionId,
     ) -> impl Iterator<Item = (PartitionId, PartitionRef)> {
-        self.partitions.range(first..).map(|(id, place)| (*id, *place))
+        self.partitions.range(first..).map(|(id, location)| (*id, *location))
     }
 
     /// Returns the next topic id to allocate.
@@ -315,16 +315,16 @@ impl Catalog {
         u32::try_from(self.partitions.len()).expect("bounded by partitions_max, a u32")
     }
 
-    pub(super) fn founded(&self) -> Result<&Cluster, Rejection> {
-        self.cluster.as_deref().ok_or(Rejection::NotFounded)
+    pub(super) fn require_cluster(&self) -> Result<&Cluster, Rejection> {
+        self.cluster.as_deref().ok_or(Rejection::NotBootstrapped)
     }
 
-    pub(super) fn known_node(&self, node: NodeId) -> Result<&Node, Rejection> {
+    pub(super) fn require_node(&self, node: NodeId) -> Result<&Node, Rejection> {
         self.nodes.get(&node).ok_or(Rejection::UnknownNode(node))
     }
 
-    pub(super) fn known_placement(&self, shard: ShardId) -> Result<&Placement, Rejection> {
-        let shard_count = self.founded()?.shard_count;
+    pub(super) fn require_placement(&self, shard: ShardId) -> Result<&Placement, Rejection> {
+        let shard_count = self.require_cluster()?.shard_count;
         self.placements.get(&shard).ok_or(Rejection::UnknownShard { shard, shard_count })
     }
 
@@ -363,13 +363,13 @@ impl Catalog {
         for (index, PartitionPlacement { partition, shard }) in topic.partitions.iter().enumerate()
         {
             let index = u32::try_from(index).expect("bounded by partitions_per_topic_max, a u32");
-            let place = PartitionRef { topic: topic.topic, index, shard: *shard };
-            let former = self.partitions.insert(*partition, place);
-            assert!(former.is_none(), "partition {partition} belongs to two topics");
+            let location = PartitionRef { topic: topic.topic, index, shard: *shard };
+            let previous = self.partitions.insert(*partition, location);
+            assert!(previous.is_none(), "partition {partition} belongs to two topics");
             *self.hosted.entry(*shard).or_insert(0) += 1;
         }
-        let former = self.topics.insert(topic.topic, topic);
-        assert!(former.is_none(), "duplicate topic id");
+        let previous = self.topics.insert(topic.topic, topic);
+        assert!(previous.is_none(), "duplicate topic id");
     }
 
     /// Removes a topic from the maps and indexes, and returns it.
@@ -392,8 +392,8 @@ impl Catalog {
             self.deleted_queues -= 1;
         }
         for PartitionPlacement { partition, shard } in &topic.partitions {
-            let former = self.partitions.remove(partition);
-            assert!(former.is_some(), "partition {partition} was not indexed");
+            let previous = self.partitions.remove(partition);
+            assert!(previous.is_some(), "partition {partition} was not indexed");
             let hosted =
                 self.hosted.get_mut(shard).expect("the partition was counted on insertion");
             *hosted -= 1;

@@ -8,20 +8,20 @@ use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 
 /// The reason why a command did not complete.
-pub enum Stop {
+pub enum ApplyError {
     /// The command was rejected, identically on every replica.
-    Refused(Rejection),
+    Rejected(Rejection),
     /// A storage error occurred, and this replica cannot continue.
     Failed(Error),
 }
 
-impl From<Rejection> for Stop {
+impl From<Rejection> for ApplyError {
     fn from(rejection: Rejection) -> Self {
-        Self::Refused(rejection)
+        Self::Rejected(rejection)
     }
 }
 
-impl From<Error> for Stop {
+impl From<Error> for ApplyError {
     fn from(error: Error) -> Self {
         Self::Failed(error)
     }
@@ -43,7 +43,7 @@ pub struct Context<'a> {
 
 impl<'a> Context<'a> {
     /// Reborrows the context, to pass it to one of several steps.
-    pub fn again(&mut self) -> Context<'_> {
+    pub fn reborrow(&mut self) -> Context<'_> {
         let Self { view, stamp, payloads, batch, effects } = self;
         Context { view: *view, stamp: *stamp, payloads, batch, effects }
     }
@@ -52,11 +52,11 @@ impl<'a> Context<'a> {
 /// Separates a rejection, which is committed like a reply, from a storage error.
 ///
 /// # Errors
-/// The storage error of [`Stop::Failed`].
-pub fn outcome<R>(done: Result<R, Stop>) -> Result<Result<R, Rejection>, Error> {
-    match done {
+/// The storage error of [`ApplyError::Failed`].
+pub fn outcome<R>(result: Result<R, ApplyError>) -> Result<Result<R, Rejection>, Error> {
+    match result {
         Ok(reply) => Ok(Ok(reply)),
-        Err(Stop::Refused(rejection)) => Ok(Err(rejection)),
-        Err(Stop::Failed(error)) => Err(error),
+        Err(ApplyError::Rejected(rejection)) => Ok(Err(rejection)),
+        Err(ApplyError::Failed(error)) => Err(error),
     }
 }

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn eras_rise_and_differ_even_if_the_clock_is_behind() {
+    fn eras_increase_and_differ_even_if_the_clock_is_behind() {
         let previous = Era::at(1_800_000_000_000);
         assert_eq!(Era::at(1_800_000_000_001).after(previous), Era(1_800_000_000_001));
         let [one, other] = [5_000, 6_000].map(|time_ms| Era::at(time_ms).after(previous));

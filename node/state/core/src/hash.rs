@@ -12,7 +12,7 @@ use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View};
 
 /// Maximum rows and bytes per scan.
-const STEP: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
+const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
 /// Returns the hash of all rows in a space (one generation of a shard's state).
 ///
@@ -23,7 +23,7 @@ pub fn state_hash(view: &dyn View, space: Space) -> Result<u64, Error> {
     let mut hash = Fnv::default();
     for mut range in key::snapshot_ranges(space) {
         loop {
-            let rows = view.scan(Family::State, range.clone(), Order::Forward, STEP)?;
+            let rows = view.scan(Family::State, range.clone(), Order::Forward, SCAN_LIMIT)?;
             let Some((last, _)) = rows.last() else { break };
             range = range.after(last);
             for (row_key, value) in &rows {
@@ -32,7 +32,7 @@ pub fn state_hash(view: &dyn View, space: Space) -> Result<u64, Error> {
                 }
                 hash.field(key::strip_space(row_key));
                 if key::owns_payload(row_key) {
-                    hash.field(&placeless(BatchRow::decode(value)?).encode());
+                    hash.field(&without_location(BatchRow::decode(value)?).encode());
                 } else {
                     hash.field(value);
                 }
@@ -43,7 +43,7 @@ pub fn state_hash(view: &dyn View, space: Space) -> Result<u64, Error> {
 }
 
 /// Returns the row with its payload location reduced to length and CRC.
-fn placeless(row: BatchRow) -> BatchRow {
+fn without_location(row: BatchRow) -> BatchRow {
     let (length, crc) = match &row.payload {
         PayloadRef::Inline(bytes) => {
             let length = u32::try_from(bytes.len()).expect("inline payloads are small");
@@ -51,8 +51,8 @@ fn placeless(row: BatchRow) -> BatchRow {
         }
         PayloadRef::Stored(location) => (location.length, location.crc),
     };
-    let nowhere = PayloadLocation { segment: SegmentId(0), offset: 0, length, crc };
-    BatchRow { payload: PayloadRef::Stored(nowhere), ..row }
+    let placeholder = PayloadLocation { segment: SegmentId(0), offset: 0, length, crc };
+    BatchRow { payload: PayloadRef::Stored(placeholder), ..row }
 }
 
 /// 64-bit FNV-1a over length-prefixed fields.

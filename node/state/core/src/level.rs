@@ -48,7 +48,7 @@ impl FeatureLevel {
     pub const CATALOG_LEASES: Self = Self(8);
     /// Makes shards immediately remove the tombstones of deleted partitions, and the rows that
     /// queues keep about deleted source queues.
-    pub const FORGET_DELETED: Self = Self(8);
+    pub const DELETED_CLEANUP: Self = Self(8);
     /// Lets a deleted queue finish its pending transfers to other queues.
     pub const DRAINING: Self = Self(8);
     /// Lets SNS subscriptions outlive their queues, and gives each FIFO topic its own deduplication
@@ -86,7 +86,7 @@ impl FeatureRange {
         Self { oldest: FeatureLevel::OLDEST, newest: FeatureLevel::NEWEST };
 
     /// Whether a node with this range can work in a cluster at `level`.
-    pub fn speaks(self, level: FeatureLevel) -> bool {
+    pub fn supports(self, level: FeatureLevel) -> bool {
         (self.oldest..=self.newest).contains(&level)
     }
 }

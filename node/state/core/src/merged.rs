@@ -8,7 +8,7 @@ use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 /// A view overlaid with a batch's changes to state rows. Memory use is proportional to the batch.
-pub struct Merged<'a> {
+pub struct MergedView<'a> {
     view: &'a dyn View,
     /// The last change to each row; `None` if the row is deleted.
     changed: BTreeMap<&'a [u8], Option<&'a Bytes>>,
@@ -16,7 +16,7 @@ pub struct Merged<'a> {
     removed: Vec<&'a KeyRange>,
 }
 
-impl<'a> Merged<'a> {
+impl<'a> MergedView<'a> {
     /// Returns `view` with the changes of `batch` applied.
     pub fn new(view: &'a dyn View, batch: &'a WriteBatch) -> Self {
         let mut changed: BTreeMap<&[u8], Option<&Bytes>> = BTreeMap::new();
@@ -58,7 +58,7 @@ impl<'a> Merged<'a> {
     }
 }
 
-impl View for Merged<'_> {
+impl View for MergedView<'_> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
         match self.changed.get(key) {
             Some(value) if family == Family::State => Ok(value.cloned()),
@@ -82,17 +82,17 @@ impl View for Merged<'_> {
         let mut bytes = 0;
         while !rest.is_empty() {
             let stored = self.view.scan(family, rest.clone(), order, limit)?;
-            let (known, further) = match (stored.last(), order) {
+            let (scanned, remaining) = match (stored.last(), order) {
                 (None, _) => (rest.clone(), KeyRange::new(rest.end.clone(), rest.end.clone())),
                 (Some((last, _)), Order::Forward) => {
-                    let further = rest.after(last);
-                    (rest.before(&further.start), further)
+                    let remaining = rest.after(last);
+                    (rest.before(&remaining.start), remaining)
                 }
                 (Some((last, _)), Order::Reverse) => {
                     (KeyRange::new(last.clone(), rest.end.clone()), rest.before(last))
                 }
             };
-            let merged = self.merge(stored, &known);
+            let merged = self.merge(stored, &scanned);
             let rows: Vec<Row> = match order {
                 Order::Forward => merged.into_iter().collect(),
                 Order::Reverse => merged.into_iter().rev().collect(),
@@ -104,7 +104,7 @@ impl View for Merged<'_> {
                     return Ok(found);
                 }
             }
-            rest = further;
+            rest = remaining;
         }
         Ok(found)
     }

@@ -14,8 +14,8 @@ fn row(number: u8) -> Bytes {
 
 fn batch(ops: &[(u8, u8, u8)]) -> WriteBatch {
     let mut batch = WriteBatch::new();
-    for (what, from, to) in ops {
-        match what {
+    for (op, from, to) in ops {
+        match op {
             0 => batch.delete(Family::State, row(*from)),
             1 => {
                 let range = KeyRange::new(row(*from), row(*to.max(from)));
@@ -41,7 +41,7 @@ proptest! {
         let mut written = Rows::default();
         written.write(batch(&before));
         written.write(pending.clone());
-        let merged = Merged::new(&stored, &pending);
+        let merged = MergedView::new(&stored, &pending);
         let order = if reverse { Order::Reverse } else { Order::Forward };
         let scan = |view: &dyn View| {
             let range = KeyRange::new(row(from), row(to.max(from)));

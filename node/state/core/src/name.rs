@@ -25,8 +25,8 @@ pub fn validate_name(name: &str) -> Result<(), Rejection> {
         return Ok(());
     };
     // Truncate an overlong name, because the rejection is committed.
-    let shown: String = name.chars().take(NAME_LENGTH_MAX).collect();
-    Err(Rejection::InvalidTopicName { name: shown, fault })
+    let truncated: String = name.chars().take(NAME_LENGTH_MAX).collect();
+    Err(Rejection::InvalidTopicName { name: truncated, fault })
 }
 
 /// Maximum length of a queue name, in bytes. Fits a 255-byte AMQP name plus its virtual host.
@@ -36,13 +36,13 @@ const LONG_NAME_BYTES_MAX: usize = 1_024;
 ///
 /// # Errors
 /// The name is empty, too long, or contains control characters.
-pub fn check_long_name(what: &str, name: &str) -> Result<(), Rejection> {
+pub fn check_long_name(field: &str, name: &str) -> Result<(), Rejection> {
     if (1..=LONG_NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control) {
         return Ok(());
     }
-    let shown: String = name.chars().take(64).collect();
+    let truncated: String = name.chars().take(64).collect();
     let expected = format!("1 to {LONG_NAME_BYTES_MAX} bytes without control characters");
-    Err(Rejection::invalid(what, format!("{shown:?}"), &expected))
+    Err(Rejection::invalid(field, format!("{truncated:?}"), &expected))
 }
 
 /// Validates a queue name.
@@ -78,15 +78,15 @@ pub fn validate_new(
 pub const TEXT_BYTES_MAX: usize = 255;
 
 /// Checks that a name or key has at most [`TEXT_BYTES_MAX`] bytes and no control characters.
-pub fn check_text(what: &str, text: &str) -> Result<(), Rejection> {
-    check_within(what, text, TEXT_BYTES_MAX)
+pub fn check_text(field: &str, text: &str) -> Result<(), Rejection> {
+    check_within(field, text, TEXT_BYTES_MAX)
 }
 
 /// Checks that a text has at most `bytes_max` bytes and no control characters.
-pub fn check_within(what: &str, text: &str, bytes_max: usize) -> Result<(), Rejection> {
+pub fn check_within(field: &str, text: &str, bytes_max: usize) -> Result<(), Rejection> {
     if text.len() > bytes_max || text.chars().any(char::is_control) {
         let expected = format!("at most {bytes_max} bytes without control characters");
-        return Err(Rejection::invalid(what, text, &expected));
+        return Err(Rejection::invalid(field, text, &expected));
     }
     Ok(())
 }

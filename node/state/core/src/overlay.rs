@@ -16,22 +16,22 @@ fn contains(range: &KeyRange, key: &[u8]) -> bool {
 }
 
 /// Returns the value of a state row. The cost is linear in the number of changes in the batch.
-pub fn get(view: &dyn View, batch: &WriteBatch, wanted: &[u8]) -> Result<Option<Bytes>, Error> {
+pub fn get(view: &dyn View, batch: &WriteBatch, row_key: &[u8]) -> Result<Option<Bytes>, Error> {
     for op in batch.ops().iter().rev() {
         match op {
-            Op::Put { family: Family::State, key, value } if key.as_ref() == wanted => {
+            Op::Put { family: Family::State, key, value } if key.as_ref() == row_key => {
                 return Ok(Some(value.clone()));
             }
-            Op::Delete { family: Family::State, key } if key.as_ref() == wanted => {
+            Op::Delete { family: Family::State, key } if key.as_ref() == row_key => {
                 return Ok(None);
             }
-            Op::DeleteRange { family: Family::State, range } if contains(range, wanted) => {
+            Op::DeleteRange { family: Family::State, range } if contains(range, row_key) => {
                 return Ok(None);
             }
             Op::Put { .. } | Op::Delete { .. } | Op::DeleteRange { .. } => {}
         }
     }
-    view.get(Family::State, wanted)
+    view.get(Family::State, row_key)
 }
 
 /// Returns up to `rows` state rows from the start of a range, in key order. The result is empty

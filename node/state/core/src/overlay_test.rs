@@ -48,7 +48,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_batch_is_seen_before_it_is_written(
+    fn reads_include_the_changes_of_an_unwritten_batch(
         earlier in changes(),
         pending in changes(),
         from in 0..12_u8,
@@ -60,23 +60,23 @@ proptest! {
         let pending = batch(&pending);
         let range = KeyRange::new(key(from), key(to));
 
-        let mut seen = Vec::new();
+        let mut scanned = Vec::new();
         let mut rest = range.clone();
         loop {
             let page = overlay::scan(&rows, &pending, rest.clone(), step).unwrap();
             prop_assert!(page.len() <= step);
             let Some((last, _)) = page.last() else { break };
             rest = rest.after(last);
-            seen.extend(page);
+            scanned.extend(page);
         }
-        let each: Vec<Option<Bytes>> =
+        let values: Vec<Option<Bytes>> =
             (0..24).map(|at| overlay::get(&rows, &pending, &key(at)).unwrap()).collect();
 
         rows.write(pending);
         let limit = ScanLimit::rows(100);
-        let wanted = rows.scan(Family::State, range, Order::Forward, limit).unwrap();
-        prop_assert_eq!(seen, wanted);
-        for (at, value) in (0..24).zip(each) {
+        let expected = rows.scan(Family::State, range, Order::Forward, limit).unwrap();
+        prop_assert_eq!(scanned, expected);
+        for (at, value) in (0..24).zip(values) {
             prop_assert_eq!(value, rows.get(Family::State, &key(at)).unwrap());
         }
     }

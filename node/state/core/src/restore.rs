@@ -29,7 +29,7 @@ impl fmt::Display for BackupId {
 
 /// A restore command for one shard. Every variant is idempotent.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub enum Restore {
+pub enum RestoreCommand {
     /// Starts or resumes a restore, and returns its progress.
     #[n(0)]
     Begin {
@@ -87,7 +87,7 @@ pub struct NewEra {
     pub ends: QueueEnds,
 }
 
-impl Restore {
+impl RestoreCommand {
     /// Returns the era that this command starts, if any.
     pub fn new_era(&self) -> Option<&NewEra> {
         match self {
@@ -122,7 +122,7 @@ pub struct RestoredRow {
 
 /// The progress that a shard reports for a restore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Restored {
+pub struct RestoreStatus {
     /// Number of parts applied.
     #[n(0)]
     pub parts: u64,
@@ -139,7 +139,7 @@ pub struct Progress {
     pub backup: BackupId,
     /// The progress so far.
     #[n(1)]
-    pub done: Restored,
+    pub done: RestoreStatus,
     /// The era that the restore started. Set only on data shards, once the restore has finished.
     #[n(2)]
     pub era: Option<Era>,
@@ -149,11 +149,11 @@ pub struct Progress {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// None: the command was already applied.
-    Known,
+    AlreadyApplied,
     /// Check that the shard is empty.
     Begin,
     /// Store the rows.
-    Take,
+    StorePart,
     /// Switch to the restored state.
     Finish,
 }
@@ -163,40 +163,47 @@ impl Progress {
     ///
     /// # Errors
     /// The command belongs to another backup or is out of order.
-    pub fn step(known: Option<Self>, asked: &Restore) -> Result<(Step, Self), Rejection> {
-        let backup = asked.backup();
-        let Some(known) = known else {
-            return match asked {
-                Restore::Begin { .. } => {
-                    Ok((Step::Begin, Self { backup, done: Restored::default(), era: None }))
+    pub fn step(
+        current: Option<Self>,
+        command: &RestoreCommand,
+    ) -> Result<(Step, Self), Rejection> {
+        let backup = command.backup();
+        let Some(current) = current else {
+            return match command {
+                RestoreCommand::Begin { .. } => {
+                    Ok((Step::Begin, Self { backup, done: RestoreStatus::default(), era: None }))
                 }
-                Restore::Part { .. } | Restore::Finish { .. } | Restore::QueueEnds { .. } => {
-                    Err(Rejection::NotRestorable(
-                        "no restore is in progress: start one first".to_owned(),
-                    ))
-                }
+                RestoreCommand::Part { .. }
+                | RestoreCommand::Finish { .. }
+                | RestoreCommand::QueueEnds { .. } => Err(Rejection::NotRestorable(
+                    "no restore is in progress: start one first".to_owned(),
+                )),
             };
         };
-        if known.backup != backup {
+        if current.backup != backup {
             return Err(Rejection::NotRestorable(format!(
                 "backup {} is already restored or being restored into this cluster: to restore a \
                  different backup, bootstrap a new cluster",
-                known.backup
+                current.backup
             )));
         }
-        let Restored { parts, finished } = known.done;
-        let at = |parts, finished| Self { done: Restored { parts, finished }, ..known };
-        match asked {
-            _ if finished => Ok((Step::Known, known)),
-            Restore::Begin { .. } | Restore::QueueEnds { .. } => Ok((Step::Known, known)),
-            Restore::Part { number, .. } if *number < parts => Ok((Step::Known, known)),
-            Restore::Part { number, .. } if *number == parts => {
-                Ok((Step::Take, at(parts + 1, false)))
+        let RestoreStatus { parts, finished } = current.done;
+        let at = |parts, finished| Self { done: RestoreStatus { parts, finished }, ..current };
+        match command {
+            _ if finished => Ok((Step::AlreadyApplied, current)),
+            RestoreCommand::Begin { .. } | RestoreCommand::QueueEnds { .. } => {
+                Ok((Step::AlreadyApplied, current))
             }
-            Restore::Finish { parts: all, .. } if *all == parts => {
+            RestoreCommand::Part { number, .. } if *number < parts => {
+                Ok((Step::AlreadyApplied, current))
+            }
+            RestoreCommand::Part { number, .. } if *number == parts => {
+                Ok((Step::StorePart, at(parts + 1, false)))
+            }
+            RestoreCommand::Finish { parts: all, .. } if *all == parts => {
                 Ok((Step::Finish, at(parts, true)))
             }
-            Restore::Part { number, .. } | Restore::Finish { parts: number, .. } => {
+            RestoreCommand::Part { number, .. } | RestoreCommand::Finish { parts: number, .. } => {
                 Err(Rejection::invalid("part", number, &parts.to_string()))
             }
         }
@@ -213,14 +220,14 @@ impl Progress {
     /// The row is corrupt.
     pub fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
-            .map_err(|fault| Error::corrupt_row(shard, "restore", fault.to_string()))
+            .map_err(|error| Error::corrupt_row(shard, "restore", error.to_string()))
     }
 }
 
 /// Returns the rejection for a backup row that this release cannot read.
-pub fn unreadable(what: &str) -> Rejection {
+pub fn invalid_row(problem: &str) -> Rejection {
     let expected = "a valid row written by this release or an earlier one";
-    Rejection::invalid("a backup row", what, expected)
+    Rejection::invalid("a backup row", problem, expected)
 }
 
 #[cfg(test)]
@@ -230,25 +237,26 @@ mod tests {
     const BACKUP: BackupId = BackupId([7; 16]);
 
     #[test]
-    fn each_part_is_taken_once_and_in_order() {
-        let begin = Restore::Begin { backup: BACKUP };
-        let part = |number| Restore::Part { backup: BACKUP, number, rows: Vec::new() };
-        let finish = |parts| Restore::Finish { backup: BACKUP, parts, era: None };
-        let step = |known: Progress, asked: &Restore| Progress::step(Some(known), asked);
+    fn each_part_is_applied_once_and_in_order() {
+        let begin = RestoreCommand::Begin { backup: BACKUP };
+        let part = |number| RestoreCommand::Part { backup: BACKUP, number, rows: Vec::new() };
+        let finish = |parts| RestoreCommand::Finish { backup: BACKUP, parts, era: None };
+        let step =
+            |current: Progress, command: &RestoreCommand| Progress::step(Some(current), command);
         assert!(Progress::step(None, &part(0)).is_err());
         let (first, begun) = Progress::step(None, &begin).unwrap();
-        assert_eq!((first, begun.done), (Step::Begin, Restored::default()));
+        assert_eq!((first, begun.done), (Step::Begin, RestoreStatus::default()));
         assert!(step(begun, &part(1)).is_err() && step(begun, &finish(1)).is_err());
-        let (take, one) = step(begun, &part(0)).unwrap();
-        assert_eq!((take, one.done.parts), (Step::Take, 1));
-        assert_eq!(step(one, &part(0)), Ok((Step::Known, one)));
-        assert_eq!(step(one, &begin), Ok((Step::Known, one)));
+        let (action, one) = step(begun, &part(0)).unwrap();
+        assert_eq!((action, one.done.parts), (Step::StorePart, 1));
+        assert_eq!(step(one, &part(0)), Ok((Step::AlreadyApplied, one)));
+        assert_eq!(step(one, &begin), Ok((Step::AlreadyApplied, one)));
         let (last, done) = step(one, &finish(1)).unwrap();
-        assert_eq!((last, done.done), (Step::Finish, Restored { parts: 1, finished: true }));
-        for again in [begin, part(0), part(5), finish(1)] {
-            assert_eq!(step(done, &again), Ok((Step::Known, done)));
+        assert_eq!((last, done.done), (Step::Finish, RestoreStatus { parts: 1, finished: true }));
+        for retry in [begin, part(0), part(5), finish(1)] {
+            assert_eq!(step(done, &retry), Ok((Step::AlreadyApplied, done)));
         }
-        let other = Restore::Begin { backup: BackupId([8; 16]) };
+        let other = RestoreCommand::Begin { backup: BackupId([8; 16]) };
         assert!(matches!(step(done, &other), Err(Rejection::NotRestorable(_))));
         assert_eq!(Progress::decode(ShardId(1), &done.encode()).unwrap(), done);
     }
@@ -256,11 +264,11 @@ mod tests {
     #[test]
     fn without_an_era_the_bytes_are_those_of_earlier_releases() {
         let id = [&[0x50][..], &[7; 16]].concat();
-        let finish = Restore::Finish { backup: BACKUP, parts: 5, era: None };
+        let finish = RestoreCommand::Finish { backup: BACKUP, parts: 5, era: None };
         let bytes = [&[1, 0x82, 2, 0x82, 0x81][..], &id, &[5]].concat();
         assert_eq!(codec::encode(1, &finish), bytes);
         assert_eq!(codec::decode(1, &bytes), Ok(finish));
-        let progress = Progress { backup: BACKUP, done: Restored::default(), era: None };
+        let progress = Progress { backup: BACKUP, done: RestoreStatus::default(), era: None };
         assert_eq!(progress.encode(), [&[1, 0x82, 0x81][..], &id, &[0x82, 0, 0xf4]].concat());
     }
 }

@@ -10,7 +10,7 @@ mod quantity;
 
 use minicbor::{Decode, Encode};
 
-pub use self::bounds::MOVED_BYTES_MAX;
+pub use self::bounds::TRANSFER_BYTES_MAX;
 pub use self::choices::{
     CleanupPolicy, Compression, CompressionPolicy, Durability, SettingName, TimestampType,
 };
@@ -30,7 +30,7 @@ pub struct Settings {
     #[n(1)]
     pub retention_bytes: i64,
     /// Maximum size of an appended record batch, in bytes as stored (compressed). Transfers between
-    /// queues are limited by [`MOVED_BYTES_MAX`] instead.
+    /// queues are limited by [`TRANSFER_BYTES_MAX`] instead.
     #[n(2)]
     pub message_bytes_max: u32,
     /// The condition for acknowledging a write. Enforced by the broker; the state machine only

@@ -5,7 +5,10 @@ use kontiki_storage::key::Space;
 use kontiki_storage::key::group as keys;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-use super::{Command, Commit, Committed, Head, NAME_BYTES_MAX, OFFSETS_MAX, Reply, Save};
+use super::{
+    Command, CommittedOffset, GroupSummary, NAME_BYTES_MAX, OFFSETS_MAX, PartitionCommit, Reply,
+    SaveGroup,
+};
 use crate::mutant::{self, Mutant};
 use crate::overlay;
 use crate::rejection::Rejection;
@@ -23,26 +26,27 @@ pub fn apply(
     command: &Command,
 ) -> Result<Result<Reply, Rejection>, Error> {
     let Context { view, stamp, batch, .. } = context;
-    let (group, expected) = command.about();
-    if let Err(refused) = check(group, command) {
-        return Ok(Err(refused));
+    let (group, expected) = command.group_and_version();
+    if let Err(rejection) = validate(group, command) {
+        return Ok(Err(rejection));
     }
     let row = overlay::get(view, batch, &keys::group(space, group))?;
-    let known = row.map(|row| Head::decode(space.shard, &row)).transpose()?.unwrap_or_default();
-    if known.version != expected {
-        return Ok(Ok(Reply::Changed { version: known.version }));
+    let current =
+        row.map(|row| GroupSummary::decode(space.shard, &row)).transpose()?.unwrap_or_default();
+    if current.version != expected {
+        return Ok(Ok(Reply::VersionConflict { version: current.version }));
     }
     let version = match command {
         Command::Save(save) => {
-            let epoch = save.epoch.max(known.epoch);
-            replace(space, batch, save, epoch, stamp.time_ms)
+            let epoch = save.epoch.max(current.epoch);
+            save_group(space, batch, save, epoch, stamp.time_ms)
         }
         Command::Commit { offsets, .. } => {
-            for Commit { at, offset, leader_epoch, metadata } in offsets {
+            for PartitionCommit { topic_partition: at, offset, leader_epoch, metadata } in offsets {
                 if mutant::is(Mutant::GroupLosesCommit) && offset % 3 == 2 {
                     continue;
                 }
-                let committed = Committed {
+                let committed = CommittedOffset {
                     offset: offset + u64::from(mutant::is(Mutant::GroupCommitsAhead)),
                     leader_epoch: *leader_epoch,
                     metadata: metadata.clone(),
@@ -53,7 +57,7 @@ pub fn apply(
             }
             expected
         }
-        Command::Forget { partitions, .. } => {
+        Command::DeleteOffsets { partitions, .. } => {
             for at in partitions {
                 let row_key = keys::committed(space, group, at.topic, at.partition);
                 batch.delete(Family::State, row_key);
@@ -92,14 +96,14 @@ fn delete_offsets(
     Ok(())
 }
 
-fn check(group: &str, command: &Command) -> Result<(), Rejection> {
+fn validate(group: &str, command: &Command) -> Result<(), Rejection> {
     if group.is_empty() || group.len() > NAME_BYTES_MAX {
         let expected = format!("1 to {NAME_BYTES_MAX} bytes");
         return Err(Rejection::invalid("the group name", group, &expected));
     }
     let offsets = match command {
         Command::Commit { offsets, .. } => offsets.len(),
-        Command::Forget { partitions, .. } => partitions.len(),
+        Command::DeleteOffsets { partitions, .. } => partitions.len(),
         Command::Save(_) | Command::Delete { .. } => 0,
     };
     if offsets > OFFSETS_MAX {
@@ -109,10 +113,16 @@ fn check(group: &str, command: &Command) -> Result<(), Rejection> {
     Ok(())
 }
 
-fn replace(space: Space, batch: &mut WriteBatch, save: &Save, epoch: u32, saved_ms: i64) -> u64 {
-    let Save { group, version, kind, members, protocol, state, .. } = save;
+fn save_group(
+    space: Space,
+    batch: &mut WriteBatch,
+    save: &SaveGroup,
+    epoch: u32,
+    saved_ms: i64,
+) -> u64 {
+    let SaveGroup { group, version, kind, members, protocol, state, .. } = save;
     let (version, protocol) = (version + 1, protocol.clone());
-    let head = Head { version, kind: *kind, epoch, members: *members, protocol, saved_ms };
+    let head = GroupSummary { version, kind: *kind, epoch, members: *members, protocol, saved_ms };
     batch.put(Family::State, keys::group(space, group), head.encode());
     batch.put(Family::State, keys::state(space, group), state.clone());
     version

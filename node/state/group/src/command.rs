@@ -2,7 +2,7 @@
 
 use minicbor::{Decode, Encode};
 
-use super::{Kind, TopicPartition};
+use super::{GroupKind, TopicPartition};
 
 /// Maximum number of offsets in one command.
 pub const OFFSETS_MAX: usize = 10_000;
@@ -13,7 +13,7 @@ pub const OFFSETS_MAX: usize = 10_000;
 pub enum Command {
     /// Replaces the group's stored state.
     #[n(0)]
-    Save(#[n(0)] Save),
+    Save(#[n(0)] SaveGroup),
     /// Commits at most [`OFFSETS_MAX`] offsets.
     #[n(1)]
     Commit {
@@ -25,11 +25,11 @@ pub enum Command {
         version: u64,
         /// The offsets to commit.
         #[n(2)]
-        offsets: Vec<Commit>,
+        offsets: Vec<PartitionCommit>,
     },
     /// Deletes at most [`OFFSETS_MAX`] committed offsets.
     #[n(2)]
-    Forget {
+    DeleteOffsets {
         /// The group's name.
         #[n(0)]
         group: String,
@@ -54,11 +54,11 @@ pub enum Command {
 
 impl Command {
     /// Returns the group's name and the version that the command expects.
-    pub(super) fn about(&self) -> (&str, u64) {
+    pub(super) fn group_and_version(&self) -> (&str, u64) {
         match self {
-            Self::Save(Save { group, version, .. })
+            Self::Save(SaveGroup { group, version, .. })
             | Self::Commit { group, version, .. }
-            | Self::Forget { group, version, .. }
+            | Self::DeleteOffsets { group, version, .. }
             | Self::Delete { group, version } => (group, *version),
         }
     }
@@ -66,7 +66,7 @@ impl Command {
 
 /// The arguments of [`Command::Save`]: the new state of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Save {
+pub struct SaveGroup {
     /// The group's name.
     #[n(0)]
     pub group: String,
@@ -75,7 +75,7 @@ pub struct Save {
     pub version: u64,
     /// The group's assignment protocol.
     #[n(2)]
-    pub kind: Kind,
+    pub kind: GroupKind,
     /// The group epoch. A value below the stored epoch is ignored.
     #[n(3)]
     pub epoch: u32,
@@ -92,10 +92,10 @@ pub struct Save {
 
 /// An offset to commit for one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Commit {
+pub struct PartitionCommit {
     /// The topic and partition.
     #[n(0)]
-    pub at: TopicPartition,
+    pub topic_partition: TopicPartition,
     /// The next offset that the group will read.
     #[n(1)]
     pub offset: u64,
@@ -113,13 +113,13 @@ pub enum Reply {
     /// The command was applied.
     #[n(0)]
     Done {
-        /// The group's current [version](super::Head::version); 0 after a deletion.
+        /// The group's current [version](super::GroupSummary::version); 0 after a deletion.
         #[n(0)]
         version: u64,
     },
     /// The command had no effect because it expected a different group version.
     #[n(1)]
-    Changed {
+    VersionConflict {
         /// The group's current version; 0 if the group does not exist.
         #[n(0)]
         version: u64,

@@ -14,7 +14,7 @@ mod command;
 pub mod read;
 
 pub use self::apply::apply;
-pub use self::command::{Command, Commit, OFFSETS_MAX, Reply, Save};
+pub use self::command::{Command, OFFSETS_MAX, PartitionCommit, Reply, SaveGroup};
 
 use bytes::Bytes;
 use kontiki_state_core::{codec, mutant, overlay, rejection};
@@ -32,7 +32,7 @@ pub const NAME_BYTES_MAX: usize = keys::NAME_BYTES_MAX;
 /// A group's assignment protocol, which determines where partitions are assigned.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Kind {
+pub enum GroupKind {
     /// No assignment: the group only stores offsets.
     #[default]
     #[n(0)]
@@ -47,13 +47,13 @@ pub enum Kind {
 
 /// The summary of a group, as shown in listings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Head {
+pub struct GroupSummary {
     /// Number of times the group has been saved.
     #[n(0)]
     pub version: u64,
     /// The group's assignment protocol.
     #[n(1)]
-    pub kind: Kind,
+    pub kind: GroupKind,
     /// The group epoch, which increases when membership changes. Clients see it as the generation.
     #[n(2)]
     pub epoch: u32,
@@ -68,7 +68,7 @@ pub struct Head {
     pub saved_ms: i64,
 }
 
-impl Head {
+impl GroupSummary {
     /// Returns the bytes of the row.
     pub fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)
@@ -77,13 +77,13 @@ impl Head {
     /// Decodes a row of `shard`.
     pub fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
-            .map_err(|fault| Error::corrupt_row(shard, "group", fault.to_string()))
+            .map_err(|error| Error::corrupt_row(shard, "group", error.to_string()))
     }
 }
 
 /// A group's committed offset in one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Committed {
+pub struct CommittedOffset {
     /// The next offset that the group will read.
     #[n(0)]
     pub offset: u64,
@@ -98,7 +98,7 @@ pub struct Committed {
     pub committed_ms: i64,
 }
 
-impl Committed {
+impl CommittedOffset {
     /// Returns the bytes of the row.
     pub fn encode(&self) -> Bytes {
         codec::encode(VERSION, self)
@@ -107,7 +107,7 @@ impl Committed {
     /// Decodes a row of `shard`.
     pub fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
-            .map_err(|fault| Error::corrupt_row(shard, "committed offset", fault.to_string()))
+            .map_err(|error| Error::corrupt_row(shard, "committed offset", error.to_string()))
     }
 }
 
@@ -125,8 +125,8 @@ pub struct TopicPartition {
 /// Checks that a group row decodes. Other rows always pass.
 pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
     match keys::row_of(row_key) {
-        Some(keys::Row::Group) => Head::decode(space.shard, value).map(drop),
-        Some(keys::Row::Committed) => Committed::decode(space.shard, value).map(drop),
+        Some(keys::Row::Group) => GroupSummary::decode(space.shard, value).map(drop),
+        Some(keys::Row::Committed) => CommittedOffset::decode(space.shard, value).map(drop),
         Some(keys::Row::State) | None => Ok(()),
     }
 }

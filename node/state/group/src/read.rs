@@ -6,20 +6,24 @@ use kontiki_storage::key::Space;
 use kontiki_storage::key::group as keys;
 use kontiki_storage::{Error, Family, View};
 
-use super::{Committed, Head, TopicPartition};
+use super::{CommittedOffset, GroupSummary, TopicPartition};
 
 /// Size limit of one scan.
-const STEP: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
+const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
 /// Returns a group's summary and encoded membership, or `None` if it does not exist.
 ///
 /// # Errors
 /// Fails on a storage error.
-pub fn group(view: &dyn View, space: Space, name: &str) -> Result<Option<(Head, Bytes)>, Error> {
+pub fn group(
+    view: &dyn View,
+    space: Space,
+    name: &str,
+) -> Result<Option<(GroupSummary, Bytes)>, Error> {
     let Some(head) = view.get(Family::State, &keys::group(space, name))? else { return Ok(None) };
     let state = view.get(Family::State, &keys::state(space, name))?;
     let missing = || Error::corrupt_row(space.shard, "group", "its membership row is missing");
-    Ok(Some((Head::decode(space.shard, &head)?, state.ok_or_else(missing)?)))
+    Ok(Some((GroupSummary::decode(space.shard, &head)?, state.ok_or_else(missing)?)))
 }
 
 /// Returns at most `limit` groups with names after `after`, in key order.
@@ -31,7 +35,7 @@ pub fn groups(
     space: Space,
     after: &str,
     limit: usize,
-) -> Result<Vec<(String, Head)>, Error> {
+) -> Result<Vec<(String, GroupSummary)>, Error> {
     let mut range = keys::groups(space);
     if !after.is_empty() {
         range = range.after(&keys::group(space, after));
@@ -40,7 +44,7 @@ pub fn groups(
     let no_name = || Error::corrupt_row(space.shard, "group", "invalid group name");
     let decode = |(row_key, value): &Row| {
         let name = keys::name_of(row_key).ok_or_else(no_name)?.to_owned();
-        Ok((name, Head::decode(space.shard, value)?))
+        Ok((name, GroupSummary::decode(space.shard, value)?))
     };
     rows.iter().map(decode).collect()
 }
@@ -54,13 +58,13 @@ pub fn committed(
     space: Space,
     group: &str,
     partitions: &[TopicPartition],
-) -> Result<Vec<Option<Committed>>, Error> {
-    let one = |at: &TopicPartition| {
+) -> Result<Vec<Option<CommittedOffset>>, Error> {
+    let read_one = |at: &TopicPartition| {
         let row_key = keys::committed(space, group, at.topic, at.partition);
         let row = view.get(Family::State, &row_key)?;
-        row.map(|row| Committed::decode(space.shard, &row)).transpose()
+        row.map(|row| CommittedOffset::decode(space.shard, &row)).transpose()
     };
-    partitions.iter().map(one).collect()
+    partitions.iter().map(read_one).collect()
 }
 
 /// Returns all committed offsets of a group.
@@ -71,11 +75,11 @@ pub fn all_committed(
     view: &dyn View,
     space: Space,
     group: &str,
-) -> Result<Vec<(TopicPartition, Committed)>, Error> {
+) -> Result<Vec<(TopicPartition, CommittedOffset)>, Error> {
     let mut range: KeyRange = keys::all_committed(space, group);
     let mut found = Vec::new();
     loop {
-        let rows = view.scan(Family::State, range.clone(), Order::Forward, STEP)?;
+        let rows = view.scan(Family::State, range.clone(), Order::Forward, SCAN_LIMIT)?;
         let Some((last, _)) = rows.last() else { return Ok(found) };
         range = range.after(last);
         for (row_key, value) in &rows {
@@ -83,7 +87,7 @@ pub fn all_committed(
                 || Error::corrupt_row(space.shard, "committed offset", "invalid key");
             let (topic, partition) = keys::partition_of(row_key).ok_or_else(no_partition)?;
             let at = TopicPartition { topic, partition };
-            found.push((at, Committed::decode(space.shard, value)?));
+            found.push((at, CommittedOffset::decode(space.shard, value)?));
         }
     }
 }

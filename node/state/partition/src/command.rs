@@ -38,7 +38,7 @@ pub enum Command {
         #[n(4)]
         queue: Option<QueueSettings>,
         /// The cluster's feature level, if it affects data shards, so that a shard uses it from its
-        /// first partition on. See [`Command::Follow`].
+        /// first partition on. See [`Command::RaiseLevel`].
         #[n(5)]
         level: Option<FeatureLevel>,
     },
@@ -107,11 +107,11 @@ pub enum Command {
     CommitPositions(#[n(0)] Vec<CommitPosition>),
     /// Deletes at most [`POSITIONS_MAX`] positions of deleted subscriptions.
     #[n(8)]
-    ForgetPositions(#[n(0)] Vec<PositionOf>),
+    DeletePositions(#[n(0)] Vec<PositionKey>),
     /// Raises the feature level at which the shard applies commands; it is never lowered. All
     /// replicas thus change behavior at the same log index, and earlier entries replay unchanged.
     #[n(9)]
-    Follow {
+    RaiseLevel {
         /// The cluster's feature level.
         #[n(0)]
         level: FeatureLevel,
@@ -143,9 +143,9 @@ pub enum Command {
     /// Raises the shard's creation floor and removes the deletion markers below it. The floor
     /// rejects late create commands for those partitions. The reply is the same as for
     /// [`Command::Expire`]. Requires the feature level
-    /// [`FORGET_DELETED`](FeatureLevel::FORGET_DELETED).
+    /// [`DELETED_CLEANUP`](FeatureLevel::DELETED_CLEANUP).
     #[n(11)]
-    ForgetDeleted {
+    RemoveMarkers {
         /// The new floor. Each partition of this shard with a lower id must have been created here,
         /// or deleted in the catalog.
         #[cbor(n(0), with = "crate::codec::id")]
@@ -157,9 +157,9 @@ pub enum Command {
     },
     /// Removes the origin rows of source queues that can no longer transfer messages. The reply is
     /// the same as for [`Command::Expire`]. Requires the feature level
-    /// [`FORGET_DELETED`](FeatureLevel::FORGET_DELETED).
+    /// [`DELETED_CLEANUP`](FeatureLevel::DELETED_CLEANUP).
     #[n(12)]
-    ForgetOrigins(#[n(0)] Vec<OriginRow>),
+    RemoveOrigins(#[n(0)] Vec<OriginRow>),
 }
 
 /// Identifies the row that a queue uses to deduplicate transfers from one source queue.
@@ -211,7 +211,7 @@ pub struct CommitPosition {
 
 /// Identifies a subscription's position in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-pub struct PositionOf {
+pub struct PositionKey {
     /// The partition that the position is in.
     #[cbor(n(0), with = "crate::codec::id")]
     pub partition: PartitionId,

@@ -14,13 +14,13 @@ pub trait QueueHooks {
     /// Adds the state of a new queue.
     fn create(&mut self, queue: PartitionId, batch: &mut WriteBatch);
 
-    /// Schedules a tick at `time_ms` to apply a queue's changed settings. `late` is set if a FIFO
+    /// Schedules a tick at `time_ms` to apply a queue's changed settings. `unordered` is set if a FIFO
     /// delay was shortened: messages below that offset may be due after newer ones until that time.
-    fn wake(
+    fn settings_changed(
         &mut self,
         queue: PartitionId,
         time_ms: i64,
-        late: Option<(Offset, i64)>,
+        unordered: Option<(Offset, i64)>,
         batch: &mut WriteBatch,
     );
 
@@ -59,7 +59,7 @@ pub trait QueueHooks {
     ) -> Result<(), Error>;
 
     /// Migrates all queues after the shard's feature level has risen from `before`.
-    fn follow(
+    fn migrate(
         &mut self,
         partitions: &mut Partitions,
         context: Context<'_>,

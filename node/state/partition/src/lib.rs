@@ -21,15 +21,15 @@ use kontiki_state_core::{
     codec, effect, level, overlay, queue_settings, rejection, settings, stamp,
 };
 
-pub use self::apply::append::{self, Checked, Giver};
-pub use self::command::{Append, Command, CommitPosition, OriginRow, POSITIONS_MAX, PositionOf};
+pub use self::apply::append::{self, AppendCheck, AppendSource};
+pub use self::command::{Append, Command, CommitPosition, OriginRow, POSITIONS_MAX, PositionKey};
 pub use self::hooks::QueueHooks;
 pub use self::kind::PartitionKind;
-pub use self::machine::{DELETED_KEPT_MS, Partitions};
+pub use self::machine::{DELETION_MARKER_TTL_MS, Partitions};
 pub use self::position::Position;
-pub use self::reply::{Appended, Reply, Trimmed};
+pub use self::reply::{BatchAppendReply, Reply, TrimReply};
 pub use self::retention::decode as decode_batch;
-pub use self::sequence::{ProducerState, Remembered, WINDOW_BATCHES};
+pub use self::sequence::{ProducerBatch, ProducerState, WINDOW_BATCHES};
 pub use self::state::{EPOCHS_KEPT, EpochEnd, EpochStart, PartitionState, Phase};
 pub use kontiki_state_core::header::{
     Attributes, BatchHeader, ProducerEpoch, ProducerStamp, Sequence,

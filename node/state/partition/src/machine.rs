@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_state_core::merged::Merged;
+use kontiki_state_core::merged::MergedView;
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{PartitionId, TopicId};
 use kontiki_storage::key::{self, Space};
@@ -19,8 +19,8 @@ use crate::rejection::Rejection;
 use crate::settings::Settings;
 
 /// How long a partition's deletion marker is kept, in milliseconds: longer than any create command
-/// can be delayed. [`super::Command::ForgetDeleted`] removes markers earlier.
-pub const DELETED_KEPT_MS: i64 = 24 * 3_600_000;
+/// can be delayed. [`super::Command::RemoveMarkers`] removes markers earlier.
+pub const DELETION_MARKER_TTL_MS: i64 = 24 * 3_600_000;
 
 /// Rows per scan while loading a shard.
 const LOAD_ROWS: usize = 1_024;
@@ -40,10 +40,10 @@ pub struct Partitions {
     pub(crate) space: Space,
     pub(crate) rows: BTreeMap<PartitionId, Box<PartitionState>>,
     pub(super) producers: Producers,
-    /// The feature level at which commands are applied; see [`super::Command::Follow`].
+    /// The feature level at which commands are applied; see [`super::Command::RaiseLevel`].
     pub(crate) level: FeatureLevel,
     /// The creation floor: no partition with a lower id can be created. See
-    /// [`super::Command::ForgetDeleted`].
+    /// [`super::Command::RemoveMarkers`].
     pub(crate) floor: PartitionId,
 }
 
@@ -75,14 +75,14 @@ impl Partitions {
 
     /// Loads the state, including the changes in `batch` that are not yet written to the engine.
     pub fn load_with(view: &dyn View, batch: &WriteBatch, space: Space) -> Result<Self, Error> {
-        let mut loaded = Self::load(&Merged::new(view, batch), space)?;
-        loaded.producers.look_into_batch();
+        let mut loaded = Self::load(&MergedView::new(view, batch), space)?;
+        loaded.producers.enable_batch_lookups();
         Ok(loaded)
     }
 
     /// Checks that a producer or feature level row decodes. Other rows always pass.
     pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
-        if key::is_of_a_producer(row_key) {
+        if key::is_producer_key(row_key) {
             let short = || Error::corrupt_row(space.shard, "producer", "its key is too short");
             key::producer_of(row_key).ok_or_else(short)?;
             ProducerState::decode(space.shard, value).map(drop)
@@ -125,17 +125,24 @@ impl Partitions {
 
     /// Whether an `Expire` command would remove anything at `now_ms`.
     pub fn expiry_due(&self, now_ms: i64) -> bool {
-        self.iter().any(|(id, state)| self.forgettable(id, state, now_ms))
+        self.iter().any(|(id, state)| self.has_expired_state(id, state, now_ms))
     }
 
     /// Whether a partition's deletion marker or least recently active producer has expired.
-    pub(super) fn forgettable(&self, id: PartitionId, state: &PartitionState, now_ms: i64) -> bool {
+    pub(super) fn has_expired_state(
+        &self,
+        id: PartitionId,
+        state: &PartitionState,
+        now_ms: i64,
+    ) -> bool {
         match state.phase {
             Phase::Live => self.producers.oldest(id).is_some_and(|(last_ms, _)| {
                 last_ms.saturating_add(state.settings.producer_expiry_ms) <= now_ms
             }),
             Phase::Draining { .. } | Phase::Deleting { .. } => false,
-            Phase::Deleted { since_ms } => since_ms.saturating_add(DELETED_KEPT_MS) <= now_ms,
+            Phase::Deleted { since_ms } => {
+                since_ms.saturating_add(DELETION_MARKER_TTL_MS) <= now_ms
+            }
         }
     }
 
@@ -179,9 +186,9 @@ impl Partitions {
     }
 
     /// Whether both state machines hold the same state, ignoring caches.
-    pub fn same(&self, other: &Self) -> bool {
+    pub fn same_state(&self, other: &Self) -> bool {
         self.rows == other.rows
-            && self.producers.same(&other.producers)
+            && self.producers.same_state(&other.producers)
             && self.level == other.level
             && self.floor == other.floor
     }

@@ -21,7 +21,7 @@ pub struct Position {
     pub offset: Offset,
     /// Commit time, in milliseconds since 1970.
     #[n(1)]
-    pub noted_ms: i64,
+    pub committed_ms: i64,
     /// Generation of the consumer that last reset the position; 0 if it was never reset.
     #[cbor(n(2), with = "crate::codec::unset", has_nil)]
     pub generation: u64,
@@ -36,6 +36,6 @@ impl Position {
     /// Decodes a row of `shard`.
     pub fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
-            .map_err(|fault| Error::corrupt_row(shard, "position", fault.to_string()))
+            .map_err(|error| Error::corrupt_row(shard, "position", error.to_string()))
     }
 }

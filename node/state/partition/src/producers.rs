@@ -20,29 +20,29 @@ const CACHED_MAX: usize = 16_384;
 /// Rows per scan while loading a shard.
 const LOAD_ROWS: usize = 4_096;
 
-type Id = (PartitionId, ProducerId);
+type ProducerKey = (PartitionId, ProducerId);
 
 /// A cache in two halves: when the recent half is full, the older half is evicted.
 #[derive(Debug, Clone, Default)]
 struct Cache {
     /// A value of `None` means that the producer has no row.
-    recent: BTreeMap<Id, Option<ProducerState>>,
-    former: BTreeMap<Id, Option<ProducerState>>,
+    recent: BTreeMap<ProducerKey, Option<ProducerState>>,
+    older: BTreeMap<ProducerKey, Option<ProducerState>>,
 }
 
 impl Cache {
-    fn get(&self, id: &Id) -> Option<&Option<ProducerState>> {
-        self.recent.get(id).or_else(|| self.former.get(id))
+    fn get(&self, id: &ProducerKey) -> Option<&Option<ProducerState>> {
+        self.recent.get(id).or_else(|| self.older.get(id))
     }
 
     /// Inserts an entry and returns whether others were evicted.
-    fn insert(&mut self, id: Id, state: Option<ProducerState>, limit: usize) -> bool {
+    fn insert(&mut self, id: ProducerKey, state: Option<ProducerState>, limit: usize) -> bool {
         self.recent.insert(id, state);
         if self.recent.len() < limit.div_ceil(2) {
             return false;
         }
-        let former = std::mem::replace(&mut self.former, std::mem::take(&mut self.recent));
-        !former.is_empty()
+        let older = std::mem::replace(&mut self.older, std::mem::take(&mut self.recent));
+        !older.is_empty()
     }
 }
 
@@ -51,23 +51,23 @@ impl Cache {
 pub(super) struct Producers {
     space: Space,
     /// Each partition's producers by last append time, which is the eviction order.
-    ages: BTreeMap<PartitionId, BTreeSet<(i64, ProducerId)>>,
+    by_last_append: BTreeMap<PartitionId, BTreeSet<(i64, ProducerId)>>,
     count: usize,
     cache: Cache,
     cached_max: usize,
     /// Whether the write batch may hold producer rows that are in neither the cache nor the engine.
-    batch_knows_more: bool,
+    must_check_batch: bool,
 }
 
 impl Producers {
     pub(super) fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         let mut producers = Self {
             space,
-            ages: BTreeMap::new(),
+            by_last_append: BTreeMap::new(),
             count: 0,
             cache: Cache::default(),
             cached_max: CACHED_MAX,
-            batch_knows_more: false,
+            must_check_batch: false,
         };
         let mut range = key::all_producers(space);
         loop {
@@ -81,7 +81,7 @@ impl Producers {
                     Error::corrupt_row(space.shard, "producer", "its key is too short")
                 })?;
                 let state = ProducerState::decode(space.shard, value)?;
-                producers.note(partition, (state.last_append_ms(), producer));
+                producers.index(partition, (state.last_append_ms(), producer));
             }
         }
         Ok(producers)
@@ -90,13 +90,13 @@ impl Producers {
     /// Must be called before each command, because `batch` may have been written and cleared.
     pub(super) fn begin(&mut self, batch: &WriteBatch) {
         if batch.is_empty() {
-            self.batch_knows_more = false;
+            self.must_check_batch = false;
         }
     }
 
     /// Makes lookups check the write batch, after loading from rows that are not yet written.
-    pub(super) fn look_into_batch(&mut self) {
-        self.batch_knows_more = true;
+    pub(super) fn enable_batch_lookups(&mut self) {
+        self.must_check_batch = true;
     }
 
     /// Returns the number of producers across all partitions.
@@ -106,12 +106,14 @@ impl Producers {
 
     /// Returns the number of producers in a partition.
     pub(super) fn count_in(&self, partition: PartitionId) -> usize {
-        self.ages.get(&partition).map_or(0, BTreeSet::len)
+        self.by_last_append.get(&partition).map_or(0, BTreeSet::len)
     }
 
     /// Returns the last append time and id of a partition's least recently active producer.
     pub(super) fn oldest(&self, partition: PartitionId) -> Option<(i64, ProducerId)> {
-        self.ages.get(&partition).and_then(|ages| ages.first().copied())
+        self.by_last_append
+            .get(&partition)
+            .and_then(|by_last_append| by_last_append.first().copied())
     }
 
     /// Returns a producer's state, including unwritten changes.
@@ -123,79 +125,84 @@ impl Producers {
         producer: ProducerId,
     ) -> Result<Option<ProducerState>, Error> {
         let id = (partition, producer);
-        if let Some(known) = self.cache.get(&id) {
-            return Ok(known.clone());
+        if let Some(cached) = self.cache.get(&id) {
+            return Ok(cached.clone());
         }
         let row_key = key::producer(self.space, partition, producer);
-        let row = if self.batch_knows_more {
+        let row = if self.must_check_batch {
             overlay::get(view, batch, &row_key)?
         } else {
             view.get(Family::State, &row_key)?
         };
         let state = row.map(|row| ProducerState::decode(self.space.shard, &row)).transpose()?;
-        self.keep(id, state.clone());
+        self.cache_state(id, state.clone());
         Ok(state)
     }
 
-    /// Stores a producer's state. `former_append_ms` is its previous last append time, if any.
+    /// Stores a producer's state. `previous_append_ms` is its previous last append time, if any.
     pub(super) fn put(
         &mut self,
         batch: &mut WriteBatch,
-        id: Id,
-        former_append_ms: Option<i64>,
+        id: ProducerKey,
+        previous_append_ms: Option<i64>,
         state: ProducerState,
     ) {
         let (partition, producer) = id;
-        if let Some(former_ms) = former_append_ms {
-            self.forget(partition, (former_ms, producer));
+        if let Some(previous_ms) = previous_append_ms {
+            self.unindex(partition, (previous_ms, producer));
         }
-        self.note(partition, (state.last_append_ms(), producer));
+        self.index(partition, (state.last_append_ms(), producer));
         let row_key = key::producer(self.space, partition, producer);
         batch.put(Family::State, row_key, state.encode());
-        self.keep(id, Some(state));
+        self.cache_state(id, Some(state));
     }
 
     /// Removes a partition's least recently active producer.
     pub(super) fn remove_oldest(&mut self, batch: &mut WriteBatch, partition: PartitionId) {
         let oldest = self.oldest(partition).expect("the caller checked that there is a producer");
-        self.forget(partition, oldest);
+        self.unindex(partition, oldest);
         batch.delete(Family::State, key::producer(self.space, partition, oldest.1));
-        self.keep((partition, oldest.1), None);
+        self.cache_state((partition, oldest.1), None);
     }
 
     /// Frees the cache entries of a deleted partition, which no command reads again.
     pub(super) fn uncache(&mut self, partition: PartitionId) {
         let all = (partition, ProducerId(0))..=(partition, ProducerId(u64::MAX));
-        for cache in [&mut self.cache.recent, &mut self.cache.former] {
+        for cache in [&mut self.cache.recent, &mut self.cache.older] {
             while let Some(id) = cache.range(all.clone()).next().map(|(id, _)| *id) {
                 cache.remove(&id);
             }
         }
     }
 
-    fn keep(&mut self, id: Id, state: Option<ProducerState>) {
-        self.batch_knows_more |= self.cache.insert(id, state, self.cached_max);
+    fn cache_state(&mut self, id: ProducerKey, state: Option<ProducerState>) {
+        self.must_check_batch |= self.cache.insert(id, state, self.cached_max);
     }
 
-    fn note(&mut self, partition: PartitionId, age: (i64, ProducerId)) {
-        let fresh = self.ages.entry(partition).or_default().insert(age);
+    fn index(&mut self, partition: PartitionId, age: (i64, ProducerId)) {
+        let fresh = self.by_last_append.entry(partition).or_default().insert(age);
         assert!(fresh, "producer {} is indexed twice in partition {partition}", age.1);
         self.count += 1;
     }
 
-    fn forget(&mut self, partition: PartitionId, age: (i64, ProducerId)) {
-        let ages = self.ages.get_mut(&partition);
-        let ages = ages.expect("every known producer is indexed in its partition");
-        assert!(ages.remove(&age), "producer {} is not indexed in partition {partition}", age.1);
-        if ages.is_empty() {
-            self.ages.remove(&partition);
+    fn unindex(&mut self, partition: PartitionId, age: (i64, ProducerId)) {
+        let by_last_append = self.by_last_append.get_mut(&partition);
+        let by_last_append =
+            by_last_append.expect("every known producer is indexed in its partition");
+        assert!(
+            by_last_append.remove(&age),
+            "producer {} is not indexed in partition {partition}",
+            age.1
+        );
+        if by_last_append.is_empty() {
+            self.by_last_append.remove(&partition);
         }
         self.count -= 1;
     }
 
     /// Whether both track the same producers and append times, ignoring the cache.
-    pub(super) fn same(&self, other: &Self) -> bool {
-        self.ages == other.ages && self.count == other.count
+    pub(super) fn same_state(&self, other: &Self) -> bool {
+        self.by_last_append == other.by_last_append && self.count == other.count
     }
 
     /// Sets the cache capacity, so that tests can exercise eviction.

@@ -11,7 +11,7 @@ use crate::settings::TimestampType;
 pub enum Reply {
     /// The batch is stored.
     #[n(0)]
-    Appended(#[n(0)] Appended),
+    Appended(#[n(0)] BatchAppendReply),
     /// The partition exists.
     #[n(1)]
     PartitionCreated {
@@ -35,10 +35,10 @@ pub enum Reply {
     },
     /// Retention was applied.
     #[n(4)]
-    Retained(#[n(0)] Trimmed),
+    Retained(#[n(0)] TrimReply),
     /// The log start was moved.
     #[n(5)]
-    RecordsDeleted(#[n(0)] Trimmed),
+    RecordsDeleted(#[n(0)] TrimReply),
     /// Expired producers and deletion markers were removed.
     #[n(6)]
     Expired {
@@ -61,7 +61,7 @@ pub enum Reply {
     },
     /// The shard's feature level is at least the requested one.
     #[n(8)]
-    Follows {
+    LevelRaised {
         /// The feature level now in effect.
         #[n(0)]
         level: FeatureLevel,
@@ -73,7 +73,7 @@ pub enum Reply {
 
 /// The offset and time at which a batch was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct Appended {
+pub struct BatchAppendReply {
     /// The offset of its first record.
     #[cbor(n(0), with = "crate::codec::id")]
     pub base_offset: Offset,
@@ -93,7 +93,7 @@ pub struct Appended {
 
 /// The result of removing batches from the start of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct Trimmed {
+pub struct TrimReply {
     /// The log start after the command.
     #[cbor(n(0), with = "crate::codec::id")]
     pub log_start_offset: Offset,

@@ -13,10 +13,10 @@ use super::state::PartitionState;
 use crate::settings::UNLIMITED;
 
 /// Rows per scan.
-const STEP_ROWS: usize = 256;
+const SCAN_ROWS: usize = 256;
 
 /// Whether the oldest batch of a partition may be removed at `now_ms`.
-pub(super) fn expendable(state: &PartitionState, oldest: &Batch, now_ms: i64) -> bool {
+pub(super) fn is_removable(state: &PartitionState, oldest: &Batch, now_ms: i64) -> bool {
     let row = &oldest.row;
     if below_start(state, oldest) {
         return true;
@@ -27,7 +27,7 @@ pub(super) fn expendable(state: &PartitionState, oldest: &Batch, now_ms: i64) ->
         return true;
     }
     let Ok(kept) = u64::try_from(settings.retention_bytes) else { return false };
-    let rest = state.bytes.saturating_sub(length(row));
+    let rest = state.bytes.saturating_sub(payload_len(row));
     rest >= kept
 }
 
@@ -38,7 +38,7 @@ pub(super) fn below_start(state: &PartitionState, batch: &Batch) -> bool {
 
 /// Totals of the batches removed by one call.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Removed {
+pub(super) struct RemovalTotals {
     /// Number of removed batches.
     pub batches: u32,
     /// Total payload size of the removed batches.
@@ -47,7 +47,7 @@ pub(super) struct Removed {
     pub more: bool,
 }
 
-/// Removes at most `limit` batches from the start of a log, while `goes` returns true. The caller
+/// Removes at most `limit` batches from the start of a log, while `should_remove` returns true. The caller
 /// writes the partition's row.
 pub(super) fn remove_head(
     view: &dyn View,
@@ -55,12 +55,12 @@ pub(super) fn remove_head(
     (space, id): (Space, PartitionId),
     state: &mut PartitionState,
     limit: u32,
-    goes: impl Fn(&PartitionState, &Batch) -> bool,
-) -> Result<Removed, Error> {
-    let mut removed = Removed::default();
+    should_remove: impl Fn(&PartitionState, &Batch) -> bool,
+) -> Result<RemovalTotals, Error> {
+    let mut removed = RemovalTotals::default();
     while state.batches > 0 {
         let range = key::batches(space, id, state.first_base_offset, state.log_end_offset);
-        let page = overlay::scan(view, batch, range, STEP_ROWS)?;
+        let page = overlay::scan(view, batch, range, SCAN_ROWS)?;
         if page.is_empty() {
             return Err(Error::corrupt_row(
                 space.shard,
@@ -72,10 +72,11 @@ pub(super) fn remove_head(
             let oldest = decode(space.shard, &stored)?;
             // Queues may have gaps: their batches are removed when settled, in any order.
             if oldest.base_offset != state.first_base_offset && !state.kind.is_queue() {
-                let why = format!("partition {id} has a gap at offset {}", state.first_base_offset);
-                return Err(Error::corrupt_row(space.shard, "batch", why));
+                let detail =
+                    format!("partition {id} has a gap at offset {}", state.first_base_offset);
+                return Err(Error::corrupt_row(space.shard, "batch", detail));
             }
-            if !goes(state, &oldest) {
+            if !should_remove(state, &oldest) {
                 return Ok(removed);
             }
             if removed.batches == limit {
@@ -93,14 +94,14 @@ fn remove(
     state: &mut PartitionState,
     oldest: &Batch,
     (row_key, _): Row,
-    removed: &mut Removed,
+    removed: &mut RemovalTotals,
 ) {
     batch.delete(Family::State, row_key);
     match oldest.row.payload {
         PayloadRef::Stored(location) => batch.release(location),
         PayloadRef::Inline(_) => {}
     }
-    let bytes = length(&oldest.row);
+    let bytes = payload_len(&oldest.row);
     assert!(bytes <= state.bytes, "a batch is larger than its partition's byte count");
     state.bytes -= bytes;
     state.batches -= 1;
@@ -122,11 +123,11 @@ pub fn decode(shard: ShardId, (row_key, value): &Row) -> Result<Batch, Error> {
 }
 
 /// Length of a batch's payload.
-pub(super) fn length(row: &BatchRow) -> u64 {
+pub(super) fn payload_len(row: &BatchRow) -> u64 {
     u64::try_from(row.payload.len()).expect("a usize fits in u64")
 }
 
 /// Returns the offset after `offset + last_offset_delta`.
-pub(super) fn next(offset: Offset, last_offset_delta: u32) -> Offset {
+pub(super) fn next_offset(offset: Offset, last_offset_delta: u32) -> Offset {
     Offset(offset.0 + u64::from(last_offset_delta) + 1)
 }

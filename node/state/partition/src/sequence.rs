@@ -19,7 +19,7 @@ pub const WINDOW_BATCHES: usize = 5;
 
 /// The sequence and offset of a recently appended batch, kept to detect retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct Remembered {
+pub struct ProducerBatch {
     /// Sequence number of the batch's first record.
     #[n(0)]
     pub base_sequence: Sequence,
@@ -34,7 +34,7 @@ pub struct Remembered {
     pub append_time_ms: i64,
 }
 
-impl Remembered {
+impl ProducerBatch {
     /// Returns the sequence number of the batch's last record.
     pub fn last_sequence(&self) -> Sequence {
         self.base_sequence.advance(self.record_count - 1)
@@ -54,12 +54,12 @@ pub struct ProducerState {
     pub epoch: ProducerEpoch,
     /// The last 1 to [`WINDOW_BATCHES`] batches in this epoch, oldest first.
     #[n(1)]
-    pub window: Vec<Remembered>,
+    pub window: Vec<ProducerBatch>,
 }
 
 impl ProducerState {
     /// Returns the producer's latest batch.
-    pub fn last(&self) -> &Remembered {
+    pub fn last(&self) -> &ProducerBatch {
         self.window.last().expect("a window holds at least one batch")
     }
 
@@ -69,22 +69,22 @@ impl ProducerState {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        assert!(self.is_sound(), "inconsistent producer state: {self:?}");
+        assert!(self.is_consistent(), "inconsistent producer state: {self:?}");
         codec::encode(VERSION, self)
     }
 
     pub(super) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         let state: Self = codec::decode(VERSION, row)
-            .map_err(|fault| Error::corrupt_row(shard, "producer", fault.to_string()))?;
-        if state.is_sound() {
+            .map_err(|error| Error::corrupt_row(shard, "producer", error.to_string()))?;
+        if state.is_consistent() {
             Ok(state)
         } else {
             Err(Error::corrupt_row(shard, "producer", "inconsistent batch sequences"))
         }
     }
 
-    fn is_sound(&self) -> bool {
-        let follows = |a: &Remembered, b: &Remembered| {
+    fn is_consistent(&self) -> bool {
+        let follows = |a: &ProducerBatch, b: &ProducerBatch| {
             a.next_sequence() == b.base_sequence && a.base_offset < b.base_offset
         };
         (1..=WINDOW_BATCHES).contains(&self.window.len())
@@ -95,29 +95,29 @@ impl ProducerState {
 
 /// The result of checking a batch's sequence number.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum SequenceCheck {
     /// The first batch of a producer epoch.
     First,
     /// The batch has the next expected sequence.
     Next,
     /// A retry of a stored batch.
-    Duplicate(Remembered),
+    Duplicate(ProducerBatch),
 }
 
 /// Checks the producer epoch and sequence of a batch of `record_count` records.
-pub(super) fn judge(
+pub(super) fn check(
     partition: PartitionId,
     known: Option<&ProducerState>,
     stamp: ProducerStamp,
     record_count: u32,
-) -> Result<Verdict, Rejection> {
+) -> Result<SequenceCheck, Rejection> {
     let ProducerStamp { id: producer, epoch, base_sequence: got } = stamp;
     let first = got == Sequence(0);
     let Some(known) = known else {
         // Accepting any sequence here would let the second of two in-flight batches overtake the
         // first if the first was rejected.
         let unknown = Rejection::UnknownProducerId { partition, producer, got };
-        return if first { Ok(Verdict::First) } else { Err(unknown) };
+        return if first { Ok(SequenceCheck::First) } else { Err(unknown) };
     };
     if epoch < known.epoch {
         let current = known.epoch;
@@ -126,22 +126,22 @@ pub(super) fn judge(
     let out_of_order =
         |expected| Rejection::OutOfOrderSequence { partition, producer, epoch, expected, got };
     if epoch > known.epoch {
-        return if first { Ok(Verdict::First) } else { Err(out_of_order(Sequence(0))) };
+        return if first { Ok(SequenceCheck::First) } else { Err(out_of_order(Sequence(0))) };
     }
     let same =
-        |batch: &&Remembered| batch.base_sequence == got && batch.record_count == record_count;
+        |batch: &&ProducerBatch| batch.base_sequence == got && batch.record_count == record_count;
     if let Some(original) = known.window.iter().rev().find(same) {
-        return Ok(Verdict::Duplicate(*original));
+        return Ok(SequenceCheck::Duplicate(*original));
     }
     let expected = known.last().next_sequence();
-    if got == expected { Ok(Verdict::Next) } else { Err(out_of_order(expected)) }
+    if got == expected { Ok(SequenceCheck::Next) } else { Err(out_of_order(expected)) }
 }
 
 /// Returns the producer's state after `batch` was stored.
-pub(super) fn remember(
+pub(super) fn record_batch(
     known: Option<ProducerState>,
     epoch: ProducerEpoch,
-    batch: Remembered,
+    batch: ProducerBatch,
 ) -> ProducerState {
     match known {
         Some(mut state) if state.epoch == epoch => {

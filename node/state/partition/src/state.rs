@@ -202,22 +202,22 @@ impl PartitionState {
 
     /// Encodes the partition's row.
     pub fn encode(&self) -> Bytes {
-        self.check();
+        self.assert_consistent();
         codec::encode(VERSION, self)
     }
 
     /// Decodes a row of `shard`.
     pub fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         let state: Self = codec::decode(VERSION, row)
-            .map_err(|fault| Error::corrupt_row(shard, "partition", fault.to_string()))?;
-        if state.is_sound() {
+            .map_err(|error| Error::corrupt_row(shard, "partition", error.to_string()))?;
+        if state.is_consistent() {
             Ok(state)
         } else {
             Err(Error::corrupt_row(shard, "partition", "inconsistent offsets"))
         }
     }
 
-    fn is_sound(&self) -> bool {
+    fn is_consistent(&self) -> bool {
         let ordered = self.log_start_offset <= self.log_end_offset
             && self.first_base_offset <= self.log_end_offset;
         let empty = self.batches == 0;
@@ -228,7 +228,7 @@ impl PartitionState {
             && self.epochs.is_sorted_by(|a, b| a.term < b.term && a.start <= b.start)
     }
 
-    fn check(&self) {
-        assert!(self.is_sound(), "inconsistent partition state: {self:?}");
+    fn assert_consistent(&self) {
+        assert!(self.is_consistent(), "inconsistent partition state: {self:?}");
     }
 }

@@ -22,7 +22,7 @@ pub enum Command {
         queue: PartitionId,
         /// One request per consumer.
         #[n(1)]
-        wanted: Vec<Acquire>,
+        requests: Vec<Acquire>,
     },
     /// Settles or extends leases.
     #[n(2)]
@@ -36,7 +36,7 @@ pub enum Command {
         /// Failure details from consumers, ordered by index into `settlements`. Allowed only for
         /// [`Action::Reject`] and a failed [`Action::Release`].
         #[cbor(n(2), skip_if = "are_none")]
-        reasons: Vec<Reason>,
+        reasons: Vec<FailureReport>,
     },
     /// Processes due timers: lease expiry, delays, message expiry and the cleanup of deduplication
     /// ids.
@@ -74,11 +74,11 @@ pub enum Command {
         through: u64,
         /// Set if the messages had no target and are dropped.
         #[n(2)]
-        dropped: Option<Dropped>,
+        dropped: Option<DropReason>,
         /// Set if the messages were parked (set aside for their target). `through` is then the last
         /// one's parking number.
         #[n(3)]
-        parked: Option<ParkedFor>,
+        parked: Option<ParkedRange>,
     },
     /// Moves messages to another queue at an operator's request, by adding them to the outbox,
     /// oldest first.
@@ -140,7 +140,7 @@ pub enum Command {
         queue: PartitionId,
         /// The original request.
         #[n(1)]
-        wanted: Acquire,
+        request: Acquire,
     },
     /// Records the start of a purge, unless the last one started less than `purge_interval_ms` ago.
     #[n(12)]
@@ -191,7 +191,7 @@ pub struct Park {
 
 /// Identifies the parked messages that a command applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct ParkedFor {
+pub struct ParkedRange {
     /// The target queue of the messages.
     #[cbor(n(0), with = "crate::codec::id")]
     pub target: PartitionId,
@@ -202,21 +202,21 @@ pub struct ParkedFor {
 
 /// The way in which a command may make messages deliverable in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Brings {
+pub enum ConsumerWakeup {
     /// The command adds new messages.
     Messages(PartitionId),
     /// The command settles messages, which may unblock others.
-    Turns(PartitionId),
+    Unblocked(PartitionId),
 }
 
 impl Command {
     /// Returns the queue whose waiting consumers this command may serve immediately, and the
     /// reason.
     #[must_use]
-    pub fn brings(&self) -> Option<Brings> {
+    pub fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
         match self {
-            Self::Enqueue(enqueue) => Some(Brings::Messages(enqueue.queue)),
-            Self::Settle { queue, .. } => Some(Brings::Turns(*queue)),
+            Self::Enqueue(enqueue) => Some(ConsumerWakeup::Messages(enqueue.queue)),
+            Self::Settle { queue, .. } => Some(ConsumerWakeup::Unblocked(*queue)),
             Self::Acquire { .. }
             | Self::Tick { .. }
             | Self::Purge { .. }
@@ -236,7 +236,7 @@ impl Command {
 
 /// Takes a double reference because the derive already binds a variant's fields by reference.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "the derive passes a reference to it")]
-fn are_none(reasons: &&Vec<Reason>) -> bool {
+fn are_none(reasons: &&Vec<FailureReport>) -> bool {
     reasons.is_empty()
 }
 
@@ -311,16 +311,16 @@ pub struct Origin {
     pub shared: Option<Shared>,
     /// Set if the messages' sequences are not consecutive.
     #[n(3)]
-    pub gapped: Option<Gapped>,
+    pub gapped: Option<SparseRange>,
 }
 
 /// The end of a transfer whose sequences are not consecutive; see [`Origin::gapped`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct Gapped {
+pub struct SparseRange {
     /// The last message's sequence or parking number.
     #[n(0)]
     pub through: u64,
-    /// Whether the numbers are parking numbers ([`Parked::sequence`](super::read::Parked)) rather
+    /// Whether the numbers are parking numbers ([`ParkedRow::sequence`](super::read::ParkedRow)) rather
     /// than outbox sequences.
     #[n(1)]
     pub renumbered: bool,
@@ -346,7 +346,7 @@ pub enum Shared {
 /// The reason why messages in transit are dropped; see [`Command::Transferred`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Dropped {
+pub enum DropReason {
     /// An exchange routed the messages to no queue, or they are in a dead-letter cycle.
     #[n(0)]
     Unroutable,
@@ -389,7 +389,7 @@ pub struct Settlement {
 
 /// A consumer's error report for a run of failed deliveries.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Reason {
+pub struct FailureReport {
     /// Zero-based index of the first settlement that the report covers.
     #[n(0)]
     pub first: u32,
@@ -483,7 +483,7 @@ pub enum Transfer {
 impl Transfer {
     /// Returns the target queue chosen by an operator, or `None` for a dead letter.
     #[must_use]
-    pub fn wanted(&self) -> Option<&str> {
+    pub fn explicit_target(&self) -> Option<&str> {
         match self {
             Self::Diverted { target } | Self::Redriven { target, .. } => Some(target),
             Self::Rejected | Self::Expired | Self::MaxLength | Self::AttemptsExhausted => None,

@@ -1,6 +1,6 @@
 //! Ranges of keys that a scan has found empty, so that later scans skip their tombstones.
 //!
-//! A lower bound ([`super::begins`]) is not enough if one old row remains in front of many deleted
+//! A lower bound ([`super::bounds`]) is not enough if one old row remains in front of many deleted
 //! ones. Gaps are in-memory hints: a scan returns the same rows without them.
 
 use std::ops::Range;
@@ -60,7 +60,7 @@ impl Gaps {
     }
 
     /// Drops the gaps that end at or before `key`, below which no more scans are expected.
-    pub(super) fn forget_before(&mut self, key: u128) {
+    pub(super) fn drop_before(&mut self, key: u128) {
         self.0.retain(|gap| gap.end > key);
     }
 
@@ -118,8 +118,8 @@ mod tests {
                         prop_assert_eq!(found, first(key..key + 5_000, limit));
                     }
                     1 => {
-                        for gone in first(key..9_000, 1) {
-                            rows.remove(&gone);
+                        for key_to_remove in first(key..9_000, 1) {
+                            rows.remove(&key_to_remove);
                         }
                     }
                     _ => {

@@ -9,7 +9,7 @@ use kontiki_storage::Error;
 use kontiki_storage::id::ShardId;
 use minicbor::{Decode, Encode};
 
-use super::Reason;
+use super::FailureReport;
 use crate::codec;
 
 const VERSION: u8 = 1;
@@ -20,10 +20,10 @@ pub const ERROR_BYTES_MAX: usize = 1_024;
 
 /// The failed deliveries of a message.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
-pub struct History {
+pub struct FailureHistory {
     /// The most recent failed attempts, oldest first; at most [`ATTEMPTS_KEPT`].
     #[n(0)]
-    pub attempts: Vec<Attempt>,
+    pub attempts: Vec<FailedAttempt>,
     /// The last error message that a consumer reported; empty if there was none.
     #[n(1)]
     pub error: String,
@@ -31,13 +31,13 @@ pub struct History {
 
 /// A failed delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Attempt {
+pub struct FailedAttempt {
     /// Time of the failure, in milliseconds since 1970.
     #[n(0)]
     pub at_ms: i64,
     /// The kind of failure.
     #[n(1)]
-    pub how: How,
+    pub kind: FailureKind,
     /// The error class; empty if none was reported.
     #[n(2)]
     pub class: String,
@@ -45,27 +45,27 @@ pub struct Attempt {
 
 /// The way in which a delivery failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub enum How {
+pub enum FailureKind {
     /// The consumer released the message as failed.
     #[n(0)]
     Released,
     /// The lease expired before the consumer settled the message.
     #[n(1)]
-    LeaseEnded,
+    LeaseExpired,
     /// The consumer rejected the message.
     #[n(2)]
     Rejected,
 }
 
-impl History {
-    pub(super) fn note(&mut self, at_ms: i64, how: How, said: Option<&Reason>) {
+impl FailureHistory {
+    pub(super) fn record(&mut self, at_ms: i64, kind: FailureKind, report: Option<&FailureReport>) {
         if self.attempts.len() >= ATTEMPTS_KEPT {
             self.attempts.remove(0);
         }
-        let class = said.map(|said| said.class.clone()).unwrap_or_default();
-        self.attempts.push(Attempt { at_ms, how, class });
-        if let Some(said) = said.filter(|said| !said.error.is_empty()) {
-            self.error.clone_from(&said.error);
+        let class = report.map(|report| report.class.clone()).unwrap_or_default();
+        self.attempts.push(FailedAttempt { at_ms, kind, class });
+        if let Some(report) = report.filter(|report| !report.error.is_empty()) {
+            self.error.clone_from(&report.error);
         }
     }
 
@@ -75,6 +75,6 @@ impl History {
 
     pub(super) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
-            .map_err(|fault| Error::corrupt_row(shard, "failures", fault.to_string()))
+            .map_err(|error| Error::corrupt_row(shard, "failures", error.to_string()))
     }
 }

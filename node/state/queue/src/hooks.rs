@@ -11,32 +11,33 @@ use crate::machine::{Machine, Queue, Queues};
 use crate::partition::{Partitions, QueueHooks};
 
 /// A range with fewer rows is deleted row by row: a range tombstone slows every later read.
-const DELETED_SINGLY_MAX: usize = 256;
+const POINT_DELETES_MAX: usize = 256;
 /// A queue that has stored more messages than this may have too many tombstones to scan, so its
 /// rows are deleted by range.
 const SCANNED_MESSAGES_MAX: u64 = 10_000;
 
 impl QueueHooks for Queues {
     fn create(&mut self, queue: PartitionId, batch: &mut WriteBatch) {
-        let made = Queue::default();
-        batch.put(Family::State, keys::queue(self.space, queue), made.state.encode());
-        self.queues.insert(queue, Box::new(made));
+        let created = Queue::default();
+        batch.put(Family::State, keys::queue(self.space, queue), created.state.encode());
+        self.queues.insert(queue, Box::new(created));
     }
 
-    fn wake(
+    fn settings_changed(
         &mut self,
         queue: PartitionId,
         time_ms: i64,
-        late: Option<(Offset, i64)>,
+        unordered: Option<(Offset, i64)>,
         batch: &mut WriteBatch,
     ) {
-        if let Some(known) = self.queues.get_mut(&queue) {
-            if let Some((end, until_ms)) = late.filter(|_| known.state.scheduled > 0) {
-                let known_ms = known.state.unordered.map_or(until_ms, |(_, known_ms)| known_ms);
-                known.state.unordered = Some((end.0, until_ms.max(known_ms)));
+        if let Some(entry) = self.queues.get_mut(&queue) {
+            if let Some((end, until_ms)) = unordered.filter(|_| entry.state.scheduled > 0) {
+                let previous_ms =
+                    entry.state.unordered.map_or(until_ms, |(_, previous_ms)| previous_ms);
+                entry.state.unordered = Some((end.0, until_ms.max(previous_ms)));
             }
-            known.state.wake_at(time_ms);
-            batch.put(Family::State, keys::queue(self.space, queue), known.state.encode());
+            entry.state.wake_at(time_ms);
+            batch.put(Family::State, keys::queue(self.space, queue), entry.state.encode());
         }
     }
 
@@ -58,9 +59,9 @@ impl QueueHooks for Queues {
     }
 
     fn close(&mut self, queue: PartitionId, time_ms: i64, batch: &mut WriteBatch) {
-        if let Some(known) = self.queues.get_mut(&queue) {
-            known.state.due_ms.take_if(|due_ms| *due_ms > time_ms);
-            batch.put(Family::State, keys::queue(self.space, queue), known.state.encode());
+        if let Some(entry) = self.queues.get_mut(&queue) {
+            entry.state.due_ms.take_if(|due_ms| *due_ms > time_ms);
+            batch.put(Family::State, keys::queue(self.space, queue), entry.state.encode());
         }
     }
 
@@ -77,7 +78,8 @@ impl QueueHooks for Queues {
             for range in keys::rows_of(space, id) {
                 batch.delete_range(Family::State, range);
             }
-        } else if state.unsettled == 0 && state.marks == 0 && queue.free.is_empty() {
+        } else if state.unsettled == 0 && state.message_rows == 0 && queue.resume_points.is_empty()
+        {
             batch.delete(Family::State, keys::queue(space, id));
             keys::lasting_rows_of(space, id)
                 .try_for_each(|range| self.clear(view, batch, range))?;
@@ -93,8 +95,8 @@ impl QueueHooks for Queues {
         batch: &mut WriteBatch,
         range: KeyRange,
     ) -> Result<(), Error> {
-        let rows = self.pending.0.scan(view, batch, range.clone(), DELETED_SINGLY_MAX)?;
-        if rows.len() == DELETED_SINGLY_MAX {
+        let rows = self.pending.0.scan(view, batch, range.clone(), POINT_DELETES_MAX)?;
+        if rows.len() == POINT_DELETES_MAX {
             batch.delete_range(Family::State, range);
         } else {
             for (row_key, _) in rows {
@@ -104,7 +106,7 @@ impl QueueHooks for Queues {
         Ok(())
     }
 
-    fn follow(
+    fn migrate(
         &mut self,
         partitions: &mut Partitions,
         mut context: Context<'_>,
@@ -113,10 +115,10 @@ impl QueueHooks for Queues {
         let level = partitions.level();
         let mut machine = Machine { partitions, queues: self };
         if before < FeatureLevel::QUEUE_SETTINGS && level >= FeatureLevel::QUEUE_SETTINGS {
-            machine.follow_queue_settings(context.again())?;
+            machine.migrate_queue_settings(context.reborrow())?;
         }
         if before < FeatureLevel::MESSAGE_LIMITS && level >= FeatureLevel::MESSAGE_LIMITS {
-            machine.estimate_message_sizes(context.again());
+            machine.estimate_message_sizes(context.reborrow());
         }
         Ok(())
     }

@@ -37,25 +37,25 @@
 
 mod apply;
 mod batches;
-mod begins;
+mod bounds;
 mod command;
+mod delivery;
 mod fair;
+mod fifo;
 mod gaps;
-mod groups;
-mod held;
 mod history;
 mod hooks;
 mod machine;
-mod mark;
+mod message;
 mod pending;
-mod ranked;
+mod prefetch;
 pub mod read;
-mod ready;
 mod redrive;
 mod reply;
 mod scans;
-mod shares;
+mod search;
 mod state;
+mod weights;
 
 use kontiki_partition as partition;
 use kontiki_state_core::{
@@ -63,20 +63,22 @@ use kontiki_state_core::{
 };
 
 pub use self::command::{
-    Acquire, Action, Attributes, Brings, Command, Dropped, Enqueue, Gapped, Origin, Park,
-    ParkedFor, Reason, Settlement, Shared, Transfer,
+    Acquire, Action, Attributes, Command, ConsumerWakeup, DropReason, Enqueue, FailureReport,
+    Origin, Park, ParkedRange, Settlement, Shared, SparseRange, Transfer,
 };
-pub use self::held::Place;
-pub use self::history::{ATTEMPTS_KEPT, Attempt, ERROR_BYTES_MAX, History, How};
+pub use self::delivery::DeliveryState;
+pub use self::history::{
+    ATTEMPTS_KEPT, ERROR_BYTES_MAX, FailedAttempt, FailureHistory, FailureKind,
+};
 pub use self::machine::Queues;
-pub use self::mark::Message;
+pub use self::message::Message;
 pub use self::redrive::{
     RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
     limits as redrive_limits,
 };
-pub use self::reply::{Enqueued, Grant, Reply, Settled};
+pub use self::reply::{EnqueueReply, Grant, Reply, SettleOutcome};
 pub use kontiki_state_core::queue_settings::{
-    Backoff, Breaker, CLASS_BYTES_MAX, CLASSES_MAX, Counter, Deduplication, HORIZON_MS_MAX,
+    AttemptCounter, Backoff, Breaker, CLASS_BYTES_MAX, CLASSES_MAX, Deduplication, HORIZON_MS_MAX,
     LengthCounted, LimitScope, Overflow, PriorityOrder, PurgeScope, QueueSettings, Retry, Scope,
     is_class,
 };

@@ -12,9 +12,9 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, Space, queue as keys};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-use super::begins::Begins;
-use super::held::{Held, Place};
-use super::pending::Pending;
+use super::bounds::ScanBounds;
+use super::delivery::{DeliveryRow, DeliveryState};
+use super::pending::BatchIndex;
 use super::redrive::RedriveTask;
 use super::state::QueueState;
 use crate::effect::Effect;
@@ -41,42 +41,42 @@ pub(crate) struct Machine<'a> {
 
 /// The changes in the write batch that are not yet in the engine.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PendingRows(pub(super) Pending);
+pub(crate) struct PendingRows(pub(super) BatchIndex);
 
 /// The in-memory state of one queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Queue {
     pub state: QueueState,
-    pub held: BTreeMap<Offset, Held>,
+    pub deliveries: BTreeMap<Offset, DeliveryRow>,
     /// The next timer of each in-flight message, by time.
     pub deadlines: BTreeSet<(i64, Offset)>,
     /// Messages that can be redelivered now, by priority class.
     pub returned: BTreeSet<(u8, Offset)>,
     /// Messages awaiting a delayed redelivery, by due time.
-    pub paused: BTreeSet<(i64, Offset)>,
+    pub delayed: BTreeSet<(i64, Offset)>,
     /// Leased messages by receive attempt id, for receives that had one.
     pub attempts: BTreeSet<(u64, Offset)>,
     /// In-flight messages by group. In a FIFO queue, they block the group's later messages.
     pub groups: BTreeMap<u64, BTreeSet<Offset>>,
     /// The first in-flight message of each group, if it can be redelivered now.
-    pub turns: BTreeSet<Offset>,
+    pub redeliverable_heads: BTreeSet<Offset>,
     /// Groups that can resume before the cursor, by the offset of their next message.
-    pub free: BTreeMap<Offset, u64>,
+    pub resume_points: BTreeMap<Offset, u64>,
     /// The offset at which each group can resume before the cursor.
-    pub free_groups: BTreeMap<u64, Offset>,
+    pub resume_by_group: BTreeMap<u64, Offset>,
     /// With fair groups: the skipped groups, by in-flight count and next message.
-    pub shares: BTreeSet<(usize, Offset)>,
+    pub skipped_groups: BTreeSet<(usize, Offset)>,
     /// Hints for where to start row scans.
-    pub begins: Begins,
+    pub bounds: ScanBounds,
     /// The numbers of the stored redrive tasks. Old tasks are evicted.
     pub redrives: BTreeSet<u64>,
     /// The number of the active redrive task.
-    pub redriving: Option<u64>,
+    pub active_redrive: Option<u64>,
 }
 
 /// The context of one queue command: its stamp (log index, term and time), feature level, row
 /// access and effects.
-pub(super) struct Work<'a> {
+pub(super) struct QueueContext<'a> {
     pub space: Space,
     pub id: PartitionId,
     pub view: &'a dyn View,
@@ -84,14 +84,14 @@ pub(super) struct Work<'a> {
     /// The shard's feature level.
     pub level: FeatureLevel,
     pub batch: &'a mut WriteBatch,
-    pub pending: &'a mut Pending,
+    pub pending: &'a mut BatchIndex,
     pub effects: &'a mut Vec<Effect>,
 }
 
-impl Work<'_> {
+impl QueueContext<'_> {
     /// Whether the command must be applied as by releases before
     /// [`FeatureLevel::QUEUE_SETTINGS`], because replicas of such a release may apply it too.
-    pub(super) fn is_old(&self) -> bool {
+    pub(super) fn is_legacy(&self) -> bool {
         self.level < FeatureLevel::QUEUE_SETTINGS
     }
 
@@ -127,121 +127,136 @@ impl Work<'_> {
         self.batch.delete(Family::State, key);
     }
 
-    pub(super) fn corrupt(&self, what: &'static str, why: impl Into<String>) -> Error {
-        Error::corrupt_row(self.space.shard, what, why)
+    pub(super) fn corrupt(&self, what: &'static str, detail: impl Into<String>) -> Error {
+        Error::corrupt_row(self.space.shard, what, detail)
     }
 }
 
 impl Queue {
     /// Stores an in-flight message in memory and writes its row.
-    pub(super) fn hold(&mut self, work: &mut Work<'_>, offset: Offset, held: Held) {
-        self.index(offset, held);
-        work.put(keys::held(work.space, work.id, offset), held.encode());
+    pub(super) fn add_delivery(
+        &mut self,
+        ctx: &mut QueueContext<'_>,
+        offset: Offset,
+        delivery: DeliveryRow,
+    ) {
+        self.index(offset, delivery);
+        ctx.put(keys::delivery(ctx.space, ctx.id, offset), delivery.encode());
     }
 
-    fn index(&mut self, offset: Offset, held: Held) {
-        self.in_group(held.message.group, |queue| queue.put_in(offset, held));
+    fn index(&mut self, offset: Offset, delivery: DeliveryRow) {
+        self.update_group(delivery.message.group, |queue| queue.insert_indexes(offset, delivery));
     }
 
-    fn put_in(&mut self, offset: Offset, held: Held) {
-        let known = self.held.insert(offset, held);
+    fn insert_indexes(&mut self, offset: Offset, delivery: DeliveryRow) {
+        let known = self.deliveries.insert(offset, delivery);
         assert!(known.is_none(), "message {offset} is already in flight");
-        self.attempts.extend(held.attempt.map(|(attempt, _)| (attempt, offset)));
-        if let Some(deadline) = held.deadline_ms() {
+        self.attempts.extend(delivery.attempt.map(|(attempt, _)| (attempt, offset)));
+        if let Some(deadline) = delivery.deadline_ms() {
             self.deadlines.insert((deadline, offset));
             self.state.wake_at(deadline);
         }
-        match held.place {
-            Place::Leased { .. } => {}
-            Place::Returned { due_ms: None } => {
-                self.returned.insert((held.message.class, offset));
+        match delivery.state {
+            DeliveryState::Leased { .. } => {}
+            DeliveryState::Returned { due_ms: None } => {
+                self.returned.insert((delivery.message.class, offset));
             }
-            Place::Returned { due_ms: Some(due_ms) } => {
-                self.paused.insert((due_ms, offset));
+            DeliveryState::Returned { due_ms: Some(due_ms) } => {
+                self.delayed.insert((due_ms, offset));
             }
         }
-        if let Some(group) = held.message.group {
+        if let Some(group) = delivery.message.group {
             self.groups.entry(group).or_default().insert(offset);
-            self.note_in_flight(group, |now| now - 1);
+            self.update_in_flight(group, |now| now - 1);
         }
     }
 
     /// Removes an in-flight message from memory. The caller deletes or rewrites its row.
-    pub(super) fn let_go(&mut self, offset: Offset) -> Held {
-        let group = self.held.get(&offset).and_then(|held| held.message.group);
-        self.in_group(group, |queue| queue.take_out(offset))
+    pub(super) fn remove_delivery(&mut self, offset: Offset) -> DeliveryRow {
+        let group = self.deliveries.get(&offset).and_then(|delivery| delivery.message.group);
+        self.update_group(group, |queue| queue.remove_indexes(offset))
     }
 
-    fn take_out(&mut self, offset: Offset) -> Held {
-        let held = self.held.remove(&offset).expect("the caller checked that it is in flight");
-        if let Some((attempt, _)) = held.attempt {
+    fn remove_indexes(&mut self, offset: Offset) -> DeliveryRow {
+        let delivery =
+            self.deliveries.remove(&offset).expect("the caller checked that it is in flight");
+        if let Some((attempt, _)) = delivery.attempt {
             self.attempts.remove(&(attempt, offset));
         }
-        if let Some(deadline) = held.deadline_ms() {
+        if let Some(deadline) = delivery.deadline_ms() {
             self.deadlines.remove(&(deadline, offset));
         }
-        match held.place {
-            Place::Leased { .. } => {}
-            Place::Returned { due_ms: None } => {
-                self.returned.remove(&(held.message.class, offset));
+        match delivery.state {
+            DeliveryState::Leased { .. } => {}
+            DeliveryState::Returned { due_ms: None } => {
+                self.returned.remove(&(delivery.message.class, offset));
             }
-            Place::Returned { due_ms: Some(due_ms) } => {
-                self.paused.remove(&(due_ms, offset));
+            DeliveryState::Returned { due_ms: Some(due_ms) } => {
+                self.delayed.remove(&(due_ms, offset));
             }
         }
-        if let Some(group) = held.message.group
+        if let Some(group) = delivery.message.group
             && let Some(offsets) = self.groups.get_mut(&group)
         {
             offsets.remove(&offset);
             if offsets.is_empty() {
                 self.groups.remove(&group);
             }
-            self.note_in_flight(group, |now| now + 1);
+            self.update_in_flight(group, |now| now + 1);
         }
-        held
+        delivery
     }
 
     /// Records that a group can resume at `offset`, before the cursor.
-    pub(super) fn free(&mut self, work: &mut Work<'_>, group: u64, offset: Offset) {
-        self.free.insert(offset, group);
-        self.free_groups.insert(group, offset);
-        let row = keys::free_group(work.space, work.id, offset);
-        work.put(row, Bytes::copy_from_slice(&group.to_be_bytes()));
+    pub(super) fn set_resume_point(
+        &mut self,
+        ctx: &mut QueueContext<'_>,
+        group: u64,
+        offset: Offset,
+    ) {
+        self.resume_points.insert(offset, group);
+        self.resume_by_group.insert(group, offset);
+        let row = keys::resume_point(ctx.space, ctx.id, offset);
+        ctx.put(row, Bytes::copy_from_slice(&group.to_be_bytes()));
     }
 
     /// Removes the resume point of the group at `offset`.
-    pub(super) fn unfree(&mut self, work: &mut Work<'_>, offset: Offset) {
-        let group =
-            self.free.remove(&offset).expect("the caller checked that a group resumes here");
-        self.free_groups.remove(&group);
-        work.delete(keys::free_group(work.space, work.id, offset));
+    pub(super) fn clear_resume_point(&mut self, ctx: &mut QueueContext<'_>, offset: Offset) {
+        let group = self
+            .resume_points
+            .remove(&offset)
+            .expect("the caller checked that a group resumes here");
+        self.resume_by_group.remove(&group);
+        ctx.delete(keys::resume_point(ctx.space, ctx.id, offset));
     }
 
-    pub(super) fn put(&mut self, work: &mut Work<'_>) {
-        self.state.paused = self.paused.len() as u64;
+    pub(super) fn put(&mut self, ctx: &mut QueueContext<'_>) {
+        self.state.delayed = self.delayed.len() as u64;
         let state = &self.state;
         assert_eq!(
-            state.leased + self.returned_all(),
-            self.held.len() as u64,
+            state.leased + self.returned_count(),
+            self.deliveries.len() as u64,
             "the queue's counters do not match its in-flight messages"
         );
-        work.batch.put(Family::State, keys::queue(work.space, work.id), state.encode());
+        ctx.batch.put(Family::State, keys::queue(ctx.space, ctx.id), state.encode());
     }
 
     /// Returns the key at which a scan for messages that are not yet due starts.
     pub(super) fn scheduled_from(&self) -> (i64, Offset) {
-        let behind = self.state.due_through.map(|(ms, offset)| (ms, Offset(offset + 1)));
-        behind.map_or(self.begins.dues.get(), |behind| behind.max(self.begins.dues.get()))
+        let after_due = self.state.due_through.map(|(ms, offset)| (ms, Offset(offset + 1)));
+        after_due.map_or(self.bounds.due_times.get(), |after_due| {
+            after_due.max(self.bounds.due_times.get())
+        })
     }
 
     /// Records that a scan found no scheduled message before `due`.
-    pub(super) fn scheduled_begins_at(&mut self, due: (i64, Offset)) {
+    pub(super) fn advance_scheduled(&mut self, due: (i64, Offset)) {
         if self.state.overdue == 0 {
-            self.begins.dues.begin_at(due);
+            self.bounds.due_times.advance_to(due);
         }
     }
 
-    fn returned_all(&self) -> u64 {
+    fn returned_count(&self) -> u64 {
         self.state.returned
     }
 }
@@ -254,40 +269,40 @@ impl Queues {
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         let mut queues: BTreeMap<PartitionId, Box<Queue>> = BTreeMap::new();
         let short = || Error::corrupt_row(space.shard, "queue", "its key is too short");
-        each(view, keys::queues(space), |row_key, value| {
+        for_each_row(view, keys::queues(space), |row_key, value| {
             let id = key::partition_of(row_key).ok_or_else(short)?;
             let state = QueueState::decode(space.shard, value)?;
             queues.insert(id, Box::new(Queue { state, ..Queue::default() }));
             Ok(())
         })?;
-        each(view, keys::all_held(space), |row_key, value| {
+        for_each_row(view, keys::all_deliveries(space), |row_key, value| {
             let id = key::partition_of(row_key).ok_or_else(short)?;
             let offset = keys::offset_of(row_key).ok_or_else(short)?;
             let queue = queues.get_mut(&id).ok_or_else(short)?;
             let due_ms = queue.state.due_ms;
-            queue.index(offset, Held::decode(space.shard, value)?);
+            queue.index(offset, DeliveryRow::decode(space.shard, value)?);
             queue.state.due_ms = due_ms;
             Ok(())
         })?;
-        each(view, keys::all_free_groups(space), |row_key, value| {
+        for_each_row(view, keys::all_resume_points(space), |row_key, value| {
             let id = key::partition_of(row_key).ok_or_else(short)?;
             let offset = keys::offset_of(row_key).ok_or_else(short)?;
             let group = u64::from_be_bytes(value.try_into().map_err(|_| short())?);
             let queue = queues.get_mut(&id).ok_or_else(short)?;
-            queue.free.insert(offset, group);
-            queue.free_groups.insert(group, offset);
-            if queue.state.passed > 0 {
-                queue.shares.insert((queue.in_flight(group), offset));
+            queue.resume_points.insert(offset, group);
+            queue.resume_by_group.insert(group, offset);
+            if queue.state.skipped_groups > 0 {
+                queue.skipped_groups.insert((queue.in_flight(group), offset));
             }
             Ok(())
         })?;
-        each(view, keys::all_redrives(space), |row_key, value| {
+        for_each_row(view, keys::all_redrives(space), |row_key, value| {
             let id = key::partition_of(row_key).ok_or_else(short)?;
             let number = keys::offset_of(row_key).ok_or_else(short)?.0;
             let queue = queues.get_mut(&id).ok_or_else(short)?;
             queue.redrives.insert(number);
-            if RedriveTask::decode(space.shard, value)?.status.is_under_way() {
-                queue.redriving = Some(number);
+            if RedriveTask::decode(space.shard, value)?.status.is_active() {
+                queue.active_redrive = Some(number);
             }
             Ok(())
         })?;
@@ -299,11 +314,11 @@ impl Queues {
         let shard = space.shard;
         if keys::queues(space).contains(row_key) {
             QueueState::decode(shard, value).map(drop)
-        } else if keys::all_held(space).contains(row_key) {
-            Held::decode(shard, value).map(drop)
+        } else if keys::all_deliveries(space).contains(row_key) {
+            DeliveryRow::decode(shard, value).map(drop)
         } else if keys::all_redrives(space).contains(row_key) {
             RedriveTask::decode(shard, value).map(drop)
-        } else if keys::all_free_groups(space).contains(row_key) && value.len() != 8 {
+        } else if keys::all_resume_points(space).contains(row_key) && value.len() != 8 {
             Err(Error::corrupt_row(shard, "group", "invalid length"))
         } else {
             Ok(())
@@ -321,8 +336,8 @@ impl Queues {
     }
 
     /// Returns the number of a queue's active redrive task, if any.
-    pub fn redriving(&self, queue: PartitionId) -> Option<u64> {
-        self.queues.get(&queue).and_then(|queue| queue.redriving)
+    pub fn active_redrive(&self, queue: PartitionId) -> Option<u64> {
+        self.queues.get(&queue).and_then(|queue| queue.active_redrive)
     }
 
     /// Returns all queues in id order.
@@ -335,21 +350,24 @@ impl Queues {
         self.queues.len()
     }
 
-    pub(super) fn parts(&mut self, queue: PartitionId) -> Option<(&mut Queue, &mut Pending)> {
+    pub(super) fn queue_and_pending(
+        &mut self,
+        queue: PartitionId,
+    ) -> Option<(&mut Queue, &mut BatchIndex)> {
         let Self { queues, pending, .. } = self;
         Some((queues.get_mut(&queue)?, &mut pending.0))
     }
 
     /// Whether both state machines hold the same state, ignoring caches.
-    pub fn same(&self, other: &Self) -> bool {
+    pub fn same_state(&self, other: &Self) -> bool {
         self.queues == other.queues
     }
 }
 
-fn each(
+fn for_each_row(
     view: &dyn View,
     mut range: KeyRange,
-    mut take: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
+    mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     loop {
         let limit = ScanLimit::rows(LOAD_ROWS);
@@ -357,7 +375,7 @@ fn each(
         let Some((last, _)) = rows.last() else { return Ok(()) };
         range = range.after(last);
         for (row_key, value) in &rows {
-            take(row_key, value)?;
+            visit(row_key, value)?;
         }
     }
 }

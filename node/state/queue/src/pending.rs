@@ -10,11 +10,11 @@ use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 /// Maximum bytes of rows per scan. A scan always returns at least one row.
-const STEP_BYTES: usize = 1 << 20;
+const SCAN_BYTES_MAX: usize = 1 << 20;
 
 /// A sorted index of a write batch's changes. Its memory use is proportional to the batch.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Pending {
+pub(super) struct BatchIndex {
     /// Number of the batch's operations that are already indexed.
     ops: usize,
     changed: BTreeMap<Bytes, Option<Bytes>>,
@@ -25,7 +25,7 @@ fn contains(range: &KeyRange, key: &[u8]) -> bool {
     range.start.as_ref() <= key && key < range.end.as_ref()
 }
 
-impl Pending {
+impl BatchIndex {
     /// Must be called before each command, because `batch` may have been written and cleared.
     pub(super) fn begin(&mut self, batch: &WriteBatch) {
         if batch.is_empty() {
@@ -45,9 +45,9 @@ impl Pending {
                     self.changed.insert(key.clone(), None);
                 }
                 Op::DeleteRange { family: Family::State, range } => {
-                    let gone = self.changed.range(range.start.clone()..range.end.clone());
-                    let gone: Vec<Bytes> = gone.map(|(key, _)| key.clone()).collect();
-                    for key in gone {
+                    let deleted = self.changed.range(range.start.clone()..range.end.clone());
+                    let deleted: Vec<Bytes> = deleted.map(|(key, _)| key.clone()).collect();
+                    for key in deleted {
                         self.changed.remove(&key);
                     }
                     self.removed.push(range.clone());
@@ -94,7 +94,7 @@ impl Pending {
         // The first key whose changes are not merged yet.
         let mut from = range.start.clone();
         loop {
-            let limit = ScanLimit { rows, bytes: STEP_BYTES };
+            let limit = ScanLimit { rows, bytes: SCAN_BYTES_MAX };
             let stored = view.scan(Family::State, rest.clone(), Order::Forward, limit)?;
             let (to, ended) = match stored.last() {
                 Some((last, _)) => (rest.after(last).start, false),
@@ -139,7 +139,7 @@ impl Pending {
         // Read a single row first: many tombstones may precede it, and each costs as much as a row.
         let mut rows = 1;
         loop {
-            let limit = ScanLimit { rows, bytes: STEP_BYTES };
+            let limit = ScanLimit { rows, bytes: SCAN_BYTES_MAX };
             rows = 16;
             let stored = view.scan(Family::State, rest.clone(), Order::Reverse, limit)?;
             let Some((last, _)) = stored.last() else { return Ok(newest) };

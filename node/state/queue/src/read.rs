@@ -6,8 +6,8 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, Space, queue as keys};
 use kontiki_storage::{Error, Family, View};
 
-use super::mark::{Mark, Waiting};
-pub use super::mark::{Outgoing, Parked};
+use super::message::{Location, MessageRow};
+pub use super::message::{OutboxRow, ParkedRow};
 use super::redrive::RedriveTask;
 use super::state::QueueState;
 use crate::partition::decode_batch;
@@ -15,7 +15,7 @@ use crate::partition::read::Batch;
 
 /// The placeholder target of dead letters that are parked (set aside) because their queue or
 /// exchange does not exist.
-pub const NOWHERE: PartitionId = PartitionId(0);
+pub const MISSING_TARGET: PartitionId = PartitionId(0);
 
 /// Returns the state of a queue.
 ///
@@ -97,14 +97,14 @@ pub fn outbox(
     queue: PartitionId,
     state: &QueueState,
     limit: usize,
-) -> Result<Vec<(u64, Outgoing)>, Error> {
-    let range = keys::outboxes(space, queue, state.outbox_first, state.outbox_next);
+) -> Result<Vec<(u64, OutboxRow)>, Error> {
+    let range = keys::outbox_range(space, queue, state.outbox_first, state.outbox_next);
     let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
     let short = || Error::corrupt_row(space.shard, "outbox", "its key is too short");
     rows.iter()
         .map(|(row_key, value)| {
             let sequence = keys::offset_of(row_key).ok_or_else(short)?.0;
-            Ok((sequence, Outgoing::decode(space.shard, value)?))
+            Ok((sequence, OutboxRow::decode(space.shard, value)?))
         })
         .collect()
 }
@@ -120,14 +120,14 @@ pub fn parked(
     queue: PartitionId,
     (target, from): (PartitionId, u64),
     limit: usize,
-) -> Result<Vec<(u64, Parked)>, Error> {
+) -> Result<Vec<(u64, ParkedRow)>, Error> {
     let range = keys::parked_for(space, queue, target, from..u64::MAX);
     let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
     let short = || Error::corrupt_row(space.shard, "parked message", "its key is too short");
     rows.iter()
         .map(|(row_key, value)| {
             let number = keys::offset_of(row_key).ok_or_else(short)?.0;
-            Ok((number, Parked::decode(space.shard, value)?))
+            Ok((number, ParkedRow::decode(space.shard, value)?))
         })
         .collect()
 }
@@ -145,7 +145,7 @@ pub fn parked_targets(
 ) -> Result<Vec<PartitionId>, Error> {
     let mut found = Vec::new();
     let mut range = match after {
-        Some(after) => keys::parked_behind(space, queue, after),
+        Some(after) => keys::parked_after(space, queue, after),
         None => keys::all_parked(space, queue),
     };
     while found.len() < limit {
@@ -154,7 +154,7 @@ pub fn parked_targets(
         let short = || Error::corrupt_row(space.shard, "parked message", "its key is too short");
         let target = keys::target_of(row_key).ok_or_else(short)?;
         found.push(target);
-        range = keys::parked_behind(space, queue, target);
+        range = keys::parked_after(space, queue, target);
     }
     Ok(found)
 }
@@ -168,9 +168,9 @@ pub fn history(
     space: Space,
     queue: PartitionId,
     offset: Offset,
-) -> Result<Option<super::History>, Error> {
+) -> Result<Option<super::FailureHistory>, Error> {
     let row = view.get(Family::State, &keys::history(space, queue, offset))?;
-    row.map(|row| super::History::decode(space.shard, &row)).transpose()
+    row.map(|row| super::FailureHistory::decode(space.shard, &row)).transpose()
 }
 
 /// Returns a message's lease number, if it is leased.
@@ -183,18 +183,18 @@ pub fn lease(
     queue: PartitionId,
     offset: Offset,
 ) -> Result<Option<u64>, Error> {
-    let Some(row) = view.get(Family::State, &keys::held(space, queue, offset))? else {
+    let Some(row) = view.get(Family::State, &keys::delivery(space, queue, offset))? else {
         return Ok(None);
     };
-    match super::held::Held::decode(space.shard, &row)?.place {
-        super::Place::Leased { lease, .. } => Ok(Some(lease)),
-        super::Place::Returned { .. } => Ok(None),
+    match super::delivery::DeliveryRow::decode(space.shard, &row)?.state {
+        super::DeliveryState::Leased { lease, .. } => Ok(Some(lease)),
+        super::DeliveryState::Returned { .. } => Ok(None),
     }
 }
 
 /// The state of an unsettled message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum MessageState {
     /// Deliverable now, or as soon as its FIFO group is unblocked.
     Available,
     /// Leased until this time, in milliseconds since 1970.
@@ -209,40 +209,40 @@ pub enum Standing {
 ///
 /// # Errors
 /// Fails on a storage error.
-pub fn standing(
+pub fn message_state(
     view: &dyn View,
     space: Space,
     queue: PartitionId,
     state: &QueueState,
     offset: Offset,
-) -> Result<Option<(Standing, super::Message)>, Error> {
-    if let Some(row) = view.get(Family::State, &keys::held(space, queue, offset))? {
-        let held = super::held::Held::decode(space.shard, &row)?;
-        let standing = match held.place {
-            super::Place::Leased { until_ms, .. } => Standing::Leased(until_ms),
-            super::Place::Returned { due_ms: None } => Standing::Available,
-            super::Place::Returned { due_ms: Some(due) } => Standing::Scheduled(due),
+) -> Result<Option<(MessageState, super::Message)>, Error> {
+    if let Some(row) = view.get(Family::State, &keys::delivery(space, queue, offset))? {
+        let delivery = super::delivery::DeliveryRow::decode(space.shard, &row)?;
+        let message_state = match delivery.state {
+            super::DeliveryState::Leased { until_ms, .. } => MessageState::Leased(until_ms),
+            super::DeliveryState::Returned { due_ms: None } => MessageState::Available,
+            super::DeliveryState::Returned { due_ms: Some(due) } => MessageState::Scheduled(due),
         };
-        return Ok(Some((standing, held.message)));
+        return Ok(Some((message_state, delivery.message)));
     }
-    if state.marks > 0
-        && let Some(row) = view.get(Family::State, &keys::mark(space, queue, offset))?
+    if state.message_rows > 0
+        && let Some(row) = view.get(Family::State, &keys::message(space, queue, offset))?
     {
-        let mark = Mark::decode(space.shard, &row)?;
-        let standing = match mark.waiting {
-            Waiting::Gone => return Ok(None),
-            Waiting::InOrder { due_ms: Some(due) } => Standing::Scheduled(due),
-            Waiting::InOrder { due_ms: None } | Waiting::Ready | Waiting::Head => {
-                Standing::Available
+        let mark = MessageRow::decode(space.shard, &row)?;
+        let message_state = match mark.location {
+            Location::Settled => return Ok(None),
+            Location::InOrder { due_ms: Some(due) } => MessageState::Scheduled(due),
+            Location::InOrder { due_ms: None } | Location::Ready | Location::GroupHead => {
+                MessageState::Available
             }
-            Waiting::Due { due_ms } if state.is_overdue(due_ms, offset) => Standing::Available,
-            Waiting::Due { due_ms } => Standing::Scheduled(due_ms),
-            Waiting::Outbox { .. } => Standing::Moving,
+            Location::Due { due_ms } if state.is_overdue(due_ms, offset) => MessageState::Available,
+            Location::Due { due_ms } => MessageState::Scheduled(due_ms),
+            Location::Outbox { .. } => MessageState::Moving,
         };
-        return Ok(Some((standing, mark.message)));
+        return Ok(Some((message_state, mark.message)));
     }
-    let waits = offset >= state.cursor;
-    Ok(waits.then(|| (Standing::Available, super::Message::plain())))
+    let is_queued = offset >= state.cursor;
+    Ok(is_queued.then(|| (MessageState::Available, super::Message::plain())))
 }
 
 /// Returns one redrive task of a queue.
@@ -268,7 +268,7 @@ pub fn redrives(
     space: Space,
     queue: PartitionId,
 ) -> Result<Vec<(u64, RedriveTask)>, Error> {
-    let rows = ScanLimit::rows(2 * super::redrive::limits::ENDED_MAX + 1);
+    let rows = ScanLimit::rows(2 * super::redrive::limits::FINISHED_MAX + 1);
     let rows = view.scan(Family::State, keys::redrives(space, queue), Order::Forward, rows)?;
     let short = || Error::corrupt_row(space.shard, "redrive", "its key is too short");
     rows.iter()

@@ -20,7 +20,7 @@ pub mod limits {
     /// Maximum total size of header names and values, in bytes.
     pub const HEADER_BYTES_MAX: usize = 16_384;
     /// Number of finished tasks that a queue keeps.
-    pub const ENDED_MAX: usize = 10;
+    pub const FINISHED_MAX: usize = 10;
     /// Maximum length of a failure reason, in bytes.
     pub const FAILURE_BYTES_MAX: usize = 1_024;
 }
@@ -75,7 +75,7 @@ pub enum RedriveStatus {
 impl RedriveStatus {
     /// Whether the task is running or being canceled.
     #[must_use]
-    pub fn is_under_way(self) -> bool {
+    pub fn is_active(self) -> bool {
         match self {
             Self::Running | Self::Cancelling => true,
             Self::Completed | Self::Cancelled | Self::Failed => false,
@@ -176,7 +176,7 @@ pub struct RedriveTask {
 impl RedriveSpec {
     /// Whether the task sets or removes headers.
     #[must_use]
-    pub fn edits(&self) -> bool {
+    pub fn edits_headers(&self) -> bool {
         !self.set_headers.is_empty() || !self.remove_headers.is_empty()
     }
 
@@ -206,6 +206,6 @@ impl RedriveTask {
 
     pub(super) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
-            .map_err(|fault| Error::corrupt_row(shard, "redrive", fault.to_string()))
+            .map_err(|error| Error::corrupt_row(shard, "redrive", error.to_string()))
     }
 }

@@ -11,13 +11,13 @@ use crate::restore::QueueEnds;
 pub enum Reply {
     /// The messages are stored.
     #[n(0)]
-    Enqueued(#[n(0)] Enqueued),
+    Enqueued(#[n(0)] EnqueueReply),
     /// The granted leases: one list per request, in request order.
     #[n(1)]
     Acquired(#[n(0)] Vec<Vec<Grant>>),
     /// The outcome of each settlement, in request order.
     #[n(2)]
-    Settled(#[n(0)] Vec<Settled>),
+    Settled(#[n(0)] Vec<SettleOutcome>),
     /// Due timers were processed.
     #[n(3)]
     Ticked {
@@ -82,7 +82,7 @@ pub enum Reply {
 
 /// The offset and time at which messages were enqueued.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Enqueued {
+pub struct EnqueueReply {
     /// The first message's offset. Meaningless if all messages were duplicates.
     #[cbor(n(0), with = "crate::codec::id")]
     pub base_offset: Offset,
@@ -119,7 +119,7 @@ pub struct Grant {
 
 /// The outcome of a settlement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub enum Settled {
+pub enum SettleOutcome {
     /// The settlement was applied.
     #[n(0)]
     Done,

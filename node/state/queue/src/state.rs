@@ -7,7 +7,7 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, ShardId};
 use minicbor::{Decode, Encode};
 
-use super::mark::LAST_CLASS;
+use super::message::LAST_CLASS;
 use crate::codec;
 
 const VERSION: u8 = 1;
@@ -36,7 +36,7 @@ pub struct QueueState {
     pub ready: BTreeMap<u8, u64>,
     /// Number of message rows, including those of settled messages.
     #[n(6)]
-    pub marks: u64,
+    pub message_rows: u64,
     /// The number of the next lease.
     #[n(7)]
     pub next_lease: u64,
@@ -48,7 +48,7 @@ pub struct QueueState {
     pub outbox_next: u64,
     /// Number of stored deduplication ids.
     #[n(10)]
-    pub seen: u64,
+    pub deduplication_ids: u64,
     /// Earliest time at which a tick may have work, in milliseconds since 1970.
     #[n(11)]
     pub due_ms: Option<i64>,
@@ -65,11 +65,11 @@ pub struct QueueState {
     pub leads: BTreeMap<u8, u32>,
     /// With fair groups: the number of groups that the cursor has skipped.
     #[cbor(n(17), with = "crate::codec::unset", has_nil)]
-    pub passed: u64,
+    pub skipped_groups: u64,
     /// Number of messages awaiting a delayed redelivery. Used only in a FIFO queue, where they stay
     /// in flight and block their groups.
     #[cbor(n(18), with = "crate::codec::unset", has_nil)]
-    pub paused: u64,
+    pub delayed: u64,
     /// Number of messages that are due but remain in the due-time index: those without a priority
     /// or a relevant group.
     #[cbor(n(19), with = "crate::codec::unset", has_nil)]
@@ -80,11 +80,11 @@ pub struct QueueState {
     /// All unleased messages below this offset that exceeded the queue's time to live have been
     /// removed.
     #[cbor(n(21), with = "crate::codec::unset", has_nil)]
-    pub outlived_to: u64,
+    pub expired_to: u64,
     /// An offset and a time to live in milliseconds. Earlier releases may have copied this queue
     /// setting into messages below the offset, as if it were their own.
     #[n(22)]
-    pub copied: Option<(u64, i64)>,
+    pub copied_ttl: Option<(u64, i64)>,
     /// An offset and a time, set after a FIFO queue's delay was shortened. Until that time,
     /// messages below the offset may be due after newer ones.
     #[n(23)]
@@ -100,7 +100,7 @@ pub struct QueueState {
     pub purged_ms: Option<i64>,
     /// Deduplication ids of messages below this offset are ignored, because they were purged.
     #[cbor(n(27), with = "crate::codec::unset", has_nil)]
-    pub seen_from: u64,
+    pub deduplicate_from: u64,
     /// Total size of the unsettled messages that are not in transit. This and the following fields
     /// are used from [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
     #[cbor(n(28), with = "crate::codec::unset", has_nil)]
@@ -204,15 +204,18 @@ pub struct Counts {
 impl QueueState {
     /// Whether the queue has no messages and no deduplication ids, and therefore no timers.
     pub(super) fn is_idle(&self) -> bool {
-        self.unsettled == 0 && self.seen == 0
+        self.unsettled == 0 && self.deduplication_ids == 0
     }
 
     /// Returns the number of messages in each state.
     pub fn counts(&self) -> Counts {
-        let (scheduled, moving) = (self.scheduled + self.paused, self.moving());
-        let elsewhere = self.leased + scheduled + moving;
-        assert!(elsewhere <= self.unsettled, "queue counters exceed the unsettled count: {self:?}");
-        let available = self.unsettled - elsewhere;
+        let (scheduled, moving) = (self.scheduled + self.delayed, self.moving());
+        let unavailable = self.leased + scheduled + moving;
+        assert!(
+            unavailable <= self.unsettled,
+            "queue counters exceed the unsettled count: {self:?}"
+        );
+        let available = self.unsettled - unavailable;
         Counts { available, leased: self.leased, scheduled, moving }
     }
 
@@ -222,7 +225,7 @@ impl QueueState {
     }
 
     /// Whether the cursor of a FIFO queue skips the message at `offset` if it is not due yet.
-    pub(super) fn passes_over(&self, offset: Offset) -> bool {
+    pub(super) fn skips_undue(&self, offset: Offset) -> bool {
         self.unordered.is_some_and(|(before, _)| offset.0 < before)
     }
 
@@ -265,12 +268,12 @@ impl QueueState {
     /// Decodes a row of `shard`.
     pub fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         let state: Self = codec::decode(VERSION, row)
-            .map_err(|fault| Error::corrupt_row(shard, "queue", fault.to_string()))?;
-        let sound = state.outbox_first <= state.outbox_next
-            && state.paused <= state.returned
+            .map_err(|error| Error::corrupt_row(shard, "queue", error.to_string()))?;
+        let is_consistent = state.outbox_first <= state.outbox_next
+            && state.delayed <= state.returned
             && state.leased + state.returned + state.scheduled + state.overdue <= state.unsettled
             && (state.overdue == 0 || state.due_through.is_some());
-        if sound {
+        if is_consistent {
             Ok(state)
         } else {
             Err(Error::corrupt_row(shard, "queue", "inconsistent counters"))

@@ -2,19 +2,19 @@
 //! restore to the next.
 
 use bytes::Bytes;
-use kontiki_state_core::merged::Merged;
+use kontiki_state_core::merged::MergedView;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use crate::era::Era;
-use crate::group::{Head, Kind};
+use crate::group::{GroupKind, GroupSummary};
 use crate::partition::{PartitionState, Position};
 use crate::queue::QueueState;
 use crate::restore::QueueEnds;
 
 /// Limit of one scan.
-const STEP: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
+const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
 /// Returns the next offset of each queue that has ever stored a message.
 pub(super) fn queue_ends(
@@ -23,7 +23,7 @@ pub(super) fn queue_ends(
     space: Space,
 ) -> Result<QueueEnds, Error> {
     let mut ends = QueueEnds::new();
-    each(&Merged::new(view, batch), key::partitions(space), |row_key, value| {
+    for_each_row(&MergedView::new(view, batch), key::partitions(space), |row_key, value| {
         let state = PartitionState::decode(space.shard, value)?;
         if state.kind.is_queue() && state.log_end_offset.0 > 0 {
             ends.extend(key::partition_of(row_key).map(|queue| (queue, state.log_end_offset)));
@@ -41,9 +41,9 @@ pub(super) fn enter(
     era: Era,
     now_ms: i64,
 ) -> Result<(), Error> {
-    let (rows, shard) = (Merged::new(view, batch), space.shard);
+    let (rows, shard) = (MergedView::new(view, batch), space.shard);
     let mut changed: Vec<(Bytes, Bytes)> = Vec::new();
-    each(&rows, key::queue::queues(space), |row_key, value| {
+    for_each_row(&rows, key::queue::queues(space), |row_key, value| {
         let mut state = QueueState::decode(shard, value)?;
         state.next_lease = state.next_lease.max(era.first_sequence());
         // The demand refers to consumers and a Raft term of the old cluster.
@@ -51,7 +51,7 @@ pub(super) fn enter(
         changed.push((row_key.clone(), state.encode()));
         Ok(())
     })?;
-    each(&rows, key::all_positions(space), |row_key, value| {
+    for_each_row(&rows, key::all_positions(space), |row_key, value| {
         // The generation contains a Raft term. Terms restart in this cluster, so the old generation
         // would fence every new consumer. These rows were not validated during the restore, and a
         // corrupt one must not stop the replicas.
@@ -61,13 +61,13 @@ pub(super) fn enter(
         }
         Ok(())
     })?;
-    each(&rows, key::group::groups(space), |row_key, value| {
+    for_each_row(&rows, key::group::groups(space), |row_key, value| {
         // A member that stayed in its group would continue at, and commit, offsets that now belong
         // to other records. Joining again makes it resume at the restored offsets.
-        let head = Head::decode(shard, value)?;
+        let head = GroupSummary::decode(shard, value)?;
         if let Some(name) = key::group::name_of(row_key).filter(|_| head.members > 0) {
-            let (kind, protocol) = (Kind::Offsets, String::new());
-            let head = Head { kind, members: 0, protocol, saved_ms: now_ms, ..head };
+            let (kind, protocol) = (GroupKind::Offsets, String::new());
+            let head = GroupSummary { kind, members: 0, protocol, saved_ms: now_ms, ..head };
             changed.push((row_key.clone(), head.encode()));
             changed.push((key::group::state(space, name), Bytes::new()));
         }
@@ -79,13 +79,13 @@ pub(super) fn enter(
     Ok(())
 }
 
-fn each(
+fn for_each_row(
     view: &dyn View,
     mut range: KeyRange,
     mut visit: impl FnMut(&Bytes, &[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     loop {
-        let rows = view.scan(Family::State, range.clone(), Order::Forward, STEP)?;
+        let rows = view.scan(Family::State, range.clone(), Order::Forward, SCAN_LIMIT)?;
         let Some((last, _)) = rows.last() else { return Ok(()) };
         range = range.after(last);
         rows.iter().try_for_each(|(row_key, value)| visit(row_key, value))?;

@@ -7,7 +7,7 @@ use kontiki_storage::key::Space;
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::{Error, View, WriteBatch};
 
-use super::restore::{self, Restoring};
+use super::restore::{self, ShardRestore};
 use super::{Command, Outcome, Reply, encode_outcome, era};
 use crate::catalog::{self, Catalog, FeatureLevel};
 use crate::effect::Effect;
@@ -15,7 +15,7 @@ use crate::group;
 use crate::partition::Partitions;
 use crate::queue::{self, Queues};
 use crate::rejection::Rejection;
-use crate::restore::Restore;
+use crate::restore::RestoreCommand;
 use crate::stamp::Stamp;
 
 /// The effects of applied commands. A shard fills only the list of its own kind.
@@ -38,7 +38,7 @@ pub enum ShardMachine {
     /// The partitions and queues of a data shard.
     Partitions(Partitions, Queues),
     /// A data shard that is being restored from a backup.
-    Restoring(Restoring),
+    Restoring(ShardRestore),
 }
 
 impl ShardMachine {
@@ -50,7 +50,7 @@ impl ShardMachine {
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         Ok(if space.shard == ShardId::CATALOG {
             Self::Catalog(Catalog::load(view, space)?)
-        } else if let Some(restoring) = Restoring::load(view, space)? {
+        } else if let Some(restoring) = ShardRestore::load(view, space)? {
             Self::Restoring(restoring)
         } else {
             Self::Partitions(Partitions::load(view, space)?, Queues::load(view, space)?)
@@ -77,13 +77,15 @@ impl ShardMachine {
     ) -> Result<Bytes, Error> {
         let context = Context { view, stamp, payloads, batch, effects: &mut effects.data };
         let outcome: Outcome = match (Command::decode(command), &mut *self) {
-            (Err(fault), _) => Err(fault.into()),
-            (Ok(Command::Restore(Restore::QueueEnds { .. })), Self::Restoring(restoring)) => {
-                Ok(queue_ends(&context, restoring.space)?)
-            }
-            (Ok(Command::Restore(Restore::QueueEnds { .. })), Self::Partitions(partitions, _)) => {
-                Ok(queue_ends(&context, partitions.space())?)
-            }
+            (Err(error), _) => Err(error.into()),
+            (
+                Ok(Command::Restore(RestoreCommand::QueueEnds { .. })),
+                Self::Restoring(restoring),
+            ) => Ok(queue_ends(&context, restoring.space)?),
+            (
+                Ok(Command::Restore(RestoreCommand::QueueEnds { .. })),
+                Self::Partitions(partitions, _),
+            ) => Ok(queue_ends(&context, partitions.space())?),
             (Ok(Command::Restore(asked)), _) => {
                 restore::apply(self, context, &mut effects.catalog, &asked)?.map(Reply::Restored)
             }

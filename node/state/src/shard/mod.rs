@@ -12,10 +12,10 @@ use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 pub use self::machine::{Effects, ShardMachine};
-pub use self::restore::{Restoring, is_restoring};
+pub use self::restore::{ShardRestore, is_restoring};
 use crate::codec::{self, Undecodable};
 use crate::rejection::Rejection;
-use crate::restore::{Restore, Restored};
+use crate::restore::{RestoreCommand, RestoreStatus};
 use crate::{catalog, group, partition, queue};
 
 /// The version byte that precedes an encoded command.
@@ -38,7 +38,7 @@ pub enum Command {
     /// A step of a restore from a backup, for any shard. Requires feature level
     /// [`RESTORE`](crate::catalog::FeatureLevel::RESTORE).
     #[n(3)]
-    Restore(#[n(0)] Restore),
+    Restore(#[n(0)] RestoreCommand),
     /// A command for a consumer group of a data shard. Requires feature level
     /// [`GROUPS`](crate::catalog::FeatureLevel::GROUPS).
     #[n(4)]
@@ -84,8 +84,8 @@ impl From<group::Command> for Command {
     }
 }
 
-impl From<Restore> for Command {
-    fn from(command: Restore) -> Self {
+impl From<RestoreCommand> for Command {
+    fn from(command: RestoreCommand) -> Self {
         Self::Restore(command)
     }
 }
@@ -104,7 +104,7 @@ pub enum Reply {
     Queue(#[n(0)] queue::Reply),
     /// The progress of a restore from a backup.
     #[n(3)]
-    Restored(#[n(0)] Restored),
+    Restored(#[n(0)] RestoreStatus),
     /// The reply to a consumer group command.
     #[n(4)]
     Group(#[n(0)] group::Reply),
@@ -118,7 +118,7 @@ enum OutcomeRef<'a> {
     #[n(0)]
     Done(#[n(0)] &'a Reply),
     #[n(1)]
-    Refused(#[n(0)] &'a Rejection),
+    Rejected(#[n(0)] &'a Rejection),
 }
 
 #[derive(Decode)]
@@ -126,14 +126,14 @@ enum OutcomeOwned {
     #[n(0)]
     Done(#[n(0)] Reply),
     #[n(1)]
-    Refused(#[n(0)] Rejection),
+    Rejected(#[n(0)] Rejection),
 }
 
 /// Encodes an outcome.
 pub fn encode_outcome(outcome: &Outcome) -> Bytes {
     let outcome = match outcome {
         Ok(reply) => OutcomeRef::Done(reply),
-        Err(rejection) => OutcomeRef::Refused(rejection),
+        Err(rejection) => OutcomeRef::Rejected(rejection),
     };
     codec::encode(REPLY_VERSION, &outcome)
 }
@@ -145,7 +145,7 @@ pub fn encode_outcome(outcome: &Outcome) -> Bytes {
 pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, Undecodable> {
     Ok(match codec::decode(REPLY_VERSION, bytes)? {
         OutcomeOwned::Done(reply) => Ok(reply),
-        OutcomeOwned::Refused(rejection) => Err(rejection),
+        OutcomeOwned::Rejected(rejection) => Err(rejection),
     })
 }
 

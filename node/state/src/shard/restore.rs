@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use kontiki_state_core::apply::Context;
-use kontiki_state_core::merged::Merged;
+use kontiki_state_core::merged::MergedView;
 use kontiki_storage::id::Offset;
 use kontiki_storage::key::{self, Space};
 use kontiki_storage::payload::PayloadRef;
@@ -16,25 +16,25 @@ use kontiki_storage::{Error, Family, View, WriteBatch};
 use super::{ShardMachine, era};
 use crate::catalog;
 use crate::effect::Effect;
-use crate::group::{self, Committed};
+use crate::group::{self, CommittedOffset};
 use crate::partition::{EpochStart, PartitionState, Partitions};
 use crate::queue::Queues;
 use crate::rejection::Rejection;
-use crate::restore::{Progress, Restore, Restored, RestoredRow, Step, unreadable};
+use crate::restore::{Progress, RestoreCommand, RestoreStatus, RestoredRow, Step, invalid_row};
 
 /// The state of a data shard that is being restored from a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Restoring {
+pub struct ShardRestore {
     pub(super) space: Space,
     progress: Progress,
 }
 
-impl Restoring {
+impl ShardRestore {
     /// Loads the restore state from the shard's rows; `None` if no restore is in progress.
     pub(super) fn load(view: &dyn View, space: Space) -> Result<Option<Self>, Error> {
         let progress = progress(view, space)?;
-        let under_way = progress.filter(|progress| !progress.done.finished);
-        Ok(under_way.map(|progress| Self { space, progress }))
+        let in_progress = progress.filter(|progress| !progress.done.finished);
+        Ok(in_progress.map(|progress| Self { space, progress }))
     }
 }
 
@@ -43,7 +43,7 @@ impl Restoring {
 /// # Errors
 /// Returns storage errors.
 pub fn is_restoring(view: &dyn View, space: Space) -> Result<bool, Error> {
-    Ok(Restoring::load(view, space)?.is_some())
+    Ok(ShardRestore::load(view, space)?.is_some())
 }
 
 fn progress(view: &dyn View, space: Space) -> Result<Option<Progress>, Error> {
@@ -55,24 +55,24 @@ pub(super) fn apply(
     machine: &mut ShardMachine,
     context: Context<'_>,
     catalog_effects: &mut Vec<catalog::Effect>,
-    asked: &Restore,
-) -> Result<Result<Restored, Rejection>, Error> {
+    command: &RestoreCommand,
+) -> Result<Result<RestoreStatus, Rejection>, Error> {
     let Context { view, stamp, payloads, batch, effects } = context;
-    let (space, known) = match machine {
+    let (space, current) = match machine {
         ShardMachine::Catalog(catalog) => {
-            return Ok(catalog.restore(asked, batch, catalog_effects));
+            return Ok(catalog.restore(command, batch, catalog_effects));
         }
         ShardMachine::Partitions(partitions, _) => {
             let space = partitions.space();
-            (space, progress(&Merged::new(view, batch), space)?)
+            (space, progress(&MergedView::new(view, batch), space)?)
         }
         ShardMachine::Restoring(restoring) => (restoring.space, Some(restoring.progress)),
     };
-    let (step, mut progress) = match Progress::step(known, asked) {
+    let (step, mut progress) = match Progress::step(current, command) {
         Ok(next) => next,
-        Err(refused) => return Ok(Err(refused)),
+        Err(rejection) => return Ok(Err(rejection)),
     };
-    match (step, asked) {
+    match (step, command) {
         (Step::Begin, _) => {
             let is_used = |shard: &Partitions| shard.iter().next().is_some() || shard.floor().0 > 0;
             if machine.partitions().is_some_and(is_used) {
@@ -82,100 +82,109 @@ pub(super) fn apply(
             }
             // The backup contains the feature level; if it does not, level 1 applies.
             batch.delete(Family::State, key::level(space));
-            *machine = ShardMachine::Restoring(Restoring { space, progress });
+            *machine = ShardMachine::Restoring(ShardRestore { space, progress });
         }
-        (Step::Take, Restore::Part { rows, .. }) => match take(space, rows, payloads) {
-            Err(refused) => return Ok(Err(refused)),
-            Ok(taken) => {
-                taken.into_iter().for_each(|row| row.put(batch));
-                *machine = ShardMachine::Restoring(Restoring { space, progress });
+        (Step::StorePart, RestoreCommand::Part { rows, .. }) => {
+            match convert_rows(space, rows, payloads) {
+                Err(rejection) => return Ok(Err(rejection)),
+                Ok(converted) => {
+                    converted.into_iter().for_each(|row| row.put(batch));
+                    *machine = ShardMachine::Restoring(ShardRestore { space, progress });
+                }
             }
-        },
+        }
         (Step::Finish, _) => {
-            progress.era = asked.new_era().map(|new| new.era);
+            progress.era = command.new_era().map(|new| new.era);
             if let Some(new) = progress.era {
                 era::enter(view, batch, space, new, stamp.time_ms)?;
             }
             let partitions = Partitions::load_with(view, batch, space)?;
-            let queues = Queues::load(&Merged::new(view, batch), space)?;
+            let queues = Queues::load(&MergedView::new(view, batch), space)?;
             *machine = ShardMachine::Partitions(partitions, queues);
             effects.push(Effect::Restored);
         }
-        (Step::Known | Step::Take, _) => return Ok(Ok(progress.done)),
+        (Step::AlreadyApplied | Step::StorePart, _) => return Ok(Ok(progress.done)),
     }
     batch.put(Family::State, key::restore(space), progress.encode());
     Ok(Ok(progress.done))
 }
 
 /// A row of a backup, converted for storage in this shard.
-struct Taken {
+struct ConvertedRow {
     key: Bytes,
     value: Bytes,
     payload: Option<PayloadRef>,
 }
 
-impl Taken {
+impl ConvertedRow {
     fn put(self, batch: &mut WriteBatch) {
-        if let Some(PayloadRef::Stored(at)) = self.payload {
-            batch.acquire(at, self.key.clone());
+        if let Some(PayloadRef::Stored(location)) = self.payload {
+            batch.acquire(location, self.key.clone());
         }
         batch.put(Family::State, self.key, self.value);
     }
 }
 
 /// Converts the rows of one backup part. Fails if any of them is invalid.
-fn take(
+fn convert_rows(
     space: Space,
     rows: &[RestoredRow],
     payloads: &[PayloadRef],
-) -> Result<Vec<Taken>, Rejection> {
+) -> Result<Vec<ConvertedRow>, Rejection> {
     let mut payloads = payloads.iter();
-    let mut taken = Vec::with_capacity(rows.len());
+    let mut converted = Vec::with_capacity(rows.len());
     for row in rows {
         if !key::is_backed_up(&row.key) {
-            return Err(unreadable("of a type that backups do not contain"));
+            return Err(invalid_row("of a type that backups do not contain"));
         }
         let payload = match row.payload {
-            true => Some(payloads.next().ok_or_else(|| unreadable("missing its payload"))?),
+            true => Some(payloads.next().ok_or_else(|| invalid_row("missing its payload"))?),
             false => None,
         };
-        taken.push(one(space, row, payload)?);
+        converted.push(convert_row(space, row, payload)?);
     }
-    Ok(taken)
+    Ok(converted)
 }
 
-fn one(space: Space, row: &RestoredRow, payload: Option<&PayloadRef>) -> Result<Taken, Rejection> {
-    let full = key::with_space(space, &row.key);
+fn convert_row(
+    space: Space,
+    row: &RestoredRow,
+    payload: Option<&PayloadRef>,
+) -> Result<ConvertedRow, Rejection> {
+    let full_key = key::with_space(space, &row.key);
     let value = Bytes::copy_from_slice(&row.value);
-    if key::owns_payload(&full) {
+    if key::owns_payload(&full_key) {
         let mut batch =
-            BatchRow::decode(&value).map_err(|_| unreadable("a corrupt record batch"))?;
+            BatchRow::decode(&value).map_err(|_| invalid_row("a corrupt record batch"))?;
         match (&batch.payload, payload) {
             (_, Some(payload)) => batch.payload = payload.clone(),
             (PayloadRef::Inline(_), None) => {}
-            (PayloadRef::Stored(_), None) => return Err(unreadable("missing its payload")),
+            (PayloadRef::Stored(_), None) => return Err(invalid_row("missing its payload")),
         }
         batch.leader_epoch = 0;
         let (value, payload) = (batch.encode(), Some(batch.payload));
-        return Ok(Taken { key: full, value, payload });
+        return Ok(ConvertedRow { key: full_key, value, payload });
     }
-    let value = if key::partitions(space).contains(&full) {
+    let value = if key::partitions(space).contains(&full_key) {
         let state = PartitionState::decode(space.shard, &value);
-        let mut state = state.map_err(|_| unreadable("a corrupt partition"))?;
+        let mut state = state.map_err(|_| invalid_row("a corrupt partition"))?;
         if !state.epochs.is_empty() {
             state.epochs = vec![EpochStart { term: 0, start: Offset(0) }];
         }
         state.encode()
-    } else if key::group::row_of(&full) == Some(key::group::Row::Committed) {
+    } else if key::group::row_of(&full_key) == Some(key::group::Row::Committed) {
         // Kafka clients compare this epoch with the epochs of records and leaders, which restart.
-        let committed = Committed::decode(space.shard, &value);
-        Committed { leader_epoch: None, ..committed.map_err(|_| unreadable("a corrupt offset"))? }
-            .encode()
+        let committed = CommittedOffset::decode(space.shard, &value);
+        CommittedOffset {
+            leader_epoch: None,
+            ..committed.map_err(|_| invalid_row("a corrupt offset"))?
+        }
+        .encode()
     } else {
         for check in [Partitions::check_row, group::check_row, Queues::check_row] {
-            check(space, &full, &value).map_err(|_| unreadable("corrupt"))?;
+            check(space, &full_key, &value).map_err(|_| invalid_row("corrupt"))?;
         }
         value
     };
-    Ok(Taken { key: full, value, payload: None })
+    Ok(ConvertedRow { key: full_key, value, payload: None })
 }

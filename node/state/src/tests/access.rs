@@ -7,13 +7,14 @@ use kontiki_storage::key;
 use super::frozen::hex;
 use super::{Shard, spec};
 use crate::catalog::access::{
-    ADMINISTRATOR, Kind, Names, Password, Quota, Right, Rights, Rule, ScramKeys, Who,
+    ADMINISTRATOR, Kind, Password, Quota, ResourceNames, Right, Rights, Rule, RuleSubject,
+    ScramKeys,
 };
 use crate::catalog::{self, AlterUser, Command, CreateUser, FeatureLevel, InitCluster, Limits};
-use crate::rejection::{AccessRefusal, Rejection};
+use crate::rejection::{AccessRejection, Rejection};
 use crate::shard::{self, encode_outcome};
 
-fn founded(level: FeatureLevel) -> Shard {
+fn bootstrapped(level: FeatureLevel) -> Shard {
     let mut shard = Shard::new(0);
     let init = InitCluster {
         cluster_id: "kontiki".to_owned(),
@@ -51,20 +52,20 @@ fn alter(name: &str) -> AlterUser {
     AlterUser { name: name.to_owned(), ..AlterUser::default() }
 }
 
-fn rule(who: Who) -> Rule {
+fn rule(subject: RuleSubject) -> Rule {
     let rights = Rights::of(&[Right::Read, Right::Write]);
-    let names = Names::Prefix("jobs.".to_owned());
-    Rule { who, allow: true, rights, kind: Some(Kind::Queue), names }
+    let names = ResourceNames::Prefix("jobs.".to_owned());
+    Rule { subject, allow: true, rights, kind: Some(Kind::Queue), names }
 }
 
 /// Applies `command` and returns its rejection code, or 0 on success.
 fn code(shard: &mut Shard, command: Command) -> u16 {
-    shard.apply(command, &[]).err().map_or(0, |refusal: Rejection| refusal.code())
+    shard.apply(command, &[]).err().map_or(0, |rejection: Rejection| rejection.code())
 }
 
 #[test]
-fn a_user_is_created_once_and_by_the_same_command_again() {
-    let mut shard = founded(FeatureLevel::ACCESS);
+fn creating_a_user_is_idempotent_and_validated() {
+    let mut shard = bootstrapped(FeatureLevel::ACCESS);
     assert_eq!(code(&mut shard, create("ann", 1, &["reader", ADMINISTRATOR, "reader"])), 0);
     assert_eq!(code(&mut shard, create("ann", 1, &[ADMINISTRATOR, "reader"])), 0, "repeated");
     assert_eq!(code(&mut shard, create("ann", 2, &["reader"])), 281);
@@ -77,21 +78,24 @@ fn a_user_is_created_once_and_by_the_same_command_again() {
     let ann = access.user("ann").expect("the user was created");
     assert_eq!(ann.roles, [ADMINISTRATOR, "reader"]);
     assert_eq!(access.users_after("").count(), 1);
-    let shown = format!("{ann:?}");
-    assert!(!shown.contains("stored_key") && !shown.contains("salt"), "{shown}");
+    let debug_output = format!("{ann:?}");
+    assert!(
+        !debug_output.contains("stored_key") && !debug_output.contains("salt"),
+        "{debug_output}"
+    );
 }
 
 #[test]
-fn what_is_altered_is_what_was_said() {
-    let mut shard = founded(FeatureLevel::ACCESS);
+fn altering_a_user_changes_only_the_given_fields() {
+    let mut shard = bootstrapped(FeatureLevel::ACCESS);
     assert_eq!(code(&mut shard, create("ann", 1, &["reader"])), 0);
     assert_eq!(code(&mut shard, create("bob", 1, &[])), 0);
     let key = Some(("K1".to_owned(), "secret".to_owned()));
     let with_key = AlterUser { add_key: key.clone(), ..alter("ann") };
     assert_eq!(code(&mut shard, Command::AlterUser(with_key.clone())), 0);
     assert_eq!(code(&mut shard, Command::AlterUser(with_key)), 0, "repeated");
-    let of_another = AlterUser { add_key: key, ..alter("bob") };
-    assert_eq!(code(&mut shard, Command::AlterUser(of_another)), 281);
+    let duplicate_key = AlterUser { add_key: key, ..alter("bob") };
+    assert_eq!(code(&mut shard, Command::AlterUser(duplicate_key)), 281);
     let quota = Some(Quota { connections: 3, ..Quota::default() });
     let limited = AlterUser { disabled: Some(true), quota, ..alter("ann") };
     assert_eq!(code(&mut shard, Command::AlterUser(limited)), 0);
@@ -99,16 +103,16 @@ fn what_is_altered_is_what_was_said() {
     let access = shard.machine.catalog().unwrap().access();
     let ann = access.user_with_key("K1").expect("the key was added");
     assert_eq!((ann.roles.len(), ann.keys.len(), ann.disabled, ann.quota), (1, 1, true, quota));
-    let gone = AlterUser { remove_key: Some("K1".to_owned()), ..alter("ann") };
-    assert_eq!(code(&mut shard, Command::AlterUser(gone.clone())), 0);
-    assert_eq!(code(&mut shard, Command::AlterUser(gone)), 280);
+    let remove_key = AlterUser { remove_key: Some("K1".to_owned()), ..alter("ann") };
+    assert_eq!(code(&mut shard, Command::AlterUser(remove_key.clone())), 0);
+    assert_eq!(code(&mut shard, Command::AlterUser(remove_key)), 280);
     assert_eq!(code(&mut shard, Command::DeleteUser { name: "ann".to_owned() }), 0);
     assert_eq!(code(&mut shard, Command::DeleteUser { name: "ann".to_owned() }), 280);
 }
 
 #[test]
-fn a_role_stays_while_somebody_has_it() {
-    let mut shard = founded(FeatureLevel::ACCESS);
+fn a_role_in_use_cannot_be_deleted() {
+    let mut shard = bootstrapped(FeatureLevel::ACCESS);
     let crew = || "crew".to_owned();
     let delete = || Command::DeleteRole { name: crew() };
     assert_eq!(code(&mut shard, Command::CreateRole { name: crew() }), 0);
@@ -118,7 +122,7 @@ fn a_role_stays_while_somebody_has_it() {
     assert_eq!(code(&mut shard, delete()), 283);
     let none = AlterUser { roles: Some(Vec::new()), ..alter("ann") };
     assert_eq!(code(&mut shard, Command::AlterUser(none)), 0);
-    assert_eq!(code(&mut shard, Command::AddRule { rule: rule(Who::Role(crew())) }), 0);
+    assert_eq!(code(&mut shard, Command::AddRule { rule: rule(RuleSubject::Role(crew())) }), 0);
     assert_eq!(code(&mut shard, delete()), 283);
     let number = shard.machine.catalog().unwrap().access().rules().next().unwrap().number;
     assert_eq!(code(&mut shard, Command::DeleteRule { number }), 0);
@@ -127,38 +131,41 @@ fn a_role_stays_while_somebody_has_it() {
 }
 
 #[test]
-fn a_rule_is_there_once() {
-    let mut shard = founded(FeatureLevel::ACCESS);
-    let add = |who| Command::AddRule { rule: rule(who) };
-    let mut added = |who| match shard.apply(add(who), &[]) {
+fn adding_a_rule_is_idempotent() {
+    let mut shard = bootstrapped(FeatureLevel::ACCESS);
+    let add = |subject| Command::AddRule { rule: rule(subject) };
+    let mut added = |subject| match shard.apply(add(subject), &[]) {
         Ok(shard::Reply::Catalog(catalog::Reply::RuleAdded { number, existed })) => {
             (number, existed)
         }
         other => panic!("{other:?}"),
     };
-    let (first, existed) = added(Who::Everybody);
+    let (first, existed) = added(RuleSubject::AllUsers);
     assert!(!existed);
-    assert_eq!(added(Who::Everybody), (first, true));
-    assert_ne!(added(Who::User("ann".to_owned())).0, first, "the user need not exist");
-    let administrator = Who::Role(ADMINISTRATOR.to_owned());
+    assert_eq!(added(RuleSubject::AllUsers), (first, true));
+    assert_ne!(added(RuleSubject::User("ann".to_owned())).0, first, "the user need not exist");
+    let administrator = RuleSubject::Role(ADMINISTRATOR.to_owned());
     assert_eq!(code(&mut shard, add(administrator)), 3, "the rule would have no effect");
-    let nothing = Rule { rights: Rights::default(), ..rule(Who::Everybody) };
-    assert_eq!(code(&mut shard, Command::AddRule { rule: nothing }), 3);
+    let no_permissions = Rule { rights: Rights::default(), ..rule(RuleSubject::AllUsers) };
+    assert_eq!(code(&mut shard, Command::AddRule { rule: no_permissions }), 3);
 }
 
 #[test]
-fn older_nodes_are_told_nothing_of_users() {
-    let mut shard = founded(FeatureLevel(3));
-    let refused = shard.apply(create("ann", 1, &[]), &[]).expect_err("the level is too low");
-    let level = AccessRefusal::Level { current: FeatureLevel(3), needed: FeatureLevel::ACCESS };
-    assert_eq!(refused, Rejection::Access(level));
+fn users_require_their_feature_level() {
+    let mut shard = bootstrapped(FeatureLevel(3));
+    let rejection = shard.apply(create("ann", 1, &[]), &[]).expect_err("the level is too low");
+    let level = AccessRejection::FeatureLevelTooLow {
+        current: FeatureLevel(3),
+        needed: FeatureLevel::ACCESS,
+    };
+    assert_eq!(rejection, Rejection::Access(level));
 }
 
 /// Frozen encodings of version 1: changing a line breaks every existing log.
 #[test]
-fn the_bytes_stay() {
+fn encoding_is_frozen() {
     let quota = Quota { connections: 1, requests_per_s: 2, bytes_per_s: 70_000 };
-    let altered = AlterUser {
+    let alter_user = AlterUser {
         name: "ann".to_owned(),
         password: Some(password(2)),
         roles: Some(vec!["reader".to_owned()]),
@@ -168,18 +175,19 @@ fn the_bytes_stay() {
         remove_key: None,
         quota_change: None,
     };
-    let everybody = Rule { kind: None, names: Names::Exactly("x".into()), ..rule(Who::Everybody) };
+    let all_users =
+        Rule { kind: None, names: ResourceNames::Exact("x".into()), ..rule(RuleSubject::AllUsers) };
     let commands: [shard::Command; 8] = [
         create("ann", 1, &["reader"]).into(),
-        Command::AlterUser(altered).into(),
+        Command::AlterUser(alter_user).into(),
         Command::AlterUser(AlterUser { remove_key: Some("K2".into()), ..alter("ann") }).into(),
         Command::CreateRole { name: "crew".to_owned() }.into(),
-        Command::AddRule { rule: rule(Who::Role("crew".to_owned())) }.into(),
-        Command::AddRule { rule: everybody }.into(),
+        Command::AddRule { rule: rule(RuleSubject::Role("crew".to_owned())) }.into(),
+        Command::AddRule { rule: all_users }.into(),
         Command::DeleteRule { number: 7 }.into(),
         Command::DeleteUser { name: "bob".to_owned() }.into(),
     ];
-    let mut shard = founded(FeatureLevel::ACCESS);
+    let mut shard = bootstrapped(FeatureLevel::ACCESS);
     let mut text = String::new();
     for command in commands {
         let bytes = command.encode();

@@ -11,7 +11,7 @@ use crate::catalog::{
 };
 use crate::filter::{FilterText, Language, PatternSyntax};
 use crate::queue::QueueSettings;
-use crate::rejection::{ExchangeRefusal, Rejection};
+use crate::rejection::{ExchangeRejection, Rejection};
 use crate::settings::Overrides;
 use crate::shard;
 use crate::tests::frozen::hex;
@@ -97,25 +97,27 @@ fn catalog() -> Shard {
     catalog_with(Limits::default())
 }
 
-fn known(shard: &Shard) -> &Catalog {
+fn catalog_of(shard: &Shard) -> &Catalog {
     shard.machine.catalog().unwrap()
 }
 
 fn changed(shard: &mut Shard, command: Command) -> bool {
     let reply = shard.apply(command, &[]).unwrap();
-    let shard::Reply::Catalog(Reply::Rerouted { changed, .. }) = reply else { panic!("{reply:?}") };
+    let shard::Reply::Catalog(Reply::RoutingUpdated { changed, .. }) = reply else {
+        panic!("{reply:?}")
+    };
     changed
 }
 
-fn refused(shard: &mut Shard, command: Command) -> Rejection {
+fn rejection_of(shard: &mut Shard, command: Command) -> Rejection {
     let before = shard.hash();
-    let refused = shard.apply(command, &[]).unwrap_err();
+    let rejection = shard.apply(command, &[]).unwrap_err();
     assert_eq!(shard.hash(), before, "a rejected command changed the state");
-    refused
+    rejection
 }
 
 #[test]
-fn the_same_declaration_is_no_change_and_another_one_is_refused() {
+fn an_identical_declaration_is_a_no_op_and_a_different_one_is_rejected() {
     let mut shard = catalog();
     let same = exchange("direct", ExchangeKind::Direct);
     assert!(!changed(&mut shard, Command::CreateExchange(same.clone())));
@@ -123,36 +125,36 @@ fn the_same_declaration_is_no_change_and_another_one_is_refused() {
     let kind = CreateExchange { kind: ExchangeKind::Fanout, ..same.clone() };
     let internal = CreateExchange { internal: true, ..same.clone() };
     let alternate = CreateExchange { alternate: Some("all".to_owned()), ..same };
-    for (other, said) in [
+    for (other, expected) in [
         (kind, "kind direct, not fanout"),
         (internal, "internal false, not true"),
         (alternate, "alternate exchange none, not \"all\""),
     ] {
-        let refusal = refused(&mut shard, Command::CreateExchange(other));
-        assert_eq!(refusal.code(), 261);
-        assert!(refusal.to_string().contains(said), "{refusal}");
+        let rejection = rejection_of(&mut shard, Command::CreateExchange(other));
+        assert_eq!(rejection.code(), 261);
+        assert!(rejection.to_string().contains(expected), "{rejection}");
     }
 }
 
 #[test]
-fn reserved_and_impossible_names_are_refused() {
+fn reserved_and_invalid_names_are_rejected() {
     let mut shard = catalog_at(FeatureLevel::GROUPS, Limits::default());
     for name in ["", "amq.direct", "kontiki.x"] {
         let create = Command::CreateExchange(exchange(name, ExchangeKind::Direct));
-        assert_eq!(refused(&mut shard, create).code(), 262, "{name}");
+        assert_eq!(rejection_of(&mut shard, create).code(), 262, "{name}");
         let delete = Command::DeleteExchange { name: name.to_owned(), if_unused: false };
-        assert_eq!(refused(&mut shard, delete).code(), 262, "{name}");
-        assert_eq!(refused(&mut shard, to_queue(name, 1, "k")).code(), 262, "{name}");
-        assert_eq!(refused(&mut shard, to_exchange("all", name)).code(), 262, "{name}");
+        assert_eq!(rejection_of(&mut shard, delete).code(), 262, "{name}");
+        assert_eq!(rejection_of(&mut shard, to_queue(name, 1, "k")).code(), 262, "{name}");
+        assert_eq!(rejection_of(&mut shard, to_exchange("all", name)).code(), 262, "{name}");
     }
     for name in ["a\nb".to_owned(), "x".repeat(256)] {
         let create = Command::CreateExchange(exchange(&name, ExchangeKind::Direct));
-        assert_eq!(refused(&mut shard, create).code(), 3, "{name}");
+        assert_eq!(rejection_of(&mut shard, create).code(), 3, "{name}");
     }
 }
 
 #[test]
-fn a_binding_is_there_once_and_with_one_filter() {
+fn a_binding_is_unique_and_has_one_filter() {
     let mut shard = catalog();
     assert!(changed(&mut shard, to_queue("direct", 1, "k")));
     assert!(!changed(&mut shard, to_queue("direct", 1, "k")));
@@ -161,7 +163,7 @@ fn a_binding_is_there_once_and_with_one_filter() {
     let filter = Some(FilterText { language: Language::Cel, text });
     let key = route("direct", Destination::Queue(TopicId(1)), "k");
     let bind = Bind { route: key.clone(), filter, labels: Default::default() };
-    assert_eq!(refused(&mut shard, Command::Bind(bind.clone())).code(), 266);
+    assert_eq!(rejection_of(&mut shard, Command::Bind(bind.clone())).code(), 266);
     assert!(changed(&mut shard, Command::Unbind { route: key.clone() }));
     assert!(!changed(&mut shard, Command::Unbind { route: key }));
     assert!(changed(&mut shard, Command::Bind(bind)));
@@ -175,29 +177,29 @@ fn filtered(source: &str, destination: &str, text: &str) -> Command {
 }
 
 #[test]
-fn filters_between_exchanges_wait_for_their_feature_level() {
+fn filters_between_exchanges_require_their_feature_level() {
     let mut shard = catalog_at(FeatureLevel(1), Limits::default());
-    let refusal = refused(&mut shard, filtered("all", "direct", "body.n > 1"));
-    assert_eq!(refusal.code(), 3);
-    let said = "filter is set for destination exchange direct, expected no filter on a binding to \
+    let rejection = rejection_of(&mut shard, filtered("all", "direct", "body.n > 1"));
+    assert_eq!(rejection.code(), 3);
+    let expected = "filter is set for destination exchange direct, expected no filter on a binding to \
                 an exchange at feature level 1: upgrade all nodes and raise the feature level to 2";
-    assert!(refusal.to_string().starts_with(said), "{refusal}");
+    assert!(rejection.to_string().starts_with(expected), "{rejection}");
     shard.apply(Command::SetFeatureLevel { level: FeatureLevel::EXCHANGE_FILTERS }, &[]).unwrap();
     assert!(changed(&mut shard, filtered("all", "direct", "body.n > 1")));
     assert!(!changed(&mut shard, filtered("all", "direct", "body.n > 1")));
-    assert_eq!(refused(&mut shard, filtered("all", "direct", "body.n > 2")).code(), 266);
+    assert_eq!(rejection_of(&mut shard, filtered("all", "direct", "body.n > 2")).code(), 266);
     // A filtered binding counts for loop detection like any other.
-    assert_eq!(refused(&mut shard, filtered("direct", "all", "body.n > 1")).code(), 264);
-    assert_eq!(refused(&mut shard, to_exchange("direct", "all")).code(), 264);
-    assert_eq!(refused(&mut shard, filtered("all", "topics", "")).code(), 3);
+    assert_eq!(rejection_of(&mut shard, filtered("direct", "all", "body.n > 1")).code(), 264);
+    assert_eq!(rejection_of(&mut shard, to_exchange("direct", "all")).code(), 264);
+    assert_eq!(rejection_of(&mut shard, filtered("all", "topics", "")).code(), 3);
     shard.reload();
     let delete = Command::DeleteExchange { name: "direct".to_owned(), if_unused: false };
     assert!(changed(&mut shard, delete));
-    assert_eq!(known(&shard).routes().bindings_count(), 0);
+    assert_eq!(catalog_of(&shard).routes().bindings_count(), 0);
 }
 
 #[test]
-fn arguments_have_one_order_and_syntax_counts_for_patterns_only() {
+fn argument_order_is_ignored_and_syntax_matters_only_for_patterns() {
     let mut shard = catalog();
     let one = |name: &str| Argument { name: name.to_owned(), value: Some(b"v".to_vec()) };
     let bind = |source: &str, syntax, arguments: Vec<Argument>| {
@@ -213,25 +215,28 @@ fn arguments_have_one_order_and_syntax_counts_for_patterns_only() {
     assert!(!changed(&mut shard, bind("direct", nats, vec![one("b"), one("a")])));
     assert!(changed(&mut shard, bind("topics", amqp, Vec::new())));
     assert!(changed(&mut shard, bind("topics", nats, Vec::new())));
-    assert_eq!(refused(&mut shard, bind("all", amqp, vec![one("a"), one("a")])).code(), 3);
+    assert_eq!(rejection_of(&mut shard, bind("all", amqp, vec![one("a"), one("a")])).code(), 3);
 }
 
 #[test]
-fn unknown_ends_are_named() {
+fn unknown_sources_and_destinations_are_rejected() {
     let mut shard = catalog();
-    assert_eq!(refused(&mut shard, to_queue("nowhere", 1, "")).code(), 260);
-    assert_eq!(refused(&mut shard, to_exchange("all", "nowhere")).code(), 260);
+    assert_eq!(rejection_of(&mut shard, to_queue("nowhere", 1, "")).code(), 260);
+    assert_eq!(rejection_of(&mut shard, to_exchange("all", "nowhere")).code(), 260);
     let unbind = Command::Unbind { route: Route::first_of("nowhere") };
-    assert_eq!(refused(&mut shard, unbind).code(), 260);
+    assert_eq!(rejection_of(&mut shard, unbind).code(), 260);
     let delete = Command::DeleteExchange { name: "nowhere".to_owned(), if_unused: false };
-    assert_eq!(refused(&mut shard, delete).code(), 260);
-    assert_eq!(refused(&mut shard, to_queue("all", 9, "")).code(), 221);
+    assert_eq!(rejection_of(&mut shard, delete).code(), 260);
+    assert_eq!(rejection_of(&mut shard, to_queue("all", 9, "")).code(), 221);
     let mut shard = catalog_at(FeatureLevel::GROUPS, Limits::default());
-    assert_eq!(refused(&mut shard, to_queue("all", 2, "")), Rejection::TopicNotAQueue(TopicId(2)));
+    assert_eq!(
+        rejection_of(&mut shard, to_queue("all", 2, "")),
+        Rejection::TopicNotAQueue(TopicId(2))
+    );
 }
 
 #[test]
-fn loops_of_exchanges_are_refused_while_a_node_may_not_follow_them() {
+fn exchange_loops_are_rejected_at_older_feature_levels() {
     let mut shard = catalog_at(FeatureLevel::GROUPS, Limits::default());
     assert!(changed(&mut shard, to_exchange("direct", "topics")));
     assert!(changed(&mut shard, to_exchange("topics", "all")));
@@ -239,18 +244,18 @@ fn loops_of_exchanges_are_refused_while_a_node_may_not_follow_them() {
     assert!(changed(&mut shard, to_exchange("direct", "all")));
     let path = |path: &[&str]| {
         let path = path.iter().map(|name| (*name).to_owned()).collect();
-        Rejection::from(ExchangeRefusal::Loop { path })
+        Rejection::from(ExchangeRejection::Loop { path })
     };
-    let refusal = refused(&mut shard, to_exchange("all", "direct"));
-    assert_eq!(refusal, path(&["all", "direct", "all"]));
-    let refusal = refused(&mut shard, to_exchange("all", "topics"));
-    assert_eq!(refusal, path(&["all", "topics", "all"]));
-    let refusal = refused(&mut shard, to_exchange("all", "all"));
-    assert_eq!(refusal, path(&["all", "all"]));
+    let rejection = rejection_of(&mut shard, to_exchange("all", "direct"));
+    assert_eq!(rejection, path(&["all", "direct", "all"]));
+    let rejection = rejection_of(&mut shard, to_exchange("all", "topics"));
+    assert_eq!(rejection, path(&["all", "topics", "all"]));
+    let rejection = rejection_of(&mut shard, to_exchange("all", "all"));
+    assert_eq!(rejection, path(&["all", "all"]));
 }
 
 #[test]
-fn bindings_go_with_what_they_join() {
+fn bindings_are_deleted_with_their_source_or_destination() {
     let mut shard = catalog();
     for command in [
         to_queue("direct", 1, "a"),
@@ -262,36 +267,37 @@ fn bindings_go_with_what_they_join() {
     }
     shard.effects.catalog.clear();
     shard.apply(Command::DeleteTopic { topic: TopicId(1) }, &[]).unwrap();
-    let routes = known(&shard).routes();
-    let left: Vec<u64> = routes.bindings_after(BindingId(0)).map(|binding| binding.id.0).collect();
-    assert_eq!(left, [2, 4]);
+    let routes = catalog_of(&shard).routes();
+    let remaining: Vec<u64> =
+        routes.bindings_after(BindingId(0)).map(|binding| binding.id.0).collect();
+    assert_eq!(remaining, [2, 4]);
     let unbound =
         |effect: &&Effect| matches!(effect, Effect::RoutingChanged(RoutingChange::Unbound(_)));
     assert_eq!(shard.effects.catalog.iter().filter(unbound).count(), 2);
 
     let delete = |if_unused| Command::DeleteExchange { name: "direct".to_owned(), if_unused };
-    assert_eq!(refused(&mut shard, delete(true)).code(), 263);
+    assert_eq!(rejection_of(&mut shard, delete(true)).code(), 263);
     let reply = shard.apply(delete(false), &[]).unwrap();
-    let all = Reply::Rerouted { changed: true, unbound: 2 };
+    let all = Reply::RoutingUpdated { changed: true, unbound: 2 };
     assert_eq!(reply, shard::Reply::Catalog(all));
-    assert_eq!(known(&shard).routes().bindings_count(), 0);
+    assert_eq!(catalog_of(&shard).routes().bindings_count(), 0);
     let last = shard.effects.catalog.last();
     assert!(matches!(last, Some(Effect::RoutingChanged(RoutingChange::ExchangeDeleted(_)))));
     shard.reload();
 }
 
 #[test]
-fn limits_are_those_that_were_set() {
+fn configured_limits_are_enforced() {
     let limits = Limits { exchanges_max: Some(3), bindings_max: Some(1), ..Limits::default() };
     let mut shard = catalog_with(limits);
     let create = Command::CreateExchange(exchange("more", ExchangeKind::Direct));
-    let refusal = refused(&mut shard, create);
-    assert!(refusal.to_string().contains("3 exchanges and exchanges_max is 3"), "{refusal}");
+    let rejection = rejection_of(&mut shard, create);
+    assert!(rejection.to_string().contains("3 exchanges and exchanges_max is 3"), "{rejection}");
     assert!(changed(&mut shard, to_queue("direct", 1, "a")));
-    let refusal = refused(&mut shard, to_queue("direct", 1, "b"));
-    assert!(refusal.to_string().contains("1 bindings and bindings_max is 1"), "{refusal}");
+    let rejection = rejection_of(&mut shard, to_queue("direct", 1, "b"));
+    assert!(rejection.to_string().contains("1 bindings and bindings_max is 1"), "{rejection}");
     let none = Limits { bindings_max: Some(0), ..limits };
-    assert_eq!(refused(&mut shard, Command::SetLimits { limits: none }).code(), 3);
+    assert_eq!(rejection_of(&mut shard, Command::SetLimits { limits: none }).code(), 3);
 }
 
 #[test]
@@ -300,19 +306,19 @@ fn deleted_queues_do_not_block_creation_once_they_can_drain() {
     let create = || topic("worker", Some(QueueSettings::default()));
     let mut shard = catalog_at(FeatureLevel::SQS_AMQP, limits);
     shard.apply(Command::DeleteTopic { topic: TopicId(3) }, &[]).unwrap();
-    assert_eq!(refused(&mut shard, create()).code(), 224);
+    assert_eq!(rejection_of(&mut shard, create()).code(), 224);
 
     let mut shard = catalog_with(limits);
     for id in 3..8 {
         shard.apply(Command::DeleteTopic { topic: TopicId(id) }, &[]).unwrap();
         shard.apply(create(), &[]).unwrap();
     }
-    assert_eq!(refused(&mut shard, topic("more", None)).code(), 224);
+    assert_eq!(rejection_of(&mut shard, topic("more", None)).code(), 224);
     shard.reload();
 }
 
 #[test]
-fn suspended_subscriptions_are_set_apart_and_named_at_the_limit() {
+fn suspended_subscriptions_are_tracked_separately_and_reported_at_the_limit() {
     let mut shard = catalog_with(Limits { bindings_max: Some(2), ..Limits::default() });
     shard.apply(Command::CreateExchange(exchange("sns.a", ExchangeKind::Direct)), &[]).unwrap();
     assert!(changed(&mut shard, to_queue("sns.a", 1, "raw")));
@@ -320,28 +326,28 @@ fn suspended_subscriptions_are_set_apart_and_named_at_the_limit() {
     let counts_after = |shard: &mut Shard, command: Command| {
         shard.apply(command, &[]).unwrap();
         shard.reload();
-        let routes = known(shard).routes();
+        let routes = catalog_of(shard).routes();
         (routes.active_from("sns.a").count(), routes.resumable_from("sns.a").count())
     };
     assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(1) }), (1, 0));
-    let refusal = refused(&mut shard, to_queue("direct", 3, "a")).to_string();
-    assert!(refusal.contains("2 bindings (1 of them are SNS subscriptions"), "{refusal}");
+    let rejection = rejection_of(&mut shard, to_queue("direct", 3, "a")).to_string();
+    assert!(rejection.contains("2 bindings (1 of them are SNS subscriptions"), "{rejection}");
     // A topic of the same name does not resume the subscription; nor does a queue with a policy.
     assert_eq!(counts_after(&mut shard, topic("jobs", None)), (1, 1));
     assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(4) }), (1, 0));
     assert_eq!(counts_after(&mut shard, topic("jobs", Some(QueueSettings::default()))), (2, 0));
-    assert_eq!(known(&shard).routes().suspended_count(), 0);
+    assert_eq!(catalog_of(&shard).routes().suspended_count(), 0);
 }
 
 #[test]
-fn numbers_of_bindings_are_not_given_twice() {
+fn binding_ids_are_not_reused() {
     let mut shard = catalog();
     assert!(changed(&mut shard, to_queue("direct", 1, "a")));
     let route = route("direct", Destination::Queue(TopicId(1)), "a");
     assert!(changed(&mut shard, Command::Unbind { route: route.clone() }));
     shard.reload();
     assert!(changed(&mut shard, to_queue("direct", 1, "a")));
-    assert_eq!(known(&shard).routes().binding_of(&route).unwrap().id, BindingId(2));
+    assert_eq!(catalog_of(&shard).routes().binding_of(&route).unwrap().id, BindingId(2));
 }
 
 fn parameter(component: Component, host: &str, name: &str) -> Command {
@@ -350,10 +356,10 @@ fn parameter(component: Component, host: &str, name: &str) -> Command {
 }
 
 #[test]
-fn a_virtual_host_goes_with_all_that_is_in_it_and_nothing_else() {
+fn deleting_a_virtual_host_deletes_only_its_contents() {
     let mut shard = catalog();
-    assert_eq!(refused(&mut shard, parameter(Component::Policy, "a", "p")).code(), 280);
-    assert_eq!(refused(&mut shard, to_queue("vhost:a:amq.topic", 1, "")).code(), 260);
+    assert_eq!(rejection_of(&mut shard, parameter(Component::Policy, "a", "p")).code(), 280);
+    assert_eq!(rejection_of(&mut shard, to_queue("vhost:a:amq.topic", 1, "")).code(), 260);
     for (host, id) in [("a", 4), ("ab", 5)] {
         for command in [
             parameter(Component::Host, host, ""),
@@ -370,22 +376,22 @@ fn a_virtual_host_goes_with_all_that_is_in_it_and_nothing_else() {
         alternate: Some("all".to_owned()),
         labels: Default::default(),
     };
-    assert_eq!(refused(&mut shard, Command::AlterExchange(foreign)).code(), 3);
+    assert_eq!(rejection_of(&mut shard, Command::AlterExchange(foreign)).code(), 3);
     shard.reload();
     shard.apply(Command::ClearParameter(ParameterKey::new(Component::Host, "a", "")), &[]).unwrap();
     shard.reload();
-    let catalog = known(&shard);
-    for (host, stays) in [("a", false), ("ab", true)] {
-        assert_eq!(catalog.topic_named(&format!("vhost:{host}:log")).is_some(), stays);
-        assert_eq!(catalog.exchange(&format!("vhost:{host}:amq.topic")).is_some(), stays);
-        assert_eq!(catalog.access().permissions("ann").any(|row| row.key.host == host), stays);
+    let catalog = catalog_of(&shard);
+    for (host, exists) in [("a", false), ("ab", true)] {
+        assert_eq!(catalog.topic_named(&format!("vhost:{host}:log")).is_some(), exists);
+        assert_eq!(catalog.exchange(&format!("vhost:{host}:amq.topic")).is_some(), exists);
+        assert_eq!(catalog.access().permissions("ann").any(|row| row.key.host == host), exists);
     }
     shard.apply(Command::DeleteTopic { topic: TopicId(5) }, &[]).unwrap();
-    assert_eq!(known(&shard).parameters().of(Component::Stream, None).count(), 0);
+    assert_eq!(catalog_of(&shard).parameters().of(Component::Stream, None).count(), 0);
 }
 
 #[test]
-fn a_chain_of_auto_delete_exchanges_goes_with_its_last_queue() {
+fn a_chain_of_auto_delete_exchanges_is_deleted_with_its_last_queue() {
     let mut shard = catalog();
     for name in ["a", "b", "never-bound"] {
         let create = CreateExchange { auto_delete: true, ..exchange(name, ExchangeKind::Fanout) };
@@ -394,16 +400,19 @@ fn a_chain_of_auto_delete_exchanges_goes_with_its_last_queue() {
     for bind in [to_exchange("a", "b"), to_queue("b", 1, ""), to_queue("b", 3, "")] {
         assert!(changed(&mut shard, bind));
     }
-    for (queue, left) in [(1, [true; 3]), (3, [false, false, true])] {
+    for (queue, remaining) in [(1, [true; 3]), (3, [false, false, true])] {
         shard.apply(Command::DeleteTopic { topic: TopicId(queue) }, &[]).unwrap();
         shard.reload();
-        assert_eq!(["a", "b", "never-bound"].map(|it| known(&shard).exchange(it).is_some()), left);
+        assert_eq!(
+            ["a", "b", "never-bound"].map(|it| catalog_of(&shard).exchange(it).is_some()),
+            remaining
+        );
     }
 }
 
 /// Changing these bytes breaks existing data.
 #[test]
-fn parameters_keep_their_bytes() {
+fn parameter_encoding_is_frozen() {
     let (mut shard, command) = (catalog(), parameter(Component::Policy, "/", "p"));
     let row = b"\x82\x83\x02a/apb{}";
     assert_eq!(crate::codec::encode(1, &command), [&b"\x01\x82\x18\x1f\x81"[..], row].concat());
@@ -415,7 +424,7 @@ fn parameters_keep_their_bytes() {
 
 /// Changing a line of the frozen file breaks existing logs: add lines, never edit them.
 #[test]
-fn commands_rows_and_refusals_keep_their_bytes() {
+fn command_row_and_rejection_encoding_is_frozen() {
     let hash = ExchangeKind::ConsistentHash { header: Some("h".to_owned()) };
     let create = CreateExchange {
         alternate: Some("all".to_owned()),
@@ -457,8 +466,8 @@ fn commands_rows_and_refusals_keep_their_bytes() {
             }
         }
     }
-    let refusal = refused(&mut shard, to_exchange("all", "nowhere"));
-    writeln!(text, "refusal {}", hex(&refusal.encode())).unwrap();
+    let rejection = rejection_of(&mut shard, to_exchange("all", "nowhere"));
+    writeln!(text, "refusal {}", hex(&rejection.encode())).unwrap();
     let frozen = include_str!("exchanges.txt");
     assert!(text == frozen, "the encoding changed to:\n\n{text}");
 }

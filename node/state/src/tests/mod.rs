@@ -2,18 +2,20 @@
 
 mod access;
 mod exchanges;
-mod of_group;
-mod of_partition;
-mod of_queue;
-mod partition;
+mod groups;
+mod partitions;
+mod queues;
 mod restoring;
 mod subscriptions;
+mod verbs;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 pub(crate) use kontiki_state_fixtures::frozen;
-use kontiki_state_fixtures::{Rows, Scripted, Words, compression, refused, script, step};
+use kontiki_state_fixtures::{
+    Rows, ScriptLine, Scripted, compression, format_rejection, script, step,
+};
 use kontiki_storage::WriteBatch;
 use kontiki_storage::id::{LogIndex, NodeId, ShardId};
 use kontiki_storage::key::Space;
@@ -72,18 +74,18 @@ impl Shard {
         self.write();
         let loaded = ShardMachine::load(&self.rows, self.space).unwrap();
         match (&loaded, &self.machine) {
-            (ShardMachine::Catalog(loaded), ShardMachine::Catalog(known)) => {
-                assert_eq!(loaded, known, "the reloaded state differs from the in-memory state");
+            (ShardMachine::Catalog(loaded), ShardMachine::Catalog(current)) => {
+                assert_eq!(loaded, current, "the reloaded state differs from the in-memory state");
             }
             (
                 ShardMachine::Partitions(loaded, loaded_queues),
-                ShardMachine::Partitions(known, known_queues),
+                ShardMachine::Partitions(current, current_queues),
             ) => {
-                let same = loaded.same(known) && loaded_queues.same(known_queues);
+                let same = loaded.same_state(current) && loaded_queues.same_state(current_queues);
                 assert!(same, "the reloaded state differs from the in-memory state");
             }
-            (ShardMachine::Restoring(loaded), ShardMachine::Restoring(known)) => {
-                assert_eq!(loaded, known, "the reloaded state differs from the in-memory state");
+            (ShardMachine::Restoring(loaded), ShardMachine::Restoring(current)) => {
+                assert_eq!(loaded, current, "the reloaded state differs from the in-memory state");
             }
             (_, _) => panic!("the reloaded machine is of a different kind"),
         }
@@ -101,10 +103,10 @@ impl Scripted for Shard {
         &mut self.stamp
     }
 
-    fn execute(&mut self, words: &Words<'_>) -> Vec<String> {
-        let mut answers = partition::step(self, words);
-        answers.extend(self.effects.data.drain(..).map(|effect| format!("  effect {effect:?}")));
-        answers
+    fn execute(&mut self, line: &ScriptLine<'_>) -> Vec<String> {
+        let mut output = verbs::step(self, line);
+        output.extend(self.effects.data.drain(..).map(|effect| format!("  effect {effect:?}")));
+        output
     }
 
     fn reload(&mut self) {

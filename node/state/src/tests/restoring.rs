@@ -21,7 +21,7 @@ use crate::partition::{
 };
 use crate::queue::QueueSettings;
 use crate::rejection::Rejection;
-use crate::restore::{BackupId, NewEra, QueueEnds, Restore, Restored, RestoredRow};
+use crate::restore::{BackupId, NewEra, QueueEnds, RestoreCommand, RestoreStatus, RestoredRow};
 use crate::settings::{Overrides, Settings};
 use crate::shard::{Outcome, Reply};
 
@@ -29,7 +29,7 @@ const BACKUP: BackupId = BackupId([7; 16]);
 const PARTITION: PartitionId = PartitionId(7);
 
 /// Splits a shard's rows into backup parts, each with its payloads.
-fn parts(from: &mut Shard) -> Vec<(Restore, Vec<PayloadRef>)> {
+fn parts(from: &mut Shard) -> Vec<(RestoreCommand, Vec<PayloadRef>)> {
     from.write();
     let rows = from.rows.all();
     let rows: Vec<_> =
@@ -48,12 +48,12 @@ fn parts(from: &mut Shard) -> Vec<(Restore, Vec<PayloadRef>)> {
             RestoredRow { key: key::strip_space(key).to_vec(), value: value.to_vec(), payload }
         };
         let rows = rows.iter().map(row).collect();
-        (Restore::Part { backup: BACKUP, number, rows }, payloads)
+        (RestoreCommand::Part { backup: BACKUP, number, rows }, payloads)
     };
     (0..).zip(rows.chunks(3)).map(part).collect()
 }
 
-fn done(outcome: Outcome) -> Restored {
+fn restore_status(outcome: Outcome) -> RestoreStatus {
     match outcome {
         Ok(Reply::Restored(done)) => done,
         other => panic!("{other:?}"),
@@ -61,24 +61,25 @@ fn done(outcome: Outcome) -> Restored {
 }
 
 impl Shard {
-    /// Restores a backup of this shard into `new`. With `loads`, `new` is reloaded from its rows
+    /// Restores a backup of this shard into `new`. With `reload`, `new` is reloaded from its rows
     /// after every part; otherwise its batch is never written.
-    pub(crate) fn restored_into(&mut self, new: Self, loads: bool) -> Self {
-        self.restored_in_era(new, loads, None)
+    pub(crate) fn restored_into(&mut self, new: Self, reload: bool) -> Self {
+        self.restored_in_era(new, reload, None)
     }
 
-    fn restored_in_era(&mut self, mut new: Self, loads: bool, era: Option<NewEra>) -> Self {
-        done(new.apply(Restore::Begin { backup: BACKUP }, &[]));
+    fn restored_in_era(&mut self, mut new: Self, reload: bool, era: Option<NewEra>) -> Self {
+        restore_status(new.apply(RestoreCommand::Begin { backup: BACKUP }, &[]));
         let parts = parts(self);
         for (part, payloads) in &parts {
-            done(new.apply(part.clone(), payloads));
-            if loads {
+            restore_status(new.apply(part.clone(), payloads));
+            if reload {
                 new.reload();
             }
         }
         let parts = parts.len() as u64;
-        let all = done(new.apply(Restore::Finish { backup: BACKUP, parts, era }, &[]));
-        assert_eq!(all, Restored { parts, finished: true });
+        let all =
+            restore_status(new.apply(RestoreCommand::Finish { backup: BACKUP, parts, era }, &[]));
+        assert_eq!(all, RestoreStatus { parts, finished: true });
         new
     }
 }
@@ -91,12 +92,12 @@ fn comparable(shard: &Shard) -> Partitions {
     partitions
 }
 
-fn same(one: &Shard, other: &Shard) -> bool {
-    comparable(one).same(&comparable(other))
-        && one.machine.queues().unwrap().same(other.machine.queues().unwrap())
+fn same_state(one: &Shard, other: &Shard) -> bool {
+    comparable(one).same_state(&comparable(other))
+        && one.machine.queues().unwrap().same_state(other.machine.queues().unwrap())
 }
 
-fn append(shard: &mut Shard, sequence: i32, payload: PayloadRef) -> partition::Appended {
+fn append(shard: &mut Shard, sequence: i32, payload: PayloadRef) -> partition::BatchAppendReply {
     let header = BatchHeader {
         record_count: 2,
         last_offset_delta: 1,
@@ -117,7 +118,7 @@ fn append(shard: &mut Shard, sequence: i32, payload: PayloadRef) -> partition::A
     }
 }
 
-fn written() -> Shard {
+fn shard_with_records() -> Shard {
     let mut shard = Shard::new(1);
     shard.stamp.term = 9;
     let create = partition::Command::CreatePartition {
@@ -143,14 +144,14 @@ fn written() -> Shard {
 }
 
 #[test]
-fn a_log_goes_on_where_it_was_with_its_producers() {
-    for loads in [false, true] {
-        let mut old = written();
-        let mut new = old.restored_into(Shard::new(1), loads);
-        assert!(same(&old, &new));
+fn a_restored_log_keeps_its_offsets_and_producer_state() {
+    for reload in [false, true] {
+        let mut old = shard_with_records();
+        let mut new = old.restored_into(Shard::new(1), reload);
+        assert!(same_state(&old, &new));
         // Append in the first term of the new Raft group, possibly before the rows are written.
-        let again = append(&mut new, 14, PayloadRef::Inline("other".into()));
-        assert_eq!((again.duplicate, again.base_offset), (true, Offset(14)));
+        let duplicate = append(&mut new, 14, PayloadRef::Inline("other".into()));
+        assert_eq!((duplicate.duplicate, duplicate.base_offset), (true, Offset(14)));
         let next = append(&mut new, 16, PayloadRef::Inline("small".into()));
         assert_eq!((next.duplicate, next.base_offset), (false, Offset(16)));
         new.reload();
@@ -161,48 +162,48 @@ fn a_log_goes_on_where_it_was_with_its_producers() {
 }
 
 #[test]
-fn until_all_is_there_a_shard_serves_nobody_else() {
-    let mut old = written();
+fn a_shard_rejects_other_commands_until_the_restore_finishes() {
+    let mut old = shard_with_records();
     let mut new = Shard::new(1);
-    new.apply(partition::Command::Follow { level: FeatureLevel::NEWEST }, &[]).unwrap();
-    done(new.apply(Restore::Begin { backup: BACKUP }, &[]));
+    new.apply(partition::Command::RaiseLevel { level: FeatureLevel::NEWEST }, &[]).unwrap();
+    restore_status(new.apply(RestoreCommand::Begin { backup: BACKUP }, &[]));
     let expire = || partition::Command::Expire { limit: 1 };
     for (part, payloads) in parts(&mut old) {
         assert_eq!(new.apply(expire(), &[]), Err(Rejection::Restoring(ShardId(1))));
-        let early = new.apply(Restore::Finish { backup: BACKUP, parts: 99, era: None }, &[]);
+        let early = new.apply(RestoreCommand::Finish { backup: BACKUP, parts: 99, era: None }, &[]);
         assert!(early.is_err());
-        let taken = done(new.apply(part.clone(), &payloads));
+        let status = restore_status(new.apply(part.clone(), &payloads));
         // A retry after a lost response.
-        assert_eq!(done(new.apply(part, &payloads)), taken);
+        assert_eq!(restore_status(new.apply(part, &payloads)), status);
         new.reload();
     }
-    let used = old.apply(Restore::Begin { backup: BACKUP }, &[]);
+    let used = old.apply(RestoreCommand::Begin { backup: BACKUP }, &[]);
     assert!(matches!(used, Err(Rejection::NotRestorable(_))), "{used:?}");
 }
 
 #[test]
-fn rows_that_are_none_leave_no_trace() {
-    let mut old = written();
+fn invalid_rows_are_rejected_without_changes() {
+    let mut old = shard_with_records();
     let mut new = Shard::new(1);
-    done(new.apply(Restore::Begin { backup: BACKUP }, &[]));
+    restore_status(new.apply(RestoreCommand::Begin { backup: BACKUP }, &[]));
     new.write();
     for (part, payloads) in parts(&mut old) {
-        let Restore::Part { rows, .. } = part else { panic!("{part:?}") };
+        let RestoreCommand::Part { rows, .. } = part else { panic!("{part:?}") };
         for row in rows {
             let cut = RestoredRow { value: row.value[..1].to_vec(), ..row.clone() };
             let applied = RestoredRow { key: vec![1], ..row.clone() };
             let bare = RestoredRow { payload: true, ..row };
             for rows in [vec![cut], vec![applied], vec![bare; payloads.len() + 1]] {
-                let part = Restore::Part { backup: BACKUP, number: 0, rows };
-                let refused = new.apply(part, &payloads);
-                assert!(matches!(refused, Err(Rejection::InvalidArgument { .. })), "{refused:?}");
+                let part = RestoreCommand::Part { backup: BACKUP, number: 0, rows };
+                let outcome = new.apply(part, &payloads);
+                assert!(matches!(outcome, Err(Rejection::InvalidArgument { .. })), "{outcome:?}");
                 assert!(new.batch.is_empty());
             }
         }
     }
 }
 
-fn founded(cluster_id: &str) -> Shard {
+fn bootstrapped(cluster_id: &str) -> Shard {
     let mut shard = Shard::new(0);
     let init = InitCluster {
         cluster_id: cluster_id.to_owned(),
@@ -240,7 +241,7 @@ fn subscription(name: &str) -> C {
 }
 
 fn catalog() -> Shard {
-    let mut shard = founded("old");
+    let mut shard = bootstrapped("old");
     let limits = Limits { topics_max: 77, ..Limits::default() };
     let exchange = CreateExchange {
         name: "all".to_owned(),
@@ -278,41 +279,41 @@ fn catalog() -> Shard {
 }
 
 #[test]
-fn a_catalog_appears_at_once_in_another_cluster() {
-    for loads in [false, true] {
+fn a_catalog_is_restored_atomically_into_another_cluster() {
+    for reload in [false, true] {
         let mut old = catalog();
-        let mut new = old.restored_into(founded("new"), loads);
+        let mut new = old.restored_into(bootstrapped("new"), reload);
         new.reload();
-        let (theirs, ours) = (old.machine.catalog().unwrap(), new.machine.catalog().unwrap());
-        assert!(theirs.topics().eq(ours.topics()) && theirs.routes() == ours.routes());
-        assert!(theirs.subscriptions_after("").eq(ours.subscriptions_after("")));
-        assert_eq!(theirs.parameters(), ours.parameters());
-        assert_eq!(ours.access().permissions("ann").count(), 1);
-        let cluster = ours.cluster().unwrap();
+        let (source, restored) = (old.machine.catalog().unwrap(), new.machine.catalog().unwrap());
+        assert!(source.topics().eq(restored.topics()) && source.routes() == restored.routes());
+        assert!(source.subscriptions_after("").eq(restored.subscriptions_after("")));
+        assert_eq!(source.parameters(), restored.parameters());
+        assert_eq!(restored.access().permissions("ann").count(), 1);
+        let cluster = restored.cluster().unwrap();
         assert_eq!((cluster.cluster_id.as_str(), cluster.limits.topics_max), ("new", 77));
-        assert_eq!(ours.nodes().count(), 1);
-        assert!(ours.version() > theirs.version(), "subscription IDs derive from the version");
-        assert_eq!((ours.next_topic(), ours.next_producer()), (TopicId(3), ProducerId(51)));
+        assert_eq!(restored.nodes().count(), 1);
+        assert!(restored.version() > source.version(), "subscription IDs derive from the version");
+        assert_eq!((restored.next_topic(), restored.next_producer()), (TopicId(3), ProducerId(51)));
         new.apply(topic("letters", None), &[]).unwrap();
         new.apply(subscription("other"), &[]).unwrap();
     }
 }
 
 #[test]
-fn only_a_cluster_that_nobody_has_used_takes_a_backup() {
+fn only_an_unused_cluster_accepts_a_restore() {
     let mut old = catalog();
-    let begin = || Restore::Begin { backup: BACKUP };
-    let refused = old.apply(begin(), &[]);
-    assert!(matches!(refused, Err(Rejection::NotRestorable(_))), "{refused:?}");
-    let mut new = founded("new");
-    done(new.apply(begin(), &[]));
+    let begin = || RestoreCommand::Begin { backup: BACKUP };
+    let outcome = old.apply(begin(), &[]);
+    assert!(matches!(outcome, Err(Rejection::NotRestorable(_))), "{outcome:?}");
+    let mut new = bootstrapped("new");
+    restore_status(new.apply(begin(), &[]));
     let restoring = Err(Rejection::Restoring(ShardId(0)));
     assert_eq!(new.apply(topic("early", None), &[]), restoring);
     assert_eq!(new.apply(C::AllocateProducerIds { count: 1 }, &[]), restoring);
     assert!(new.machine.catalog().unwrap().is_restoring());
     // Nodes can still join during a restore.
     new.apply(C::JoinNode(spec(2, 2, None)), &[]).unwrap();
-    let none = new.apply(Restore::Finish { backup: BACKUP, parts: 0, era: None }, &[]);
+    let none = new.apply(RestoreCommand::Finish { backup: BACKUP, parts: 0, era: None }, &[]);
     assert!(matches!(none, Err(Rejection::InvalidArgument { .. })), "{none:?}");
 }
 
@@ -322,16 +323,16 @@ fn era(number: u64) -> Option<NewEra> {
 
 #[test]
 fn a_catalog_skips_the_ids_of_earlier_eras_and_keeps_its_origin() {
-    let mut middle = catalog().restored_in_era(founded("middle"), false, era(9_000));
+    let mut middle = catalog().restored_in_era(bootstrapped("middle"), false, era(9_000));
     // This cluster's clock is behind.
-    let mut new = middle.restored_in_era(founded("new"), true, era(5_000));
+    let mut new = middle.restored_in_era(bootstrapped("new"), true, era(5_000));
     new.reload();
-    let (theirs, ours) = (middle.machine.catalog().unwrap(), new.machine.catalog().unwrap());
-    let cluster = ours.cluster().unwrap();
+    let (source, restored) = (middle.machine.catalog().unwrap(), new.machine.catalog().unwrap());
+    let cluster = restored.cluster().unwrap();
     assert_eq!((cluster.cluster_id.as_str(), cluster.origin_id()), ("new", "old"));
     let now = cluster.lineage.as_ref().unwrap().era;
     assert!(now > Era(9_000));
-    for (catalog, era) in [(theirs, Era(9_000)), (ours, now)] {
+    for (catalog, era) in [(source, Era(9_000)), (restored, now)] {
         let next = [catalog.next_topic().0, catalog.next_producer().0, catalog.version().0];
         assert!(next.iter().all(|id| *id >= era.first_id()), "{next:?}");
         let eras = catalog.topic_named("jobs").unwrap().eras.as_ref().unwrap();
@@ -347,7 +348,7 @@ fn a_generation_of_the_old_cluster_fences_no_consumer() {
         let one = partition::CommitPosition { partition, subscription, offset, reset, generation };
         partition::Command::CommitPositions(vec![one])
     };
-    let mut old = written();
+    let mut old = shard_with_records();
     old.apply(commit(2, true, 9), &[]).unwrap();
     let mut new = old.restored_in_era(Shard::new(1), false, era(9_000));
     let moved = new.apply(commit(5, false, 1), &[]);
@@ -357,11 +358,11 @@ fn a_generation_of_the_old_cluster_fences_no_consumer() {
 
 #[test]
 fn groups_lose_their_members_and_keep_their_offsets() {
-    let (name, mut old) = ("billing".to_owned(), written());
-    let save = group::Save {
+    let (name, mut old) = ("billing".to_owned(), shard_with_records());
+    let save = group::SaveGroup {
         group: name.clone(),
         version: 0,
-        kind: group::Kind::Classic,
+        kind: group::GroupKind::Classic,
         epoch: 5,
         members: 2,
         protocol: "consumer".to_owned(),
@@ -369,8 +370,12 @@ fn groups_lose_their_members_and_keep_their_offsets() {
     };
     old.apply(group::Command::Save(save), &[]).unwrap();
     let at = group::TopicPartition { topic: TopicId(1), partition: 0 };
-    let offsets =
-        vec![group::Commit { at, offset: 3, leader_epoch: None, metadata: String::new() }];
+    let offsets = vec![group::PartitionCommit {
+        topic_partition: at,
+        offset: 3,
+        leader_epoch: None,
+        metadata: String::new(),
+    }];
     old.apply(group::Command::Commit { group: name.clone(), version: 1, offsets }, &[]).unwrap();
     let mut fresh = Shard::new(1);
     fresh.stamp.time_ms = 9_000;

@@ -12,7 +12,7 @@ use super::{Shard, spec};
 use crate::catalog::{self, CreateSubscription, InitCluster, Limits, RequestId, Start};
 use crate::filter::{FILTER_BYTES_MAX, FilterText, Language, PatternSyntax};
 use crate::partition::{
-    Append, Attributes, BatchHeader, Command, CommitPosition, POSITIONS_MAX, Position, PositionOf,
+    Append, Attributes, BatchHeader, Command, CommitPosition, POSITIONS_MAX, Position, PositionKey,
     Reply, read,
 };
 use crate::rejection::Rejection;
@@ -23,7 +23,7 @@ const PARTITION: PartitionId = PartitionId(7);
 const ONE: SubscriptionId = SubscriptionId(3);
 const OTHER: SubscriptionId = SubscriptionId(4);
 
-fn founded() -> Shard {
+fn bootstrapped() -> Shard {
     let mut shard = Shard::new(0);
     let init = InitCluster {
         cluster_id: "kontiki".to_owned(),
@@ -60,8 +60,8 @@ fn created(shard: &mut Shard, create: CreateSubscription) -> Result<(u64, bool),
 }
 
 #[test]
-fn a_name_is_given_once_and_an_id_never_again() {
-    let mut shard = founded();
+fn names_are_unique_and_ids_are_never_reused() {
+    let mut shard = bootstrapped();
     assert_eq!(created(&mut shard, create("all", 1)), Ok((2, false)));
     assert_eq!(created(&mut shard, create("all", 1)), Ok((2, true)), "a retry");
     let exists = Rejection::SubscriptionExists("all".to_owned());
@@ -80,22 +80,22 @@ fn a_name_is_given_once_and_an_id_never_again() {
 }
 
 #[test]
-fn what_is_too_long_or_no_name_is_refused() {
-    let mut shard = founded();
+fn invalid_names_and_oversized_arguments_are_rejected() {
+    let mut shard = bootstrapped();
     let long = FilterText { language: Language::Cel, text: "x".repeat(FILTER_BYTES_MAX + 1) };
-    for wrong in [
+    for invalid in [
         create("", 1),
         create("a b", 1),
         CreateSubscription { pattern: "x".repeat(256), ..create("a", 1) },
         CreateSubscription { filter: Some(long), ..create("a", 1) },
     ] {
-        let refused = created(&mut shard, wrong).unwrap_err();
-        assert_eq!(refused.code(), 3, "{refused}");
+        let rejection = created(&mut shard, invalid).unwrap_err();
+        assert_eq!(rejection.code(), 3, "{rejection}");
     }
 }
 
 /// Returns a shard with one partition of ten records.
-fn written() -> Shard {
+fn shard_with_records() -> Shard {
     let mut shard = Shard::new(1);
     let create = Command::CreatePartition {
         partition: PARTITION,
@@ -121,7 +121,7 @@ fn written() -> Shard {
     shard
 }
 
-fn at(subscription: SubscriptionId, offset: u64, reset: bool) -> CommitPosition {
+fn commit_at(subscription: SubscriptionId, offset: u64, reset: bool) -> CommitPosition {
     let offset = Offset(offset);
     CommitPosition { partition: PARTITION, subscription, offset, reset, generation: 0 }
 }
@@ -141,26 +141,27 @@ fn position(shard: &mut Shard, subscription: SubscriptionId) -> Option<u64> {
 }
 
 #[test]
-fn a_position_rises_and_falls_only_where_that_is_asked_for() {
-    let mut shard = written();
-    let both = vec![at(ONE, 5, false), at(OTHER, 0, false)];
+fn a_position_moves_backward_only_on_a_reset() {
+    let mut shard = shard_with_records();
+    let both = vec![commit_at(ONE, 5, false), commit_at(OTHER, 0, false)];
     assert_eq!(changed(&mut shard, Command::CommitPositions(both)), 2);
     // Each commit sees the earlier commits of the same command and write batch.
-    let some = vec![at(ONE, 4, false), at(ONE, 7, false), at(ONE, 6, false)];
+    let some = vec![commit_at(ONE, 4, false), commit_at(ONE, 7, false), commit_at(ONE, 6, false)];
     assert_eq!(changed(&mut shard, Command::CommitPositions(some)), 1);
     assert_eq!(position(&mut shard, ONE), Some(7));
-    assert_eq!(changed(&mut shard, Command::CommitPositions(vec![at(ONE, 2, false)])), 0);
-    assert_eq!(changed(&mut shard, Command::CommitPositions(vec![at(ONE, 2, true)])), 1);
+    assert_eq!(changed(&mut shard, Command::CommitPositions(vec![commit_at(ONE, 2, false)])), 0);
+    assert_eq!(changed(&mut shard, Command::CommitPositions(vec![commit_at(ONE, 2, true)])), 1);
     assert_eq!(position(&mut shard, ONE), Some(2));
-    assert_eq!(changed(&mut shard, Command::CommitPositions(vec![at(ONE, 99, false)])), 1);
+    assert_eq!(changed(&mut shard, Command::CommitPositions(vec![commit_at(ONE, 99, false)])), 1);
     assert_eq!(position(&mut shard, ONE), Some(10), "clamped to the end offset");
     assert_eq!(position(&mut shard, OTHER), Some(0));
 }
 
 #[test]
-fn what_a_consumer_says_that_was_before_a_reset_changes_nothing() {
-    let mut shard = written();
-    let of = |generation, offset, reset| CommitPosition { generation, ..at(ONE, offset, reset) };
+fn commits_from_before_a_reset_are_ignored() {
+    let mut shard = shard_with_records();
+    let of =
+        |generation, offset, reset| CommitPosition { generation, ..commit_at(ONE, offset, reset) };
     let mut commit = |commit| {
         let changed = changed(&mut shard, Command::CommitPositions(vec![commit]));
         (changed, position(&mut shard, ONE).unwrap())
@@ -179,43 +180,43 @@ fn what_a_consumer_says_that_was_before_a_reset_changes_nothing() {
 }
 
 #[test]
-fn positions_go_with_their_partition_and_with_their_subscription() {
-    let mut shard = written();
-    let elsewhere = CommitPosition { partition: PartitionId(8), ..at(ONE, 5, false) };
-    let commits = vec![at(ONE, 5, false), elsewhere, at(OTHER, 6, false)];
+fn positions_are_deleted_with_their_partition_or_subscription() {
+    let mut shard = shard_with_records();
+    let elsewhere = CommitPosition { partition: PartitionId(8), ..commit_at(ONE, 5, false) };
+    let commits = vec![commit_at(ONE, 5, false), elsewhere, commit_at(OTHER, 6, false)];
     assert_eq!(
         changed(&mut shard, Command::CommitPositions(commits)),
         2,
         "partition 8 does not exist"
     );
     shard.write();
-    let of = |subscription| PositionOf { partition: PARTITION, subscription };
+    let of = |subscription| PositionKey { partition: PARTITION, subscription };
     let all = |shard: &Shard, after| read::positions(&shard.rows, shard.space, after, 10).unwrap();
     assert_eq!(all(&shard, None), [of(ONE), of(OTHER)]);
     assert_eq!(all(&shard, Some(of(ONE))), [of(OTHER)]);
-    let forget = || Command::ForgetPositions(vec![of(ONE)]);
-    assert_eq!(changed(&mut shard, forget()), 1);
-    assert_eq!(changed(&mut shard, forget()), 0);
+    let delete = || Command::DeletePositions(vec![of(ONE)]);
+    assert_eq!(changed(&mut shard, delete()), 1);
+    assert_eq!(changed(&mut shard, delete()), 0);
     assert_eq!((position(&mut shard, ONE), position(&mut shard, OTHER)), (None, Some(6)));
     shard.apply(Command::DeletePartition { partition: PARTITION, limit: 1 }, &[]).unwrap();
     shard.write();
     assert_eq!(all(&shard, None), []);
-    assert_eq!(changed(&mut shard, Command::CommitPositions(vec![at(ONE, 1, false)])), 0);
+    assert_eq!(changed(&mut shard, Command::CommitPositions(vec![commit_at(ONE, 1, false)])), 0);
 }
 
 #[test]
-fn too_many_at_once_are_refused() {
-    let mut shard = written();
-    let many = vec![at(ONE, 1, false); POSITIONS_MAX + 1];
-    let refused = shard.apply(Command::CommitPositions(many), &[]).unwrap_err();
-    assert_eq!(refused.code(), 3);
-    let some = vec![at(ONE, 1, false); POSITIONS_MAX];
+fn too_many_positions_in_one_command_are_rejected() {
+    let mut shard = shard_with_records();
+    let many = vec![commit_at(ONE, 1, false); POSITIONS_MAX + 1];
+    let rejection = shard.apply(Command::CommitPositions(many), &[]).unwrap_err();
+    assert_eq!(rejection.code(), 3);
+    let some = vec![commit_at(ONE, 1, false); POSITIONS_MAX];
     assert_eq!(changed(&mut shard, Command::CommitPositions(some)), 1);
 }
 
 /// Frozen encodings of version 1: changing a line breaks every existing log.
 #[test]
-fn the_bytes_stay() {
+fn encoding_is_frozen() {
     let all = CreateSubscription {
         syntax: PatternSyntax::Amqp,
         filter: None,
@@ -223,15 +224,15 @@ fn the_bytes_stay() {
         request: None,
         ..create("all", 1)
     };
-    let of = PositionOf { partition: PARTITION, subscription: ONE };
-    let later = CommitPosition { generation: 6, ..at(ONE, 5, true) };
+    let of = PositionKey { partition: PARTITION, subscription: ONE };
+    let later = CommitPosition { generation: 6, ..commit_at(ONE, 5, true) };
     let commands: [shard::Command; 6] = [
         catalog::Command::CreateSubscription(create("all", 1)).into(),
         catalog::Command::CreateSubscription(all).into(),
         catalog::Command::DeleteSubscription { name: "all".to_owned() }.into(),
-        Command::CommitPositions(vec![at(ONE, 5, true)]).into(),
+        Command::CommitPositions(vec![commit_at(ONE, 5, true)]).into(),
         Command::CommitPositions(vec![later]).into(),
-        Command::ForgetPositions(vec![of]).into(),
+        Command::DeletePositions(vec![of]).into(),
     ];
     let mut text = String::new();
     for command in commands {
@@ -245,39 +246,39 @@ fn the_bytes_stay() {
     for reply in replies {
         writeln!(text, "reply {}", hex(&encode_outcome(&Ok(reply)))).unwrap();
     }
-    let mut catalog = founded();
-    created_row(&mut catalog);
-    let mut partitions = written();
-    changed(&mut partitions, Command::CommitPositions(vec![at(ONE, 5, false)]));
+    let mut catalog = bootstrapped();
+    write_subscription_row(&mut catalog);
+    let mut partitions = shard_with_records();
+    changed(&mut partitions, Command::CommitPositions(vec![commit_at(ONE, 5, false)]));
     partitions.write();
     let subscription = key::subscription(catalog.space, SubscriptionId(2));
     let position = key::position(partitions.space, PARTITION, ONE);
     assert_eq!(key::position_of(&position), Some((PARTITION, ONE)));
     // The generation field is optional: it is stored only after a consumer has reset the position.
-    let mut reset = written();
+    let mut reset = shard_with_records();
     changed(&mut reset, Command::CommitPositions(vec![later]));
     reset.write();
     let all = [(&catalog, subscription), (&partitions, position.clone()), (&reset, position)];
-    for (shard, wanted) in all {
+    for (shard, expected_key) in all {
         let rows = shard.rows.all();
-        let (row_key, value) = rows.iter().find(|(row_key, _)| *row_key == wanted).unwrap();
+        let (row_key, value) = rows.iter().find(|(row_key, _)| *row_key == expected_key).unwrap();
         writeln!(text, "row {} {}", hex(row_key), hex(value)).unwrap();
     }
     let frozen = include_str!("subscriptions.txt");
     assert!(text == frozen, "the encoding changed to:\n\n{text}");
 }
 
-fn created_row(shard: &mut Shard) {
+fn write_subscription_row(shard: &mut Shard) {
     created(shard, create("all", 1)).unwrap();
     shard.write();
 }
 
 #[test]
-fn a_position_says_when_it_was_noted() {
-    let mut shard = written();
+fn a_position_records_its_commit_time() {
+    let mut shard = shard_with_records();
     shard.stamp.time_ms = 5_000;
-    changed(&mut shard, Command::CommitPositions(vec![at(ONE, 5, false)]));
+    changed(&mut shard, Command::CommitPositions(vec![commit_at(ONE, 5, false)]));
     shard.write();
     let found = read::position(&shard.rows, shard.space, PARTITION, ONE).unwrap();
-    assert_eq!(found, Some(Position { offset: Offset(5), noted_ms: 5_000, generation: 0 }));
+    assert_eq!(found, Some(Position { offset: Offset(5), committed_ms: 5_000, generation: 0 }));
 }

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use super::{Compression, bounded};
+use super::{Compression, check_decompressed_size};
 use crate::{Error, wire::Reader};
 
 const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
@@ -29,11 +29,11 @@ pub(super) fn compress(
         let length_at = out.len();
         let data_at = length_at.saturating_add(size_of::<i32>());
         out.resize(data_at.saturating_add(snap::raw::max_compress_len(block.len())), 0);
-        let room = out.get_mut(data_at..).unwrap_or_default();
-        let used = encoder.compress(block, room).map_err(io::Error::other)?;
+        let spare = out.get_mut(data_at..).unwrap_or_default();
+        let used = encoder.compress(block, spare).map_err(io::Error::other)?;
         let length = i32::try_from(used).map_err(io::Error::other)?;
-        if let Some(place) = out.get_mut(length_at..data_at) {
-            place.copy_from_slice(&length.to_be_bytes());
+        if let Some(length_field) = out.get_mut(length_at..data_at) {
+            length_field.copy_from_slice(&length.to_be_bytes());
         }
         out.truncate(data_at.saturating_add(used));
     }
@@ -70,20 +70,20 @@ pub(super) fn decompress(records: &[u8], max: usize) -> Result<Vec<u8>, Error> {
 
 /// Decompresses one block and appends it to `out`.
 fn append(block: &[u8], max: usize, out: &mut Vec<u8>) -> Result<(), Error> {
-    let refused = |error: snap::Error| Compression::Snappy.error(error);
-    let claimed = snap::raw::decompress_len(block).map_err(refused)?;
+    let codec_error = |error: snap::Error| Compression::Snappy.error(error);
+    let declared = snap::raw::decompress_len(block).map_err(codec_error)?;
     let start = out.len();
-    let end = start.saturating_add(claimed);
-    bounded(end, max)?;
-    if claimed > block.len().saturating_mul(EXPANSION_MAX) {
+    let end = start.saturating_add(declared);
+    check_decompressed_size(end, max)?;
+    if declared > block.len().saturating_mul(EXPANSION_MAX) {
         return Err(Compression::Snappy.error(format_args!(
-            "block of {} bytes declares an impossible decompressed size of {claimed} bytes",
+            "block of {} bytes declares an impossible decompressed size of {declared} bytes",
             block.len()
         )));
     }
     out.resize(end, 0);
-    let room = out.get_mut(start..).unwrap_or_default();
-    let written = snap::raw::Decoder::new().decompress(block, room).map_err(refused)?;
+    let spare = out.get_mut(start..).unwrap_or_default();
+    let written = snap::raw::Decoder::new().decompress(block, spare).map_err(codec_error)?;
     out.truncate(start.saturating_add(written));
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::io;
 
 use zstd::zstd_safe::{self, DCtx, DParameter, InBuffer, OutBuffer};
 
-use super::{Compression, bounded};
+use super::{Compression, check_decompressed_size};
 use crate::{Error, Limits};
 
 const LEVEL: i32 = 3;
@@ -36,37 +36,43 @@ pub(super) fn decompress(
         None => context
             .insert(DCtx::try_create().ok_or_else(|| Compression::Zstd.error("out of memory"))?),
     };
-    let alone = zstd_safe::find_frame_compressed_size(records) == Ok(records.len());
+    let is_single_frame = zstd_safe::find_frame_compressed_size(records) == Ok(records.len());
     match zstd_safe::get_frame_content_size(records) {
-        Ok(Some(size)) if alone => {
+        Ok(Some(size)) if is_single_frame => {
             let size = usize::try_from(size).unwrap_or(usize::MAX);
-            bounded(size, max)?;
+            check_decompressed_size(size, max)?;
             let mut out = Vec::with_capacity(size);
-            context.decompress(&mut out, records).map_err(refused)?;
+            context.decompress(&mut out, records).map_err(codec_error)?;
             Ok(out)
         }
-        _ => stream(context, records, limits),
+        _ => decompress_streaming(context, records, limits),
     }
 }
 
-fn stream(context: &mut DCtx<'static>, records: &[u8], limits: &Limits) -> Result<Vec<u8>, Error> {
+fn decompress_streaming(
+    context: &mut DCtx<'static>,
+    records: &[u8],
+    limits: &Limits,
+) -> Result<Vec<u8>, Error> {
     let max = limits.decompressed_bytes_max as usize;
     let mut out = Vec::new();
     let mut input = InBuffer::around(records);
-    context.reset(zstd_safe::ResetDirective::SessionAndParameters).map_err(refused)?;
-    context.set_parameter(DParameter::WindowLogMax(limits.zstd_window_log_max)).map_err(refused)?;
+    context.reset(zstd_safe::ResetDirective::SessionAndParameters).map_err(codec_error)?;
+    context
+        .set_parameter(DParameter::WindowLogMax(limits.zstd_window_log_max))
+        .map_err(codec_error)?;
     loop {
         let length = out.len();
-        bounded(length, max)?;
+        check_decompressed_size(length, max)?;
         // Reserve one byte past the limit to distinguish an oversized batch from an exact fit.
-        let room_max = max.saturating_add(1).saturating_sub(length);
-        out.reserve(length.max(STEP_BYTES).min(room_max));
+        let spare_max = max.saturating_add(1).saturating_sub(length);
+        out.reserve(length.max(STEP_BYTES).min(spare_max));
         let before = input.pos();
         let mut output = OutBuffer::around_pos(&mut out, length);
-        let hint = context.decompress_stream(&mut output, &mut input).map_err(refused)?;
+        let hint = context.decompress_stream(&mut output, &mut input).map_err(codec_error)?;
         let consumed_all = input.pos() == records.len();
         if hint == 0 && consumed_all {
-            bounded(out.len(), max)?;
+            check_decompressed_size(out.len(), max)?;
             return Ok(out);
         }
         if input.pos() == before && out.len() == length {
@@ -75,6 +81,6 @@ fn stream(context: &mut DCtx<'static>, records: &[u8], limits: &Limits) -> Resul
     }
 }
 
-fn refused(code: zstd_safe::ErrorCode) -> Error {
+fn codec_error(code: zstd_safe::ErrorCode) -> Error {
     Compression::Zstd.error(zstd_safe::get_error_name(code))
 }

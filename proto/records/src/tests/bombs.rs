@@ -1,6 +1,6 @@
 //! Tests of the limits on building, parsing and decompressing a batch.
 
-use super::{Plain, TIME, batch_of, compressible, parse, resealed};
+use super::{TIME, TestRecord, batch_of, compressible, parse, resealed};
 use crate::{Batch, BatchBuilder, Compression, Error, Limits, validate_records};
 
 fn limit_of(error: Error) -> &'static str {
@@ -32,18 +32,18 @@ fn the_builder_stays_below_its_limits() {
     let mut builder = BatchBuilder::new(limits);
     let header = crate::Header::new("a", "b");
     let two = [header.clone(), header];
-    let refused = builder.push(TIME, None, None, &two).unwrap_err();
-    assert_eq!(limit_of(refused), "headers_max");
+    let rejection = builder.push(TIME, None, None, &two).unwrap_err();
+    assert_eq!(limit_of(rejection), "headers_max");
     assert!(builder.is_empty());
     builder.push(TIME, None, None, &two[..1]).unwrap();
     builder.push(TIME, None, None, &[]).unwrap();
     assert_eq!(limit_of(builder.push(TIME, None, None, &[]).unwrap_err()), "records_max");
-    let far = builder.finish(Compression::None, None).unwrap();
-    assert_eq!(far.header().record_count, 2);
+    let batch = builder.finish(Compression::None, None).unwrap();
+    assert_eq!(batch.header().record_count, 2);
 
     builder.push(i64::MIN, None, None, &[]).unwrap();
-    let refused = builder.push(1, None, None, &[]).unwrap_err();
-    assert!(matches!(refused, Error::Invalid { field: "timestamp", .. }));
+    let rejection = builder.push(1, None, None, &[]).unwrap_err();
+    assert!(matches!(rejection, Error::Invalid { field: "timestamp", .. }));
 }
 
 #[test]
@@ -51,8 +51,8 @@ fn a_batch_that_is_too_large_stays_in_the_builder() {
     let limits = Limits { batch_bytes_max: 300, ..Limits::default() };
     let mut builder = BatchBuilder::new(limits);
     compressible(5).iter().for_each(|record| record.push(&mut builder));
-    let refused = builder.finish(Compression::None, None).unwrap_err();
-    assert_eq!(limit_of(refused), "batch_bytes_max");
+    let rejection = builder.finish(Compression::None, None).unwrap_err();
+    assert_eq!(limit_of(rejection), "batch_bytes_max");
     assert_eq!(builder.len(), 5);
     let batch = builder.finish(Compression::Zstd, None).unwrap();
     assert_eq!(Batch::parse(batch.clone().into_bytes(), &limits).unwrap(), batch);
@@ -60,14 +60,14 @@ fn a_batch_that_is_too_large_stays_in_the_builder() {
 }
 
 #[test]
-fn parsing_is_limited() {
+fn parsing_enforces_limits() {
     let batch = batch_of(&compressible(5), Compression::None, None);
     for (limits, name) in [
         (Limits { batch_bytes_max: 500, ..Limits::default() }, "batch_bytes_max"),
         (Limits { records_max: 4, ..Limits::default() }, "records_max"),
     ] {
-        let refused = Batch::parse(batch.bytes().clone(), &limits).unwrap_err();
-        assert_eq!(limit_of(refused), name);
+        let rejection = Batch::parse(batch.bytes().clone(), &limits).unwrap_err();
+        assert_eq!(limit_of(rejection), name);
     }
     let limits = Limits { headers_max: 0, ..Limits::default() };
     assert_eq!(limit_of(validate_records(&batch, &limits).unwrap_err()), "headers_max");
@@ -75,8 +75,12 @@ fn parsing_is_limited() {
 
 #[test]
 fn every_codec_stops_at_the_limit() {
-    let zeros =
-        Plain { timestamp: TIME, key: None, value: Some(vec![0; 3 << 20].into()), headers: vec![] };
+    let zeros = TestRecord {
+        timestamp: TIME,
+        key: None,
+        value: Some(vec![0; 3 << 20].into()),
+        headers: vec![],
+    };
     for compression in Compression::ALL {
         let mut builder =
             BatchBuilder::new(Limits { batch_bytes_max: 8 << 20, ..Limits::default() });
@@ -88,13 +92,13 @@ fn every_codec_stops_at_the_limit() {
         let fits = Limits { decompressed_bytes_max: size, ..Limits::default() };
         validate_records(&batch, &fits).unwrap();
         let bomb = Limits { decompressed_bytes_max: size - 1, ..Limits::default() };
-        let refused = validate_records(&batch, &bomb).unwrap_err();
-        assert_eq!(limit_of(refused), "decompressed_bytes_max", "{compression}");
+        let rejection = validate_records(&batch, &bomb).unwrap_err();
+        assert_eq!(limit_of(rejection), "decompressed_bytes_max", "{compression}");
     }
 }
 
 #[test]
-fn claims_are_not_believed() {
+fn declared_sizes_are_not_trusted() {
     let batch = batch_of(&compressible(2), Compression::None, None);
     let with = |bits: u8, records: &[u8]| {
         let bytes = resealed(&batch, |bytes| {
@@ -108,8 +112,8 @@ fn claims_are_not_believed() {
     assert_eq!(limit_of(with(2, &[0x80, 0x80, 0x80, 0x80, 0x01, 0])), "decompressed_bytes_max");
     assert!(matches!(with(2, &[0x80, 0x80, 0x80, 0x10, 0]), Error::Codec { .. }));
     // A single-segment zstd frame that declares 2^32 bytes.
-    let claim = [0x28, 0xb5, 0x2f, 0xfd, 0xe0, 0, 0, 0, 0, 1, 0, 0, 0, 0x01, 0, 0];
-    assert_eq!(limit_of(with(4, &claim)), "decompressed_bytes_max");
+    let zstd_frame = [0x28, 0xb5, 0x2f, 0xfd, 0xe0, 0, 0, 0, 0, 1, 0, 0, 0, 0x01, 0, 0];
+    assert_eq!(limit_of(with(4, &zstd_frame)), "decompressed_bytes_max");
     // Empty input is an error for every codec.
     for bits in 1..=4 {
         assert!(matches!(with(bits, &[]), Error::Codec { .. } | Error::Record { .. }), "{bits}");

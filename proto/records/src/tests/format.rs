@@ -1,6 +1,6 @@
 //! Tests of round trips, offset patching and zero-copy decoding.
 
-use super::{Plain, Random, TIME, batch_of, compressible, parse, plain_records, resealed};
+use super::{Random, TIME, TestRecord, batch_of, compressible, decode_records, parse, resealed};
 use crate::{
     Batch, BatchBuilder, BatchHeader, Batches, Compression, ControlMarker, Decompressor, Error,
     Limits, Producer, TimestampType, validate_records,
@@ -14,7 +14,7 @@ fn random_batches_round_trip() {
     for seed in 0..300 {
         let random = &mut Random(seed);
         let count = 1 + random.below(40);
-        let records: Vec<_> = (0..count).map(|_| Plain::random(random)).collect();
+        let records: Vec<_> = (0..count).map(|_| TestRecord::random(random)).collect();
         for compression in Compression::ALL {
             records.iter().for_each(|record| record.push(&mut builder));
             let producer = (seed % 2 == 0).then_some(Producer {
@@ -29,7 +29,7 @@ fn random_batches_round_trip() {
             assert_eq!(batch, built);
             assert_eq!(batch.header().producer, producer);
             assert_eq!(batch.header().record_count as usize, records.len());
-            assert_eq!(plain_records(&batch, &limits), records, "seed {seed} {compression}");
+            assert_eq!(decode_records(&batch, &limits), records, "seed {seed} {compression}");
             validate_records(&batch, &limits).unwrap();
         }
     }
@@ -44,18 +44,18 @@ fn sequences_wrap() {
 }
 
 #[test]
-fn each_codec_is_really_used() {
+fn each_codec_compresses_and_round_trips() {
     for compression in Compression::ALL {
         let batch = batch_of(&compressible(100), compression, None);
         assert_eq!(batch.header().compression, compression);
         assert_eq!(batch.bytes().len() < 10_000, compression != Compression::None);
-        assert_eq!(plain_records(&batch, &Limits::default()), compressible(100));
+        assert_eq!(decode_records(&batch, &Limits::default()), compressible(100));
     }
 }
 
 #[test]
-fn what_does_not_compress_is_stored_plain() {
-    let record = Plain { timestamp: TIME, key: None, value: None, headers: vec![] };
+fn incompressible_records_are_stored_uncompressed() {
+    let record = TestRecord { timestamp: TIME, key: None, value: None, headers: vec![] };
     let batch = batch_of(&[record], Compression::Gzip, None);
     assert_eq!(batch.header().compression, Compression::None);
 }
@@ -69,7 +69,7 @@ fn snappy_without_framing_is_read() {
         bytes.extend_from_slice(&raw);
         bytes[22] |= 2;
     });
-    assert_eq!(plain_records(&parse(bytes).unwrap(), &Limits::default()), compressible(3));
+    assert_eq!(decode_records(&parse(bytes).unwrap(), &Limits::default()), compressible(3));
 }
 
 #[test]
@@ -90,12 +90,12 @@ fn gzip_of_several_members_and_zstd_of_several_frames_are_read() {
             bytes.extend_from_slice(&both);
             bytes[22] |= bits;
         });
-        assert_eq!(plain_records(&parse(bytes).unwrap(), &Limits::default()), compressible(3));
+        assert_eq!(decode_records(&parse(bytes).unwrap(), &Limits::default()), compressible(3));
     }
 }
 
 #[test]
-fn a_position_is_patched_outside_of_the_checksum() {
+fn offset_and_epoch_are_patched_without_changing_the_checksum() {
     let batch = batch_of(&compressible(5), Compression::Lz4, None);
     let mut joined = BytesMut::from(&batch.prefix_at(1_000, 7)[..]);
     joined.extend_from_slice(&batch.tail());
@@ -120,11 +120,11 @@ fn an_unshared_batch_is_patched_in_place() {
 }
 
 #[test]
-fn log_append_time_is_that_of_every_record() {
+fn log_append_time_applies_to_every_record() {
     let batch = batch_of(&compressible(3), Compression::Zstd, None).with_log_append_time(42);
     let batch = parse(batch.into_bytes()).unwrap();
     assert_eq!(batch.header().timestamp_type, TimestampType::LogAppend);
-    let records = plain_records(&batch, &Limits::default());
+    let records = decode_records(&batch, &Limits::default());
     assert!(records.iter().all(|record| record.timestamp == 42));
     validate_records(&batch, &Limits::default()).unwrap();
 }
@@ -144,7 +144,7 @@ fn uncompressed_records_are_slices_of_the_batch() {
 }
 
 #[test]
-fn batches_follow_each_other() {
+fn consecutive_batches_are_split() {
     let limits = Limits::default();
     let mut both = BytesMut::new();
     for count in [2, 3] {
@@ -179,7 +179,7 @@ fn markers_round_trip() {
 }
 
 #[test]
-fn transactional_batches_say_so() {
+fn transactional_batches_set_the_flag() {
     let mut builder = BatchBuilder::new(Limits::default());
     compressible(1)[0].push(&mut builder);
     let producer = Producer { id: 1, epoch: 0, base_sequence: 0 };

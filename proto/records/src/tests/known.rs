@@ -1,18 +1,18 @@
 //! Tests against known encodings and hashes.
 
-use super::{Plain, TIME, frozen, parse, plain_records};
+use super::{TIME, TestRecord, decode_records, frozen, parse};
 use crate::{
     BatchBuilder, Compression, Header, Limits, Producer, murmur2, partition_for_key,
     validate_records,
 };
 use bytes::Bytes;
 
-fn expected() -> Vec<Plain> {
+fn expected() -> Vec<TestRecord> {
     let bytes = Bytes::from_static;
     let header = |name: &'static str, value| Header { name: bytes(name.as_bytes()), value };
     let order = Some(bytes(b"order-17"));
     vec![
-        Plain {
+        TestRecord {
             timestamp: TIME,
             key: order.clone(),
             value: Some(br#"{"amount":100,"state":"new"}"#.repeat(6).into()),
@@ -22,14 +22,14 @@ fn expected() -> Vec<Plain> {
                 header("none", None),
             ],
         },
-        Plain {
+        TestRecord {
             timestamp: TIME + 5,
             key: None,
             value: Some(vec![b'x'; 150].into()),
             headers: vec![],
         },
-        Plain { timestamp: TIME - 3, key: Some(Bytes::new()), value: None, headers: vec![] },
-        Plain {
+        TestRecord { timestamp: TIME - 3, key: Some(Bytes::new()), value: None, headers: vec![] },
+        TestRecord {
             timestamp: TIME + 4,
             key: order,
             value: Some(Bytes::new()),
@@ -57,7 +57,7 @@ fn frozen_batches_decode() {
         assert_eq!(batch.header().compression, compression);
         assert_eq!(batch.header().record_count, 4);
         assert_eq!(batch.header().max_timestamp, TIME + 5);
-        assert_eq!(plain_records(&batch, &limits), expected(), "{compression}");
+        assert_eq!(decode_records(&batch, &limits), expected(), "{compression}");
         validate_records(&batch, &limits).unwrap();
     }
 }
@@ -77,7 +77,7 @@ fn the_builder_writes_the_frozen_bytes() {
 }
 
 #[test]
-fn murmur2_is_that_of_kafka() {
+fn murmur2_matches_kafka() {
     let all: Vec<u8> = (0..=255).collect();
     for (key, hash) in [
         (&b""[..], 275_646_681),

@@ -1,12 +1,12 @@
 //! Durability: acknowledged records are never lost.
 
-use super::views::{broken, name, record, sent};
+use super::views::{name, record, sent, violation};
 use super::{Check, Evidence, Violation};
 
 /// Checks that the final log contains every acknowledged record.
 pub const ACKNOWLEDGED_NOT_LOST: Check = Check {
     name: "acknowledged_not_lost",
-    promise: "an acknowledged record stays at its acknowledged offset until retention or a client \
+    guarantee: "an acknowledged record stays at its acknowledged offset until retention or a client \
               deletes it",
     run,
 };
@@ -20,12 +20,12 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         }
         let index = usize::try_from(offset - log.log_start).unwrap_or(usize::MAX);
         let found = log.records.get(index);
-        let is_it = found.is_some_and(|found| {
+        let is_same_record = found.is_some_and(|found| {
             found.offset == offset
                 && found.record == Some(sent.record)
                 && found.checksum == sent.checksum
         });
-        if !is_it {
+        if !is_same_record {
             let text = format!(
                 "{} was acknowledged at {when} ms at offset {offset} of {}, but the final log has \
                  {found:?} at that offset (log start {}, high watermark {})",
@@ -34,7 +34,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 log.log_start,
                 log.high_watermark
             );
-            return Err(broken(ACKNOWLEDGED_NOT_LOST.name, text, when, &[sent.op]));
+            return Err(violation(ACKNOWLEDGED_NOT_LOST.name, text, when, &[sent.op]));
         }
     }
     Ok(())
@@ -46,7 +46,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn what_was_acknowledged_is_there_or_was_removed() {
+    fn acknowledged_records_are_stored_unless_deleted() {
         let mut sample = Sample::default();
         (0..4).for_each(|n| sample.produce(n, n));
         sample.log(2, 4, &[2, 3]);

@@ -110,7 +110,7 @@ pub fn first_violation(evidence: &Evidence) -> Option<Violation> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::super::{Deed, End, Probe};
+    use super::super::{Probe, ReplicaEvent, RunEnd};
     use super::*;
 
     #[test]
@@ -120,8 +120,8 @@ mod tests {
     }
 
     #[test]
-    fn the_first_violation_is_that_of_the_first_check() {
-        let end = End { whole_at: Some(1), ..End::default() };
+    fn the_earliest_failing_check_is_reported() {
+        let end = RunEnd { whole_at: Some(1), ..RunEnd::default() };
         let mut evidence = Evidence { end, ..Evidence::default() };
         assert_eq!(first_violation(&evidence), None);
         evidence.end.whole_at = None;
@@ -132,7 +132,7 @@ mod tests {
                 node: 1,
                 shard: 1,
                 replica,
-                deed: Deed::Leads { term: 1 },
+                deed: ReplicaEvent::Leads { term: 1 },
             })
             .to_vec();
         assert_eq!(first_violation(&evidence).unwrap().check, "one_leader_per_term");

@@ -2,46 +2,46 @@
 
 use std::collections::BTreeMap;
 
-use super::queues::{broken, received};
+use super::queues::{received, violation};
 use super::{Check, Evidence, Violation};
-use crate::history::{Answer, Call, DeadLetter, Ms, Op, RecordName};
+use crate::history::{Call, DeadLetter, Ms, Op, OpResponse, RecordName};
 use crate::names::{BULKY, LEASE_MS};
 
 /// Checks that only actual deliveries count as attempts.
 pub const ATTEMPTS_EXACT: Check = Check {
     name: "attempts_exact",
-    promise: "only a delivery to a consumer counts as an attempt: a message that is leased but \
+    guarantee: "only a delivery to a consumer counts as an attempt: a message that is leased but \
               returned undelivered uses no attempt and is not dead-lettered for it",
-    run: attempts,
+    run: check_attempts,
 };
 
 /// Checks that a receive respects its message limit.
 pub const NO_MORE_THAN_ASKED: Check = Check {
     name: "no_more_than_asked",
-    promise: "a receive returns no more messages than requested, and a stream no more than its \
+    guarantee: "a receive returns no more messages than requested, and a stream no more than its \
               credit",
-    run: asked,
+    run: check_receive_limit,
 };
 
 /// Maximum time that a node may take to detect a disconnected client.
-const GONE_MS: Ms = 10_000;
+const DISCONNECT_DETECTION_MS: Ms = 10_000;
 
-fn asked(evidence: &Evidence) -> Result<(), Violation> {
+fn check_receive_limit(evidence: &Evidence) -> Result<(), Violation> {
     for op in &evidence.history.ops {
         let Call::Receive { queue, max } = &op.call else { continue };
-        let Some((_, Answer::Received(deliveries))) = op.answer() else { continue };
+        let Some((_, OpResponse::Received(deliveries))) = op.response() else { continue };
         if deliveries.len() > *max as usize {
             let count = deliveries.len();
             let text =
                 format!("received {count} messages from {queue}, but requested at most {max}");
-            return Err(broken(NO_MORE_THAN_ASKED.name, text, &[op.id]));
+            return Err(violation(NO_MORE_THAN_ASKED.name, text, &[op.id]));
         }
     }
     Ok(())
 }
 
 /// A message's delivery count at a known point in time.
-struct Known<'e> {
+struct AttemptCount<'e> {
     op: &'e Op,
     count: u32,
     /// Time of the observation, by the shard's clock.
@@ -52,21 +52,24 @@ struct Known<'e> {
 /// response was lost. Each such attempt either lasted until its lease expired, by the shard's
 /// clock, or was released when a partly read stream closed, which is recorded as an operation with
 /// an unknown outcome.
-fn unseen_max(evidence: &Evidence, from: &Known<'_>, to: &Known<'_>) -> u64 {
+fn unseen_max(evidence: &Evidence, from: &AttemptCount<'_>, to: &AttemptCount<'_>) -> u64 {
     let lease_ms = i64::try_from(LEASE_MS).expect("small");
     let leases = u64::try_from((to.at_ms - from.at_ms) / lease_ms).unwrap_or(0);
     let returned = to.op.returned.as_ref().map_or(Ms::MAX, |(at, _)| *at);
     let is_lost = |op: &&Op| {
-        let is_blind = matches!(&op.call, Call::Receive { queue, .. } if queue == BULKY)
-            && op.answer().is_none()
-            && op.may_be_done();
-        let ends = op.returned.as_ref().map_or(Ms::MAX, |(at, _)| at.saturating_add(GONE_MS));
-        is_blind && op.invoked <= returned && ends >= from.op.invoked
+        let is_unanswered = matches!(&op.call, Call::Receive { queue, .. } if queue == BULKY)
+            && op.response().is_none()
+            && op.may_take_effect();
+        let ends = op
+            .returned
+            .as_ref()
+            .map_or(Ms::MAX, |(at, _)| at.saturating_add(DISCONNECT_DETECTION_MS));
+        is_unanswered && op.invoked <= returned && ends >= from.op.invoked
     };
     leases + evidence.history.ops.iter().filter(is_lost).count() as u64
 }
 
-fn attempts(evidence: &Evidence) -> Result<(), Violation> {
+fn check_attempts(evidence: &Evidence) -> Result<(), Violation> {
     let mut sent: BTreeMap<RecordName, &Op> = BTreeMap::new();
     for op in &evidence.history.ops {
         if let Call::Send { queue, message, .. } = &op.call
@@ -77,39 +80,39 @@ fn attempts(evidence: &Evidence) -> Result<(), Violation> {
     }
     let all = received(evidence);
     let mut dead: BTreeMap<RecordName, (&Op, &DeadLetter)> = BTreeMap::new();
-    for got in all.values().flatten() {
-        if let (Some(letter), Some(message)) = (&got.delivery.dead, got.delivery.message)
+    for recv in all.values().flatten() {
+        if let (Some(letter), Some(message)) = (&recv.delivery.dead, recv.delivery.message)
             && letter.from == BULKY
         {
-            dead.insert(message, (got.op, letter));
+            dead.insert(message, (recv.op, letter));
         }
     }
     for ((queue, id), deliveries) in &all {
         let Some(first) = deliveries.first().filter(|_| *queue == BULKY) else { continue };
         let message = first.delivery.message;
         let stored = message.and_then(|message| sent.get(&message)).map_or(first.op, |op| *op);
-        let mut known = Known { op: stored, count: 0, at_ms: first.delivery.sent_ms };
-        let seen = deliveries.iter().map(|got| {
-            let (count, at_ms) = (got.delivery.number, got.delivery.granted_ms);
-            (Known { op: got.op, count, at_ms }, 1)
+        let mut previous = AttemptCount { op: stored, count: 0, at_ms: first.delivery.sent_ms };
+        let seen = deliveries.iter().map(|recv| {
+            let (count, at_ms) = (recv.delivery.number, recv.delivery.granted_ms);
+            (AttemptCount { op: recv.op, count, at_ms }, 1)
         });
         let letter = message.and_then(|message| dead.get(&message));
         let letter = letter.map(|(op, letter)| {
             let (count, at_ms) = (letter.deliveries, letter.failed_ms);
-            (Known { op, count, at_ms }, 0)
+            (AttemptCount { op, count, at_ms }, 0)
         });
-        for (next, own) in seen.chain(letter) {
-            let unseen = u64::from(next.count.saturating_sub(known.count + own));
-            let most = unseen_max(evidence, &known, &next);
-            if unseen > most {
+        for (next, observed) in seen.chain(letter) {
+            let unseen = u64::from(next.count.saturating_sub(previous.count + observed));
+            let allowed = unseen_max(evidence, &previous, &next);
+            if unseen > allowed {
                 let text = format!(
                     "{id} of {queue} had {} attempts at time {} and {} at time {}; no client saw \
-                     {unseen} of them, but at most {most} responses can have been lost",
-                    known.count, known.at_ms, next.count, next.at_ms
+                     {unseen} of them, but at most {allowed} responses can have been lost",
+                    previous.count, previous.at_ms, next.count, next.at_ms
                 );
-                return Err(broken(ATTEMPTS_EXACT.name, text, &[known.op.id, next.op.id]));
+                return Err(violation(ATTEMPTS_EXACT.name, text, &[previous.op.id, next.op.id]));
             }
-            known = next;
+            previous = next;
         }
     }
     Ok(())
@@ -124,23 +127,27 @@ mod tests {
 
     const LEASE: i64 = LEASE_MS.cast_signed();
 
-    fn said(sample: &Sample) -> String {
-        attempts(&sample.0).unwrap_err().text
+    fn violation_text(sample: &Sample) -> String {
+        check_attempts(&sample.0).unwrap_err().text
     }
 
     #[test]
-    fn an_attempt_that_nobody_saw_has_to_have_had_its_time() {
+    fn an_unobserved_attempt_requires_an_expired_lease() {
         let mut sample = Sample::new();
         sample.receive(BULKY, &[(0, "1-0", 1, 10)]);
         sample.receive(BULKY, &[(0, "1-0", 2, 20)]);
         sample.receive(BULKY, &[(0, "1-0", 4, 20 + LEASE)]);
-        assert_eq!(attempts(&sample.0), Ok(()));
+        assert_eq!(check_attempts(&sample.0), Ok(()));
         sample.receive(BULKY, &[(0, "1-0", 6, 19 + 2 * LEASE)]);
-        assert!(said(&sample).contains("saw 1 of them, but at most 0"), "{}", said(&sample));
+        assert!(
+            violation_text(&sample).contains("saw 1 of them, but at most 0"),
+            "{}",
+            violation_text(&sample)
+        );
         sample.receive("jobs", &[(1, "2-0", 7, 0)]);
         let mut sample = Sample::new();
         sample.receive("jobs", &[(1, "2-0", 7, 0)]);
-        assert_eq!(attempts(&sample.0), Ok(()), "only the bulky queue is checked");
+        assert_eq!(check_attempts(&sample.0), Ok(()), "only the bulky queue is checked");
     }
 
     #[test]
@@ -148,51 +155,51 @@ mod tests {
         let mut sample = Sample::new();
         sample.receive(BULKY, &[(0, "1-0", 2, 10)]);
         assert!(
-            said(&sample).contains("had 0 attempts at time 0 and 2 at time 10"),
+            violation_text(&sample).contains("had 0 attempts at time 0 and 2 at time 10"),
             "{}",
-            said(&sample)
+            violation_text(&sample)
         );
     }
 
     #[test]
-    fn a_stream_that_nobody_read_to_its_end_may_have_had_it() {
+    fn a_partly_read_stream_explains_an_unobserved_attempt() {
         let mut sample = Sample::new();
         let call = Call::Receive { queue: BULKY.to_owned(), max: 5 };
-        sample.op(call, Answer::Received(Vec::new()));
+        sample.op(call, OpResponse::Received(Vec::new()));
         sample.receive(BULKY, &[(0, "1-0", 2, 10)]);
-        assert!(said(&sample).contains("saw 1 of them, but at most 0"));
+        assert!(violation_text(&sample).contains("saw 1 of them, but at most 0"));
         let lost = Outcome::Unknown("connection lost".to_owned());
         sample.0.history.ops[0].returned = Some((5, lost));
-        assert_eq!(attempts(&sample.0), Ok(()));
-        sample.0.history.ops[1].invoked = 5 + GONE_MS;
-        assert_eq!(attempts(&sample.0), Ok(()));
+        assert_eq!(check_attempts(&sample.0), Ok(()));
+        sample.0.history.ops[1].invoked = 5 + DISCONNECT_DETECTION_MS;
+        assert_eq!(check_attempts(&sample.0), Ok(()));
         sample.0.history.ops[1].invoked += 1;
-        assert!(said(&sample).contains("saw 1 of them, but at most 0"));
+        assert!(violation_text(&sample).contains("saw 1 of them, but at most 0"));
     }
 
     #[test]
-    fn a_dead_letter_has_had_its_attempts() {
+    fn attempts_of_a_dead_letter_are_checked() {
         let mut sample = Sample::new();
         sample.receive(BULKY, &[(0, "1-0", 1, 10)]);
         sample.receive_dead(BULKY_DEAD, (0, "3-0"), (BULKY, 1, 60));
-        assert_eq!(attempts(&sample.0), Ok(()));
+        assert_eq!(check_attempts(&sample.0), Ok(()));
         sample.receive_dead(BULKY_DEAD, (0, "3-0"), (BULKY, 4, 60));
         assert!(
-            said(&sample).contains("had 1 attempts at time 10 and 4 at time 60"),
+            violation_text(&sample).contains("had 1 attempts at time 10 and 4 at time 60"),
             "{}",
-            said(&sample)
+            violation_text(&sample)
         );
     }
 
     #[test]
-    fn more_than_was_asked_for_is_noticed() {
+    fn receiving_more_than_requested_is_a_violation() {
         let mut sample = Sample::new();
         let messages: Vec<_> = (0..5).map(|number| (number, "1-0", 1, 10)).collect();
         sample.receive(BULKY, &messages);
-        assert_eq!(asked(&sample.0), Ok(()));
+        assert_eq!(check_receive_limit(&sample.0), Ok(()));
         let messages: Vec<_> = (0..6).map(|number| (number, "1-0", 1, 10)).collect();
         sample.receive(BULKY, &messages);
-        let said = asked(&sample.0).unwrap_err().text;
-        assert_eq!(said, "received 6 messages from bulky, but requested at most 5");
+        let text = check_receive_limit(&sample.0).unwrap_err().text;
+        assert_eq!(text, "received 6 messages from bulky, but requested at most 5");
     }
 }

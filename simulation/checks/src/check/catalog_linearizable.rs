@@ -4,15 +4,15 @@ mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::topic::{Did, Topics};
+use self::topic::{TopicModel, TopicOp};
 use super::{Check, Evidence, Violation};
-use crate::history::linearizable::{Entry, Stuck, Verdict, check};
-use crate::history::{Answer, Call, Op, Outcome};
+use crate::history::linearizable::{DeadEnd, Entry, Verdict, check};
+use crate::history::{Call, Op, OpResponse, Outcome};
 
 /// Checks the history of each topic name for linearizability.
 pub const CATALOG_LINEARIZABLE: Check = Check {
     name: "catalog_linearizable",
-    promise: "creating, altering, describing and deleting topics is linearizable, and no topic id \
+    guarantee: "creating, altering, describing and deleting topics is linearizable, and no topic id \
               is reused",
     run,
 };
@@ -23,16 +23,16 @@ const MAX_STATES: usize = 2_000_000;
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let mut by_name: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
-    let mut modelled = BTreeSet::new();
+    let mut modeled = BTreeSet::new();
     for op in &evidence.history.ops {
-        let Some((topic, settings)) = subject(&op.call) else { continue };
+        let Some((topic, settings)) = topic_of(&op.call) else { continue };
         by_name.entry(topic).or_default().push(op);
-        modelled.extend(settings.into_iter().flatten().map(|(key, _)| key.as_str()));
+        modeled.extend(settings.into_iter().flatten().map(|(key, _)| key.as_str()));
     }
-    ids_have_one_name(&by_name)?;
-    let model = Topics { modelled };
+    check_unique_ids(&by_name)?;
+    let model = TopicModel { modeled };
     for (name, ops) in by_name {
-        let (entries, of): (Vec<_>, Vec<_>) =
+        let (entries, entry_ops): (Vec<_>, Vec<_>) =
             ops.iter().filter_map(|op| Some((entry(op, &ops)?, *op))).unzip();
         match check(&model, &entries, MAX_STATES) {
             Verdict::Linearizable => {}
@@ -40,12 +40,12 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 let text = format!(
                     "topic {name}: the linearizability search over {} operations exceeded \
                      {MAX_STATES} states",
-                    of.len()
+                    entry_ops.len()
                 );
-                return Err(violation(text, &of));
+                return Err(violation(text, &entry_ops));
             }
-            Verdict::Broken(Stuck { state, next }) => {
-                let next: Vec<&Op> = next.into_iter().map(|place| of[place]).collect();
+            Verdict::NotLinearizable(DeadEnd { state, next }) => {
+                let next: Vec<&Op> = next.into_iter().map(|index| entry_ops[index]).collect();
                 let text = format!(
                     "topic {name}: no order of its operations explains the responses. The longest \
                      valid order ends with {state}, where none of these is possible: {}",
@@ -59,7 +59,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 }
 
 /// Returns the topic that a call refers to, and the settings that the call sets.
-fn subject(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
+fn topic_of(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
     match call {
         Call::CreateTopic { topic, settings, .. } | Call::AlterTopic { topic, settings } => {
             Some((topic, Some(settings)))
@@ -91,47 +91,47 @@ fn subject(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
 }
 
 /// Checks that no two topic names share an id, which the search per name cannot detect.
-fn ids_have_one_name(by_name: &BTreeMap<&str, Vec<&Op>>) -> Result<(), Violation> {
+fn check_unique_ids(by_name: &BTreeMap<&str, Vec<&Op>>) -> Result<(), Violation> {
     let mut names: BTreeMap<u64, (&str, &Op)> = BTreeMap::new();
     for (name, op) in by_name.iter().flat_map(|(name, ops)| ops.iter().map(|op| (*name, *op))) {
-        let Some((_, Answer::Topic { id, .. })) = op.answer() else { continue };
-        let (first, there) = *names.entry(*id).or_insert((name, op));
+        let Some((_, OpResponse::Topic { id, .. })) = op.response() else { continue };
+        let (first, first_op) = *names.entry(*id).or_insert((name, op));
         if first != name {
             let text = format!("topics {first} and {name} both have id {id}");
-            return Err(violation(text, &[there, op]));
+            return Err(violation(text, &[first_op, op]));
         }
     }
     Ok(())
 }
 
 /// Converts an operation into a model entry; `None` if it reveals nothing about the topic.
-fn entry<'a>(op: &'a Op, all: &[&Op]) -> Option<Entry<Did<'a>>> {
-    let (returned, answer) = match &op.returned {
-        Some((at, Outcome::Ok(answer))) => (Some(*at), Some(answer)),
-        Some((at, Outcome::Refused(refusal))) => {
+fn entry<'a>(op: &'a Op, all: &[&Op]) -> Option<Entry<TopicOp<'a>>> {
+    let (returned, response) = match &op.returned {
+        Some((at, Outcome::Ok(response))) => (Some(*at), Some(response)),
+        Some((at, Outcome::Refused(rejection))) => {
             let creates = matches!(op.call, Call::CreateTopic { .. });
-            let there = match (refusal.kind.as_str(), creates) {
+            let exists = match (rejection.kind.as_str(), creates) {
                 ("EXISTS", true) => true,
                 ("NOT_FOUND", false) => false,
                 (_, _) => return None,
             };
-            let sees = Did::Sees { there };
-            return Some(Entry { op: sees, invoked: op.invoked, returned: Some(*at) });
+            let exists_op = TopicOp::Exists { exists };
+            return Some(Entry { op: exists_op, invoked: op.invoked, returned: Some(*at) });
         }
         Some((_, Outcome::Unknown(_))) | None => (None, None),
     };
-    let did = Did::of(&op.call, answer, || another_deletes(op, all))?;
-    Some(Entry { op: did, invoked: op.invoked, returned })
+    let topic_op = TopicOp::of(&op.call, response, || has_concurrent_delete(op, all))?;
+    Some(Entry { op: topic_op, invoked: op.invoked, returned })
 }
 
 /// Whether another deletion may have taken effect during this one. Both look up the topic before
 /// deleting it, so both may succeed.
-fn another_deletes(op: &Op, all: &[&Op]) -> bool {
-    let end = |op: &Op| op.answer().map_or(u64::MAX, |(at, _)| at);
+fn has_concurrent_delete(op: &Op, all: &[&Op]) -> bool {
+    let end = |op: &Op| op.response().map_or(u64::MAX, |(at, _)| at);
     all.iter().any(|other| {
         matches!(other.call, Call::DeleteTopic { .. })
             && other.id != op.id
-            && other.may_be_done()
+            && other.may_take_effect()
             && other.invoked <= end(op)
             && op.invoked <= end(other)
     })

@@ -2,24 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::queues::broken;
+use super::queues::violation;
 use super::{Check, Evidence, Violation};
 use crate::history::{AmqpCall, Call, Op, RecordName};
 
 /// Checks that no confirmed or delivered AMQP message disappears unacknowledged.
 pub const CONFIRMED_UNTIL_ACKED: Check = Check {
     name: "confirmed_until_acked",
-    promise: "a message that was confirmed or delivered over AMQP is redelivered until a consumer \
+    guarantee: "a message that was confirmed or delivered over AMQP is redelivered until a consumer \
               acknowledges it, even if channels and connections fail",
-    run: until_acked,
+    run: check_until_acked,
 };
 
 /// Checks that AMQP redeliveries have the `redelivered` flag.
 pub const REDELIVERED_SAYS_SO: Check = Check {
     name: "redelivered_says_so",
-    promise: "AMQP delivers only published messages, and each at most once without the redelivered \
+    guarantee: "AMQP delivers only published messages, and each at most once without the redelivered \
               flag",
-    run: says_so,
+    run: check_redelivered_flag,
 };
 
 fn calls(evidence: &Evidence) -> impl Iterator<Item = (&Op, AmqpCall)> {
@@ -29,16 +29,16 @@ fn calls(evidence: &Evidence) -> impl Iterator<Item = (&Op, AmqpCall)> {
     })
 }
 
-fn shown(message: RecordName) -> String {
+fn message_label(message: RecordName) -> String {
     format!("c{}#{}", message.client, message.number)
 }
 
 /// Every run ends with an empty queue, so each stored message must have been acknowledged.
-fn until_acked(evidence: &Evidence) -> Result<(), Violation> {
+fn check_until_acked(evidence: &Evidence) -> Result<(), Violation> {
     let (mut stored, mut acked) = (BTreeMap::new(), BTreeSet::new());
     for (op, call) in calls(evidence) {
         match call {
-            AmqpCall::Publish(message) => stored.extend(op.answer().map(|_| (message, op.id))),
+            AmqpCall::Publish(message) => stored.extend(op.response().map(|_| (message, op.id))),
             AmqpCall::Deliver { message, .. } => stored.extend(message.map(|name| (name, op.id))),
             AmqpCall::Ack(message) => acked.extend([message]),
         }
@@ -46,14 +46,14 @@ fn until_acked(evidence: &Evidence) -> Result<(), Violation> {
     let Some((message, op)) = stored.iter().find(|(message, _)| !acked.contains(message)) else {
         return Ok(());
     };
-    let text = format!("{} disappeared without being acknowledged", shown(*message));
-    Err(broken(CONFIRMED_UNTIL_ACKED.name, text, &[*op]))
+    let text = format!("{} disappeared without being acknowledged", message_label(*message));
+    Err(violation(CONFIRMED_UNTIL_ACKED.name, text, &[*op]))
 }
 
 /// The delivery without the flag need not arrive first, because deliveries on different connections
 /// can be reordered.
-fn says_so(evidence: &Evidence) -> Result<(), Violation> {
-    let (mut published, mut fresh) = (BTreeSet::new(), BTreeMap::new());
+fn check_redelivered_flag(evidence: &Evidence) -> Result<(), Violation> {
+    let (mut published, mut unflagged) = (BTreeSet::new(), BTreeMap::new());
     for (op, call) in calls(evidence) {
         if let AmqpCall::Publish(message) = call {
             published.insert(message);
@@ -61,12 +61,14 @@ fn says_so(evidence: &Evidence) -> Result<(), Violation> {
         let AmqpCall::Deliver { message, redelivered } = call else { continue };
         let Some(message) = message.filter(|message| published.contains(message)) else {
             let text = "a message was delivered that was never published".to_owned();
-            return Err(broken(REDELIVERED_SAYS_SO.name, text, &[op.id]));
+            return Err(violation(REDELIVERED_SAYS_SO.name, text, &[op.id]));
         };
-        if !redelivered && let Some(first) = fresh.insert(message, op.id) {
-            let text =
-                format!("{} was delivered twice without the redelivered flag", shown(message));
-            return Err(broken(REDELIVERED_SAYS_SO.name, text, &[first, op.id]));
+        if !redelivered && let Some(first) = unflagged.insert(message, op.id) {
+            let text = format!(
+                "{} was delivered twice without the redelivered flag",
+                message_label(message)
+            );
+            return Err(violation(REDELIVERED_SAYS_SO.name, text, &[first, op.id]));
         }
     }
     Ok(())
@@ -76,12 +78,12 @@ fn says_so(evidence: &Evidence) -> Result<(), Violation> {
 mod tests {
     use super::super::queues::tests::{Sample, name};
     use super::*;
-    use crate::history::Answer;
+    use crate::history::OpResponse;
 
-    fn of(calls: &[AmqpCall]) -> Evidence {
+    fn evidence_of(calls: &[AmqpCall]) -> Evidence {
         let mut sample = Sample::new();
         for call in calls {
-            sample.op(Call::Amqp(*call), Answer::Done);
+            sample.op(Call::Amqp(*call), OpResponse::Done);
         }
         sample.0
     }
@@ -91,23 +93,29 @@ mod tests {
     }
 
     #[test]
-    fn only_a_message_that_nobody_knows_to_be_stored_may_be_gone() {
+    fn only_an_unconfirmed_undelivered_message_may_be_lost() {
         let (publish, ack) = (AmqpCall::Publish(name(0)), AmqpCall::Ack(name(0)));
-        assert_eq!(until_acked(&of(&[publish, delivery(false), ack])), Ok(()));
-        for (calls, may_be_gone) in [(vec![publish], true), (vec![publish, delivery(false)], false)]
+        assert_eq!(check_until_acked(&evidence_of(&[publish, delivery(false), ack])), Ok(()));
+        for (calls, may_be_lost) in [(vec![publish], true), (vec![publish, delivery(false)], false)]
         {
-            let mut evidence = of(&calls);
-            assert!(until_acked(&evidence).is_err());
+            let mut evidence = evidence_of(&calls);
+            assert!(check_until_acked(&evidence).is_err());
             evidence.history.ops[0].returned = None;
-            assert_eq!(until_acked(&evidence).is_ok(), may_be_gone);
+            assert_eq!(check_until_acked(&evidence).is_ok(), may_be_lost);
         }
     }
 
     #[test]
-    fn a_message_is_new_once() {
+    fn at_most_one_delivery_lacks_the_redelivered_flag() {
         let publish = AmqpCall::Publish(name(0));
-        assert_eq!(says_so(&of(&[publish, delivery(true), delivery(false)])), Ok(()));
-        assert!(says_so(&of(&[publish, delivery(false), delivery(false)])).is_err());
-        assert!(says_so(&of(&[delivery(true)])).is_err());
+        assert_eq!(
+            check_redelivered_flag(&evidence_of(&[publish, delivery(true), delivery(false)])),
+            Ok(())
+        );
+        assert!(
+            check_redelivered_flag(&evidence_of(&[publish, delivery(false), delivery(false)]))
+                .is_err()
+        );
+        assert!(check_redelivered_flag(&evidence_of(&[delivery(true)])).is_err());
     }
 }

@@ -1,21 +1,21 @@
 //! Deleted records never reappear.
 
-use super::views::{bounds, broken, floors, name, reads};
+use super::views::{bounds, name, reads, running_maxima, violation};
 use super::{Check, Evidence, Violation};
 
 /// Checks that no fetch returns records below an earlier reported log start.
 pub const DELETED_STAY_DELETED: Check = Check {
     name: "deleted_stay_deleted",
-    promise: "once a log start offset has been reported, no record below it is read again",
+    guarantee: "once a log start offset has been reported, no record below it is read again",
     run,
 };
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
-    let told = bounds(evidence)
+    let log_starts = bounds(evidence)
         .filter_map(|bound| Some((bound.at, bound.returned, bound.log_start?, bound.op)));
-    let told = floors(told);
+    let log_starts = running_maxima(log_starts);
     for read in reads(evidence) {
-        let (Some(first), Some(floor)) = (read.records.first(), told.get(read.at)) else {
+        let (Some(first), Some(floor)) = (read.records.first(), log_starts.get(read.at)) else {
             continue;
         };
         if let Some((start, op)) = floor.before(read.op.invoked)
@@ -27,7 +27,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 name(read.at)
             );
             let ops = [op, read.op];
-            return Err(broken(DELETED_STAY_DELETED.name, text, read.returned, &ops));
+            return Err(violation(DELETED_STAY_DELETED.name, text, read.returned, &ops));
         }
     }
     Ok(())
@@ -39,7 +39,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn what_is_below_the_log_start_is_gone() {
+    fn reading_below_a_reported_log_start_is_a_violation() {
         let mut sample = Sample::default();
         sample.fetch(0, 3, &[0, 1, 2]);
         sample.delete(2);

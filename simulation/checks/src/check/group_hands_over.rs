@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::memberships::{Commit, Membership, Tenure, memberships};
-use super::views::{broken, name};
+use super::memberships::{Commit, Membership, Ownership, memberships};
+use super::views::{name, violation};
 use super::{Check, Evidence, Violation};
-use crate::history::Part;
+use crate::history::PartitionName;
 
 /// Checks the handover of partitions between group members.
 pub const GROUP_HANDS_OVER: Check = Check {
     name: "group_hands_over",
-    promise: "a partition is assigned to a consumer group member only after its previous owner has \
+    guarantee: "a partition is assigned to a consumer group member only after its previous owner has \
               released it or is no longer a member",
     run,
 };
@@ -19,18 +19,19 @@ pub const GROUP_HANDS_OVER: Check = Check {
 /// already been assigned to another member without being released, that partition had two owners.
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let all = memberships(evidence);
-    let mut tenures: BTreeMap<(&str, &Part), Vec<(&Membership<'_>, &Tenure<'_>)>> = BTreeMap::new();
+    let mut ownerships: BTreeMap<(&str, &PartitionName), Vec<(&Membership<'_>, &Ownership<'_>)>> =
+        BTreeMap::new();
     for membership in &all {
-        for tenure in &membership.tenures {
-            let place = (membership.group, tenure.at);
-            tenures.entry(place).or_default().push((membership, tenure));
+        for ownership in &membership.ownerships {
+            let key = (membership.group, ownership.at);
+            ownerships.entry(key).or_default().push((membership, ownership));
         }
     }
-    for ((group, at), of_one) in tenures {
-        for (holder, held) in &of_one {
-            for (_, next) in of_one.iter().filter(|(_, next)| is_followed(held, next)) {
-                let still = |commit: &&Commit<'_>| commit.op.invoked > next.begun;
-                let Some(commit) = holder.commits.iter().find(still) else { continue };
+    for ((group, at), owners) in ownerships {
+        for (owner, previous) in &owners {
+            for (_, next) in owners.iter().filter(|(_, next)| overlaps(previous, next)) {
+                let is_later = |commit: &&Commit<'_>| commit.op.invoked > next.assigned_at;
+                let Some(commit) = owner.commits.iter().find(is_later) else { continue };
                 let text = format!(
                     "{} of group {group} was assigned {} in epoch {}, which {} had owned since \
                      epoch {} and not released; that owner still committed offset {} of {} at {} \
@@ -38,24 +39,26 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                     next.member,
                     name(at),
                     next.epoch,
-                    held.member,
-                    held.epoch,
+                    previous.member,
+                    previous.epoch,
                     commit.offset,
                     name(commit.at),
                     commit.op.invoked
                 );
-                let ops = [held.op, next.op, commit.op];
-                return Err(broken(GROUP_HANDS_OVER.name, text, next.begun, &ops));
+                let ops = [previous.op, next.op, commit.op];
+                return Err(violation(GROUP_HANDS_OVER.name, text, next.assigned_at, &ops));
             }
         }
     }
     Ok(())
 }
 
-/// Whether `next` assigned the partition to another member in a later epoch, before `held` was
+/// Whether `next` assigned the partition to another member in a later epoch, before `previous` was
 /// released.
-fn is_followed(held: &Tenure<'_>, next: &Tenure<'_>) -> bool {
-    next.member != held.member && next.epoch > held.epoch && next.begun < held.ended
+fn overlaps(previous: &Ownership<'_>, next: &Ownership<'_>) -> bool {
+    next.member != previous.member
+        && next.epoch > previous.epoch
+        && next.assigned_at < previous.released_at
 }
 
 #[cfg(test)]
@@ -64,7 +67,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn a_partition_with_two_readers_is_found() {
+    fn a_partition_with_two_owners_is_a_violation() {
         let mut sample = Sample::default();
         sample.join(1, 1, &[(0, None), (1, None)]);
         sample.join(2, 2, &[(0, None)]);
@@ -79,18 +82,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_up_is_handed_over() {
+    fn a_released_partition_may_be_reassigned() {
         let mut sample = Sample::default();
         sample.join(1, 1, &[(0, None), (1, None)]);
-        sample.hear(1, 1, &[(1, None)]);
-        sample.give_up(1, 0);
+        sample.reassign(1, 1, &[(1, None)]);
+        sample.release(1, 0);
         sample.join(2, 2, &[(0, None)]);
         sample.commit(1, 1, 5);
         assert_eq!(run(&sample.0), Ok(()));
     }
 
     #[test]
-    fn who_joins_again_has_given_everything_up() {
+    fn rejoining_releases_all_partitions() {
         let mut sample = Sample::default();
         sample.join(1, 1, &[(0, None)]);
         sample.join(2, 2, &[(0, None)]);

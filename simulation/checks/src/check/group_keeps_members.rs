@@ -1,27 +1,27 @@
 //! A group member that follows the protocol is never evicted.
 
-use super::memberships::{Lost, memberships};
-use super::views::broken;
+use super::memberships::{Eviction, memberships};
+use super::views::violation;
 use super::{Check, Evidence, Violation};
 
 /// Checks that members are evicted only for a reason.
 pub const GROUP_KEEPS_MEMBERS: Check = Check {
     name: "group_keeps_members",
-    promise: "a consumer group member that is active within its session timeout and releases \
+    guarantee: "a consumer group member that is active within its session timeout and releases \
               revoked partitions stays a member, even if the coordinator changes",
     run,
 };
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     for membership in memberships(evidence) {
-        let Some(Lost { op, at, is_excused: false }) = membership.lost else { continue };
-        if at < membership.heard + membership.session_ms {
+        let Some(Eviction { op, at, is_justified: false }) = membership.eviction else { continue };
+        if at < membership.last_active + membership.session_ms {
             let text = format!(
                 "client {} had been evicted from group {} by {at} ms, although it was active at {} \
                  ms or later and its session timeout is {} ms",
-                op.client.0, membership.group, membership.heard, membership.session_ms
+                op.client.0, membership.group, membership.last_active, membership.session_ms
             );
-            return Err(broken(GROUP_KEEPS_MEMBERS.name, text, at, &[op]));
+            return Err(violation(GROUP_KEEPS_MEMBERS.name, text, at, &[op]));
         }
     }
     Ok(())
@@ -33,11 +33,11 @@ mod tests {
     use super::run;
 
     #[test]
-    fn a_member_that_is_forgotten_is_found() {
+    fn evicting_an_active_member_is_a_violation() {
         let mut sample = Sample::default();
         sample.join(1, 1, &[(0, None)]);
         sample.commit(1, 0, 3);
-        sample.lose(1);
+        sample.evict(1);
         assert!(run(&sample.0).unwrap_err().text.contains("active at 10 ms or later"));
         let lost = &mut sample.0.history.ops[2];
         lost.returned = lost.returned.take().map(|(_, outcome)| (10 + SESSION_MS, outcome));
@@ -45,11 +45,11 @@ mod tests {
     }
 
     #[test]
-    fn who_keeps_what_others_are_to_have_may_be_thrown_out() {
+    fn a_member_that_keeps_revoked_partitions_may_be_evicted() {
         let mut sample = Sample::default();
         sample.join(1, 1, &[(0, None), (1, None)]);
-        sample.hear(1, 1, &[(0, None)]);
-        sample.lose(1);
+        sample.reassign(1, 1, &[(0, None)]);
+        sample.evict(1);
         assert_eq!(run(&sample.0), Ok(()));
     }
 }

@@ -1,13 +1,13 @@
 //! A group's committed offset covers only records that were delivered to the group.
 
-use super::memberships::{by_group, delivered, looked, memberships};
-use super::views::{broken, name};
+use super::memberships::{by_group, delivered, memberships, offsets_responses};
+use super::views::{name, violation};
 use super::{Check, Evidence, Violation};
 
 /// Checks committed offsets against delivered records.
 pub const GROUP_OFFSETS_DELIVERED: Check = Check {
     name: "group_offsets_delivered",
-    promise: "the committed offset of a consumer group is never ahead of the records delivered to \
+    guarantee: "the committed offset of a consumer group is never ahead of the records delivered to \
               the group",
     run,
 };
@@ -16,24 +16,27 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     let all = memberships(evidence);
     for (group, members) in by_group(&all) {
         let delivered = delivered(&members);
-        let begun = members
-            .iter()
-            .flat_map(|membership| &membership.tenures)
-            .filter_map(|tenure| Some((tenure.at, tenure.offset?, tenure.begun, tenure.op)));
-        let answers = looked(evidence, group);
-        let asked = answers.iter().flat_map(|looked| {
-            looked.offsets.iter().map(|(at, offset)| (at, *offset, looked.returned, looked.op))
+        let assigned =
+            members.iter().flat_map(|membership| &membership.ownerships).filter_map(|ownership| {
+                Some((ownership.at, ownership.offset?, ownership.assigned_at, ownership.op))
+            });
+        let responses = offsets_responses(evidence, group);
+        let described = responses.iter().flat_map(|response| {
+            response
+                .offsets
+                .iter()
+                .map(|(at, offset)| (at, *offset, response.returned, response.op))
         });
-        for (at, offset, when, op) in begun.chain(asked) {
-            let most = delivered.get(at).and_then(|floor| floor.before(when + 1));
-            let most = most.map_or(0, |(most, _)| most);
-            if offset > most {
+        for (at, offset, when, op) in assigned.chain(described) {
+            let delivered_end = delivered.get(at).and_then(|floor| floor.before(when + 1));
+            let delivered_end = delivered_end.map_or(0, |(delivered_end, _)| delivered_end);
+            if offset > delivered_end {
                 let text = format!(
                     "group {group} has committed offset {offset} in {}, but only received records \
-                     below {most}",
+                     below {delivered_end}",
                     name(at)
                 );
-                return Err(broken(GROUP_OFFSETS_DELIVERED.name, text, when, &[op]));
+                return Err(violation(GROUP_OFFSETS_DELIVERED.name, text, when, &[op]));
             }
         }
     }
@@ -46,14 +49,14 @@ mod tests {
     use super::run;
 
     #[test]
-    fn what_was_not_delivered_is_not_read() {
+    fn committing_past_the_delivered_records_is_a_violation() {
         let mut sample = Sample::default();
         sample.join(1, 1, &[(0, None)]);
         sample.fetch(1, 0, 0, 5);
-        sample.look(0, 5);
+        sample.describe(0, 5);
         sample.join(2, 2, &[(0, Some(5))]);
         assert_eq!(run(&sample.0), Ok(()));
-        sample.look(0, 6);
+        sample.describe(0, 6);
         let found = run(&sample.0).unwrap_err().text;
         assert_eq!(
             found,
@@ -65,11 +68,11 @@ mod tests {
     }
 
     #[test]
-    fn what_others_read_is_not_delivered_to_the_group() {
+    fn fetches_of_other_clients_do_not_count_for_the_group() {
         let mut sample = Sample::default();
         sample.join(1, 1, &[(0, None)]);
         sample.fetch(7, 0, 0, 5);
-        sample.look(0, 5);
+        sample.describe(0, 5);
         assert!(run(&sample.0).is_err());
     }
 }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::memberships::{Membership, by_group, looked, memberships};
-use super::views::{broken, floors, name};
+use super::memberships::{Membership, by_group, memberships, offsets_responses};
+use super::views::{name, running_maxima, violation};
 use super::{Check, Evidence, Violation};
-use crate::history::{Op, Part};
+use crate::history::{Op, PartitionName};
 
 /// Checks that committed offsets never decrease.
 pub const GROUP_OFFSETS_KEPT: Check = Check {
     name: "group_offsets_kept",
-    promise: "the committed offset of a consumer group never decreases by itself: a partition's \
+    guarantee: "the committed offset of a consumer group never decreases by itself: a partition's \
               new owner starts at the offset that earlier owners committed, and a query returns no \
               less than was committed or returned before",
     run,
@@ -19,26 +19,29 @@ pub const GROUP_OFFSETS_KEPT: Check = Check {
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let all = memberships(evidence);
     for (group, members) in by_group(&all) {
-        begins_where_others_ended(group, &members)?;
+        check_start_offsets(group, &members)?;
         let commits = members.iter().flat_map(|membership| &membership.commits);
         let commits = commits.map(|commit| (commit.at, commit.returned, commit.offset, commit.op));
-        let answers = looked(evidence, group);
-        let told = answers.iter().flat_map(|looked| {
-            looked.offsets.iter().map(|(at, offset)| (at, looked.returned, *offset, looked.op))
+        let responses = offsets_responses(evidence, group);
+        let described = responses.iter().flat_map(|response| {
+            response
+                .offsets
+                .iter()
+                .map(|(at, offset)| (at, response.returned, *offset, response.op))
         });
-        let known = floors(commits.chain(told));
-        for looked in &answers {
-            for (at, offset) in looked.offsets {
-                let floor = known.get(at).and_then(|floor| floor.before(looked.op.invoked));
-                let Some((least, before)) = floor.filter(|(least, _)| offset < least) else {
+        let known = running_maxima(commits.chain(described));
+        for response in &responses {
+            for (at, offset) in response.offsets {
+                let floor = known.get(at).and_then(|floor| floor.before(response.op.invoked));
+                let Some((minimum, before)) = floor.filter(|(minimum, _)| offset < minimum) else {
                     continue;
                 };
                 let text = format!(
-                    "the offset of group {group} in {} went back from {least} to {offset}",
+                    "the offset of group {group} in {} went back from {minimum} to {offset}",
                     name(at)
                 );
-                let ops = [before, looked.op];
-                return Err(broken(GROUP_OFFSETS_KEPT.name, text, looked.returned, &ops));
+                let ops = [before, response.op];
+                return Err(violation(GROUP_OFFSETS_KEPT.name, text, response.returned, &ops));
             }
         }
     }
@@ -47,31 +50,31 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 
 /// Checks that a new owner starts no earlier than the previous commits. Compares epochs, not times,
 /// because a client may read a response long after it arrived.
-fn begins_where_others_ended(group: &str, members: &[&Membership<'_>]) -> Result<(), Violation> {
+fn check_start_offsets(group: &str, members: &[&Membership<'_>]) -> Result<(), Violation> {
     // The highest committed offset, by partition and epoch.
-    let mut committed: BTreeMap<&Part, BTreeMap<i32, (u64, &Op)>> = BTreeMap::new();
+    let mut committed: BTreeMap<&PartitionName, BTreeMap<i32, (u64, &Op)>> = BTreeMap::new();
     for commit in members.iter().flat_map(|membership| &membership.commits) {
         let by_epoch = committed.entry(commit.at).or_default();
-        let most = by_epoch.entry(commit.epoch).or_insert((commit.offset, commit.op));
-        if commit.offset > most.0 {
-            *most = (commit.offset, commit.op);
+        let highest = by_epoch.entry(commit.epoch).or_insert((commit.offset, commit.op));
+        if commit.offset > highest.0 {
+            *highest = (commit.offset, commit.op);
         }
     }
-    for tenure in members.iter().flat_map(|membership| &membership.tenures) {
-        let Some(by_epoch) = committed.get(tenure.at) else { continue };
-        let before = by_epoch.range(..tenure.epoch).map(|(_, most)| *most);
-        let Some((most, op)) = before.max_by_key(|(offset, _)| *offset) else { continue };
-        if tenure.offset.unwrap_or(0) < most {
+    for ownership in members.iter().flat_map(|membership| &membership.ownerships) {
+        let Some(by_epoch) = committed.get(ownership.at) else { continue };
+        let before = by_epoch.range(..ownership.epoch).map(|(_, highest)| *highest);
+        let Some((highest, op)) = before.max_by_key(|(offset, _)| *offset) else { continue };
+        if ownership.offset.unwrap_or(0) < highest {
             let text = format!(
                 "{} of group {group} was assigned {} in epoch {} with start offset {:?}, but \
-                 {most} was committed earlier",
-                tenure.member,
-                name(tenure.at),
-                tenure.epoch,
-                tenure.offset
+                 {highest} was committed earlier",
+                ownership.member,
+                name(ownership.at),
+                ownership.epoch,
+                ownership.offset
             );
-            let ops = [op, tenure.op];
-            return Err(broken(GROUP_OFFSETS_KEPT.name, text, tenure.begun, &ops));
+            let ops = [op, ownership.op];
+            return Err(violation(GROUP_OFFSETS_KEPT.name, text, ownership.assigned_at, &ops));
         }
     }
     Ok(())
@@ -83,7 +86,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn who_follows_begins_where_the_one_before_ended() {
+    fn a_new_owner_starts_at_the_committed_offset() {
         let mut sample = Sample::default();
         sample.join(1, 1, &[(0, None)]);
         sample.commit(1, 0, 7);
@@ -97,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_a_former_epoch_is_old() {
+    fn an_assignment_from_an_earlier_epoch_may_be_stale() {
         let mut sample = Sample::default();
         sample.join(1, 5, &[(0, None)]);
         sample.commit(1, 0, 7);
@@ -106,17 +109,17 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_hears_no_less_than_before() {
+    fn described_offsets_never_decrease() {
         let mut sample = Sample::default();
         sample.join(1, 1, &[(0, None)]);
         sample.commit(1, 0, 7);
-        sample.look(0, 7);
-        sample.look(0, 9);
+        sample.describe(0, 7);
+        sample.describe(0, 9);
         assert_eq!(run(&sample.0), Ok(()));
-        sample.look(0, 8);
+        sample.describe(0, 8);
         assert!(run(&sample.0).unwrap_err().text.contains("in shared.a/0 went back from 9 to 8"));
         sample.0.history.ops.truncate(2);
-        sample.look(1, 7);
+        sample.describe(1, 7);
         assert_eq!(run(&sample.0), Ok(()), "a new node may not have all topics yet");
     }
 }

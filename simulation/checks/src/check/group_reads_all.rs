@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::memberships::{by_group, memberships};
 use super::views::name;
 use super::{Check, Evidence, Violation};
-use crate::history::{Answer, Part};
+use crate::history::{OpResponse, PartitionName};
 use crate::names::SHARED;
 
 /// Checks at-least-once delivery to consumer groups.
 pub const GROUP_READS_ALL: Check = Check {
     name: "group_reads_all",
-    promise: "a consumer group receives every record of its topics at least once, even if members \
+    guarantee: "a consumer group receives every record of its topics at least once, even if members \
               fail, provided that they commit only records that they have read",
     run,
 };
@@ -19,18 +19,20 @@ pub const GROUP_READS_ALL: Check = Check {
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let all = memberships(evidence);
     for (group, members) in by_group(&all) {
-        let mut given: BTreeMap<&Part, BTreeSet<u64>> = BTreeMap::new();
+        let mut delivered: BTreeMap<&PartitionName, BTreeSet<u64>> = BTreeMap::new();
         for (at, op) in members.iter().flat_map(|membership| membership.reads()) {
-            if let Some((_, Answer::Fetched { records, .. })) = op.answer() {
-                given.entry(at).or_default().extend(records.iter().map(|record| record.offset));
+            if let Some((_, OpResponse::Fetched { records, .. })) = op.response() {
+                delivered.entry(at).or_default().extend(records.iter().map(|record| record.offset));
             }
         }
         for topic in SHARED {
             for (partition, log) in evidence.logs.get(topic).into_iter().flatten() {
-                let at = Part { topic: topic.to_owned(), partition: *partition };
-                let given = given.get(&at);
-                let is_given = |offset| given.is_some_and(|given| given.contains(&offset));
-                if let Some(missed) = log.records.iter().find(|record| !is_given(record.offset)) {
+                let at = PartitionName { topic: topic.to_owned(), partition: *partition };
+                let delivered = delivered.get(&at);
+                let is_delivered =
+                    |offset| delivered.is_some_and(|delivered| delivered.contains(&offset));
+                if let Some(missed) = log.records.iter().find(|record| !is_delivered(record.offset))
+                {
                     let text = format!("group {group} never received {missed:?} of {}", name(&at));
                     let check = GROUP_READS_ALL.name.to_owned();
                     let (ops, nodes) = (Vec::new(), Vec::new());
@@ -48,7 +50,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn what_no_member_was_given_is_found() {
+    fn a_record_that_no_member_received_is_a_violation() {
         let mut sample = Sample::default();
         sample.log(2, 9);
         assert_eq!(run(&sample.0), Ok(()), "no group exists yet");

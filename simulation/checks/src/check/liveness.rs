@@ -6,7 +6,7 @@ use crate::history::OpId;
 /// Checks that the cluster and its clients recover in time.
 pub const LIVENESS: Check = Check {
     name: "liveness",
-    promise: "within a time limit after the last fault, every shard has a leader and every replica \
+    guarantee: "within a time limit after the last fault, every shard has a leader and every replica \
               has caught up; within a further limit, every operation completes",
     run,
 };
@@ -22,14 +22,14 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         );
         return Err(violation(text, end.calm_since + end.heal_bound_ms, Vec::new()));
     };
-    let open = evidence.history.ops.iter().filter(|op| op.returned.is_none());
-    let open: Vec<_> = open.map(|op| op.id).collect();
-    if end.unfinished.is_empty() && open.is_empty() {
+    let pending = evidence.history.ops.iter().filter(|op| op.returned.is_none());
+    let pending: Vec<_> = pending.map(|op| op.id).collect();
+    if end.unfinished.is_empty() && pending.is_empty() {
         return Ok(());
     }
     let text = if end.unfinished.is_empty() {
-        let open: Vec<_> = open.iter().map(|op| op.0.to_string()).collect();
-        format!("operations never completed: {}", open.join(", "))
+        let pending: Vec<_> = pending.iter().map(|op| op.0.to_string()).collect();
+        format!("operations never completed: {}", pending.join(", "))
     } else {
         format!(
             "clients are still blocked {} ms after the cluster recovered (at {whole_at} ms): {}",
@@ -37,7 +37,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             end.unfinished.join("; ")
         )
     };
-    Err(violation(text, whole_at + end.client_bound_ms, open))
+    Err(violation(text, whole_at + end.client_bound_ms, pending))
 }
 
 fn violation(text: String, at: u64, ops: Vec<OpId>) -> Violation {
@@ -46,33 +46,33 @@ fn violation(text: String, at: u64, ops: Vec<OpId>) -> Violation {
 
 #[cfg(test)]
 mod tests {
-    use super::super::End;
+    use super::super::RunEnd;
     use super::*;
-    use crate::history::{Answer, Call, ClientId, Outcome, Recorder};
+    use crate::history::{Call, ClientId, OpResponse, Outcome, Recorder};
 
     fn evidence(returned: bool) -> Evidence {
         let recorder = Recorder::default();
         let op = recorder.invoke(1, ClientId(1), Call::DeleteTopic { topic: "t".to_owned() });
         if returned {
-            recorder.complete(2, op, Outcome::Ok(Answer::Done));
+            recorder.complete(2, op, Outcome::Ok(OpResponse::Done));
         }
-        let end = End {
+        let end = RunEnd {
             calm_since: 100,
             whole_at: Some(150),
             heal_bound_ms: 1000,
             client_bound_ms: 500,
-            ..End::default()
+            ..RunEnd::default()
         };
         Evidence { history: recorder.history(), end, ..Evidence::default() }
     }
 
     #[test]
-    fn a_whole_cluster_without_waiting_clients_is_alive() {
+    fn a_recovered_cluster_without_blocked_clients_passes() {
         assert_eq!(run(&evidence(true)), Ok(()));
     }
 
     #[test]
-    fn a_cluster_that_is_not_whole_is_found() {
+    fn an_unrecovered_cluster_is_a_violation() {
         let mut evidence = evidence(true);
         evidence.end.whole_at = None;
         evidence.end.not_whole = vec!["shard 3 has no leader".to_owned()];
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_that_never_ends_is_found() {
+    fn an_operation_that_never_completes_is_a_violation() {
         assert_eq!(run(&evidence(false)).unwrap_err().ops, [OpId(0)]);
         let mut evidence = evidence(true);
         evidence.end.unfinished = vec!["client 1 waits for a produce".to_owned()];

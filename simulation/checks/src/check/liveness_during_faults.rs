@@ -9,7 +9,7 @@ use crate::history::{Call, ClientId, Ms};
 /// Checks write availability and recovery time in a scripted scenario.
 pub const LIVENESS_DURING_FAULTS: Check = Check {
     name: "liveness_during_faults",
-    promise: "while a healthy majority is connected, writes through each healthy node succeed \
+    guarantee: "while a healthy majority is connected, writes through each healthy node succeed \
               within a time limit, and an impaired replica recovers within a time limit while \
               writes continue",
     run,
@@ -70,7 +70,9 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     let too_short =
         is_too_short.then_some("no node was observed for longer than the write time limit");
     match scenario.not_exercised.as_deref().or(too_short) {
-        Some(why) => fail(format!("the scenario was not exercised: {why}"), until, Vec::new()),
+        Some(reason) => {
+            fail(format!("the scenario was not exercised: {reason}"), until, Vec::new())
+        }
         None => Ok(()),
     }
 }
@@ -82,7 +84,7 @@ fn write_gap(evidence: &Evidence, scenario: &ScenarioRecord, node: u32) -> Optio
             && op.invoked >= scenario.from
             && matches!(&op.call, Call::Produce { producer, .. } if producer.session == node)
     });
-    let acknowledged = writes.filter_map(|op| Some(op.answer()?.0));
+    let acknowledged = writes.filter_map(|op| Some(op.response()?.0));
     let mut times: Vec<Ms> = acknowledged.filter(|at| *at <= scenario.until).collect();
     times.extend([scenario.from, scenario.until]);
     times.sort_unstable();

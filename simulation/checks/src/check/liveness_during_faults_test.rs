@@ -1,7 +1,7 @@
 //! Tests with scenarios that pass the check, and one for each way to fail it.
 
 use super::*;
-use crate::history::{Answer, Op, OpId, Outcome, Part, Producer, RecordName};
+use crate::history::{Op, OpId, OpResponse, Outcome, PartitionName, Producer, RecordName};
 
 const WRITER: u32 = 1;
 
@@ -23,13 +23,13 @@ fn evidence(acknowledged: &[Ms]) -> Evidence {
         id: OpId(number),
         client: ClientId(WRITER),
         call: Call::Produce {
-            at: Part { topic: "t".to_owned(), partition: 0 },
+            at: PartitionName { topic: "t".to_owned(), partition: 0 },
             producer: Producer { idempotent: false, session: 1 },
             record: RecordName { client: WRITER, number },
             checksum: 7,
         },
         invoked: at - 5,
-        returned: Some((*at, Outcome::Ok(Answer::Produced { offset: Some(number) }))),
+        returned: Some((*at, Outcome::Ok(OpResponse::Produced { offset: Some(number) }))),
     };
     let mut evidence = Evidence { scenario: Some(scenario), ..Evidence::default() };
     evidence.history.ops = (0..).zip(acknowledged).map(write).collect();
@@ -68,7 +68,7 @@ fn only_acknowledged_writes_of_the_writer_begun_in_the_interval_count() {
 }
 
 #[test]
-fn every_sound_node_must_take_writes() {
+fn every_healthy_node_must_accept_writes() {
     assert_eq!(violation_after(|scenario, _| scenario.sound_nodes.push(2)).nodes, [2]);
 }
 

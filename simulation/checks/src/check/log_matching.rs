@@ -7,38 +7,38 @@ use super::{Check, Evidence, LogEntry, Replica, Violation};
 /// Compares the stored logs of each shard's replicas.
 pub const LOG_MATCHING: Check = Check {
     name: "log_matching",
-    promise: "two replicas of a shard have the same entry at every index that both have applied, \
+    guarantee: "two replicas of a shard have the same entry at every index that both have applied, \
               and entries with the same index and term are identical on all replicas",
     run,
 };
 
-type Found<'a> = (&'a Replica, LogEntry);
+type ReplicaEntry<'a> = (&'a Replica, LogEntry);
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
-    let mut proposed: BTreeMap<(u32, u64, u64), Found<'_>> = BTreeMap::new();
-    let mut committed: BTreeMap<(u32, u64), Found<'_>> = BTreeMap::new();
+    let mut proposed: BTreeMap<(u32, u64, u64), ReplicaEntry<'_>> = BTreeMap::new();
+    let mut committed: BTreeMap<(u32, u64), ReplicaEntry<'_>> = BTreeMap::new();
     for replica in &evidence.replicas {
         for entry in &replica.log {
-            let here = (replica, *entry);
-            let place = (replica.shard, entry.index, entry.term);
-            let there = *proposed.entry(place).or_insert(here);
-            if there.1.digest != entry.digest {
-                return Err(violation("have the same term but differ", there, here));
+            let current = (replica, *entry);
+            let key = (replica.shard, entry.index, entry.term);
+            let first = *proposed.entry(key).or_insert(current);
+            if first.1.digest != entry.digest {
+                return Err(violation("have the same term but differ", first, current));
             }
             if entry.index > replica.applied {
                 continue;
             }
-            let there = *committed.entry((replica.shard, entry.index)).or_insert(here);
-            if there.1 != *entry {
-                return Err(violation("are both applied but differ", there, here));
+            let first = *committed.entry((replica.shard, entry.index)).or_insert(current);
+            if first.1 != *entry {
+                return Err(violation("are both applied but differ", first, current));
             }
         }
     }
     Ok(())
 }
 
-fn violation(what: &str, there: Found<'_>, here: Found<'_>) -> Violation {
-    let describe = |(replica, entry): Found<'_>| {
+fn violation(problem: &str, first: ReplicaEntry<'_>, current: ReplicaEntry<'_>) -> Violation {
+    let describe = |(replica, entry): ReplicaEntry<'_>| {
         let Replica { at, node, replica, applied, .. } = replica;
         let LogEntry { term, digest, .. } = entry;
         format!(
@@ -49,15 +49,15 @@ fn violation(what: &str, there: Found<'_>, here: Found<'_>) -> Violation {
     Violation {
         check: LOG_MATCHING.name.to_owned(),
         text: format!(
-            "shard {}: the entries at index {} {what}: {}; {}",
-            here.0.shard,
-            here.1.index,
-            describe(there),
-            describe(here)
+            "shard {}: the entries at index {} {problem}: {}; {}",
+            current.0.shard,
+            current.1.index,
+            describe(first),
+            describe(current)
         ),
-        at: Some(here.0.at),
+        at: Some(current.0.at),
         ops: Vec::new(),
-        nodes: vec![there.0.node, here.0.node],
+        nodes: vec![first.0.node, current.0.node],
     }
 }
 
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_applied_may_differ() {
+    fn unapplied_entries_may_differ() {
         let replicas = vec![
             replica(1, 2, &[(1, 1, 10), (2, 1, 20), (3, 1, 30)]),
             replica(2, 3, &[(2, 1, 20), (3, 2, 31)]),
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_both_have_applied_may_not() {
+    fn applied_entries_must_match() {
         let replicas = vec![replica(1, 3, &[(3, 1, 30)]), replica(2, 3, &[(3, 2, 30)])];
         let found = run(&evidence(replicas)).unwrap_err();
         assert_eq!(found.nodes, [1, 2]);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_term_has_one_entry_at_an_index_even_before_it_is_committed() {
+    fn entries_with_the_same_index_and_term_must_match_before_commit() {
         let replicas = vec![replica(1, 0, &[(3, 1, 30)]), replica(2, 0, &[(3, 1, 31)])];
         assert!(run(&evidence(replicas)).is_err());
     }

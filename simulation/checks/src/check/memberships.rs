@@ -3,43 +3,45 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::views::{Floors, floors};
-use crate::history::{Answer, Assignment, Call, ClientId, GroupAnswer, GroupCall, Ms, Op, Part};
+use super::views::{RunningMaxima, running_maxima};
+use crate::history::{
+    Assignment, Call, ClientId, GroupCall, GroupResponse, Ms, Op, OpResponse, PartitionName,
+};
 
 /// One client's membership in a group, starting at its join. May span several connections.
 pub(super) struct Membership<'e> {
     pub(super) group: &'e str,
     pub(super) session_ms: Ms,
     /// All assignments that the member received.
-    pub(super) told: Vec<(&'e Op, &'e Assignment)>,
-    pub(super) tenures: Vec<Tenure<'e>>,
+    pub(super) assignments: Vec<(&'e Op, &'e Assignment)>,
+    pub(super) ownerships: Vec<Ownership<'e>>,
     /// The accepted commits.
     pub(super) commits: Vec<Commit<'e>>,
     /// Invocation time of the last request that a coordinator accepted. The session was renewed at
     /// this time or later.
-    pub(super) heard: Ms,
+    pub(super) last_active: Ms,
     /// Set if the client was notified that it is no longer a member.
-    pub(super) lost: Option<Lost<'e>>,
+    pub(super) eviction: Option<Eviction<'e>>,
     /// The member's fetch operations.
     reads: Vec<&'e Op>,
     /// Whether a resume with an unknown outcome may still displace the member's next connection.
-    competes: bool,
+    has_pending_resume: bool,
 }
 
 /// A member's ownership of a partition, from its assignment until its release.
-pub(super) struct Tenure<'e> {
-    pub(super) at: &'e Part,
-    /// The operation that returned the assignment; `begun` is its return time.
+pub(super) struct Ownership<'e> {
+    pub(super) at: &'e PartitionName,
+    /// The operation that returned the assignment; `assigned_at` is its return time.
     pub(super) op: &'e Op,
-    pub(super) begun: Ms,
+    pub(super) assigned_at: Ms,
     pub(super) epoch: i32,
     pub(super) member: &'e str,
     /// The group's committed offset at the time of the assignment.
     pub(super) offset: Option<u64>,
     /// Whether the coordinator has revoked the partition.
-    is_taken: bool,
+    is_revoked: bool,
     /// Time at which the member released the partition; `Ms::MAX` if it has not.
-    pub(super) ended: Ms,
+    pub(super) released_at: Ms,
 }
 
 /// A committed offset.
@@ -47,19 +49,19 @@ pub(super) struct Tenure<'e> {
 pub(super) struct Commit<'e> {
     pub(super) op: &'e Op,
     pub(super) returned: Ms,
-    pub(super) at: &'e Part,
+    pub(super) at: &'e PartitionName,
     pub(super) offset: u64,
     /// Epoch in which the member was assigned the partition.
     pub(super) epoch: i32,
 }
 
 /// A notification that a client is no longer a group member.
-pub(super) struct Lost<'e> {
+pub(super) struct Eviction<'e> {
     pub(super) op: &'e Op,
     pub(super) at: Ms,
     /// Whether the eviction was justified: the member had not released a revoked partition, or one
     /// of its own connections may have displaced this one.
-    pub(super) is_excused: bool,
+    pub(super) is_justified: bool,
 }
 
 /// Reconstructs all memberships of a run.
@@ -71,11 +73,11 @@ pub(super) fn memberships(evidence: &Evidence) -> Vec<Membership<'_>> {
             last.insert(op.client, all.len());
             all.push(Membership::new(group, *session_ms));
         }
-        let Some(place) = last.get(&op.client) else { continue };
+        let Some(index) = last.get(&op.client) else { continue };
         if let Call::Group { call, .. } = &op.call {
-            all[*place].add(op, call);
+            all[*index].add(op, call);
         } else if matches!(op.call, Call::Fetch { .. }) {
-            all[*place].reads.push(op);
+            all[*index].reads.push(op);
         }
     }
     all
@@ -86,84 +88,91 @@ impl<'e> Membership<'e> {
         Self {
             group,
             session_ms,
-            told: Vec::new(),
-            tenures: Vec::new(),
+            assignments: Vec::new(),
+            ownerships: Vec::new(),
             commits: Vec::new(),
-            heard: 0,
-            lost: None,
+            last_active: 0,
+            eviction: None,
             reads: Vec::new(),
-            competes: false,
+            has_pending_resume: false,
         }
     }
 
     fn add(&mut self, op: &'e Op, call: &'e GroupCall) {
         match call {
             GroupCall::GiveUp(partitions) => {
-                let given_up = self.open().filter(|tenure| partitions.contains(tenure.at));
-                given_up.for_each(|tenure| tenure.ended = op.invoked);
+                let released = self.owned().filter(|ownership| partitions.contains(ownership.at));
+                released.for_each(|ownership| ownership.released_at = op.invoked);
             }
-            GroupCall::Leave => self.open().for_each(|tenure| tenure.ended = op.invoked),
+            GroupCall::Leave => {
+                self.owned().for_each(|ownership| ownership.released_at = op.invoked)
+            }
             GroupCall::Commit(offsets) => self.commit(op, offsets),
-            GroupCall::Join { .. } | GroupCall::Resume | GroupCall::Hear => self.hear(op, call),
+            GroupCall::Join { .. } | GroupCall::Resume | GroupCall::Hear => {
+                self.add_assignment(op, call)
+            }
             GroupCall::Describe | GroupCall::Gather => {}
         }
     }
 
-    fn open(&mut self) -> impl Iterator<Item = &mut Tenure<'e>> {
-        self.tenures.iter_mut().filter(|tenure| tenure.ended == Ms::MAX)
+    fn owned(&mut self) -> impl Iterator<Item = &mut Ownership<'e>> {
+        self.ownerships.iter_mut().filter(|ownership| ownership.released_at == Ms::MAX)
     }
 
-    fn hear(&mut self, op: &'e Op, call: &GroupCall) {
-        let Some((returned, answer)) = op.answer() else {
-            let is_lost = *call == GroupCall::Hear && !op.may_be_done();
-            if is_lost && let Some((at, _)) = op.returned {
-                let is_excused = self.competes || self.open().any(|tenure| tenure.is_taken);
-                self.lost = Some(Lost { op, at, is_excused });
+    fn add_assignment(&mut self, op: &'e Op, call: &GroupCall) {
+        let Some((returned, response)) = op.response() else {
+            let is_evicted = *call == GroupCall::Hear && !op.may_take_effect();
+            if is_evicted && let Some((at, _)) = op.returned {
+                let is_justified =
+                    self.has_pending_resume || self.owned().any(|ownership| ownership.is_revoked);
+                self.eviction = Some(Eviction { op, at, is_justified });
             }
-            self.competes |= *call == GroupCall::Resume && op.may_be_done();
+            self.has_pending_resume |= *call == GroupCall::Resume && op.may_take_effect();
             return;
         };
-        let Answer::Group(GroupAnswer::Assigned(told)) = answer else { return };
+        let OpResponse::Group(GroupResponse::Assigned(assignment)) = response else { return };
         if *call != GroupCall::Hear {
-            self.heard = self.heard.max(op.invoked);
+            self.last_active = self.last_active.max(op.invoked);
         }
-        self.told.push((op, told));
-        for tenure in self.open() {
-            tenure.is_taken = told.partitions.iter().all(|(at, _)| at != tenure.at);
+        self.assignments.push((op, assignment));
+        for ownership in self.owned() {
+            ownership.is_revoked = assignment.partitions.iter().all(|(at, _)| at != ownership.at);
         }
-        for (at, offset) in &told.partitions {
-            if self.open().any(|tenure| tenure.at == at) {
+        for (at, offset) in &assignment.partitions {
+            if self.owned().any(|ownership| ownership.at == at) {
                 continue;
             }
-            self.tenures.push(Tenure {
+            self.ownerships.push(Ownership {
                 at,
                 op,
-                begun: returned,
-                epoch: told.epoch,
-                member: &told.member,
+                assigned_at: returned,
+                epoch: assignment.epoch,
+                member: &assignment.member,
                 offset: *offset,
-                is_taken: false,
-                ended: Ms::MAX,
+                is_revoked: false,
+                released_at: Ms::MAX,
             });
         }
     }
 
-    fn commit(&mut self, op: &'e Op, offsets: &'e [(Part, u64)]) {
-        let Some((returned, Answer::Group(GroupAnswer::Committed { refused }))) = op.answer()
+    fn commit(&mut self, op: &'e Op, offsets: &'e [(PartitionName, u64)]) {
+        let Some((returned, OpResponse::Group(GroupResponse::Committed { refused }))) =
+            op.response()
         else {
             return;
         };
         for (at, offset) in offsets.iter().filter(|(at, _)| !refused.contains(at)) {
-            let tenure = self.open().find(|tenure| tenure.at == at).map(|tenure| tenure.epoch);
-            if let Some(epoch) = tenure {
-                self.heard = self.heard.max(op.invoked);
+            let ownership =
+                self.owned().find(|ownership| ownership.at == at).map(|ownership| ownership.epoch);
+            if let Some(epoch) = ownership {
+                self.last_active = self.last_active.max(op.invoked);
                 self.commits.push(Commit { op, returned, at, offset: *offset, epoch });
             }
         }
     }
 
     /// Returns the member's fetch operations with their partitions.
-    pub(super) fn reads(&self) -> impl Iterator<Item = (&'e Part, &'e Op)> {
+    pub(super) fn reads(&self) -> impl Iterator<Item = (&'e PartitionName, &'e Op)> {
         self.reads.iter().filter_map(|op| {
             let Call::Fetch { at, .. } = &op.call else { return None };
             Some((at, *op))
@@ -183,28 +192,35 @@ pub(super) fn by_group<'e>(
 }
 
 /// Returns, per partition, the highest offset delivered to any of `members` over time.
-pub(super) fn delivered<'e>(members: &[&Membership<'e>]) -> Floors<'e> {
-    floors(members.iter().flat_map(|membership| membership.reads()).filter_map(|(at, op)| {
-        let Some((returned, Answer::Fetched { next, .. })) = op.answer() else { return None };
-        Some((at, returned, *next, op))
-    }))
+pub(super) fn delivered<'e>(members: &[&Membership<'e>]) -> RunningMaxima<'e> {
+    running_maxima(members.iter().flat_map(|membership| membership.reads()).filter_map(
+        |(at, op)| {
+            let Some((returned, OpResponse::Fetched { next, .. })) = op.response() else {
+                return None;
+            };
+            Some((at, returned, *next, op))
+        },
+    ))
 }
 
 /// A response that lists a group's committed offsets.
-pub(super) struct Looked<'e> {
+pub(super) struct OffsetsResponse<'e> {
     pub(super) op: &'e Op,
     pub(super) returned: Ms,
-    pub(super) offsets: &'e [(Part, u64)],
+    pub(super) offsets: &'e [(PartitionName, u64)],
 }
 
 /// Returns all responses that list the committed offsets of one group.
-pub(super) fn looked<'e>(evidence: &'e Evidence, of: &str) -> Vec<Looked<'e>> {
-    let answers = evidence.history.ops.iter().filter_map(|op| match (&op.call, op.answer()) {
+pub(super) fn offsets_responses<'e>(
+    evidence: &'e Evidence,
+    group_name: &str,
+) -> Vec<OffsetsResponse<'e>> {
+    let responses = evidence.history.ops.iter().filter_map(|op| match (&op.call, op.response()) {
         (
             Call::Group { group, .. },
-            Some((returned, Answer::Group(GroupAnswer::Offsets(offsets)))),
-        ) if group == of => Some(Looked { op, returned, offsets }),
+            Some((returned, OpResponse::Group(GroupResponse::Offsets(offsets)))),
+        ) if group == group_name => Some(OffsetsResponse { op, returned, offsets }),
         _ => None,
     });
-    answers.collect()
+    responses.collect()
 }

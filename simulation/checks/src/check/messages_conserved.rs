@@ -12,14 +12,14 @@ mod model;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::model::{Model, OVERHEAD_BYTES_MAX};
-use super::queues::broken;
+use super::queues::violation;
 use super::{Check, Evidence, Violation};
-use crate::history::{Answer, Call, LedgerCall, Limit, Ms, Op, Outcome, RecordName};
+use crate::history::{Call, LedgerCall, Limit, Ms, Op, OpResponse, Outcome, RecordName};
 
 /// Checks that every acknowledged message is accounted for.
 pub const MESSAGES_CONSERVED: Check = Check {
     name: "messages_conserved",
-    promise: "every acknowledged message is either still queued once, settled with its own receipt \
+    guarantee: "every acknowledged message is either still queued once, settled with its own receipt \
               and removed, dead-lettered once, or dropped by a limit that would also drop it if \
               messages were sent one at a time",
     run,
@@ -31,9 +31,9 @@ struct Account<'e> {
     dead_letter: Option<&'e str>,
     limit: Option<Limit>,
     /// Lower bound: the messages that must be queued. `None` once a lease is unknown.
-    fewest: Option<Model>,
+    lower_bound: Option<Model>,
     /// Upper bound: the messages that may be queued. `None` once an outcome is unknown.
-    most: Option<Model>,
+    upper_bound: Option<Model>,
     acknowledged: Vec<(RecordName, &'e Op)>,
     /// Messages that a consumer definitely acknowledged, with the operation.
     settled: BTreeMap<RecordName, &'e Op>,
@@ -77,7 +77,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             if account.listed.contains(message) || is_dead(message) {
                 let RecordName { client, number } = message;
                 let text = format!("c{client}#{number} was settled in {name}, but is still listed");
-                return Err(broken(MESSAGES_CONSERVED.name, text, &[op.id]));
+                return Err(violation(MESSAGES_CONSERVED.name, text, &[op.id]));
             }
         }
         for (message, op) in &account.acknowledged {
@@ -85,7 +85,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 let RecordName { client, number } = message;
                 let by = op.call.name();
                 let text = format!("c{client}#{number}, acknowledged for {name} ({by}), {problem}");
-                return Err(broken(MESSAGES_CONSERVED.name, text, &[op.id]));
+                return Err(violation(MESSAGES_CONSERVED.name, text, &[op.id]));
             }
         }
     }
@@ -98,22 +98,24 @@ impl<'e> Ledger<'e> {
     }
 
     fn add(&mut self, op: &'e Op, call: &'e LedgerCall) -> Result<(), Violation> {
-        match (call, op.answer()) {
+        match (call, op.response()) {
             (LedgerCall::Create { queue, limit, dead_letter }, _) => {
                 let account = self.account(queue);
                 account.dead_letter = dead_letter.as_deref();
                 account.limit = *limit;
-                account.fewest = limit.map(|limit| Model::new(limit, OVERHEAD_BYTES_MAX));
-                account.most = limit.map(|limit| Model::new(limit, 0));
+                account.lower_bound = limit.map(|limit| Model::new(limit, OVERHEAD_BYTES_MAX));
+                account.upper_bound = limit.map(|limit| Model::new(limit, 0));
             }
             (LedgerCall::Send { queue, messages }, _) => {
                 self.account(queue).send(queue, op, messages)?;
             }
-            (LedgerCall::Receive { queue }, None) => self.account(queue).forget_models(),
+            (LedgerCall::Receive { queue }, None) => self.account(queue).discard_models(),
             (LedgerCall::Settle { queue, messages, reject }, _) => {
                 self.account(queue).settle(op, messages, *reject);
             }
-            (LedgerCall::Delete { queue }, _) => self.account(queue).deleted |= op.may_be_done(),
+            (LedgerCall::Delete { queue }, _) => {
+                self.account(queue).deleted |= op.may_take_effect()
+            }
             (LedgerCall::Bind { key, queue }, Some((at, _))) => {
                 self.bindings.push((key, queue, at));
             }
@@ -127,7 +129,7 @@ impl<'e> Ledger<'e> {
             (LedgerCall::Append { topic, message }, Some(_)) => {
                 self.account(topic).acknowledged.push((*message, op));
             }
-            (LedgerCall::List { name }, Some((_, Answer::Messages(messages)))) => {
+            (LedgerCall::List { name }, Some((_, OpResponse::Messages(messages)))) => {
                 self.account(name).list(name, op, messages)?;
             }
             _ => {}
@@ -138,13 +140,13 @@ impl<'e> Ledger<'e> {
 
 impl<'e> Account<'e> {
     fn models(&mut self) -> impl Iterator<Item = &mut Model> {
-        self.fewest.iter_mut().chain(&mut self.most)
+        self.lower_bound.iter_mut().chain(&mut self.upper_bound)
     }
 
     /// A limit does not drop leased messages, so neither bound holds with unknown leases.
-    fn forget_models(&mut self) {
-        self.fewest = None;
-        self.most = None;
+    fn discard_models(&mut self) {
+        self.lower_bound = None;
+        self.upper_bound = None;
     }
 
     fn list(&mut self, name: &str, op: &Op, messages: &[RecordName]) -> Result<(), Violation> {
@@ -153,7 +155,7 @@ impl<'e> Account<'e> {
             if !self.listed.insert(*message) {
                 let RecordName { client, number } = message;
                 let text = format!("c{client}#{number} is in {name} more than once");
-                return Err(broken(MESSAGES_CONSERVED.name, text, &[op.id]));
+                return Err(violation(MESSAGES_CONSERVED.name, text, &[op.id]));
             }
         }
         Ok(())
@@ -169,26 +171,26 @@ impl<'e> Account<'e> {
             Some((_, Outcome::Ok(_))) => {
                 for (message, bytes) in messages {
                     self.acknowledged.push((*message, op));
-                    self.models().for_each(|it| it.send(*message, *bytes));
+                    self.models().for_each(|model| model.send(*message, *bytes));
                 }
             }
-            Some((_, Outcome::Refused(refusal)))
-                if refusal.kind == "THROTTLED" && self.most.is_some() =>
+            Some((_, Outcome::Refused(rejection)))
+                if rejection.kind == "THROTTLED" && self.upper_bound.is_some() =>
             {
                 let text = format!(
                     "{queue} rejected a batch of {} messages that it would accept one at a time: \
                      {}",
                     messages.len(),
-                    refusal.text
+                    rejection.text
                 );
-                return Err(broken(MESSAGES_CONSERVED.name, text, &[op.id]));
+                return Err(violation(MESSAGES_CONSERVED.name, text, &[op.id]));
             }
             Some((_, Outcome::Refused(_))) => {}
             Some((_, Outcome::Unknown(_))) | None => {
-                self.most = None;
-                if let Some(fewest) = &mut self.fewest {
+                self.upper_bound = None;
+                if let Some(lower_bound) = &mut self.lower_bound {
                     for (_, bytes) in messages {
-                        fewest.reserve(*bytes);
+                        lower_bound.reserve(*bytes);
                     }
                 }
             }
@@ -197,7 +199,7 @@ impl<'e> Account<'e> {
     }
 
     fn settle(&mut self, op: &'e Op, messages: &[RecordName], reject: bool) {
-        if let Some((_, Answer::Messages(done))) = op.answer() {
+        if let Some((_, OpResponse::Messages(done))) = op.response() {
             if reject {
                 self.rejected.extend(done);
             } else {
@@ -209,10 +211,10 @@ impl<'e> Account<'e> {
             }
         }
         // A node that retries a settlement on a new leader may get a lease-expired result.
-        if !reject && op.may_be_done() {
+        if !reject && op.may_take_effect() {
             self.maybe_settled.extend(messages);
         }
-        self.forget_models();
+        self.discard_models();
     }
 
     /// Returns the reason why a message is not accounted for, if any.
@@ -220,22 +222,22 @@ impl<'e> Account<'e> {
         if self.settled.contains_key(&message) || self.maybe_settled.contains(&message) {
             return None;
         }
-        let is_waiting = self.listed.contains(&message);
+        let is_queued = self.listed.contains(&message);
         let is_rejected = self.rejected.contains(&message);
-        if is_waiting && is_rejected {
+        if is_queued && is_rejected {
             return Some("was rejected but is still queued".to_owned());
         }
         // After an unknown outcome, a message may move between the listings of the two queues.
-        if is_waiting && is_dead && self.most.is_some() {
+        if is_queued && is_dead && self.upper_bound.is_some() {
             return Some("is both queued and dead-lettered".to_owned());
         }
         if let Some(limit) = self.limit {
-            if !is_waiting && self.fewest.as_ref().is_some_and(|model| model.keeps(message)) {
+            if !is_queued && self.lower_bound.as_ref().is_some_and(|model| model.keeps(message)) {
                 return Some(format!(
                     "was removed, but {limit:?} would keep it if messages were sent one at a time"
                 ));
             }
-            if is_waiting && self.most.as_ref().is_some_and(|model| !model.keeps(message)) {
+            if is_queued && self.upper_bound.as_ref().is_some_and(|model| !model.keeps(message)) {
                 return Some(format!(
                     "is still queued, but {limit:?} would remove it if messages were sent one at a \
                      time"
@@ -243,7 +245,7 @@ impl<'e> Account<'e> {
             }
         }
         let may_be_dropped = self.limit.is_some() && self.dead_letter.is_none();
-        if is_waiting || is_dead || may_be_dropped || self.deleted && !is_rejected {
+        if is_queued || is_dead || may_be_dropped || self.deleted && !is_rejected {
             return None;
         }
         Some(match self.dead_letter {

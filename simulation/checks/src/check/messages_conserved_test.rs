@@ -2,7 +2,7 @@ use std::ops::Range;
 
 use super::super::queues::tests::{Sample, name};
 use super::*;
-use crate::history::Refusal;
+use crate::history::OpRejection;
 
 const QUEUE: &str = "queue";
 const DEAD: &str = "dead-letters";
@@ -19,27 +19,30 @@ impl Script {
         Self(Sample::new()).done(LedgerCall::Create { queue: QUEUE.into(), limit, dead_letter })
     }
 
-    fn op(mut self, call: LedgerCall, answer: Answer) -> Self {
-        self.0.op(Call::Ledger(call), answer);
+    fn op(mut self, call: LedgerCall, response: OpResponse) -> Self {
+        self.0.op(Call::Ledger(call), response);
         self
     }
 
     fn done(self, call: LedgerCall) -> Self {
-        self.op(call, Answer::Done)
+        self.op(call, OpResponse::Done)
     }
 
     /// Replaces the outcome of the last operation.
-    fn ending(mut self, outcome: Outcome) -> Self {
+    fn with_outcome(mut self, outcome: Outcome) -> Self {
         self.0.0.history.ops.last_mut().unwrap().returned.as_mut().unwrap().1 = outcome;
         self
     }
 
     fn unknown(self) -> Self {
-        self.ending(Outcome::Unknown(String::new()))
+        self.with_outcome(Outcome::Unknown(String::new()))
     }
 
-    fn refused(self, kind: &str) -> Self {
-        self.ending(Outcome::Refused(Refusal { kind: kind.to_owned(), text: String::new() }))
+    fn rejected(self, kind: &str) -> Self {
+        self.with_outcome(Outcome::Refused(OpRejection {
+            kind: kind.to_owned(),
+            text: String::new(),
+        }))
     }
 
     fn send(self, numbers: Range<u64>) -> Self {
@@ -49,12 +52,12 @@ impl Script {
 
     fn settle(self, numbers: Range<u64>, reject: bool) -> Self {
         let messages = names(numbers);
-        let answer = Answer::Messages(messages.clone());
-        self.op(LedgerCall::Settle { queue: QUEUE.into(), messages, reject }, answer)
+        let response = OpResponse::Messages(messages.clone());
+        self.op(LedgerCall::Settle { queue: QUEUE.into(), messages, reject }, response)
     }
 
     fn list(self, queue: &str, numbers: Range<u64>) -> Self {
-        self.op(LedgerCall::List { name: queue.into() }, Answer::Messages(names(numbers)))
+        self.op(LedgerCall::List { name: queue.into() }, OpResponse::Messages(names(numbers)))
     }
 
     #[track_caller]
@@ -70,7 +73,7 @@ impl Script {
 }
 
 #[test]
-fn a_message_waits_or_is_settled() {
+fn a_message_is_queued_or_settled() {
     let sent = || Script::new(None, None).send(0..3);
     sent().settle(0..1, false).list(QUEUE, 1..3).passes();
     sent().settle(0..1, false).unknown().list(QUEUE, 1..3).passes();
@@ -79,7 +82,7 @@ fn a_message_waits_or_is_settled() {
 }
 
 #[test]
-fn a_limit_removes_the_same_messages_as_one_by_one() {
+fn a_limit_removes_the_same_messages_as_with_single_sends() {
     let sent = || Script::new(Some(Limit::Length(3)), None).send(0..3).send(3..5);
     sent().list(QUEUE, 2..5).passes();
     sent().list(QUEUE, 3..5).fails("was removed");
@@ -98,11 +101,11 @@ fn a_byte_limit_allows_for_framing() {
 }
 
 #[test]
-fn a_batch_is_not_refused_for_its_size() {
-    let refused =
-        |kind: &str| Script::new(Some(Limit::Bytes(4_000)), None).send(0..9).refused(kind);
-    refused("UNAVAILABLE").passes();
-    refused("THROTTLED").fails("rejected a batch of 9 messages");
+fn a_batch_is_not_rejected_for_its_size() {
+    let rejected =
+        |kind: &str| Script::new(Some(Limit::Bytes(4_000)), None).send(0..9).rejected(kind);
+    rejected("UNAVAILABLE").passes();
+    rejected("THROTTLED").fails("rejected a batch of 9 messages");
 }
 
 #[test]
@@ -136,26 +139,26 @@ fn a_publish_follows_every_binding_acknowledged_before_it() {
 }
 
 #[test]
-fn an_acknowledged_record_is_kept_also_without_an_offset() {
+fn an_acknowledged_record_is_kept_even_without_an_offset() {
     for offset in [None, Some(0)] {
         let call = || LedgerCall::Append { topic: "topic".into(), message: name(0) };
-        let appended = || Script::new(None, None).op(call(), Answer::Produced { offset });
+        let appended = || Script::new(None, None).op(call(), OpResponse::Produced { offset });
         appended().list("topic", 0..1).passes();
         appended().list("topic", 0..0).fails("(ledger-append)");
     }
 }
 
 #[test]
-fn a_refused_send_keeps_both_bounds() {
+fn a_rejected_send_keeps_both_bounds() {
     let sent = || Script::new(Some(Limit::Length(3)), None).send(0..4);
-    let refused = || sent().send(4..6).refused("UNAVAILABLE");
-    refused().list(QUEUE, 1..4).passes();
-    refused().list(QUEUE, 2..4).fails("was removed");
-    refused().list(QUEUE, 0..4).fails("is still queued");
+    let rejected = || sent().send(4..6).rejected("UNAVAILABLE");
+    rejected().list(QUEUE, 1..4).passes();
+    rejected().list(QUEUE, 2..4).fails("was removed");
+    rejected().list(QUEUE, 0..4).fails("is still queued");
 }
 
 #[test]
-fn an_unknown_send_excuses_only_the_room_that_it_needs() {
+fn an_unknown_send_explains_only_the_capacity_that_it_needs() {
     for limit in [Limit::Length(3), Limit::Bytes(3_500)] {
         let sent = || Script::new(Some(limit), None).send(1..4).send(0..1).unknown();
         sent().list(QUEUE, 1..4).passes();
@@ -168,7 +171,7 @@ fn an_unknown_send_excuses_only_the_room_that_it_needs() {
 }
 
 #[test]
-fn unknown_leases_end_the_bounds_but_not_the_settlements() {
+fn unknown_leases_disable_the_bounds_but_not_the_settlement_check() {
     let received = || {
         let settled = Script::new(Some(Limit::Length(3)), None).send(0..3).settle(0..1, false);
         settled.done(LedgerCall::Receive { queue: QUEUE.into() }).unknown()
@@ -181,7 +184,7 @@ fn unknown_leases_end_the_bounds_but_not_the_settlements() {
 fn no_message_is_listed_twice() {
     let sent = || Script::new(Some(Limit::Length(2)), Some(DEAD)).send(0..3);
     for queue in [QUEUE, DEAD, "topic"] {
-        let twice = Answer::Messages(vec![name(1), name(2), name(1)]);
+        let twice = OpResponse::Messages(vec![name(1), name(2), name(1)]);
         sent().op(LedgerCall::List { name: queue.into() }, twice).fails("more than once");
     }
     sent().list(QUEUE, 1..3).list(DEAD, 0..2).fails("both queued and dead-lettered");
@@ -189,7 +192,7 @@ fn no_message_is_listed_twice() {
 }
 
 #[test]
-fn a_certain_settlement_removes_its_message() {
+fn a_confirmed_settlement_removes_its_message() {
     let sent = || Script::new(None, Some(DEAD)).send(0..2);
     sent().settle(0..1, false).list(QUEUE, 0..2).fails("is still listed");
     sent().settle(0..1, false).list(QUEUE, 1..2).list(DEAD, 0..1).fails("is still listed");
@@ -197,7 +200,7 @@ fn a_certain_settlement_removes_its_message() {
     sent().settle(0..1, true).list(QUEUE, 0..2).fails("was rejected but is still queued");
     sent().settle(0..1, false).unknown().list(QUEUE, 0..2).passes();
     let call = LedgerCall::Settle { queue: QUEUE.into(), messages: names(0..2), reject: false };
-    sent().op(call, Answer::Messages(names(0..1))).list(QUEUE, 1..2).passes();
+    sent().op(call, OpResponse::Messages(names(0..1))).list(QUEUE, 1..2).passes();
 }
 
 #[test]

@@ -10,7 +10,6 @@ mod catalog_linearizable;
 mod channels;
 mod dead_lettered_everywhere;
 mod deleted_stay_deleted;
-mod follows;
 mod full_disks;
 mod group_hands_over;
 mod group_keeps_members;
@@ -49,6 +48,7 @@ mod same_state_at_same_index;
 #[cfg(test)]
 mod sample;
 mod subscription_complete;
+mod subscription_history;
 mod subscription_in_order;
 mod unknown_resolved;
 mod views;
@@ -61,7 +61,7 @@ use serde::{Deserialize, Serialize};
 pub use self::all::{ALL, first_violation};
 pub use self::liveness_during_faults::{LIVENESS_DURING_FAULTS, ScenarioRecord};
 pub use self::one_cluster::{ONE_CLUSTER, Observation};
-use crate::history::{History, Ms, OpId, Part, Seen};
+use crate::history::{FetchedRecord, History, Ms, OpId, PartitionName};
 
 /// The final contents of a partition, as read by a client after the cluster has recovered.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,12 +71,12 @@ pub struct FinalLog {
     /// The offset after the last record.
     pub high_watermark: u64,
     /// The records from the log start to the high watermark, in the order in which they were read.
-    pub records: Vec<Seen>,
+    pub records: Vec<FetchedRecord>,
 }
 
 /// An event inside a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Deed {
+pub enum ReplicaEvent {
     /// The replica became leader.
     Leads {
         /// The term of its leadership.
@@ -117,7 +117,7 @@ pub struct Probe {
     /// The replica id; a node with a new disk gets new ids.
     pub replica: u64,
     /// The event.
-    pub deed: Deed,
+    pub deed: ReplicaEvent,
 }
 
 /// One entry of a replica's log.
@@ -153,7 +153,7 @@ pub struct Replica {
 
 /// The results of a run's recovery phase.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct End {
+pub struct RunEnd {
     /// Time at which the last fault ended and everything was repaired.
     pub calm_since: Ms,
     /// Time at which the cluster had recovered: every shard had a leader and every replica had
@@ -201,13 +201,13 @@ pub struct Evidence {
     /// The scripted scenario, if the run used the `liveness` profile.
     pub scenario: Option<ScenarioRecord>,
     /// The results of the recovery phase.
-    pub end: End,
+    pub end: RunEnd,
 }
 
 impl Evidence {
     /// Returns the final log of a partition.
     #[must_use]
-    pub fn log(&self, part: &Part) -> Option<&FinalLog> {
+    pub fn log(&self, part: &PartitionName) -> Option<&FinalLog> {
         self.logs.get(&part.topic)?.get(&part.partition)
     }
 }
@@ -232,7 +232,7 @@ pub struct Check {
     /// The name used in reports and on the command line.
     pub name: &'static str,
     /// The guarantee, as one sentence.
-    pub promise: &'static str,
+    pub guarantee: &'static str,
     /// Returns the first violation of the guarantee, if any.
     pub run: fn(&Evidence) -> Result<(), Violation>,
 }

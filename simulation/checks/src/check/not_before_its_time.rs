@@ -1,13 +1,13 @@
 //! Retention, leases and delays follow the true time, not one node's wrong clock.
 
-use super::queues::{broken, received};
+use super::queues::{received, violation};
 use super::{Check, Evidence, Violation};
 use crate::history::Call;
 
 /// Checks that a wrong clock makes nothing expire early.
 pub const NOT_BEFORE_ITS_TIME: Check = Check {
     name: "not_before_its_time",
-    promise: "while a majority of clocks is correct, no record is deleted except by retention or a \
+    guarantee: "while a majority of clocks is correct, no record is deleted except by retention or a \
               client, and the clock that expires leases and delays is not ahead",
     run,
 };
@@ -17,19 +17,19 @@ pub const NOT_BEFORE_ITS_TIME: Check = Check {
 const AHEAD_MS_MAX: i64 = 1_000;
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
-    kept(evidence)?;
+    check_retention(evidence)?;
     for ((queue, id), deliveries) in received(evidence) {
-        for got in deliveries {
-            let Some((returned, _)) = got.op.answer() else { continue };
+        for recv in deliveries {
+            let Some((returned, _)) = recv.op.response() else { continue };
             let now_ms = evidence.begun_ms + i64::try_from(returned).unwrap_or(i64::MAX);
-            let granted_ms = got.delivery.granted_ms;
+            let granted_ms = recv.delivery.granted_ms;
             if granted_ms > now_ms.saturating_add(AHEAD_MS_MAX) {
                 let ahead = granted_ms - now_ms;
                 let text = format!(
                     "{id} of {queue} was leased {ahead} ms after it was received: the shard's \
                      clock is ahead"
                 );
-                return Err(broken(NOT_BEFORE_ITS_TIME.name, text, &[got.op.id]));
+                return Err(violation(NOT_BEFORE_ITS_TIME.name, text, &[recv.op.id]));
             }
         }
     }
@@ -38,7 +38,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 
 /// Checks that no log start advanced without a request. The default retention is much longer than
 /// any run.
-fn kept(evidence: &Evidence) -> Result<(), Violation> {
+fn check_retention(evidence: &Evidence) -> Result<(), Violation> {
     for (topic, partitions) in &evidence.logs {
         let shortened = evidence.history.ops.iter().any(|op| {
             matches!(&op.call, Call::AlterTopic { topic: altered, .. } if altered == topic)
@@ -51,7 +51,7 @@ fn kept(evidence: &Evidence) -> Result<(), Violation> {
                      and the retention is one week",
                     log.log_start
                 );
-                return Err(broken(NOT_BEFORE_ITS_TIME.name, text, &[]));
+                return Err(violation(NOT_BEFORE_ITS_TIME.name, text, &[]));
             }
         }
     }
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_whole_unless_somebody_shortens_it() {
+    fn a_log_starts_at_zero_unless_a_client_trims_it() {
         let mut sample = Sample::default();
         sample.log(0, 4, &[0, 1, 2, 3]);
         assert_eq!(run(&sample.evidence), Ok(()));
@@ -79,7 +79,7 @@ mod tests {
         assert_eq!(run(&sample.evidence), Ok(()));
     }
     #[test]
-    fn nothing_is_leased_in_the_future() {
+    fn no_lease_starts_in_the_future() {
         let mut sample = Queues::new();
         sample.0.begun_ms = 1_000_000;
         // The receive returns at 5 ms.

@@ -1,12 +1,12 @@
 //! Consumers read only committed records.
 
-use super::views::{broken, name, reads};
+use super::views::{name, reads, violation};
 use super::{Check, Evidence, Violation};
 
 /// Checks reads against the high watermark and the final log.
 pub const NOTHING_UNCOMMITTED_READ: Check = Check {
     name: "nothing_uncommitted_read",
-    promise: "no record is read at or above the high watermark, and every record that is read is \
+    guarantee: "no record is read at or above the high watermark, and every record that is read is \
               in the final log unless retention or a client deleted it",
     run,
 };
@@ -22,7 +22,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                     read.high_watermark
                 );
                 let check = NOTHING_UNCOMMITTED_READ.name;
-                return Err(broken(check, text, read.returned, &[read.op]));
+                return Err(violation(check, text, read.returned, &[read.op]));
             }
             let Some(log) = evidence.log(read.at) else { continue };
             if offset >= log.log_start && offset >= log.high_watermark {
@@ -32,7 +32,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                     log.high_watermark
                 );
                 let check = NOTHING_UNCOMMITTED_READ.name;
-                return Err(broken(check, text, read.returned, &[read.op]));
+                return Err(violation(check, text, read.returned, &[read.op]));
             }
         }
     }
@@ -45,7 +45,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn what_was_read_stays() {
+    fn only_committed_records_are_read() {
         let mut sample = Sample::default();
         sample.fetch(0, 2, &[0, 1]);
         sample.log(0, 2, &[0, 1]);

@@ -1,20 +1,20 @@
 //! Offsets are consecutive: no gaps and no reordering.
 
-use super::views::{broken, logs, name, reads};
+use super::views::{logs, name, reads, violation};
 use super::{Check, Evidence, Violation};
-use crate::history::Seen;
+use crate::history::FetchedRecord;
 
 /// Checks the offsets in final logs and fetch responses for gaps.
 pub const OFFSETS_DENSE: Check = Check {
     name: "offsets_dense",
-    promise: "a partition has each offset from its log start to its high watermark exactly once; a \
+    guarantee: "a partition has each offset from its log start to its high watermark exactly once; a \
               read starts at the requested offset and has no gaps",
     run,
 };
 
 /// Returns the offset after the last record, or an error unless the offsets are consecutive and
 /// start at `from`.
-fn end(from: u64, records: &[Seen]) -> Result<u64, String> {
+fn end_offset(from: u64, records: &[FetchedRecord]) -> Result<u64, String> {
     let mut expected = from;
     for seen in records {
         if seen.offset != expected {
@@ -27,7 +27,7 @@ fn end(from: u64, records: &[Seen]) -> Result<u64, String> {
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     for (part, log) in logs(evidence) {
-        let found = end(log.log_start, &log.records);
+        let found = end_offset(log.log_start, &log.records);
         if found != Ok(log.high_watermark) {
             let text = format!(
                 "{} should span offsets {} to {}, but the end of its records is {found:?}",
@@ -35,11 +35,11 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 log.log_start,
                 log.high_watermark
             );
-            return Err(broken(OFFSETS_DENSE.name, text, evidence.end.calm_since, &[]));
+            return Err(violation(OFFSETS_DENSE.name, text, evidence.end.calm_since, &[]));
         }
     }
     for read in reads(evidence) {
-        let found = end(read.from, read.records);
+        let found = end_offset(read.from, read.records);
         if found != Ok(read.next) {
             let text = format!(
                 "a read of {} from offset {} reported next offset {}, but the end of its records \
@@ -48,7 +48,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 read.from,
                 read.next
             );
-            return Err(broken(OFFSETS_DENSE.name, text, read.returned, &[read.op]));
+            return Err(violation(OFFSETS_DENSE.name, text, read.returned, &[read.op]));
         }
     }
     Ok(())
@@ -60,7 +60,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn holes_are_found() {
+    fn gaps_are_detected() {
         let mut sample = Sample::default();
         sample.log(5, 8, &[0, 1, 2]);
         sample.fetch(6, 8, &[1, 2]);

@@ -8,7 +8,7 @@ use crate::history::Ms;
 /// Checks that all nodes report one cluster id and that empty nodes elect no leader.
 pub const ONE_CLUSTER: Check = Check {
     name: "one_cluster",
-    promise: "a node with an empty disk does not bootstrap a second cluster and does not vote: no \
+    guarantee: "a node with an empty disk does not bootstrap a second cluster and does not vote: no \
               leader is elected while a majority of disks is empty",
     run,
 };
@@ -37,10 +37,11 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     for (at, observation) in &evidence.observations {
         match observation {
             Observation::Member { node, cluster } => {
-                let (founder, id) = *first.get_or_insert((*node, cluster));
+                let (first_node, id) = *first.get_or_insert((*node, cluster));
                 if id != cluster {
-                    let text =
-                        format!("n{node} reports cluster {cluster}, but n{founder} reported {id}");
+                    let text = format!(
+                        "n{node} reports cluster {cluster}, but n{first_node} reported {id}"
+                    );
                     return Err(violation(text, *at, *node));
                 }
             }
@@ -73,14 +74,14 @@ mod tests {
     }
 
     #[test]
-    fn a_second_cluster_is_found() {
+    fn a_second_cluster_is_a_violation() {
         assert_eq!(check(vec![member(1, "a"), member(2, "a")]), Ok(()));
         let found = check(vec![member(1, "a"), member(2, "a"), member(1, "b")]).unwrap_err();
         assert_eq!(found.text, "n1 reports cluster b, but n1 reported a");
     }
 
     #[test]
-    fn a_leader_elected_by_empty_disks_is_found() {
+    fn a_leader_elected_by_empty_nodes_is_a_violation() {
         let leader = (9, Observation::LeaderWithoutQuorum { node: 3, shard: 0 });
         let found = check(vec![member(1, "a"), leader]).unwrap_err();
         assert_eq!((found.at, found.nodes), (Some(9), vec![3]));

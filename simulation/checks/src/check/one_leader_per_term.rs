@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use super::{Check, Deed, Evidence, Probe, Violation};
+use super::{Check, Evidence, Probe, ReplicaEvent, Violation};
 
 /// Checks that no two replicas of a shard lead in the same term.
 pub const ONE_LEADER_PER_TERM: Check = Check {
     name: "one_leader_per_term",
-    promise: "a shard has at most one leader in each term",
+    guarantee: "a shard has at most one leader in each term",
     run,
 };
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let mut leaders: BTreeMap<(u32, u64), &Probe> = BTreeMap::new();
     for probe in &evidence.probes {
-        let Deed::Leads { term } = probe.deed else { continue };
+        let ReplicaEvent::Leads { term } = probe.deed else { continue };
         let first = *leaders.entry((probe.shard, term)).or_insert(probe);
         if first.replica != probe.replica || first.node != probe.node {
             return Err(Violation {
@@ -45,7 +45,7 @@ mod tests {
 
     fn leads(at: u64, shard: u32, replica: u64, term: u64) -> Probe {
         let node = u32::try_from(replica).unwrap();
-        Probe { at, node, shard, replica, deed: Deed::Leads { term } }
+        Probe { at, node, shard, replica, deed: ReplicaEvent::Leads { term } }
     }
 
     fn evidence(probes: Vec<Probe>) -> Evidence {
@@ -53,14 +53,14 @@ mod tests {
     }
 
     #[test]
-    fn other_terms_and_other_shards_have_other_leaders() {
+    fn different_terms_and_shards_may_have_different_leaders() {
         let probes =
             vec![leads(1, 0, 1, 1), leads(2, 0, 2, 2), leads(3, 1, 2, 1), leads(4, 0, 1, 1)];
         assert_eq!(run(&evidence(probes)), Ok(()));
     }
 
     #[test]
-    fn two_leaders_of_a_term_are_found() {
+    fn two_leaders_in_one_term_are_a_violation() {
         let probes = vec![leads(1, 0, 1, 1), leads(2, 0, 2, 2), leads(7, 0, 3, 2)];
         let found = run(&evidence(probes)).unwrap_err();
         assert_eq!((found.at, found.nodes), (Some(7), vec![2, 3]));

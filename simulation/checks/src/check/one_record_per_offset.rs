@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use super::views::{broken, logs, name, reads, record, sent};
+use super::views::{logs, name, reads, record, sent, violation};
 use super::{Check, Evidence, Violation};
-use crate::history::{Part, Seen};
+use crate::history::{FetchedRecord, PartitionName};
 
 /// Checks that all reads and acknowledgements agree on the record at each offset.
 pub const ONE_RECORD_PER_OFFSET: Check = Check {
     name: "one_record_per_offset",
-    promise: "an offset of a partition always refers to the same record, for every client and on \
+    guarantee: "an offset of a partition always refers to the same record, for every client and on \
               every replica",
     run,
 };
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
-    let mut known: BTreeMap<(Part, u64), Seen> = BTreeMap::new();
-    let mut see = |part: &Part, seen: &Seen, at, ops: &[_]| {
+    let mut known: BTreeMap<(PartitionName, u64), FetchedRecord> = BTreeMap::new();
+    let mut check_record = |part: &PartitionName, seen: &FetchedRecord, at, ops: &[_]| {
         let offset = seen.offset;
         let first = known.entry((part.clone(), offset)).or_insert_with(|| seen.clone());
         if first == seen {
@@ -24,13 +24,17 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         }
         let text =
             format!("offset {offset} of {} was read both as {first:?} and as {seen:?}", name(part));
-        Err(broken(ONE_RECORD_PER_OFFSET.name, text, at, ops))
+        Err(violation(ONE_RECORD_PER_OFFSET.name, text, at, ops))
     };
     for (part, log) in logs(evidence) {
-        log.records.iter().try_for_each(|seen| see(&part, seen, evidence.end.calm_since, &[]))?;
+        log.records
+            .iter()
+            .try_for_each(|seen| check_record(&part, seen, evidence.end.calm_since, &[]))?;
     }
     for read in reads(evidence) {
-        read.records.iter().try_for_each(|seen| see(read.at, seen, read.returned, &[read.op]))?;
+        read.records
+            .iter()
+            .try_for_each(|seen| check_record(read.at, seen, read.returned, &[read.op]))?;
     }
     for sent in sent(evidence) {
         let Some((when, offset)) = sent.acknowledged() else { continue };
@@ -42,7 +46,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 record(sent.record),
                 name(sent.at)
             );
-            return Err(broken(ONE_RECORD_PER_OFFSET.name, text, when, &[sent.op]));
+            return Err(violation(ONE_RECORD_PER_OFFSET.name, text, when, &[sent.op]));
         }
     }
     Ok(())
@@ -54,7 +58,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn an_offset_names_one_record() {
+    fn an_offset_refers_to_one_record() {
         let mut sample = Sample::default();
         sample.produce(0, 0);
         sample.fetch(0, 2, &[0, 1]);

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::views::{broken, floors, logs, name, record, sent};
+use super::views::{logs, name, record, running_maxima, sent, violation};
 use super::{Check, Evidence, Violation};
 
 /// Checks the order of records per producer session and across acknowledgements.
 pub const PRODUCER_ORDER: Check = Check {
     name: "producer_order",
-    promise: "the records of an idempotent producer are stored in send order; a record that was \
+    guarantee: "the records of an idempotent producer are stored in send order; a record that was \
               acknowledged before another was sent has a lower offset",
     run,
 };
@@ -36,7 +36,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                     name(&part),
                     record(before)
                 );
-                return Err(broken(PRODUCER_ORDER.name, text, evidence.end.calm_since, &[]));
+                return Err(violation(PRODUCER_ORDER.name, text, evidence.end.calm_since, &[]));
             }
         }
     }
@@ -44,7 +44,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         let (when, offset) = sent.acknowledged()?;
         Some((sent.at, when, offset, sent.op))
     });
-    let known = floors(known);
+    let known = running_maxima(known);
     for sent in sent(evidence) {
         let Some((when, offset)) = sent.acknowledged() else { continue };
         let before = known.get(sent.at).and_then(|floor| floor.before(sent.op.invoked));
@@ -58,7 +58,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
                 sent.op.invoked,
                 name(sent.at)
             );
-            return Err(broken(PRODUCER_ORDER.name, text, when, &[op, sent.op]));
+            return Err(violation(PRODUCER_ORDER.name, text, when, &[op, sent.op]));
         }
     }
     Ok(())
@@ -70,7 +70,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn the_order_of_sending_is_kept() {
+    fn records_are_stored_in_send_order() {
         let mut sample = Sample::default();
         (0..3).for_each(|n| sample.produce(n, n));
         sample.log(0, 3, &[0, 1, 2]);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_before_lies_before() {
+    fn an_earlier_acknowledgement_has_a_lower_offset() {
         let mut sample = Sample::default();
         sample.produce(0, 7);
         sample.produce(1, 6);

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use super::queues::{broken, received};
+use super::queues::{received, violation};
 use super::routes::{Queues, Routes};
 use super::{Check, Evidence, Violation};
-use crate::history::{Answer, Call, RecordName};
+use crate::history::{Call, OpResponse, RecordName};
 use crate::names::{FAILED, FAILING};
 
 /// Checks that confirmed messages are delivered in every target queue.
 pub const PUBLISHED_EVERYWHERE: Check = Check {
     name: "published_everywhere",
-    promise: "a message whose publish was confirmed is delivered in every queue that its exchange \
+    guarantee: "a message whose publish was confirmed is delivered in every queue that its exchange \
               routes it to, according to the bindings at that time",
     run,
 };
@@ -23,7 +23,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     }
     let mut seen: BTreeSet<(&str, RecordName)> = BTreeSet::new();
     for ((queue, _), deliveries) in received(evidence) {
-        seen.extend(deliveries.iter().filter_map(|got| Some((queue, got.delivery.message?))));
+        seen.extend(deliveries.iter().filter_map(|recv| Some((queue, recv.delivery.message?))));
     }
     let is_in = |queue: &str, message: RecordName| {
         // The message may have been dead-lettered after deliveries whose responses were all lost.
@@ -33,29 +33,30 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     let routes = Routes::of(evidence);
     for op in &evidence.history.ops {
         let Call::Publish { exchange, key, message, .. } = &op.call else { continue };
-        let Some((_, Answer::Published { queues })) = op.answer() else { continue };
-        let ways = routes.outcomes(op);
-        let as_many = |way: &&Queues| way.len() == *queues as usize;
+        let Some((_, OpResponse::Published { queues })) = op.response() else { continue };
+        let candidates = routes.possible_routes(op);
+        let has_confirmed_count = |candidate: &&Queues| candidate.len() == *queues as usize;
         let mut missing = None;
-        let mut is_said = false;
-        for way in ways.iter().filter(as_many) {
-            is_said = true;
-            missing = way.iter().find(|queue| !is_in(queue, *message));
+        let mut count_matches = false;
+        for candidate in candidates.iter().filter(has_confirmed_count) {
+            count_matches = true;
+            missing = candidate.iter().find(|queue| !is_in(queue, *message));
             if missing.is_none() {
                 break;
             }
         }
-        let what = format!("{message:?}, published to {exchange} with key {key}");
-        if !is_said {
+        let subject = format!("{message:?}, published to {exchange} with key {key}");
+        if !count_matches {
             let text = format!(
-                "{what}, was confirmed for {queues} queues, but its possible routes are {ways:?}"
+                "{subject}, was confirmed for {queues} queues, but its possible routes are {candidates:?}"
             );
-            return Err(broken(PUBLISHED_EVERYWHERE.name, text, &[op.id]));
+            return Err(violation(PUBLISHED_EVERYWHERE.name, text, &[op.id]));
         }
         if let Some(queue) = missing {
-            let text =
-                format!("{what}, was never delivered in {queue}; its possible routes are {ways:?}");
-            return Err(broken(PUBLISHED_EVERYWHERE.name, text, &[op.id]));
+            let text = format!(
+                "{subject}, was never delivered in {queue}; its possible routes are {candidates:?}"
+            );
+            return Err(violation(PUBLISHED_EVERYWHERE.name, text, &[op.id]));
         }
     }
     Ok(())
@@ -65,35 +66,35 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 mod tests {
     use super::super::queues::tests::{Sample, name};
     use super::*;
-    use crate::history::Bound;
+    use crate::history::BindingSpec;
 
     #[test]
-    fn every_queue_has_to_have_it() {
+    fn every_target_queue_must_receive_the_message() {
         let mut sample = Sample::new();
         sample.publish("by-topic", "a.b", 0, 2);
         sample.receive("routed-a", &[(0, "1-0", 1, 0)]);
-        let said = run(&sample.0).unwrap_err().text;
-        assert!(said.contains("never delivered in routed-b"), "{said}");
+        let text = run(&sample.0).unwrap_err().text;
+        assert!(text.contains("never delivered in routed-b"), "{text}");
         sample.receive("routed-b", &[(0, "2-0", 1, 0)]);
         assert_eq!(run(&sample.0), Ok(()));
         sample.publish("by-topic", "a.b", 1, 1);
-        let said = run(&sample.0).unwrap_err().text;
-        assert!(said.contains("was confirmed for 1 queues"), "{said}");
+        let text = run(&sample.0).unwrap_err().text;
+        assert!(text.contains("was confirmed for 1 queues"), "{text}");
     }
 
     #[test]
-    fn one_of_the_possible_ways_has_to_be_whole() {
+    fn one_of_the_possible_routes_must_be_complete() {
         let mut sample = Sample::new();
         sample.publish("by-topic", "moving.3.b", 0, 2);
         // The key matches a temporary binding, but that binding was never created.
         assert!(run(&sample.0).unwrap_err().text.contains("was confirmed for 2 queues"));
         let (exchange, key) = ("by-topic".to_owned(), "moving.3.#".to_owned());
-        let binding = Bound { exchange, key, queue: "routed-c".to_owned() };
-        sample.op(Call::Bind { binding }, Answer::Done);
+        let binding = BindingSpec { exchange, key, queue: "routed-c".to_owned() };
+        sample.op(Call::Bind { binding }, OpResponse::Done);
         sample.0.history.ops[1].invoked = 0;
         sample.receive("routed-b", &[(0, "1-0", 1, 0)]);
-        let said = run(&sample.0).unwrap_err().text;
-        assert!(said.contains("never delivered in routed-c"), "{said}");
+        let text = run(&sample.0).unwrap_err().text;
+        assert!(text.contains("never delivered in routed-c"), "{text}");
         sample.receive("routed-c", &[(0, "2-0", 1, 0)]);
         assert_eq!(run(&sample.0), Ok(()));
         sample.publish("by-hash", "h1", 1, 1);
@@ -103,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_fails_may_be_among_the_dead() {
+    fn a_dead_lettered_message_counts_as_delivered() {
         let mut sample = Sample::new();
         sample.publish("by-topic", "fail.x", 0, 1);
         assert!(run(&sample.0).unwrap_err().text.contains(&format!("{:?}", name(0))));

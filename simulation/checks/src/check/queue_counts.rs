@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::routes::Routes;
 use super::{Check, Evidence, Violation};
-use crate::history::{Action, Answer, Call, Counts, Op, OpId, RecordName};
+use crate::history::{Action, Call, Counts, Op, OpId, OpResponse, RecordName};
 use crate::names::{
     AGAIN, AGAIN_DEAD, BULKY, BULKY_DEAD, DEAD, FAILED, FAILING, FRAGILE, LENGTH_MAX, NARROW,
     SPILLING,
@@ -13,33 +13,33 @@ use crate::names::{
 /// Checks the reported length of queues that have a length limit.
 pub const LENGTH_RESPECTED: Check = Check {
     name: "length_respected",
-    promise: "a queue never has more messages than its length limit",
-    run: length,
+    guarantee: "a queue never has more messages than its length limit",
+    run: check_length,
 };
 
 /// Checks each queue's final counters against the clients' operations.
 pub const COUNTS_EXACT: Check = Check {
     name: "counts_exact",
-    promise: "a queue counts each sent, delivered, acknowledged and moved message exactly once, \
+    guarantee: "a queue counts each sent, delivered, acknowledged and moved message exactly once, \
               despite any faults",
-    run: exact,
+    run: check_counters,
 };
 
-fn broken(check: &str, text: String, ops: &[OpId]) -> Violation {
+fn violation(check: &str, text: String, ops: &[OpId]) -> Violation {
     let (check, ops) = (check.to_owned(), ops.to_vec());
     Violation { check, text, at: None, ops, nodes: Vec::new() }
 }
 
-fn counted(evidence: &Evidence) -> impl Iterator<Item = (&Op, &str, Counts)> {
+fn count_responses(evidence: &Evidence) -> impl Iterator<Item = (&Op, &str, Counts)> {
     evidence.history.ops.iter().filter_map(|op| {
         let Call::Count { queue } = &op.call else { return None };
-        let Some((_, Answer::Counted(counts))) = op.answer() else { return None };
+        let Some((_, OpResponse::Counted(counts))) = op.response() else { return None };
         Some((op, queue.as_str(), *counts))
     })
 }
 
-fn length(evidence: &Evidence) -> Result<(), Violation> {
-    for (op, queue, counts) in counted(evidence) {
+fn check_length(evidence: &Evidence) -> Result<(), Violation> {
+    for (op, queue, counts) in count_responses(evidence) {
         let messages = match queue {
             NARROW => counts.waiting + counts.leased,
             // Leased messages cannot be dead-lettered on overflow, so they do not count.
@@ -48,7 +48,7 @@ fn length(evidence: &Evidence) -> Result<(), Violation> {
         };
         if messages > LENGTH_MAX {
             let text = format!("{queue} has {messages} messages, but its limit is {LENGTH_MAX}");
-            return Err(broken(LENGTH_RESPECTED.name, text, &[op.id]));
+            return Err(violation(LENGTH_RESPECTED.name, text, &[op.id]));
         }
     }
     Ok(())
@@ -56,14 +56,14 @@ fn length(evidence: &Evidence) -> Result<(), Violation> {
 
 /// The activity on one queue, as observed by clients.
 #[derive(Default)]
-struct Known<'e> {
+struct QueueActivity<'e> {
     sent: BTreeSet<&'e str>,
     /// Messages whose publish was confirmed.
     published: BTreeSet<RecordName>,
     /// Number of calls that may have stored a message.
     sends: u64,
     /// Messages that may have been stored by a direct send (not through an exchange).
-    begun: BTreeSet<RecordName>,
+    direct_sends: BTreeSet<RecordName>,
     /// The highest delivery number seen, by message id.
     deliveries: BTreeMap<&'e str, u32>,
     acknowledged: BTreeSet<(&'e str, u32)>,
@@ -74,7 +74,7 @@ struct Known<'e> {
     dead: BTreeMap<RecordName, u32>,
 }
 
-impl Known<'_> {
+impl QueueActivity<'_> {
     /// Returns a lower bound on the number of deliveries, and the exact number if it is known. An
     /// acknowledged message is not redelivered, so its last observed delivery is its last one; a
     /// dead letter reports its own count. The exact number is `None` if some messages are not
@@ -86,47 +86,49 @@ impl Known<'_> {
             return (known, all.then_some(known));
         }
         let acked: BTreeSet<&str> = self.acknowledged.iter().map(|(id, _)| *id).collect();
-        let is_whole =
+        let is_complete =
             self.dead.len() as u64 == counts.moved && acked.len() as u64 == counts.acknowledged;
         let of_acked = acked.iter().filter_map(|id| self.deliveries.get(id));
         let of_dead = self.dead.values();
         let all = of_acked.chain(of_dead).map(|number| u64::from(*number)).sum();
-        (known, is_whole.then_some(all))
+        (known, is_complete.then_some(all))
     }
 }
 
-fn known(evidence: &Evidence) -> BTreeMap<&str, Known<'_>> {
-    let mut all: BTreeMap<&str, Known<'_>> = BTreeMap::new();
+fn queue_activity(evidence: &Evidence) -> BTreeMap<&str, QueueActivity<'_>> {
+    let mut all: BTreeMap<&str, QueueActivity<'_>> = BTreeMap::new();
     let routes = Routes::of(evidence);
     for op in &evidence.history.ops {
-        let answer = op.answer().map(|(_, answer)| answer);
+        let response = op.response().map(|(_, response)| response);
         if let Call::Send { queue, message, .. } = &op.call {
             let known = all.entry(queue).or_default();
             // A node that lost the first leader's response retries the send on the next leader,
             // which then reports a duplicate of this same call.
-            let is_duplicate = matches!(answer, Some(Answer::Sent { duplicate: true, .. }));
-            let is_repeated = is_duplicate && known.begun.contains(message);
-            if op.may_be_done() && !is_repeated {
+            let is_duplicate = matches!(response, Some(OpResponse::Sent { duplicate: true, .. }));
+            let is_resend = is_duplicate && known.direct_sends.contains(message);
+            if op.may_take_effect() && !is_resend {
                 known.sends += 1;
-                known.begun.insert(*message);
+                known.direct_sends.insert(*message);
             }
-            if let Some(Answer::Sent { message_id, .. }) = answer {
+            if let Some(OpResponse::Sent { message_id, .. }) = response {
                 known.sent.insert(message_id);
             }
         }
         if let Call::Publish { message, .. } = &op.call {
-            let ways = routes.outcomes(op);
-            let queues: BTreeSet<&str> = ways.iter().flatten().copied().collect();
+            let candidates = routes.possible_routes(op);
+            let queues: BTreeSet<&str> = candidates.iter().flatten().copied().collect();
             for queue in queues {
                 let known = all.entry(queue).or_default();
-                known.sends += u64::from(op.may_be_done());
-                if answer.is_some() && ways.iter().all(|way| way.contains(&queue)) {
+                known.sends += u64::from(op.may_take_effect());
+                if response.is_some()
+                    && candidates.iter().all(|candidate| candidate.contains(&queue))
+                {
                     known.published.insert(*message);
                 }
             }
         }
-        if let (Call::Receive { queue, .. }, Some(Answer::Received(deliveries))) =
-            (&op.call, answer)
+        if let (Call::Receive { queue, .. }, Some(OpResponse::Received(deliveries))) =
+            (&op.call, response)
         {
             for delivery in deliveries {
                 let known = all.entry(queue).or_default();
@@ -141,8 +143,8 @@ fn known(evidence: &Evidence) -> BTreeMap<&str, Known<'_>> {
         if let Call::Settle { queue, message_id, delivery, action: Action::Acknowledge } = &op.call
         {
             let known = all.entry(queue).or_default();
-            known.acknowledgements += u64::from(op.may_be_done());
-            if let Some(Answer::Settled { done: true, .. }) = answer {
+            known.acknowledgements += u64::from(op.may_take_effect());
+            if let Some(OpResponse::Settled { done: true, .. }) = response {
                 known.acknowledged.insert((message_id, *delivery));
             }
         }
@@ -150,14 +152,14 @@ fn known(evidence: &Evidence) -> BTreeMap<&str, Known<'_>> {
     all
 }
 
-fn exact(evidence: &Evidence) -> Result<(), Violation> {
+fn check_counters(evidence: &Evidence) -> Result<(), Violation> {
     if evidence.end.whole_at.is_none() {
         return Ok(());
     }
     let last: BTreeMap<&str, (OpId, Counts)> =
-        counted(evidence).map(|(op, queue, counts)| (queue, (op.id, counts))).collect();
-    let known = known(evidence);
-    let none = Known::default();
+        count_responses(evidence).map(|(op, queue, counts)| (queue, (op.id, counts))).collect();
+    let known = queue_activity(evidence);
+    let none = QueueActivity::default();
     for (queue, (op, counts)) in &last {
         let Counts { waiting, leased, moving, sent, delivered, acknowledged, dropped, moved } =
             *counts;
@@ -176,23 +178,23 @@ fn exact(evidence: &Evidence) -> Result<(), Violation> {
             _ => 0,
         };
         let known_sent = (seen.sent.len() + seen.published.len()) as u64;
-        let (least, most) = (known_sent + arrived, seen.sends + arrived);
+        let (min, max) = (known_sent + arrived, seen.sends + arrived);
         let deliveries = seen.delivered(counts);
         let acked = (seen.acknowledged.len() as u64, seen.acknowledgements);
         let rows = [
-            ("sent", sent, least, most),
+            ("sent", sent, min, max),
             ("delivered", delivered, deliveries.0, deliveries.1.unwrap_or(u64::MAX)),
             ("acknowledged", acknowledged, acked.0, acked.1),
             ("dropped", dropped, 0, 0),
             ("acknowledged or moved", acknowledged + moved, sent, sent),
         ];
-        for (what, count, least, most) in rows {
-            if !(least..=most).contains(&count) {
+        for (counter, count, min, max) in rows {
+            if !(min..=max).contains(&count) {
                 let text = format!(
-                    "{queue} is empty and reports that {count} messages were {what}, expected \
-                     {least} to {most}: {counts:?}"
+                    "{queue} is empty and reports that {count} messages were {counter}, expected \
+                     {min} to {max}: {counts:?}"
                 );
-                return Err(broken(COUNTS_EXACT.name, text, &[*op]));
+                return Err(violation(COUNTS_EXACT.name, text, &[*op]));
             }
         }
     }
@@ -214,19 +216,19 @@ mod tests {
             client: ClientId(1),
             call,
             invoked: 0,
-            returned: Some((5, Outcome::Ok(Answer::Counted(counts)))),
+            returned: Some((5, Outcome::Ok(OpResponse::Counted(counts)))),
         });
         evidence
     }
 
     #[test]
-    fn more_messages_than_there_may_be_are_noticed() {
+    fn exceeding_the_length_limit_is_a_violation() {
         let full = Counts { waiting: LENGTH_MAX, ..Counts::default() };
-        assert_eq!(length(&evidence(NARROW, full)), Ok(()));
+        assert_eq!(check_length(&evidence(NARROW, full)), Ok(()));
         let leased = Counts { leased: 1, ..full };
-        assert_eq!(length(&evidence(SPILLING, leased)), Ok(()));
-        let said = length(&evidence(NARROW, leased)).unwrap_err().text;
-        assert_eq!(said, "narrow has 7 messages, but its limit is 6");
+        assert_eq!(check_length(&evidence(SPILLING, leased)), Ok(()));
+        let text = check_length(&evidence(NARROW, leased)).unwrap_err().text;
+        assert_eq!(text, "narrow has 7 messages, but its limit is 6");
     }
 
     #[test]
@@ -235,7 +237,7 @@ mod tests {
         sample.receive("jobs", &[(0, "1-0", 1, 0), (1, "1-1", 1, 0)]);
         sample.receive("jobs", &[(0, "1-0", 3, 0)]);
         let known = |sample: &Sample, counts: &Counts| {
-            known(&sample.0).get("jobs").map(|known| known.delivered(counts))
+            queue_activity(&sample.0).get("jobs").map(|known| known.delivered(counts))
         };
         let acked = Counts { acknowledged: 2, ..Counts::default() };
         assert_eq!(known(&sample, &acked), Some((4, Some(4))), "one delivery was not observed");
@@ -253,14 +255,14 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_may_be_that_of_an_earlier_call_or_of_its_own() {
+    fn a_duplicate_may_come_from_an_earlier_call_or_the_same_one() {
         let send = |sample: &mut Sample, duplicate| {
             let message = RecordName { client: 1, number: 0 };
             let queue = "jobs".to_owned();
             let call = Call::Send { queue, message, group: None, delay_ms: None };
-            sample.op(call, Answer::Sent { message_id: "1-0".to_owned(), duplicate });
+            sample.op(call, OpResponse::Sent { message_id: "1-0".to_owned(), duplicate });
         };
-        let sends = |sample: &Sample| known(&sample.0)["jobs"].sends;
+        let sends = |sample: &Sample| queue_activity(&sample.0)["jobs"].sends;
         let mut sample = Sample::new();
         send(&mut sample, true);
         assert_eq!(sends(&sample), 1);
@@ -273,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_deliveries_are_noticed() {
+    fn a_wrong_delivery_count_is_a_violation() {
         let mut sample = Sample::new();
         let call = Call::Send {
             queue: "jobs".to_owned(),
@@ -281,32 +283,32 @@ mod tests {
             group: None,
             delay_ms: None,
         };
-        sample.op(call, Answer::Sent { message_id: "1-0".to_owned(), duplicate: false });
+        sample.op(call, OpResponse::Sent { message_id: "1-0".to_owned(), duplicate: false });
         sample.receive("jobs", &[(0, "1-0", 2, 0)]);
         sample.settle("jobs", "1-0", 2, Action::Acknowledge, 0);
         let count = |sample: &Sample, delivered| {
             let mut sample = Sample(sample.0.clone());
             let counts = Counts { sent: 1, delivered, acknowledged: 1, ..Counts::default() };
             let call = Call::Count { queue: "jobs".to_owned() };
-            sample.op(call, Answer::Counted(counts));
-            exact(&sample.0)
+            sample.op(call, OpResponse::Counted(counts));
+            check_counters(&sample.0)
         };
         assert_eq!(count(&sample, 2), Ok(()));
         for delivered in [1, 3] {
-            let said = count(&sample, delivered).unwrap_err().text;
-            assert!(said.contains("delivered, expected 2 to 2"), "{said}");
+            let text = count(&sample, delivered).unwrap_err().text;
+            assert!(text.contains("delivered, expected 2 to 2"), "{text}");
         }
     }
 
     #[test]
-    fn a_message_that_was_sent_and_is_nowhere_is_noticed() {
+    fn counting_messages_that_no_client_sent_is_a_violation() {
         let counts = Counts { sent: 3, acknowledged: 3, ..Counts::default() };
-        let said = exact(&evidence("jobs", counts)).unwrap_err().text;
-        assert!(said.contains("3 messages were sent, expected 0 to 0"), "{said}");
-        let said = exact(&evidence(DEAD, counts)).unwrap_err().text;
-        assert!(said.contains("expected 0 to 0"), "{said}");
-        assert_eq!(exact(&evidence("jobs", Counts::default())), Ok(()));
+        let text = check_counters(&evidence("jobs", counts)).unwrap_err().text;
+        assert!(text.contains("3 messages were sent, expected 0 to 0"), "{text}");
+        let text = check_counters(&evidence(DEAD, counts)).unwrap_err().text;
+        assert!(text.contains("expected 0 to 0"), "{text}");
+        assert_eq!(check_counters(&evidence("jobs", Counts::default())), Ok(()));
         let busy = Counts { waiting: 1, ..counts };
-        assert_eq!(exact(&evidence("jobs", busy)), Ok(()), "the queue was not drained");
+        assert_eq!(check_counters(&evidence("jobs", busy)), Ok(()), "the queue was not drained");
     }
 }

@@ -12,21 +12,21 @@ impl Sample {
         sample
     }
 
-    pub(in super::super) fn op(&mut self, call: Call, answer: Answer) {
-        let place = self.0.history.ops.len() as u64;
+    pub(in super::super) fn op(&mut self, call: Call, response: OpResponse) {
+        let index = self.0.history.ops.len() as u64;
         self.0.history.ops.push(Op {
-            id: OpId(place),
+            id: OpId(index),
             client: ClientId(1),
             call,
-            invoked: place * 10,
-            returned: Some((place * 10 + 5, Outcome::Ok(answer))),
+            invoked: index * 10,
+            returned: Some((index * 10 + 5, Outcome::Ok(response))),
         });
     }
 
     fn send(&mut self, queue: &str, number: u64, id: &str, group: Option<u64>) {
         let queue = queue.to_owned();
         let call = Call::Send { queue, message: name(number), group, delay_ms: None };
-        self.op(call, Answer::Sent { message_id: id.to_owned(), duplicate: false });
+        self.op(call, OpResponse::Sent { message_id: id.to_owned(), duplicate: false });
     }
 
     pub(in super::super) fn publish(
@@ -38,7 +38,7 @@ impl Sample {
     ) {
         let (exchange, key) = (exchange.to_owned(), key.to_owned());
         let call = Call::Publish { exchange, key, message: name(number), through: None };
-        self.op(call, Answer::Published { queues });
+        self.op(call, OpResponse::Published { queues });
     }
 
     pub(in super::super) fn receive(&mut self, queue: &str, deliveries: &[(u64, &str, u32, i64)]) {
@@ -52,7 +52,7 @@ impl Sample {
             until_ms: *granted_ms + 100,
             dead: None,
         });
-        self.op(call, Answer::Received(deliveries.collect()));
+        self.op(call, OpResponse::Received(deliveries.collect()));
     }
 
     /// Adds the delivery of a dead letter with the given id, source queue, delivery count and
@@ -65,7 +65,7 @@ impl Sample {
     ) {
         self.receive(queue, &[(message, id, 1, failed_ms)]);
         let last = self.0.history.ops.last_mut().expect("an operation was just added");
-        if let Some((_, Outcome::Ok(Answer::Received(received)))) = &mut last.returned {
+        if let Some((_, Outcome::Ok(OpResponse::Received(received)))) = &mut last.returned {
             let from = from.to_owned();
             received[0].dead = Some(DeadLetter { from, deliveries, failed_ms });
         }
@@ -81,7 +81,7 @@ impl Sample {
     ) {
         let (queue, message_id) = (queue.to_owned(), id.to_owned());
         let call = Call::Settle { queue, message_id, delivery, action };
-        self.op(call, Answer::Settled { done: true, until_ms });
+        self.op(call, OpResponse::Settled { done: true, until_ms });
     }
 }
 
@@ -89,30 +89,30 @@ pub(in super::super) fn name(number: u64) -> RecordName {
     RecordName { client: 1, number }
 }
 
-fn text(done: Result<(), Violation>) -> String {
-    done.unwrap_err().text
+fn text(result: Result<(), Violation>) -> String {
+    result.unwrap_err().text
 }
 
 #[test]
-fn a_message_that_never_comes_is_lost() {
+fn a_message_that_is_never_delivered_is_lost() {
     let mut sample = Sample::new();
     sample.send("jobs", 0, "1-0", None);
     sample.send(FRAGILE, 1, "2-0", None);
-    assert!(text(not_lost(&sample.0)).contains("1-0 in jobs"));
+    assert!(text(check_not_lost(&sample.0)).contains("1-0 in jobs"));
     sample.receive("jobs", &[(0, "1-0", 1, 0)]);
-    assert!(text(not_lost(&sample.0)).contains("2-0 in fragile"));
+    assert!(text(check_not_lost(&sample.0)).contains("2-0 in fragile"));
     sample.receive(DEAD, &[(1, "3-0", 1, 0)]);
-    assert_eq!(not_lost(&sample.0), Ok(()));
+    assert_eq!(check_not_lost(&sample.0), Ok(()));
 }
 
 #[test]
-fn an_acknowledged_message_does_not_come_again() {
+fn an_acknowledged_message_is_not_redelivered() {
     let mut sample = Sample::new();
     sample.receive("jobs", &[(0, "1-0", 1, 0)]);
     sample.settle("jobs", "1-0", 1, Action::Acknowledge, 0);
-    assert_eq!(settled(&sample.0), Ok(()));
+    assert_eq!(check_settled(&sample.0), Ok(()));
     sample.receive("jobs", &[(0, "1-0", 2, 200)]);
-    assert!(text(settled(&sample.0)).contains("acknowledged after delivery 1"));
+    assert!(text(check_settled(&sample.0)).contains("acknowledged after delivery 1"));
 }
 
 #[test]
@@ -120,18 +120,18 @@ fn leases_do_not_overlap() {
     let mut sample = Sample::new();
     sample.receive("jobs", &[(0, "1-0", 1, 0)]);
     sample.receive("jobs", &[(0, "1-0", 2, 100)]);
-    assert_eq!(one_lease(&sample.0), Ok(()));
+    assert_eq!(check_one_lease(&sample.0), Ok(()));
     sample.settle("jobs", "1-0", 1, Action::Extend, 150);
-    assert!(text(one_lease(&sample.0)).contains("leased until 150"));
+    assert!(text(check_one_lease(&sample.0)).contains("leased until 150"));
     sample.settle("jobs", "1-0", 1, Action::Fail, 0);
-    assert_eq!(one_lease(&sample.0), Ok(()));
+    assert_eq!(check_one_lease(&sample.0), Ok(()));
     sample.receive("jobs", &[(0, "1-0", 2, 300)]);
-    assert!(text(one_lease(&sample.0)).contains("two deliveries have number 2"));
+    assert!(text(check_one_lease(&sample.0)).contains("two deliveries have number 2"));
     // Delivery 2 was never observed, and delivery 3 still starts before the first lease expires.
     let mut sample = Sample::new();
     sample.receive("jobs", &[(0, "1-0", 1, 0)]);
     sample.receive("jobs", &[(0, "1-0", 3, 99)]);
-    assert!(text(one_lease(&sample.0)).contains("until 100, but delivery 3 began at 99"));
+    assert!(text(check_one_lease(&sample.0)).contains("until 100, but delivery 3 began at 99"));
 }
 
 #[test]
@@ -140,9 +140,9 @@ fn only_a_returned_delivery_is_not_counted() {
     sample.receive("jobs", &[(0, "1-0", 1, 0)]);
     sample.settle("jobs", "1-0", 1, Action::Fail, 0);
     sample.receive("jobs", &[(0, "1-0", 1, 50)]);
-    assert!(text(one_lease(&sample.0)).contains("two deliveries have number 1"));
+    assert!(text(check_one_lease(&sample.0)).contains("two deliveries have number 1"));
     sample.settle("jobs", "1-0", 1, Action::Return, 0);
-    assert_eq!(one_lease(&sample.0), Ok(()));
+    assert_eq!(check_one_lease(&sample.0), Ok(()));
 }
 
 #[test]
@@ -151,9 +151,9 @@ fn a_message_has_one_id() {
     sample.send("jobs", 0, "1-0", None);
     sample.send("jobs", 0, "1-0", None);
     sample.receive(DEAD, &[(0, "3-0", 1, 0)]);
-    assert_eq!(once(&sample.0), Ok(()));
+    assert_eq!(check_sent_once(&sample.0), Ok(()));
     sample.receive(DEAD, &[(0, "3-1", 1, 0)]);
-    assert!(text(once(&sample.0)).contains("as 3-0 in dead"));
+    assert!(text(check_sent_once(&sample.0)).contains("as 3-0 in dead"));
 }
 
 #[test]
@@ -165,13 +165,13 @@ fn groups_are_in_order() {
     sample.receive(ORDERED, &[(0, "5-0", 1, 0), (1, "5-1", 1, 0)]);
     // Both were delivered in one batch, so the first may be redelivered after the second.
     sample.receive(ORDERED, &[(0, "5-0", 2, 200)]);
-    assert_eq!(in_order(&sample.0), Ok(()));
+    assert_eq!(check_group_order(&sample.0), Ok(()));
     sample.receive(ORDERED, &[(2, "5-2", 1, 150)]);
-    assert!(text(in_order(&sample.0)).contains("earlier message of its group"));
+    assert!(text(check_group_order(&sample.0)).contains("earlier message of its group"));
 }
 
 #[test]
-fn groups_are_in_order_when_they_come_again() {
+fn redeliveries_keep_the_group_order() {
     let mut sample = Sample::new();
     for number in 0..2 {
         sample.send(ORDERED, number, &format!("5-{number}"), Some(7));
@@ -179,28 +179,28 @@ fn groups_are_in_order_when_they_come_again() {
     sample.receive(ORDERED, &[(0, "5-0", 1, 0), (1, "5-1", 1, 0)]);
     sample.receive(ORDERED, &[(0, "5-0", 2, 200)]);
     sample.receive(ORDERED, &[(1, "5-1", 2, 300)]);
-    assert_eq!(in_order(&sample.0), Ok(()));
+    assert_eq!(check_group_order(&sample.0), Ok(()));
     sample.receive(ORDERED, &[(0, "5-0", 3, 400)]);
-    assert!(text(in_order(&sample.0)).contains("earlier message of its group"));
+    assert!(text(check_group_order(&sample.0)).contains("earlier message of its group"));
 }
 
 #[test]
-fn nothing_is_early_or_too_often() {
+fn delays_and_attempt_limits_are_enforced() {
     let mut sample = Sample::new();
     sample.receive(LATER, &[(0, "4-0", 1, LATER_MS)]);
     sample.receive(FRAGILE, &[(1, "2-0", ATTEMPTS_MAX, 0)]);
-    assert_eq!(early(&sample.0), Ok(()));
+    assert_eq!(check_not_early(&sample.0), Ok(()));
     sample.receive(FRAGILE, &[(1, "2-0", ATTEMPTS_MAX + 1, 0)]);
-    assert!(text(early(&sample.0)).contains("too often"));
+    assert!(text(check_not_early(&sample.0)).contains("too often"));
     let mut sample = Sample::new();
     let call =
         Call::Send { queue: JOBS.to_owned(), message: name(0), group: None, delay_ms: Some(50) };
-    sample.op(call, Answer::Sent { message_id: "1-0".to_owned(), duplicate: false });
+    sample.op(call, OpResponse::Sent { message_id: "1-0".to_owned(), duplicate: false });
     sample.receive(JOBS, &[(0, "1-0", 1, 50)]);
-    assert_eq!(early(&sample.0), Ok(()));
+    assert_eq!(check_not_early(&sample.0), Ok(()));
     sample.receive(JOBS, &[(0, "1-0", 2, 49)]);
-    assert!(text(early(&sample.0)).contains("delivered early"));
+    assert!(text(check_not_early(&sample.0)).contains("delivered early"));
     let mut sample = Sample::new();
     sample.receive(LATER, &[(0, "4-0", 1, LATER_MS - 1)]);
-    assert!(text(early(&sample.0)).contains("delivered early"));
+    assert!(text(check_not_early(&sample.0)).contains("delivered early"));
 }

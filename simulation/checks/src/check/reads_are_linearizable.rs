@@ -1,12 +1,12 @@
 //! A read sees every write that was acknowledged before it started, on any node.
 
-use super::views::{Bound, bounds, broken, floors, name, sent};
+use super::views::{ReportedBounds, bounds, name, running_maxima, sent, violation};
 use super::{Check, Evidence, Violation};
 
 /// Checks the high watermark and log start of each read against earlier operations.
 pub const READS_ARE_LINEARIZABLE: Check = Check {
     name: "reads_are_linearizable",
-    promise: "a read that starts after a write was acknowledged, or after another read completed, \
+    guarantee: "a read that starts after a write was acknowledged, or after another read completed, \
               sees a state that is at least as recent",
     run,
 };
@@ -18,32 +18,32 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     });
     let read = bounds(evidence)
         .filter_map(|bound| Some((bound.at, bound.returned, bound.high_watermark?, bound.op)));
-    let ends = floors(written.chain(read));
+    let ends = running_maxima(written.chain(read));
     let started = bounds(evidence)
         .filter_map(|bound| Some((bound.at, bound.returned, bound.log_start?, bound.op)));
-    let starts = floors(started);
+    let starts = running_maxima(started);
     let all = || bounds(evidence);
-    let wrong = |bound: Bound<'_>, what: &str, value: u64, known: u64, op| {
+    let stale_read = |bound: ReportedBounds<'_>, bound_name: &str, value: u64, known: u64, op| {
         let text = format!(
-            "a read of {} that started at {} ms saw {what} {value}, but an earlier operation had \
+            "a read of {} that started at {} ms saw {bound_name} {value}, but an earlier operation had \
              already shown {known}",
             name(bound.at),
             bound.op.invoked
         );
-        Err(broken(READS_ARE_LINEARIZABLE.name, text, bound.returned, &[op, bound.op]))
+        Err(violation(READS_ARE_LINEARIZABLE.name, text, bound.returned, &[op, bound.op]))
     };
     for bound in all() {
         let end = ends.get(bound.at).and_then(|floor| floor.before(bound.op.invoked));
         if let (Some(value), Some((known, op))) = (bound.high_watermark, end)
             && value < known
         {
-            return wrong(bound, "high watermark", value, known, op);
+            return stale_read(bound, "high watermark", value, known, op);
         }
         let start = starts.get(bound.at).and_then(|floor| floor.before(bound.op.invoked));
         if let (Some(value), Some((known, op))) = (bound.log_start, start)
             && value < known
         {
-            return wrong(bound, "log start", value, known, op);
+            return stale_read(bound, "log start", value, known, op);
         }
     }
     Ok(())
@@ -55,7 +55,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn reads_see_what_was_acknowledged_before() {
+    fn reads_see_earlier_acknowledged_writes() {
         let mut sample = Sample::default();
         sample.produce(0, 0);
         sample.latest(1);

@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::queues::{broken, received};
+use super::queues::{received, violation};
 use super::routes::Routes;
 use super::{Check, Evidence, Violation};
 use crate::history::{Call, OpId, RecordName};
-use crate::names::{FAILED, FAILING, ROUTED, SPARED};
+use crate::names::{FAILED, FAILING, ROUTED, UNROUTED};
 use crate::routes::route;
 
 /// Checks every delivery in a bound queue against the possible routes.
 pub const ROUTED_AS_BOUND: Check = Check {
     name: "routed_as_bound",
-    promise: "a message is delivered only in queues that its exchange routes it to, according to \
+    guarantee: "a message is delivered only in queues that its exchange routes it to, according to \
               the bindings at that time; a consistent-hash exchange always chooses the same queue \
               for a key",
     run,
@@ -26,42 +26,44 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     for op in &evidence.history.ops {
         if let Call::Publish { exchange, key, message, .. } = &op.call {
             // The publish may have been retried, with different bindings at each attempt.
-            let (led_to, _) = published.entry(*message).or_insert((BTreeSet::new(), op.id));
-            led_to.extend(routes.outcomes(op).into_iter().flatten());
+            let (targets, _) = published.entry(*message).or_insert((BTreeSet::new(), op.id));
+            targets.extend(routes.possible_routes(op).into_iter().flatten());
             if !route(exchange, key).one.is_empty() {
                 chosen.insert(*message, (exchange, key));
             }
         }
     }
-    let mut homes: BTreeMap<(&str, &str), (&str, OpId)> = BTreeMap::new();
+    let mut first_targets: BTreeMap<(&str, &str), (&str, OpId)> = BTreeMap::new();
     for ((queue, id), deliveries) in received(evidence) {
         let from = if FAILED.contains(&queue) { FAILING } else { queue };
-        if from != FAILING && from != SPARED && !ROUTED.contains(&from) {
+        if from != FAILING && from != UNROUTED && !ROUTED.contains(&from) {
             continue;
         }
-        for got in deliveries {
-            let message = got.delivery.message;
+        for recv in deliveries {
+            let message = recv.delivery.message;
             let known = message.and_then(|message| published.get(&message));
-            let (led_to, op) = match known {
-                Some((led_to, op)) if !led_to.contains(from) => (led_to.clone(), Some(*op)),
+            let (targets, op) = match known {
+                Some((targets, op)) if !targets.contains(from) => (targets.clone(), Some(*op)),
                 Some(_) => {
                     let Some(key) = message.and_then(|message| chosen.get(&message)) else {
                         continue;
                     };
-                    let (home, first) = homes.entry(*key).or_insert((queue, got.op.id));
-                    if *home == queue {
+                    let (first_target, first) =
+                        first_targets.entry(*key).or_insert((queue, recv.op.id));
+                    if *first_target == queue {
                         continue;
                     }
-                    let text = format!("{key:?} was routed to {queue}, but earlier to {home}");
-                    return Err(broken(ROUTED_AS_BOUND.name, text, &[*first, got.op.id]));
+                    let text =
+                        format!("{key:?} was routed to {queue}, but earlier to {first_target}");
+                    return Err(violation(ROUTED_AS_BOUND.name, text, &[*first, recv.op.id]));
                 }
                 None => (BTreeSet::new(), None),
             };
             let text = format!(
-                "{id} of {queue} is {message:?}, which should only be routed to {led_to:?}"
+                "{id} of {queue} is {message:?}, which should only be routed to {targets:?}"
             );
-            let ops: Vec<OpId> = op.into_iter().chain([got.op.id]).collect();
-            return Err(broken(ROUTED_AS_BOUND.name, text, &ops));
+            let ops: Vec<OpId> = op.into_iter().chain([recv.op.id]).collect();
+            return Err(violation(ROUTED_AS_BOUND.name, text, &ops));
         }
     }
     Ok(())
@@ -70,12 +72,12 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 #[cfg(test)]
 mod tests {
     use super::super::queues::tests::Sample;
-    use super::super::{Deed, Probe};
+    use super::super::{Probe, ReplicaEvent};
     use super::*;
-    use crate::history::{Answer, Bound};
+    use crate::history::{BindingSpec, OpResponse};
 
     #[test]
-    fn what_is_elsewhere_is_noticed() {
+    fn a_misrouted_message_is_a_violation() {
         let mut sample = Sample::new();
         sample.publish("by-topic", "a.x", 0, 1);
         sample.publish("by-topic", "fail.x", 1, 1);
@@ -90,7 +92,7 @@ mod tests {
         assert!(run(&sample.0).unwrap_err().text.starts_with("4-0 of failed-a"));
     }
     #[test]
-    fn a_key_that_leads_elsewhere_the_next_time_is_noticed() {
+    fn a_key_that_changes_its_queue_is_a_violation() {
         let mut sample = Sample::new();
         for number in 0..3 {
             sample.publish("by-hash", if number == 2 { "h2" } else { "h1" }, number, 1);
@@ -99,20 +101,20 @@ mod tests {
         sample.receive("routed-b", &[(2, "2-0", 1, 0)]);
         assert_eq!(run(&sample.0), Ok(()));
         sample.receive("routed-b", &[(1, "2-1", 1, 0)]);
-        let said = run(&sample.0).unwrap_err().text;
-        assert!(said.ends_with("was routed to routed-b, but earlier to routed-a"), "{said}");
+        let text = run(&sample.0).unwrap_err().text;
+        assert!(text.ends_with("was routed to routed-b, but earlier to routed-a"), "{text}");
     }
 
     #[test]
-    fn what_comes_by_a_binding_that_was_taken_back_is_noticed() {
+    fn routing_by_a_deleted_binding_is_a_violation() {
         let (exchange, key) = ("by-key".to_owned(), "moving-3".to_owned());
-        let binding = Bound { exchange, key, queue: "routed-b".to_owned() };
+        let binding = BindingSpec { exchange, key, queue: "routed-b".to_owned() };
         let mut sample = Sample::new();
-        sample.op(Call::Bind { binding: binding.clone() }, Answer::Done);
-        sample.op(Call::Unbind { binding }, Answer::Done);
+        sample.op(Call::Bind { binding: binding.clone() }, OpResponse::Done);
+        sample.op(Call::Unbind { binding }, OpResponse::Done);
         sample.publish("by-key", "moving-3", 0, 1);
         for (at, index) in [(4, 8), (14, 9)] {
-            let deed = Deed::Applied { index, term: 1, entry: 0, replies: 0 };
+            let deed = ReplicaEvent::Applied { index, term: 1, entry: 0, replies: 0 };
             sample.0.probes.push(Probe { at, node: 1, shard: 0, replica: 1, deed });
         }
         sample.receive("routed-b", &[(0, "2-0", 1, 0)]);
@@ -121,7 +123,7 @@ mod tests {
             unreachable!("the third operation is the publish");
         };
         *through = Some(1);
-        let said = run(&sample.0).unwrap_err().text;
-        assert!(said.contains("2-0 of routed-b") && said.ends_with("{\"spared\"}"), "{said}");
+        let text = run(&sample.0).unwrap_err().text;
+        assert!(text.contains("2-0 of routed-b") && text.ends_with("{\"spared\"}"), "{text}");
     }
 }

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Deed, Evidence};
-use crate::history::{Bound, Call, Ms, Op, Outcome};
-use crate::routes::{Moving, Route, route};
+use super::{Evidence, ReplicaEvent};
+use crate::history::{BindingSpec, Call, Ms, Op, Outcome};
+use crate::routes::{Route, TemporaryRoute, route};
 
 /// The catalog's shard id.
 const CATALOG: u32 = 0;
@@ -17,7 +17,7 @@ pub(super) type Queues = Vec<&'static str>;
 
 /// The binding changes of a run, and each node's progress in applying the catalog's log.
 pub(super) struct Routes<'e> {
-    changes: BTreeMap<&'e Bound, Changes<'e>>,
+    changes: BTreeMap<&'e BindingSpec, BindingChanges<'e>>,
     /// Per node, in chronological order: time, and index of the next catalog entry to apply.
     applied: BTreeMap<u32, Vec<(Ms, u64)>>,
     /// The maximum of `applied` over all nodes, in chronological order.
@@ -26,14 +26,14 @@ pub(super) struct Routes<'e> {
 
 /// The creation and deletion of one binding; each happens at most once.
 #[derive(Default)]
-struct Changes<'e> {
+struct BindingChanges<'e> {
     bind: Option<&'e Op>,
     unbind: Option<&'e Op>,
 }
 
 impl<'e> Routes<'e> {
     pub(super) fn of(evidence: &'e Evidence) -> Self {
-        let mut changes: BTreeMap<&Bound, Changes<'_>> = BTreeMap::new();
+        let mut changes: BTreeMap<&BindingSpec, BindingChanges<'_>> = BTreeMap::new();
         for op in &evidence.history.ops {
             if let Call::Bind { binding } = &op.call {
                 changes.entry(binding).or_default().bind = Some(op);
@@ -47,9 +47,9 @@ impl<'e> Routes<'e> {
         let mut last = 0;
         for probe in evidence.probes.iter().filter(|probe| probe.shard == CATALOG) {
             let next = match probe.deed {
-                Deed::Applied { index, .. } => index + 1,
-                Deed::Installed { next } | Deed::Opened { next } => next,
-                Deed::Leads { .. } => continue,
+                ReplicaEvent::Applied { index, .. } => index + 1,
+                ReplicaEvent::Installed { next } | ReplicaEvent::Opened { next } => next,
+                ReplicaEvent::Leads { .. } => continue,
             };
             applied.entry(probe.node).or_default().push((probe.at, next));
             if next > last {
@@ -61,18 +61,18 @@ impl<'e> Routes<'e> {
     }
 
     /// Returns the possible routes of a publish. A stored message took exactly one of them.
-    pub(super) fn outcomes(&self, op: &Op) -> Vec<Queues> {
+    pub(super) fn possible_routes(&self, op: &Op) -> Vec<Queues> {
         let Call::Publish { exchange, key, through, .. } = &op.call else { return Vec::new() };
-        let Route { all, one, moving } = route(exchange, key);
+        let Route { all, one, temporary: moving } = route(exchange, key);
         let with = |more: &[&'static str]| {
             let mut queues = all.to_vec();
             queues.extend(more);
             queues
         };
-        if let Some(Moving { binding, queue, without }) = &moving {
-            let (bound, unbound) = self.may_be(binding, op, *through);
-            let ways = [bound.then(|| with(&[*queue])), unbound.then(|| with(without))];
-            return ways.into_iter().flatten().collect();
+        if let Some(TemporaryRoute { binding, queue, without }) = &moving {
+            let (bound, unbound) = self.binding_states(binding, op, *through);
+            let candidates = [bound.then(|| with(&[*queue])), unbound.then(|| with(without))];
+            return candidates.into_iter().flatten().collect();
         }
         match one {
             [] => vec![with(&[])],
@@ -82,29 +82,30 @@ impl<'e> Routes<'e> {
 
     /// Returns whether a binding may have existed, and whether it may have been absent, when a
     /// message was routed.
-    fn may_be(&self, binding: &Bound, op: &Op, through: Option<u32>) -> (bool, bool) {
-        let none = Changes::default();
-        let Changes { bind, unbind } = self.changes.get(binding).unwrap_or(&none);
+    fn binding_states(&self, binding: &BindingSpec, op: &Op, through: Option<u32>) -> (bool, bool) {
+        let none = BindingChanges::default();
+        let BindingChanges { bind, unbind } = self.changes.get(binding).unwrap_or(&none);
         let began = |change: &Option<&Op>| match (change, &op.returned) {
             (None, _) => false,
-            (Some(change), _) if !change.may_be_done() => false,
+            (Some(change), _) if !change.may_take_effect() => false,
             // A publish without a response may be routed at any later time.
             (Some(change), Some((returned, Outcome::Ok(_)))) => change.invoked <= *returned,
             (Some(_), _) => true,
         };
-        let is_known = |change: &Option<&Op>| {
-            let done = change.and_then(Op::answer).map(|(returned, _)| returned);
-            done.is_some_and(|returned| self.knows(through, op.invoked, returned))
+        let is_applied = |change: &Option<&Op>| {
+            let done = change.and_then(Op::response).map(|(returned, _)| returned);
+            done.is_some_and(|returned| self.has_applied(through, op.invoked, returned))
         };
-        let is_bound = bind.and_then(Op::answer).is_some_and(|(returned, _)| returned < op.invoked);
+        let is_bound =
+            bind.and_then(Op::response).is_some_and(|(returned, _)| returned < op.invoked);
         let may_be_unbound = !is_bound || began(unbind);
-        let may_be_bound = began(bind) && !(is_known(bind) && is_known(unbind));
+        let may_be_bound = began(bind) && !(is_applied(bind) && is_applied(unbind));
         (may_be_bound, may_be_unbound)
     }
 
     /// Whether `node` had applied, before time `before`, every catalog entry that any node had
     /// applied at time `at`.
-    fn knows(&self, node: Option<u32>, before: Ms, at: Ms) -> bool {
+    fn has_applied(&self, node: Option<u32>, before: Ms, at: Ms) -> bool {
         let newest = self.newest.iter().rev().find(|(when, _)| *when <= at);
         let applied = node.and_then(|node| self.applied.get(&node));
         let applied = applied.and_then(|all| all.iter().rev().find(|(when, _)| *when < before));
@@ -120,26 +121,26 @@ mod tests {
     use super::super::Probe;
     use super::super::queues::tests::Sample;
     use super::*;
-    use crate::history::Answer;
+    use crate::history::OpResponse;
 
     /// Records that a node applied a catalog entry at the given time.
     fn apply(evidence: &mut Evidence, node: u32, at: Ms, index: u64) {
-        let deed = Deed::Applied { index, term: 1, entry: 0, replies: 0 };
+        let deed = ReplicaEvent::Applied { index, term: 1, entry: 0, replies: 0 };
         evidence.probes.push(Probe { at, node, shard: CATALOG, replica: 1, deed });
     }
 
-    fn bound() -> Bound {
+    fn temporary_binding() -> BindingSpec {
         let (exchange, key) = ("by-key".to_owned(), "moving-3".to_owned());
-        Bound { exchange, key, queue: "routed-b".to_owned() }
+        BindingSpec { exchange, key, queue: "routed-b".to_owned() }
     }
 
     /// Builds a history with a bind from 0 to 5 ms and an unbind from 20 to 25 ms, which node 1
     /// applies at 2 and 22 ms. Publishes start at 10 and 30 ms.
     fn sample() -> Sample {
         let mut sample = Sample::new();
-        sample.op(Call::Bind { binding: bound() }, Answer::Done);
+        sample.op(Call::Bind { binding: temporary_binding() }, OpResponse::Done);
         publish(&mut sample);
-        sample.op(Call::Unbind { binding: bound() }, Answer::Done);
+        sample.op(Call::Unbind { binding: temporary_binding() }, OpResponse::Done);
         publish(&mut sample);
         apply(&mut sample.0, 1, 2, 7);
         apply(&mut sample.0, 1, 22, 8);
@@ -156,21 +157,21 @@ mod tests {
     }
 
     fn ways(sample: &Sample, op: usize) -> Vec<Queues> {
-        Routes::of(&sample.0).outcomes(&sample.0.history.ops[op])
+        Routes::of(&sample.0).possible_routes(&sample.0.history.ops[op])
     }
 
     #[test]
-    fn what_is_published_between_the_two_is_led_on_and_nothing_else() {
+    fn only_a_publish_between_bind_and_unbind_uses_the_binding() {
         let sample = sample();
         assert_eq!(ways(&sample, 1), [["routed-b"]]);
         assert_eq!(ways(&sample, 3), [["spared"]]);
         let before = Op { invoked: 0, ..sample.0.history.ops[1].clone() };
-        let either = Routes::of(&sample.0).outcomes(&before);
+        let either = Routes::of(&sample.0).possible_routes(&before);
         assert_eq!(either, [["routed-b"], ["spared"]], "the bind and the publish were concurrent");
     }
 
     #[test]
-    fn a_node_that_was_not_reached_may_miss_a_removal_but_not_a_binding() {
+    fn a_lagging_node_may_miss_an_unbind_but_not_a_bind() {
         let mut sample = sample();
         for op in &mut sample.0.history.ops {
             if let Call::Publish { through, .. } = &mut op.call {
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_answered_may_be_done_at_any_time() {
+    fn an_operation_without_a_response_may_take_effect_at_any_time() {
         let mut sample = sample();
         sample.0.history.ops[2].returned = None;
         assert_eq!(ways(&sample, 1), [["routed-b"]]);
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_several_is_one_of_them() {
+    fn a_hash_exchange_has_one_possible_route_per_queue() {
         let mut sample = Sample::new();
         sample.publish("by-hash", "h1", 0, 1);
         sample.publish("by-topic", "a.copy", 0, 3);

@@ -2,37 +2,37 @@
 
 use std::collections::BTreeMap;
 
-use super::{Check, Deed, Evidence, Probe, Violation};
+use super::{Check, Evidence, Probe, ReplicaEvent, Violation};
 
 /// Compares the entries that each shard's replicas applied.
 pub const SAME_ENTRIES_APPLIED: Check = Check {
     name: "same_entries_applied",
-    promise: "every replica of a shard applies the same entry at each index, with the same replies \
+    guarantee: "every replica of a shard applies the same entry at each index, with the same replies \
               even when it reapplies the entry, and skips none",
     run,
 };
 
 /// Term, digest of the entry, and digest of the replies.
-type Applied = (u64, u64, u64);
+type AppliedEntry = (u64, u64, u64);
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
-    let mut applied: BTreeMap<(u32, u64), (&Probe, Applied)> = BTreeMap::new();
+    let mut applied: BTreeMap<(u32, u64), (&Probe, AppliedEntry)> = BTreeMap::new();
     let mut expected: BTreeMap<(u32, u64), u64> = BTreeMap::new();
     for probe in &evidence.probes {
         match probe.deed {
-            Deed::Leads { .. } => {}
-            Deed::Installed { next } | Deed::Opened { next } => {
+            ReplicaEvent::Leads { .. } => {}
+            ReplicaEvent::Installed { next } | ReplicaEvent::Opened { next } => {
                 expected.insert((probe.shard, probe.replica), next);
             }
-            Deed::Applied { index, term, entry, replies } => {
+            ReplicaEvent::Applied { index, term, entry, replies } => {
                 let next = expected.insert((probe.shard, probe.replica), index + 1);
                 if let Some(next) = next.filter(|next| *next != index) {
                     return Err(out_of_order(probe, next, index));
                 }
-                let here = (probe, (term, entry, replies));
-                let there = *applied.entry((probe.shard, index)).or_insert(here);
-                if there.1 != here.1 {
-                    return Err(differ(index, there, here));
+                let current = (probe, (term, entry, replies));
+                let first = *applied.entry((probe.shard, index)).or_insert(current);
+                if first.1 != current.1 {
+                    return Err(mismatch(index, first, current));
                 }
             }
         }
@@ -49,8 +49,12 @@ fn out_of_order(probe: &Probe, next: u64, index: u64) -> Violation {
     violation(text, *at, vec![*node])
 }
 
-fn differ(index: u64, there: (&Probe, Applied), here: (&Probe, Applied)) -> Violation {
-    let describe = |(probe, (term, entry, replies)): (&Probe, Applied)| {
+fn mismatch(
+    index: u64,
+    first: (&Probe, AppliedEntry),
+    current: (&Probe, AppliedEntry),
+) -> Violation {
+    let describe = |(probe, (term, entry, replies)): (&Probe, AppliedEntry)| {
         let Probe { at, node, replica, .. } = probe;
         format!(
             "replica {replica} on node {node} at {at} ms: term {term}, entry {entry:016x}, \
@@ -59,11 +63,11 @@ fn differ(index: u64, there: (&Probe, Applied), here: (&Probe, Applied)) -> Viol
     };
     let text = format!(
         "shard {}: applied entry {index} differs: {}; {}",
-        here.0.shard,
-        describe(there),
-        describe(here)
+        current.0.shard,
+        describe(first),
+        describe(current)
     );
-    violation(text, here.0.at, vec![there.0.node, here.0.node])
+    violation(text, current.0.at, vec![first.0.node, current.0.node])
 }
 
 fn violation(text: String, at: u64, nodes: Vec<u32>) -> Violation {
@@ -75,12 +79,12 @@ fn violation(text: String, at: u64, nodes: Vec<u32>) -> Violation {
 mod tests {
     use super::*;
 
-    fn probe(node: u32, deed: Deed) -> Probe {
+    fn probe(node: u32, deed: ReplicaEvent) -> Probe {
         Probe { at: 7, node, shard: 2, replica: node.into(), deed }
     }
 
     fn applied(node: u32, index: u64, replies: u64) -> Probe {
-        probe(node, Deed::Applied { index, term: 1, entry: index, replies })
+        probe(node, ReplicaEvent::Applied { index, term: 1, entry: index, replies })
     }
 
     fn evidence(probes: Vec<Probe>) -> Evidence {
@@ -90,27 +94,28 @@ mod tests {
     #[test]
     fn after_a_crash_entries_are_applied_again() {
         let probes = vec![
-            probe(1, Deed::Opened { next: 1 }),
+            probe(1, ReplicaEvent::Opened { next: 1 }),
             applied(1, 1, 10),
             applied(1, 2, 20),
-            probe(1, Deed::Opened { next: 2 }),
+            probe(1, ReplicaEvent::Opened { next: 2 }),
             applied(1, 2, 20),
             applied(1, 3, 30),
-            probe(2, Deed::Opened { next: 1 }),
-            probe(2, Deed::Installed { next: 3 }),
+            probe(2, ReplicaEvent::Opened { next: 1 }),
+            probe(2, ReplicaEvent::Installed { next: 3 }),
             applied(2, 3, 30),
         ];
         assert_eq!(run(&evidence(probes)), Ok(()));
     }
 
     #[test]
-    fn other_replies_are_found_even_of_the_same_replica() {
-        let probes = vec![applied(1, 1, 10), probe(1, Deed::Opened { next: 1 }), applied(1, 1, 11)];
+    fn different_replies_are_a_violation_even_on_one_replica() {
+        let probes =
+            vec![applied(1, 1, 10), probe(1, ReplicaEvent::Opened { next: 1 }), applied(1, 1, 11)];
         assert!(run(&evidence(probes)).unwrap_err().text.contains("differs"));
     }
 
     #[test]
-    fn an_entry_that_is_left_out_or_repeated_is_found() {
+    fn a_skipped_or_repeated_entry_is_a_violation() {
         for index in [1, 3] {
             let probes = vec![applied(1, 1, 1), applied(1, index, index)];
             let found = run(&evidence(probes)).unwrap_err();

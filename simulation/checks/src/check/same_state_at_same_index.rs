@@ -7,7 +7,7 @@ use super::{Check, Evidence, Replica, Violation};
 /// Compares the state digests of replicas with the same applied index.
 pub const SAME_STATE_AT_SAME_INDEX: Check = Check {
     name: "same_state_at_same_index",
-    promise: "replicas of a shard that have applied the same entries have the same state",
+    guarantee: "replicas of a shard that have applied the same entries have the same state",
     run,
 };
 
@@ -52,13 +52,13 @@ mod tests {
     }
 
     #[test]
-    fn states_differ_after_different_entries() {
+    fn states_may_differ_at_different_indexes() {
         let replicas = vec![replica(1, 1, 5, 50), replica(2, 2, 6, 60), replica(3, 2, 5, 50)];
         assert_eq!(run(&evidence(replicas)), Ok(()));
     }
 
     #[test]
-    fn a_replica_that_went_another_way_is_found() {
+    fn a_diverged_replica_is_a_violation() {
         let replicas = vec![replica(1, 1, 5, 50), replica(2, 2, 6, 60), replica(3, 3, 6, 61)];
         let found = run(&evidence(replicas)).unwrap_err();
         assert_eq!((found.at, found.nodes), (Some(3), vec![2, 3]));

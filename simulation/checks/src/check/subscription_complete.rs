@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::follows::Resets;
-use super::queues::broken;
+use super::queues::violation;
+use super::subscription_history::Resets;
 use super::{Check, Evidence, Violation};
-use crate::history::{Answer, Call, Ms, Part};
-use crate::names::{FOLLOWED, is_wanted};
+use crate::history::{Call, Ms, OpResponse, PartitionName};
+use crate::names::{SUBSCRIBED_TOPIC, matches_filter};
 
 /// Checks at-least-once delivery for the durable subscription.
 pub const SUBSCRIPTION_COMPLETE: Check = Check {
     name: "subscription_complete",
-    promise: "every record that matches a durable subscription is delivered to one of its \
+    guarantee: "every record that matches a durable subscription is delivered to one of its \
               consumers at least once, unless a reset to the latest offset skipped it",
     run,
 };
@@ -23,19 +23,21 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         return Ok(());
     }
     let resets = Resets::of(evidence);
-    let mut given: BTreeMap<&Part, BTreeSet<u64>> = BTreeMap::new();
+    let mut delivered: BTreeMap<&PartitionName, BTreeSet<u64>> = BTreeMap::new();
     for op in &evidence.history.ops {
-        if let Some((_, Answer::Followed(Some((at, records))))) = op.answer() {
-            given.entry(at).or_default().extend(records.iter().map(|record| record.offset));
+        if let Some((_, OpResponse::Followed(Some((at, records))))) = op.response() {
+            delivered.entry(at).or_default().extend(records.iter().map(|record| record.offset));
         }
     }
-    for (partition, log) in evidence.logs.get(FOLLOWED).into_iter().flatten() {
-        let at = Part { topic: FOLLOWED.to_owned(), partition: *partition };
-        for record in log.records.iter().filter(|record| is_wanted(record.offset)) {
-            let is_given = given.get(&at).is_some_and(|given| given.contains(&record.offset));
-            if !is_given && !resets.may_skip(*partition, record.offset, Ms::MAX) {
-                let text = format!("{record:?} of {FOLLOWED}/{partition} was never delivered");
-                return Err(broken(SUBSCRIPTION_COMPLETE.name, text, &[first.id]));
+    for (partition, log) in evidence.logs.get(SUBSCRIBED_TOPIC).into_iter().flatten() {
+        let at = PartitionName { topic: SUBSCRIBED_TOPIC.to_owned(), partition: *partition };
+        for record in log.records.iter().filter(|record| matches_filter(record.offset)) {
+            let is_delivered =
+                delivered.get(&at).is_some_and(|delivered| delivered.contains(&record.offset));
+            if !is_delivered && !resets.may_skip(*partition, record.offset, Ms::MAX) {
+                let text =
+                    format!("{record:?} of {SUBSCRIBED_TOPIC}/{partition} was never delivered");
+                return Err(violation(SUBSCRIPTION_COMPLETE.name, text, &[first.id]));
             }
         }
     }
@@ -47,39 +49,39 @@ mod tests {
     use super::super::FinalLog;
     use super::super::queues::tests::Sample;
     use super::*;
-    use crate::history::{Outcome, Producer, RecordName, Reset, Seen};
+    use crate::history::{FetchedRecord, Outcome, Producer, RecordName, Reset};
 
     #[test]
-    fn what_is_never_given_is_noticed() {
-        let seen = |offset| Seen { offset, record: None, checksum: 1, timestamp_ms: 1 };
+    fn an_undelivered_record_is_a_violation() {
+        let seen = |offset| FetchedRecord { offset, record: None, checksum: 1, timestamp_ms: 1 };
         let mut sample = Sample::new();
         let records = (0..4).map(seen).collect();
         let log = FinalLog { log_start: 0, high_watermark: 4, records };
-        sample.0.logs.entry(FOLLOWED.to_owned()).or_default().insert(0, log);
+        sample.0.logs.entry(SUBSCRIBED_TOPIC.to_owned()).or_default().insert(0, log);
         assert_eq!(run(&sample.0), Ok(()), "no subscription exists yet");
-        sample.op(Call::Subscribe { reset: None }, Answer::Done);
-        let at = Part { topic: FOLLOWED.to_owned(), partition: 0 };
-        sample.op(Call::Follow, Answer::Followed(Some((at.clone(), vec![seen(0)]))));
+        sample.op(Call::Subscribe { reset: None }, OpResponse::Done);
+        let at = PartitionName { topic: SUBSCRIBED_TOPIC.to_owned(), partition: 0 };
+        sample.op(Call::Follow, OpResponse::Followed(Some((at.clone(), vec![seen(0)]))));
         assert!(run(&sample.0).unwrap_err().text.contains("offset: 2"));
-        sample.op(Call::Follow, Answer::Followed(Some((at, vec![seen(2)]))));
+        sample.op(Call::Follow, OpResponse::Followed(Some((at, vec![seen(2)]))));
         assert_eq!(run(&sample.0), Ok(()));
     }
     #[test]
-    fn what_is_sent_after_a_reset_to_the_end_is_given() {
+    fn records_sent_after_a_reset_to_latest_must_be_delivered() {
         let mut sample = Sample::new();
         let reset = Some(Reset::Latest);
-        sample.op(Call::Subscribe { reset }, Answer::Done);
+        sample.op(Call::Subscribe { reset }, OpResponse::Done);
         let record = RecordName { client: 7, number: 0 };
         let call = Call::Produce {
-            at: Part { topic: FOLLOWED.to_owned(), partition: 0 },
+            at: PartitionName { topic: SUBSCRIBED_TOPIC.to_owned(), partition: 0 },
             producer: Producer { idempotent: true, session: 0 },
             record,
             checksum: 1,
         };
-        sample.op(call, Answer::Produced { offset: Some(0) });
-        let seen = Seen { offset: 0, record: Some(record), checksum: 1, timestamp_ms: 1 };
+        sample.op(call, OpResponse::Produced { offset: Some(0) });
+        let seen = FetchedRecord { offset: 0, record: Some(record), checksum: 1, timestamp_ms: 1 };
         let log = FinalLog { log_start: 0, high_watermark: 1, records: vec![seen] };
-        sample.0.logs.entry(FOLLOWED.to_owned()).or_default().insert(0, log);
+        sample.0.logs.entry(SUBSCRIBED_TOPIC.to_owned()).or_default().insert(0, log);
         assert!(run(&sample.0).unwrap_err().text.contains("was never delivered"));
         sample.0.history.ops[1].invoked = 5;
         assert_eq!(run(&sample.0), Ok(()), "the reset and the produce were concurrent");

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::views::{broken, logs, name, record, sent};
+use super::views::{logs, name, record, sent, violation};
 use super::{Check, Evidence, Violation};
 use crate::history::{Outcome, RecordName};
 
 /// Checks how often rejected records and records with an unknown outcome are stored.
 pub const UNKNOWN_RESOLVED: Check = Check {
     name: "unknown_resolved",
-    promise: "a record with an unknown outcome is stored once or not at all; a rejected record is \
+    guarantee: "a record with an unknown outcome is stored once or not at all; a rejected record is \
               not stored",
     run,
 };
@@ -23,22 +23,22 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     }
     for sent in sent(evidence) {
         let count = counts.get(&sent.record).copied().unwrap_or_default();
-        let (when, most, how) = match &sent.op.returned {
-            Some((when, Outcome::Refused(why))) => {
-                (*when, 0, format!("was rejected: {}", why.text))
+        let (when, allowed, outcome) = match &sent.op.returned {
+            Some((when, Outcome::Refused(reason))) => {
+                (*when, 0, format!("was rejected: {}", reason.text))
             }
-            Some((when, Outcome::Unknown(why))) if sent.producer.idempotent => {
-                (*when, 1, format!("had an unknown outcome: {why}"))
+            Some((when, Outcome::Unknown(reason))) if sent.producer.idempotent => {
+                (*when, 1, format!("had an unknown outcome: {reason}"))
             }
             Some((_, Outcome::Unknown(_) | Outcome::Ok(_))) | None => continue,
         };
-        if count > most {
+        if count > allowed {
             let text = format!(
-                "{} {how}; {} contains it {count} times",
+                "{} {outcome}; {} contains it {count} times",
                 record(sent.record),
                 name(sent.at)
             );
-            return Err(broken(UNKNOWN_RESOLVED.name, text, when, &[sent.op]));
+            return Err(violation(UNKNOWN_RESOLVED.name, text, when, &[sent.op]));
         }
     }
     Ok(())
@@ -48,10 +48,10 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 mod tests {
     use super::super::sample::Sample;
     use super::run;
-    use crate::history::{Outcome, Refusal};
+    use crate::history::{OpRejection, Outcome};
 
     #[test]
-    fn all_or_nothing() {
+    fn an_unknown_record_is_stored_at_most_once_and_a_rejected_one_never() {
         let mut sample = Sample::default();
         sample.produce(0, 0);
         sample.evidence.history.ops[0].returned = Some((1, Outcome::Unknown("lost".to_owned())));
@@ -62,8 +62,8 @@ mod tests {
         sample.log(0, 2, &[0, 0]);
         assert!(run(&sample.evidence).unwrap_err().text.contains("2 times"));
         sample.log(0, 1, &[0]);
-        let refusal = Refusal { kind: "THROTTLED".to_owned(), text: "later".to_owned() };
-        sample.evidence.history.ops[0].returned = Some((1, Outcome::Refused(refusal)));
+        let rejection = OpRejection { kind: "THROTTLED".to_owned(), text: "later".to_owned() };
+        sample.evidence.history.ops[0].returned = Some((1, Outcome::Refused(rejection)));
         assert!(run(&sample.evidence).unwrap_err().text.contains("later"));
     }
 }

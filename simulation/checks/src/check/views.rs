@@ -3,30 +3,32 @@
 use std::collections::BTreeMap;
 
 use super::{Evidence, FinalLog, Violation};
-use crate::history::{Answer, Call, Ms, Op, OpId, Part, Producer, RecordName, Seen};
+use crate::history::{
+    Call, FetchedRecord, Ms, Op, OpId, OpResponse, PartitionName, Producer, RecordName,
+};
 
 /// A record that a client sent.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Sent<'e> {
+pub(super) struct SentRecord<'e> {
     pub(super) op: &'e Op,
-    pub(super) at: &'e Part,
+    pub(super) at: &'e PartitionName,
     pub(super) producer: Producer,
     pub(super) record: RecordName,
     pub(super) checksum: u32,
 }
 
 /// Iterates over all records that clients sent.
-pub(super) fn sent(evidence: &Evidence) -> impl Iterator<Item = Sent<'_>> {
+pub(super) fn sent(evidence: &Evidence) -> impl Iterator<Item = SentRecord<'_>> {
     evidence.history.ops.iter().filter_map(|op| {
         let Call::Produce { at, producer, record, checksum } = &op.call else { return None };
-        Some(Sent { op, at, producer: *producer, record: *record, checksum: *checksum })
+        Some(SentRecord { op, at, producer: *producer, record: *record, checksum: *checksum })
     })
 }
 
-impl Sent<'_> {
+impl SentRecord<'_> {
     /// Returns the time and offset of the acknowledgement, if it had an offset.
     pub(super) fn acknowledged(&self) -> Option<(Ms, u64)> {
-        let (when, Answer::Produced { offset: Some(offset) }) = self.op.answer()? else {
+        let (when, OpResponse::Produced { offset: Some(offset) }) = self.op.response()? else {
             return None;
         };
         Some((when, *offset))
@@ -35,24 +37,24 @@ impl Sent<'_> {
 
 /// A fetch response.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Read<'e> {
+pub(super) struct FetchView<'e> {
     pub(super) op: &'e Op,
-    pub(super) at: &'e Part,
+    pub(super) at: &'e PartitionName,
     pub(super) from: u64,
     pub(super) returned: Ms,
-    pub(super) records: &'e [Seen],
+    pub(super) records: &'e [FetchedRecord],
     pub(super) high_watermark: u64,
     pub(super) log_start: u64,
     pub(super) next: u64,
 }
 
 /// Iterates over all fetch responses.
-pub(super) fn reads(evidence: &Evidence) -> impl Iterator<Item = Read<'_>> {
-    evidence.history.ops.iter().filter_map(|op| match (&op.call, op.answer()) {
+pub(super) fn reads(evidence: &Evidence) -> impl Iterator<Item = FetchView<'_>> {
+    evidence.history.ops.iter().filter_map(|op| match (&op.call, op.response()) {
         (
             Call::Fetch { at, from },
-            Some((returned, Answer::Fetched { records, high_watermark, log_start, next })),
-        ) => Some(Read {
+            Some((returned, OpResponse::Fetched { records, high_watermark, log_start, next })),
+        ) => Some(FetchView {
             op,
             at,
             from: *from,
@@ -67,38 +69,38 @@ pub(super) fn reads(evidence: &Evidence) -> impl Iterator<Item = Read<'_>> {
 }
 
 /// Iterates over all final logs.
-pub(super) fn logs(evidence: &Evidence) -> impl Iterator<Item = (Part, &FinalLog)> {
+pub(super) fn logs(evidence: &Evidence) -> impl Iterator<Item = (PartitionName, &FinalLog)> {
     evidence.logs.iter().flat_map(|(topic, partitions)| {
-        partitions
-            .iter()
-            .map(|(partition, log)| (Part { topic: topic.clone(), partition: *partition }, log))
+        partitions.iter().map(|(partition, log)| {
+            (PartitionName { topic: topic.clone(), partition: *partition }, log)
+        })
     })
 }
 
 /// A partition's log start or high watermark, as reported to a client at time `returned`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Bound<'e> {
+pub(super) struct ReportedBounds<'e> {
     pub(super) op: &'e Op,
-    pub(super) at: &'e Part,
+    pub(super) at: &'e PartitionName,
     pub(super) returned: Ms,
     pub(super) log_start: Option<u64>,
     pub(super) high_watermark: Option<u64>,
 }
 
 /// Iterates over all reported log starts and high watermarks.
-pub(super) fn bounds(evidence: &Evidence) -> impl Iterator<Item = Bound<'_>> {
+pub(super) fn bounds(evidence: &Evidence) -> impl Iterator<Item = ReportedBounds<'_>> {
     evidence.history.ops.iter().filter_map(|op| {
-        let (returned, answer) = op.answer()?;
+        let (returned, response) = op.response()?;
         let bound = |at, log_start, high_watermark| {
-            Some(Bound { op, at, returned, log_start, high_watermark })
+            Some(ReportedBounds { op, at, returned, log_start, high_watermark })
         };
-        match (&op.call, answer) {
-            (Call::Fetch { at, .. }, Answer::Fetched { high_watermark, log_start, .. }) => {
+        match (&op.call, response) {
+            (Call::Fetch { at, .. }, OpResponse::Fetched { high_watermark, log_start, .. }) => {
                 bound(at, Some(*log_start), Some(*high_watermark))
             }
-            (Call::Latest { at }, Answer::Offset(offset)) => bound(at, None, Some(*offset)),
-            (Call::Earliest { at }, Answer::Offset(offset)) => bound(at, Some(*offset), None),
-            (Call::DeleteRecords { at, .. }, Answer::LogStart(start)) => {
+            (Call::Latest { at }, OpResponse::Offset(offset)) => bound(at, None, Some(*offset)),
+            (Call::Earliest { at }, OpResponse::Offset(offset)) => bound(at, Some(*offset), None),
+            (Call::DeleteRecords { at, .. }, OpResponse::LogStart(start)) => {
                 bound(at, Some(*start), None)
             }
             _ => None,
@@ -108,12 +110,12 @@ pub(super) fn bounds(evidence: &Evidence) -> impl Iterator<Item = Bound<'_>> {
 
 /// The running maximum of a value over time.
 #[derive(Debug, Default)]
-pub(super) struct Floor<'e> {
+pub(super) struct RunningMax<'e> {
     /// Time, value and reporting operation of each new maximum; times and values both increase.
     steps: Vec<(Ms, u64, &'e Op)>,
 }
 
-impl<'e> Floor<'e> {
+impl<'e> RunningMax<'e> {
     /// Builds the running maximum from reports of time, value and operation.
     pub(super) fn new(mut known: Vec<(Ms, u64, &'e Op)>) -> Self {
         known.sort_by_key(|(at, value, _)| (*at, *value));
@@ -135,19 +137,21 @@ impl<'e> Floor<'e> {
 }
 
 /// A running maximum for each partition.
-pub(super) type Floors<'e> = BTreeMap<&'e Part, Floor<'e>>;
+pub(super) type RunningMaxima<'e> = BTreeMap<&'e PartitionName, RunningMax<'e>>;
 
 /// Builds a running maximum for each partition from reported values.
-pub(super) fn floors<'e>(known: impl Iterator<Item = (&'e Part, Ms, u64, &'e Op)>) -> Floors<'e> {
-    let mut by_part: BTreeMap<&Part, Vec<(Ms, u64, &Op)>> = BTreeMap::new();
+pub(super) fn running_maxima<'e>(
+    known: impl Iterator<Item = (&'e PartitionName, Ms, u64, &'e Op)>,
+) -> RunningMaxima<'e> {
+    let mut by_part: BTreeMap<&PartitionName, Vec<(Ms, u64, &Op)>> = BTreeMap::new();
     for (part, at, value, op) in known {
         by_part.entry(part).or_default().push((at, value, op));
     }
-    by_part.into_iter().map(|(part, known)| (part, Floor::new(known))).collect()
+    by_part.into_iter().map(|(part, known)| (part, RunningMax::new(known))).collect()
 }
 
 /// Formats a partition as `topic/partition`.
-pub(super) fn name(part: &Part) -> String {
+pub(super) fn name(part: &PartitionName) -> String {
     format!("{}/{}", part.topic, part.partition)
 }
 
@@ -157,7 +161,7 @@ pub(super) fn record(name: RecordName) -> String {
 }
 
 /// Builds a violation of `check` that involves the given operations.
-pub(super) fn broken(check: &'static str, text: String, at: Ms, ops: &[&Op]) -> Violation {
+pub(super) fn violation(check: &'static str, text: String, at: Ms, ops: &[&Op]) -> Violation {
     let ops: Vec<OpId> = ops.iter().map(|op| op.id).collect();
     Violation { check: check.to_owned(), text, at: Some(at), ops, nodes: Vec::new() }
 }

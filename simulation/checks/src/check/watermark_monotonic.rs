@@ -2,32 +2,32 @@
 
 use std::collections::BTreeMap;
 
-use super::views::{Bound, Floor, bounds, broken, name};
+use super::views::{ReportedBounds, RunningMax, bounds, name, violation};
 use super::{Check, Evidence, Violation};
-use crate::history::{ClientId, Op, Part};
+use crate::history::{ClientId, Op, PartitionName};
 
 /// Checks that each client's view of a partition's bounds is monotonic.
 pub const WATERMARK_MONOTONIC: Check = Check {
     name: "watermark_monotonic",
-    promise: "within a client's session, neither the high watermark nor the log start of a \
+    guarantee: "within a client's session, neither the high watermark nor the log start of a \
               partition ever decreases",
     run,
 };
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
-    let start = |bound: &Bound<'_>| bound.log_start;
-    let end = |bound: &Bound<'_>| bound.high_watermark;
-    look(evidence, "log start", start)?;
-    look(evidence, "high watermark", end)
+    let start = |bound: &ReportedBounds<'_>| bound.log_start;
+    let end = |bound: &ReportedBounds<'_>| bound.high_watermark;
+    check_monotonic(evidence, "log start", start)?;
+    check_monotonic(evidence, "high watermark", end)
 }
 
-fn look(
+fn check_monotonic(
     evidence: &Evidence,
-    what: &str,
-    value: impl Fn(&Bound<'_>) -> Option<u64>,
+    bound_name: &str,
+    value: impl Fn(&ReportedBounds<'_>) -> Option<u64>,
 ) -> Result<(), Violation> {
-    type Known<'e> = BTreeMap<(ClientId, &'e Part), Vec<(u64, u64, &'e Op)>>;
-    let mut known: Known<'_> = BTreeMap::new();
+    type Reports<'e> = BTreeMap<(ClientId, &'e PartitionName), Vec<(u64, u64, &'e Op)>>;
+    let mut known: Reports<'_> = BTreeMap::new();
     for bound in bounds(evidence) {
         if let Some(value) = value(&bound) {
             let session = known.entry((bound.op.client, bound.at)).or_default();
@@ -35,7 +35,7 @@ fn look(
         }
     }
     let known: BTreeMap<_, _> =
-        known.into_iter().map(|(session, known)| (session, Floor::new(known))).collect();
+        known.into_iter().map(|(session, known)| (session, RunningMax::new(known))).collect();
     for bound in bounds(evidence) {
         let Some(value) = value(&bound) else { continue };
         let floor = known.get(&(bound.op.client, bound.at));
@@ -43,12 +43,12 @@ fn look(
             && before > value
         {
             let text = format!(
-                "client {} saw the {what} of {} at {before}, and later at {value}",
+                "client {} saw the {bound_name} of {} at {before}, and later at {value}",
                 bound.op.client.0,
                 name(bound.at)
             );
             let ops = [op, bound.op];
-            return Err(broken(WATERMARK_MONOTONIC.name, text, bound.returned, &ops));
+            return Err(violation(WATERMARK_MONOTONIC.name, text, bound.returned, &ops));
         }
     }
     Ok(())
@@ -60,7 +60,7 @@ mod tests {
     use super::run;
 
     #[test]
-    fn a_session_never_goes_back() {
+    fn the_high_watermark_never_decreases_within_a_session() {
         let mut sample = Sample::default();
         sample.latest(5);
         sample.fetch(5, 5, &[]);

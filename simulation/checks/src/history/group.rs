@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ms, Part};
+use super::{Ms, PartitionName};
 
 /// An operation of a consumer group member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,9 +18,9 @@ pub enum GroupCall {
     /// or an eviction.
     Hear,
     /// Releases revoked partitions, so that they can be assigned to other members.
-    GiveUp(Vec<Part>),
+    GiveUp(Vec<PartitionName>),
     /// Commits offsets: the next offset to read in each partition.
-    Commit(Vec<(Part, u64)>),
+    Commit(Vec<(PartitionName, u64)>),
     /// Stops reading and leaves the group, with or without notifying the coordinator.
     Leave,
     /// Queries the group's committed offsets.
@@ -48,18 +48,18 @@ impl GroupCall {
 
 /// The response to a [`GroupCall`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GroupAnswer {
+pub enum GroupResponse {
     /// Response to [`GroupCall::Join`], [`GroupCall::Resume`] and [`GroupCall::Hear`].
     Assigned(Assignment),
     /// Response to [`GroupCall::Commit`].
     Committed {
         /// The partitions whose commit was rejected.
-        refused: Vec<Part>,
+        refused: Vec<PartitionName>,
     },
     /// Response to [`GroupCall::Describe`]: the partitions that have a committed offset.
-    Offsets(Vec<(Part, u64)>),
+    Offsets(Vec<(PartitionName, u64)>),
     /// Response to [`GroupCall::Gather`]: the member ids of each partition's final owners.
-    Readers(Vec<(Part, Vec<String>)>),
+    Readers(Vec<(PartitionName, Vec<String>)>),
 }
 
 /// The partitions assigned to a member.
@@ -71,5 +71,5 @@ pub struct Assignment {
     pub epoch: i32,
     /// The member's partitions, with the committed offset of each newly assigned one; `None` if the
     /// group has not committed any.
-    pub partitions: Vec<(Part, Option<u64>)>,
+    pub partitions: Vec<(PartitionName, Option<u64>)>,
 }

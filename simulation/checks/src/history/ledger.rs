@@ -14,7 +14,7 @@ pub enum Limit {
     Bytes(u64),
 }
 
-/// An operation of a ledger client. Its response is [`Done`](super::Answer::Done) unless stated
+/// An operation of a ledger client. Its response is [`Done`](super::OpResponse::Done) unless stated
 /// otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LedgerCall {
@@ -70,7 +70,7 @@ pub enum LedgerCall {
         node: u32,
     },
     /// Writes a record as an idempotent producer. The response is
-    /// [`Produced`](super::Answer::Produced), without an offset if only the leader has the record.
+    /// [`Produced`](super::OpResponse::Produced), without an offset if only the leader has the record.
     Append {
         /// The topic.
         topic: String,

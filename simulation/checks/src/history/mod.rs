@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::amqp::AmqpCall;
-pub use self::group::{Assignment, GroupAnswer, GroupCall};
+pub use self::group::{Assignment, GroupCall, GroupResponse};
 pub use self::ledger::{LedgerCall, Limit};
 pub use self::recorder::Recorder;
 
@@ -33,7 +33,7 @@ pub struct OpId(pub u64);
 
 /// A partition, identified by topic name and index.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Part {
+pub struct PartitionName {
     /// The topic name.
     pub topic: String,
     /// The partition index.
@@ -64,7 +64,7 @@ pub enum Call {
     /// Produces one record, acknowledged by a quorum.
     Produce {
         /// The target partition.
-        at: Part,
+        at: PartitionName,
         /// The producer that sends the record.
         producer: Producer,
         /// The record's name.
@@ -75,24 +75,24 @@ pub enum Call {
     /// Fetches records, starting at an offset.
     Fetch {
         /// The partition to read.
-        at: Part,
+        at: PartitionName,
         /// The first offset to return.
         from: u64,
     },
     /// Queries the log start offset.
     Earliest {
         /// The partition to query.
-        at: Part,
+        at: PartitionName,
     },
     /// Queries the high watermark.
     Latest {
         /// The partition to query.
-        at: Part,
+        at: PartitionName,
     },
     /// Deletes records below an offset.
     DeleteRecords {
         /// The partition to trim.
-        at: Part,
+        at: PartitionName,
         /// The first offset to keep.
         before: u64,
     },
@@ -175,12 +175,12 @@ pub enum Call {
     /// effect at any later time.
     Bind {
         /// The binding to create.
-        binding: Bound,
+        binding: BindingSpec,
     },
     /// Deletes a binding, without retries.
     Unbind {
         /// The binding to delete.
-        binding: Bound,
+        binding: BindingSpec,
     },
     /// Starts moving the messages of a dead-letter queue back to their source queues.
     StartRedrive {
@@ -202,7 +202,7 @@ pub enum Call {
     /// Closes the open subscription.
     Unsubscribe {
         /// The acknowledged positions: all records below these offsets.
-        acknowledged: Vec<(Part, u64)>,
+        acknowledged: Vec<(PartitionName, u64)>,
     },
     /// Queries a queue's message counters.
     Count {
@@ -224,7 +224,7 @@ pub enum Call {
 
 /// A temporary binding, created at most once per run.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Bound {
+pub struct BindingSpec {
     /// The exchange.
     pub exchange: String,
     /// The binding key or pattern.
@@ -325,7 +325,7 @@ impl Call {
 
 /// A record as read by a consumer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct FetchedRecord {
     /// The offset in the partition.
     pub offset: u64,
     /// The record's name; `None` if the value is not from this workload.
@@ -338,7 +338,7 @@ pub struct Seen {
 
 /// The response to a successful operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum OpResponse {
     /// Response to [`Call::Produce`].
     Produced {
         /// The record's offset; `None` for a duplicate whose original offset is no longer known.
@@ -347,7 +347,7 @@ pub enum Answer {
     /// Response to [`Call::Fetch`].
     Fetched {
         /// The records, in offset order.
-        records: Vec<Seen>,
+        records: Vec<FetchedRecord>,
         /// The offset after the last readable record.
         high_watermark: u64,
         /// The log start offset.
@@ -406,11 +406,11 @@ pub enum Answer {
         stranded: u64,
     },
     /// Response to [`Call::Follow`]: records of one partition; `None` on timeout.
-    Followed(Option<(Part, Vec<Seen>)>),
+    Followed(Option<(PartitionName, Vec<FetchedRecord>)>),
     /// Response to [`Call::Count`].
     Counted(Counts),
     /// Response to [`Call::Group`].
-    Group(GroupAnswer),
+    Group(GroupResponse),
     /// Response to the [`Call::Ledger`] operations that list messages.
     Messages(Vec<RecordName>),
 }
@@ -438,7 +438,7 @@ pub struct Counts {
 
 /// The error of an operation that definitely had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refusal {
+pub struct OpRejection {
     /// The error's kind, as in `kontiki.v1.ErrorKind` without its prefix: `NOT_FOUND`.
     pub kind: String,
     /// The human-readable error message.
@@ -449,9 +449,9 @@ pub struct Refusal {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// The operation succeeded.
-    Ok(Answer),
+    Ok(OpResponse),
     /// The operation was rejected and will never take effect.
-    Refused(Refusal),
+    Refused(OpRejection),
     /// The operation may have taken effect, may do so later, or may never. Contains the error
     /// message.
     Unknown(String),
@@ -475,16 +475,16 @@ pub struct Op {
 impl Op {
     /// Returns the return time and response, if the operation succeeded.
     #[must_use]
-    pub fn answer(&self) -> Option<(Ms, &Answer)> {
+    pub fn response(&self) -> Option<(Ms, &OpResponse)> {
         match &self.returned {
-            Some((at, Outcome::Ok(answer))) => Some((*at, answer)),
+            Some((at, Outcome::Ok(response))) => Some((*at, response)),
             Some((_, Outcome::Refused(_) | Outcome::Unknown(_))) | None => None,
         }
     }
 
     /// Whether the operation may have taken effect, or still may.
     #[must_use]
-    pub fn may_be_done(&self) -> bool {
+    pub fn may_take_effect(&self) -> bool {
         !matches!(self.returned, Some((_, Outcome::Refused(_))))
     }
 }

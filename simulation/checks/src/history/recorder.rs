@@ -39,8 +39,8 @@ impl Recorder {
     #[must_use]
     pub fn counts(&self) -> (usize, usize) {
         let history = self.lock();
-        let ended = history.ops.iter().filter(|op| op.returned.is_some()).count();
-        (history.ops.len(), ended)
+        let completed = history.ops.iter().filter(|op| op.returned.is_some()).count();
+        (history.ops.len(), completed)
     }
 
     fn lock(&self) -> MutexGuard<'_, History> {

@@ -14,15 +14,15 @@ use std::fmt::Write as _;
 
 use self::scale::Scale;
 use self::svg::{Svg, escape};
-use super::describe::{short, time};
-use super::outcome::Finished;
-use crate::trace::Timed;
+use super::describe::{time, truncate};
+use super::outcome::RunResult;
+use crate::trace::TimedEvent;
 
 /// Maximum characters shown of a violation or panic message.
-const LETTERS: usize = 4_000;
+const MESSAGE_CHARS_MAX: usize = 4_000;
 
 /// The drawing in progress: a fixed column of labels, and a plot that scrolls beneath it.
-struct Picture {
+struct Canvas {
     labels: Svg,
     plot: Svg,
     scale: Scale,
@@ -30,7 +30,7 @@ struct Picture {
     y: f64,
 }
 
-impl Picture {
+impl Canvas {
     /// Draws a section heading below a horizontal rule.
     fn heading(&mut self, text: &str) {
         self.y += 8.0;
@@ -47,27 +47,27 @@ impl Picture {
 
 /// Renders the HTML page of a run. `replay` is the command that reproduces the run.
 #[must_use]
-pub fn page(finished: &Finished, shown: &[Timed], replay: &str) -> String {
+pub fn page(finished: &RunResult, shown: &[TimedEvent], replay: &str) -> String {
     let last = shown.last().map_or(0, |timed| timed.at);
     let faults = finished.plan.faults.iter().map(|fault| fault.until.min(last.max(fault.at)));
     let end = faults.max().unwrap_or_default().max(last).max(finished.simulated_ms).max(1);
-    let mut picture =
-        Picture { labels: Svg::default(), plot: Svg::default(), scale: Scale::new(end), y: 24.0 };
-    faults::draw(&mut picture, finished, shown);
-    nodes::draw(&mut picture, finished, shown);
-    clients::draw(&mut picture, shown);
-    let height = picture.y + 16.0;
-    picture.scale.draw_axis(&mut picture.plot, height);
+    let mut canvas =
+        Canvas { labels: Svg::default(), plot: Svg::default(), scale: Scale::new(end), y: 24.0 };
+    faults::draw(&mut canvas, finished, shown);
+    nodes::draw(&mut canvas, finished, shown);
+    clients::draw(&mut canvas, shown);
+    let height = canvas.y + 16.0;
+    canvas.scale.draw_axis(&mut canvas.plot, height);
     if let Some(violation) = &finished.violation
         && let Some(at) = violation.at
     {
-        let x = picture.scale.x(at);
-        let title = format!("{}: {}", violation.check, short(&violation.text, 400));
-        picture.plot.rect("violation", (x - 1.0, 0.0, 2.0, height), &title);
-        picture.plot.text("violation-label", x + 4.0, height - 4.0, &violation.check);
+        let x = canvas.scale.x(at);
+        let title = format!("{}: {}", violation.check, truncate(&violation.text, 400));
+        canvas.plot.rect("violation", (x - 1.0, 0.0, 2.0, height), &title);
+        canvas.plot.text("violation-label", x + 4.0, height - 4.0, &violation.check);
     }
-    let labels = picture.labels.finish(scale::LABELS_WIDTH, height);
-    let plot = picture.plot.finish(picture.scale.width(), height);
+    let labels = canvas.labels.finish(scale::LABELS_WIDTH, height);
+    let plot = canvas.plot.finish(canvas.scale.width(), height);
     let head = head(finished, replay);
     let (title, style) = (title(finished), style::STYLE);
     format!(
@@ -78,11 +78,11 @@ pub fn page(finished: &Finished, shown: &[Timed], replay: &str) -> String {
     )
 }
 
-fn title(finished: &Finished) -> String {
+fn title(finished: &RunResult) -> String {
     escape(&format!("Kontiki simulation: seed {}, profile {}", finished.seed, finished.profile))
 }
 
-fn head(finished: &Finished, replay: &str) -> String {
+fn head(finished: &RunResult, replay: &str) -> String {
     let mut head = format!("<h1>{}</h1>\n<p>", title(finished));
     let plan = &finished.plan;
     let _ = write!(
@@ -108,7 +108,7 @@ fn head(finished: &Finished, replay: &str) -> String {
     };
     match result {
         Some(text) => {
-            let text = escape(&text.chars().take(LETTERS).collect::<String>());
+            let text = escape(&text.chars().take(MESSAGE_CHARS_MAX).collect::<String>());
             let _ = writeln!(head, "<pre class=\"failed\">FAILED: {text}</pre>");
         }
         None => head.push_str("<p class=\"passed\">passed</p>\n"),

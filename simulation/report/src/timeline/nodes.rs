@@ -2,22 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Picture;
-use super::style::colour;
-use crate::Finished;
+use super::Canvas;
+use super::style::color;
+use crate::RunResult;
 use crate::describe::time;
-use crate::trace::{Event, Timed};
-use kontiki_checks::check::Deed;
+use crate::trace::{Event, TimedEvent};
+use kontiki_checks::check::ReplicaEvent;
 use kontiki_checks::history::Ms;
 
 /// Height of a row and of a bar, in pixels.
-const ROW: f64 = 12.0;
-const BAR: f64 = 10.0;
+const ROW_HEIGHT: f64 = 12.0;
+const BAR_HEIGHT: f64 = 10.0;
 /// Minimum bar width in pixels for a shard and term label.
-const NAME: f64 = 34.0;
+const LABEL_WIDTH_MIN: f64 = 34.0;
 
 /// Fault events that stop a node's process.
-const ENDS: &[&str] = &[
+const STOP_EVENTS: &[&str] = &[
     "crash",
     "power-loss",
     "torn-write",
@@ -28,7 +28,7 @@ const ENDS: &[&str] = &[
     "node-left",
 ];
 /// Fault events that report a node's restart.
-const STARTS: &[&str] = &["node-starts"];
+const START_EVENTS: &[&str] = &["node-starts"];
 
 /// An interval of simulated time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ pub(super) struct Span {
 
 /// An interval in which a node led a shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Reign {
+pub(super) struct Leadership {
     pub(super) node: u32,
     pub(super) shard: u32,
     pub(super) term: u64,
@@ -48,49 +48,49 @@ pub(super) struct Reign {
 
 /// The history of all nodes, derived from the events.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Nodes {
+pub(super) struct NodeHistory {
     pub(super) down: BTreeMap<u32, Vec<Span>>,
-    pub(super) reigns: Vec<Reign>,
+    pub(super) leaderships: Vec<Leadership>,
     /// Snapshot installations: time, node, shard and last included index.
     pub(super) installs: Vec<(Ms, u32, u32, u64)>,
     pub(super) all: BTreeSet<u32>,
 }
 
 /// Replays the events to derive downtimes, leaderships and snapshot installations.
-pub(super) fn read(nodes: u32, shown: &[Timed], end: Ms) -> Nodes {
-    let mut found = Nodes { all: (1..=nodes).collect(), ..Nodes::default() };
+pub(super) fn node_history(nodes: u32, shown: &[TimedEvent], end: Ms) -> NodeHistory {
+    let mut found = NodeHistory { all: (1..=nodes).collect(), ..NodeHistory::default() };
     let mut down: BTreeMap<u32, Ms> = BTreeMap::new();
-    let mut leads: BTreeMap<u32, Reign> = BTreeMap::new();
+    let mut leads: BTreeMap<u32, Leadership> = BTreeMap::new();
     for timed in shown {
         let at = timed.at;
         match &timed.event {
-            Event::Fault { name, detail, .. } if ENDS.contains(&name.as_str()) => {
+            Event::Fault { name, detail, .. } if STOP_EVENTS.contains(&name.as_str()) => {
                 for node in nodes_in(detail) {
                     down.entry(node).or_insert(at);
-                    let lost = leads.extract_if(.., |_, reign| reign.node == node);
-                    found.reigns.extend(lost.map(|(_, reign)| ended(reign, at)));
+                    let lost = leads.extract_if(.., |_, leadership| leadership.node == node);
+                    found.leaderships.extend(lost.map(|(_, leadership)| ended(leadership, at)));
                 }
             }
-            Event::Fault { name, detail, .. } if STARTS.contains(&name.as_str()) => {
+            Event::Fault { name, detail, .. } if START_EVENTS.contains(&name.as_str()) => {
                 for node in nodes_in(detail) {
-                    found.is_up_again(node, &mut down, at);
+                    found.mark_up(node, &mut down, at);
                 }
             }
             Event::Probe(probe) => {
                 let (node, shard) = (probe.node, probe.shard);
                 found.all.insert(node);
-                found.is_up_again(node, &mut down, at);
+                found.mark_up(node, &mut down, at);
                 match probe.deed {
-                    Deed::Leads { term } => {
+                    ReplicaEvent::Leads { term } => {
                         let span = Span { from: at, until: end };
-                        let reign = Reign { node, shard, term, span };
-                        let before = leads.insert(shard, reign);
-                        found.reigns.extend(before.map(|before| ended(before, at)));
+                        let leadership = Leadership { node, shard, term, span };
+                        let before = leads.insert(shard, leadership);
+                        found.leaderships.extend(before.map(|before| ended(before, at)));
                     }
-                    Deed::Installed { next } => {
+                    ReplicaEvent::Installed { next } => {
                         found.installs.push((at, node, shard, next.saturating_sub(1)))
                     }
-                    Deed::Opened { .. } | Deed::Applied { .. } => {}
+                    ReplicaEvent::Opened { .. } | ReplicaEvent::Applied { .. } => {}
                 }
             }
             Event::Fault { .. }
@@ -100,23 +100,23 @@ pub(super) fn read(nodes: u32, shown: &[Timed], end: Ms) -> Nodes {
             | Event::Log { .. } => {}
         }
     }
-    found.reigns.extend(leads.into_values());
+    found.leaderships.extend(leads.into_values());
     for (node, from) in down {
         found.down.entry(node).or_default().push(Span { from, until: end });
     }
     found
 }
 
-impl Nodes {
-    fn is_up_again(&mut self, node: u32, down: &mut BTreeMap<u32, Ms>, at: Ms) {
+impl NodeHistory {
+    fn mark_up(&mut self, node: u32, down: &mut BTreeMap<u32, Ms>, at: Ms) {
         if let Some(from) = down.remove(&node) {
             self.down.entry(node).or_default().push(Span { from, until: at });
         }
     }
 }
 
-fn ended(reign: Reign, until: Ms) -> Reign {
-    Reign { span: Span { until, ..reign.span }, ..reign }
+fn ended(leadership: Leadership, until: Ms) -> Leadership {
+    Leadership { span: Span { until, ..leadership.span }, ..leadership }
 }
 
 /// Extracts the node ids from a fault's detail text: words such as `n2`, or a list of numbers in
@@ -134,57 +134,57 @@ pub(super) fn nodes_in(detail: &str) -> Vec<u32> {
     }
 }
 
-pub(super) fn draw(picture: &mut Picture, finished: &Finished, shown: &[Timed]) {
-    picture.heading("nodes");
-    let end = picture.scale.end();
-    let nodes = read(finished.plan.nodes, shown, end);
-    let whole = picture.scale.x(end);
+pub(super) fn draw(canvas: &mut Canvas, finished: &RunResult, shown: &[TimedEvent]) {
+    canvas.heading("nodes");
+    let end = canvas.scale.end();
+    let nodes = node_history(finished.plan.nodes, shown, end);
+    let full_width = canvas.scale.x(end);
     for node in &nodes.all {
-        picture.label(&format!("n{node}"));
-        picture.plot.rect("up", (0.0, picture.y, whole, BAR), &format!("n{node} is up"));
+        canvas.label(&format!("n{node}"));
+        canvas.plot.rect("up", (0.0, canvas.y, full_width, BAR_HEIGHT), &format!("n{node} is up"));
         for span in nodes.down.get(node).into_iter().flatten() {
             let title = format!("n{node} down {} .. {}", time(span.from), time(span.until));
-            bar(picture, "down", *span, None, &title);
+            bar(canvas, "down", *span, None, &title);
         }
         for (at, _, shard, index) in nodes.installs.iter().filter(|(_, on, ..)| on == node) {
             let title = format!("{} shard {shard}: snapshot up to {index}", time(*at));
-            let point = (picture.scale.x(*at), picture.y + BAR);
-            picture.plot.triangle("installed", point, &title);
+            let point = (canvas.scale.x(*at), canvas.y + BAR_HEIGHT);
+            canvas.plot.triangle("installed", point, &title);
         }
-        picture.y += ROW;
-        let mine = nodes.reigns.iter().filter(|reign| reign.node == *node);
-        let shards: BTreeSet<u32> = mine.clone().map(|reign| reign.shard).collect();
+        canvas.y += ROW_HEIGHT;
+        let own = nodes.leaderships.iter().filter(|leadership| leadership.node == *node);
+        let shards: BTreeSet<u32> = own.clone().map(|leadership| leadership.shard).collect();
         for shard in shards {
             let name = format!("  leads s{shard}");
-            picture.labels.text("label", 24.0, picture.y + 9.0, &name);
-            for reign in mine.clone().filter(|reign| reign.shard == shard) {
-                draw_reign(picture, reign);
+            canvas.labels.text("label", 24.0, canvas.y + 9.0, &name);
+            for leadership in own.clone().filter(|leadership| leadership.shard == shard) {
+                draw_leadership(canvas, leadership);
             }
-            picture.y += ROW;
+            canvas.y += ROW_HEIGHT;
         }
-        picture.y += 5.0;
+        canvas.y += 5.0;
     }
 }
 
-fn draw_reign(picture: &mut Picture, reign: &Reign) {
-    let Reign { node, shard, term, span } = *reign;
+fn draw_leadership(canvas: &mut Canvas, leadership: &Leadership) {
+    let Leadership { node, shard, term, span } = *leadership;
     let (from, until) = (time(span.from), time(span.until));
     let title = format!("n{node} leads shard {shard} in term {term}, {from} .. {until}");
-    let width = bar(picture, "leads", span, Some(&colour(u64::from(shard) + 1)), &title);
-    if width >= NAME {
-        let (x, y) = (picture.scale.x(span.from) + 3.0, picture.y + 8.0);
-        picture.plot.text("on-bar", x, y, &format!("s{shard} t{term}"));
+    let width = bar(canvas, "leads", span, Some(&color(u64::from(shard) + 1)), &title);
+    if width >= LABEL_WIDTH_MIN {
+        let (x, y) = (canvas.scale.x(span.from) + 3.0, canvas.y + 8.0);
+        canvas.plot.text("on-bar", x, y, &format!("s{shard} t{term}"));
     }
 }
 
 /// Draws a bar and returns its width.
-fn bar(picture: &mut Picture, class: &str, span: Span, colour: Option<&str>, title: &str) -> f64 {
-    let x = picture.scale.x(span.from);
-    let width = (picture.scale.x(span.until) - x).max(1.5);
-    let at = (x, picture.y, width, BAR);
-    match colour {
-        Some(colour) => picture.plot.coloured(class, at, colour, title),
-        None => picture.plot.rect(class, at, title),
+fn bar(canvas: &mut Canvas, class: &str, span: Span, color: Option<&str>, title: &str) -> f64 {
+    let x = canvas.scale.x(span.from);
+    let width = (canvas.scale.x(span.until) - x).max(1.5);
+    let at = (x, canvas.y, width, BAR_HEIGHT);
+    match color {
+        Some(color) => canvas.plot.filled_rect(class, at, color, title),
+        None => canvas.plot.rect(class, at, title),
     }
     width
 }

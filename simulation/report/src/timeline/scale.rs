@@ -6,13 +6,13 @@ use kontiki_checks::history::Ms;
 /// Width of the label column, in pixels.
 pub const LABELS_WIDTH: f64 = 124.0;
 /// Pixels per simulated second, unless the plot's width limits apply.
-const SECOND: f64 = 22.0;
+const PIXELS_PER_SECOND: f64 = 22.0;
 /// Minimum and maximum width of the plot, in pixels.
 const WIDTH: (f64, f64) = (1_100.0, 4_000.0);
 /// Right margin for labels near the end, in pixels.
 const MARGIN: f64 = 80.0;
 /// Minimum distance between two axis ticks, in pixels.
-const MARKS_APART: f64 = 70.0;
+const TICK_SPACING_MIN: f64 = 70.0;
 
 /// Maps simulated times to x coordinates.
 #[derive(Debug, Clone, Copy)]
@@ -32,7 +32,7 @@ impl Scale {
     #[must_use]
     pub fn new(end: Ms) -> Self {
         let end = end.max(1);
-        Self { end, pixels: (float(end) / 1_000.0 * SECOND).clamp(WIDTH.0, WIDTH.1) }
+        Self { end, pixels: (float(end) / 1_000.0 * PIXELS_PER_SECOND).clamp(WIDTH.0, WIDTH.1) }
     }
 
     /// Returns the end time.
@@ -64,21 +64,21 @@ impl Scale {
     /// Draws the time axis with its ticks and grid lines.
     pub fn draw_axis(self, plot: &mut Svg, height: f64) {
         let step = self.step();
-        for mark in (0..=self.end / step).map(|count| count * step) {
-            let x = self.x(mark);
+        for tick in (0..=self.end / step).map(|count| count * step) {
+            let x = self.x(tick);
             plot.line("grid", (x, 18.0), (x, height));
-            let seconds = float(mark) / 1_000.0;
+            let seconds = float(tick) / 1_000.0;
             plot.text("axis", x + 2.0, 12.0, &format!("{seconds} s"));
         }
     }
 
     /// Returns the time between two ticks: 1, 2 or 5 times a power of ten.
     fn step(self) -> Ms {
-        let least = self.duration(MARKS_APART);
+        let step_min = self.duration(TICK_SPACING_MIN);
         let mut power = 1;
         loop {
             for step in [power, 2 * power, 5 * power] {
-                if step >= least {
+                if step >= step_min {
                     return step;
                 }
             }
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_are_round_and_not_too_many() {
+    fn ticks_are_round_and_limited_in_number() {
         for (end, step) in [(1, 1), (900, 100), (10_000, 1_000), (90_000, 5_000)] {
             assert_eq!(Scale::new(end).step(), step, "{end}");
         }

@@ -16,9 +16,9 @@ impl Svg {
     }
 
     /// Draws a rectangle with an explicit fill color.
-    pub fn coloured(&mut self, class: &str, at: (f64, f64, f64, f64), colour: &str, title: &str) {
+    pub fn filled_rect(&mut self, class: &str, at: (f64, f64, f64, f64), color: &str, title: &str) {
         self.open_rect(class, at);
-        let _ = write!(self.0, " style=\"fill:{}\">", escape(colour));
+        let _ = write!(self.0, " style=\"fill:{}\">", escape(color));
         self.title(title);
         self.0.push_str("</rect>\n");
     }
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_text_gets_out_of_its_place() {
+    fn all_text_is_escaped() {
         assert_eq!(escape("<a b='c'>&\"\u{1b}"), "&lt;a b=&#39;c&#39;&gt;&amp;&quot; ");
         let mut svg = Svg::default();
         svg.rect("x\"y", (1.0, 2.0, -3.0, 4.0), "</title><script>");

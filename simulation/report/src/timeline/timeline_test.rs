@@ -1,32 +1,37 @@
-use super::nodes::{Reign, Span, nodes_in, read};
+use super::nodes::{Leadership, Span, node_history, nodes_in};
 use super::*;
 use crate::trace::Event;
 use crate::{Plan, PlannedFault};
-use kontiki_checks::check::{Deed, Probe, Violation};
-use kontiki_checks::history::{Answer, Call, ClientId, OpId, Outcome, Part, Refusal};
+use kontiki_checks::check::{Probe, ReplicaEvent, Violation};
+use kontiki_checks::history::{
+    Call, ClientId, OpId, OpRejection, OpResponse, Outcome, PartitionName,
+};
 
-fn fault(at: u64, number: Option<usize>, name: &str, detail: &str) -> Timed {
+fn fault(at: u64, number: Option<usize>, name: &str, detail: &str) -> TimedEvent {
     let (name, detail) = (name.to_owned(), detail.to_owned());
-    Timed { at, event: Event::Fault { number, name, detail } }
+    TimedEvent { at, event: Event::Fault { number, name, detail } }
 }
 
-fn probe(at: u64, node: u32, shard: u32, deed: Deed) -> Timed {
-    Timed { at, event: Event::Probe(Probe { at, node, shard, replica: 1, deed }) }
+fn probe(at: u64, node: u32, shard: u32, deed: ReplicaEvent) -> TimedEvent {
+    TimedEvent { at, event: Event::Probe(Probe { at, node, shard, replica: 1, deed }) }
 }
 
-fn operation(at: u64, op: u64, client: u32, outcome: Option<Outcome>) -> Vec<Timed> {
-    let part = Part { topic: "<t&>".to_owned(), partition: 0 };
+fn operation(at: u64, op: u64, client: u32, outcome: Option<Outcome>) -> Vec<TimedEvent> {
+    let part = PartitionName { topic: "<t&>".to_owned(), partition: 0 };
     let (call, op) = (Call::Fetch { at: part, from: 0 }, OpId(op));
-    let mut both = vec![Timed { at, event: Event::Invoke { op, client: ClientId(client), call } }];
-    both.extend(outcome.map(|outcome| Timed { at: at + 7, event: Event::Return { op, outcome } }));
+    let mut both =
+        vec![TimedEvent { at, event: Event::Invoke { op, client: ClientId(client), call } }];
+    both.extend(
+        outcome.map(|outcome| TimedEvent { at: at + 7, event: Event::Return { op, outcome } }),
+    );
     both
 }
 
-fn refused() -> Outcome {
-    Outcome::Refused(Refusal { kind: "NOT_FOUND".to_owned(), text: "]]> \"'".to_owned() })
+fn rejected() -> Outcome {
+    Outcome::Refused(OpRejection { kind: "NOT_FOUND".to_owned(), text: "]]> \"'".to_owned() })
 }
 
-fn finished() -> Finished {
+fn finished() -> RunResult {
     let planned = |number, at, name: &str, detail: &str| PlannedFault {
         number,
         at,
@@ -36,7 +41,7 @@ fn finished() -> Finished {
     };
     let faults =
         vec![planned(0, 1_000, "crash", "n2"), planned(3, 1_500, "split", "<b> & left out")];
-    Finished {
+    RunResult {
         seed: 42,
         profile: "swarm".to_owned(),
         plan: Plan { nodes: 3, clients: 2, faults, ..Plan::default() },
@@ -48,21 +53,21 @@ fn finished() -> Finished {
             ops: vec![],
             nodes: vec![],
         }),
-        ..Finished::default()
+        ..RunResult::default()
     }
 }
 
-fn events() -> Vec<Timed> {
+fn events() -> Vec<TimedEvent> {
     let mut events = vec![
-        probe(10, 2, 1, Deed::Leads { term: 4 }),
-        probe(20, 1, 0, Deed::Leads { term: 1 }),
+        probe(10, 2, 1, ReplicaEvent::Leads { term: 4 }),
+        probe(20, 1, 0, ReplicaEvent::Leads { term: 1 }),
         fault(1_000, Some(0), "crash", "n2"),
-        probe(1_800, 3, 1, Deed::Leads { term: 5 }),
+        probe(1_800, 3, 1, ReplicaEvent::Leads { term: 5 }),
         fault(3_000, None, "node-starts", "n2"),
-        probe(3_100, 2, 1, Deed::Installed { next: 100 }),
+        probe(3_100, 2, 1, ReplicaEvent::Installed { next: 100 }),
         fault(3_200, Some(3), "split left out", "too many"),
     ];
-    let ends = [Some(Outcome::Ok(Answer::Done)), Some(refused()), None];
+    let ends = [Some(Outcome::Ok(OpResponse::Done)), Some(rejected()), None];
     for (number, end) in ends.into_iter().enumerate() {
         let number = u64::try_from(number).expect("the index is small");
         events.extend(operation(4_000 + 100 * number, number, 1, end));
@@ -116,18 +121,18 @@ fn the_page_is_well_formed_and_shows_everything() {
 }
 
 #[test]
-fn a_run_of_which_nothing_is_known_has_a_page() {
+fn a_run_without_events_has_a_page() {
     let died = Some("panicked <here>".to_owned());
-    let page = page(&Finished { died, ..Finished::default() }, &[], "");
+    let page = page(&RunResult { died, ..RunResult::default() }, &[], "");
     well_formed(&page);
     assert!(page.contains("FAILED: panicked &lt;here&gt;"), "{page}");
 }
 
 #[test]
-fn many_operations_are_merged_and_none_gets_lost() {
+fn many_operations_are_aggregated_without_hiding_any_outcome() {
     let mut events = Vec::new();
     for number in 0..20_000 {
-        let end = if number == 777 { refused() } else { Outcome::Ok(Answer::Done) };
+        let end = if number == 777 { rejected() } else { Outcome::Ok(OpResponse::Done) };
         let client = u32::try_from(number % 20).expect("the value is below 20");
         events.extend(operation(number * 2, number, client, Some(end)));
     }
@@ -143,19 +148,27 @@ fn many_operations_are_merged_and_none_gets_lost() {
 }
 
 #[test]
-fn a_reign_ends_with_the_next_one_or_with_its_node() {
-    let nodes = read(3, &events(), 20_000);
-    let reign =
-        |node, shard, term, from, until| Reign { node, shard, term, span: Span { from, until } };
+fn a_leadership_ends_with_the_next_election_or_a_crash() {
+    let nodes = node_history(3, &events(), 20_000);
+    let leadership = |node, shard, term, from, until| Leadership {
+        node,
+        shard,
+        term,
+        span: Span { from, until },
+    };
     assert_eq!(
-        nodes.reigns,
-        [reign(2, 1, 4, 10, 1_000), reign(1, 0, 1, 20, 20_000), reign(3, 1, 5, 1_800, 20_000)]
+        nodes.leaderships,
+        [
+            leadership(2, 1, 4, 10, 1_000),
+            leadership(1, 0, 1, 20, 20_000),
+            leadership(3, 1, 5, 1_800, 20_000)
+        ]
     );
     assert_eq!(nodes.down.get(&2), Some(&vec![Span { from: 1_000, until: 3_000 }]));
 }
 
 #[test]
-fn nodes_are_found_in_words() {
+fn node_ids_are_extracted_from_fault_details() {
     assert_eq!(nodes_in("n2"), [2]);
     assert_eq!(nodes_in("n12: stopped after 300 ms"), [12]);
     assert_eq!(nodes_in("[1, 2, 3]"), [1, 2, 3]);

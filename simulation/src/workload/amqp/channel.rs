@@ -10,9 +10,9 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use crate::cluster::{AMQP_PORT, Traced};
+use crate::cluster::{AMQP_PORT, TracedStream};
 use crate::workload::Context;
-use crate::workload::direct::PATIENCE;
+use crate::workload::direct::REQUEST_TIMEOUT;
 
 /// The queue's name, which is also its binding key.
 pub(super) const QUEUE: &str = "over amqp";
@@ -26,7 +26,7 @@ const HEARTBEAT_S: u16 = 3;
 
 /// An open channel on its own connection. It must not be used after an error.
 pub(super) struct Channel {
-    stream: Traced,
+    stream: TracedStream,
     input: BytesMut,
 }
 
@@ -34,11 +34,11 @@ impl Channel {
     /// Connects to a random node and declares the queue and its binding, as applications do.
     pub(super) async fn open(context: &mut Context) -> io::Result<Self> {
         use connection::AMQPMethod::{Open, StartOk, TuneOk};
-        let node = context.direct.any(&mut context.rng);
+        let node = context.direct.random_node(&mut context.rng);
         let stream = context.direct.stream(node, AMQP_PORT).await?;
         let mut this = Self { stream, input: BytesMut::new() };
         this.write(&[AMQPFrame::ProtocolHeader(ProtocolVersion::amqp_0_9_1())]).await?;
-        this.method(PATIENCE).await?;
+        this.method(REQUEST_TIMEOUT).await?;
         let (mechanism, response) = ("PLAIN".into(), "\0guest\0guest".into());
         let login = connection::StartOk {
             mechanism,
@@ -71,7 +71,7 @@ impl Channel {
                 gen_frame(frame)(Vec::new().into()).expect("writing to a vector cannot fail");
             bytes.extend::<Vec<u8>>(written.write);
         }
-        timeout(PATIENCE, self.stream.write_all(&bytes)).await?
+        timeout(REQUEST_TIMEOUT, self.stream.write_all(&bytes)).await?
     }
 
     pub(super) async fn send(&mut self, method: AMQPClass) -> io::Result<()> {
@@ -83,7 +83,7 @@ impl Channel {
     /// received.
     pub(super) async fn call(&mut self, method: AMQPClass) -> io::Result<()> {
         self.send(method).await?;
-        self.method(PATIENCE).await.map(drop)
+        self.method(REQUEST_TIMEOUT).await.map(drop)
     }
 
     pub(super) async fn publish(&mut self, exchange: &str, body: &[u8]) -> io::Result<()> {
@@ -105,13 +105,15 @@ impl Channel {
     async fn frame(&mut self) -> io::Result<AMQPFrame> {
         loop {
             let size = self.input.get(3..).and_then(<[u8]>::first_chunk).copied();
-            let whole = size.map(|size| u32::from_be_bytes(size) as usize + FRAMING_BYTES);
-            if let Some(whole) = whole.filter(|whole| *whole <= self.input.len()) {
+            let frame_bytes = size.map(|size| u32::from_be_bytes(size) as usize + FRAMING_BYTES);
+            if let Some(frame_bytes) =
+                frame_bytes.filter(|frame_bytes| *frame_bytes <= self.input.len())
+            {
                 assert!(
-                    whole <= FRAME_BYTES_MAX as usize,
-                    "frame of {whole} bytes exceeds the limit"
+                    frame_bytes <= FRAME_BYTES_MAX as usize,
+                    "frame of {frame_bytes} bytes exceeds the limit"
                 );
-                let bytes = self.input.split_to(whole);
+                let bytes = self.input.split_to(frame_bytes);
                 let (_, frame) = parse_frame(&bytes[..]).expect("the node sends valid frames");
                 if frame != AMQPFrame::Heartbeat {
                     return Ok(frame);
@@ -124,8 +126,8 @@ impl Channel {
     }
 
     /// Returns the next method, or an error if it closes the channel or the connection.
-    pub(super) async fn method(&mut self, patience: Duration) -> io::Result<AMQPClass> {
-        let frame = timeout(patience, self.frame()).await??;
+    pub(super) async fn method(&mut self, wait: Duration) -> io::Result<AMQPClass> {
+        let frame = timeout(wait, self.frame()).await??;
         let AMQPFrame::Method(_, method) = frame else { panic!("expected a method, got {frame}") };
         if let AMQPClass::Connection(connection::AMQPMethod::Close(_))
         | AMQPClass::Channel(channel::AMQPMethod::Close(_)) = method
@@ -137,11 +139,11 @@ impl Channel {
 
     /// Reads the message body that follows a `basic.deliver`.
     pub(super) async fn content(&mut self) -> io::Result<Bytes> {
-        let frame = timeout(PATIENCE, self.frame()).await??;
+        let frame = timeout(REQUEST_TIMEOUT, self.frame()).await??;
         let AMQPFrame::Header(_, header) = frame else { panic!("expected a header, got {frame}") };
         let mut body = Vec::new();
         while (body.len() as u64) < header.body_size {
-            let frame = timeout(PATIENCE, self.frame()).await??;
+            let frame = timeout(REQUEST_TIMEOUT, self.frame()).await??;
             let AMQPFrame::Body(_, part) = frame else { panic!("expected a body, got {frame}") };
             body.extend(part);
         }

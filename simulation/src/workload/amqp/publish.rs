@@ -7,8 +7,8 @@ use amq_protocol::protocol::{AMQPClass, basic, confirm};
 use rand::Rng as _;
 
 use super::channel::{Channel, EXCHANGE};
-use crate::history::{AmqpCall, Answer, Call, OpId, Outcome, RecordName};
-use crate::workload::direct::PATIENCE;
+use crate::history::{AmqpCall, Call, OpId, OpResponse, Outcome, RecordName};
+use crate::workload::direct::REQUEST_TIMEOUT;
 use crate::workload::{Context, record};
 
 /// Unconfirmed publish operations by their delivery tag on the channel.
@@ -18,7 +18,8 @@ pub(in crate::workload) async fn publish(mut context: Context) {
     let mut number = 0;
     while !context.stopped() {
         let mut unconfirmed = Unconfirmed::new();
-        if let Err(error) = connection(&mut context, &mut number, &mut unconfirmed).await {
+        if let Err(error) = publish_on_connection(&mut context, &mut number, &mut unconfirmed).await
+        {
             for op in unconfirmed.into_values() {
                 context.complete(op, Outcome::Unknown(error.to_string()));
             }
@@ -27,7 +28,7 @@ pub(in crate::workload) async fn publish(mut context: Context) {
     }
 }
 
-async fn connection(
+async fn publish_on_connection(
     context: &mut Context,
     number: &mut u64,
     unconfirmed: &mut Unconfirmed,
@@ -47,16 +48,16 @@ async fn connection(
             channel.publish(exchange, &body).await?;
         }
         while !unconfirmed.is_empty() {
-            confirmed(context, &channel.method(PATIENCE).await?, unconfirmed);
+            handle_confirm(context, &channel.method(REQUEST_TIMEOUT).await?, unconfirmed);
         }
         context.pause().await;
     }
     Ok(())
 }
 
-fn confirmed(context: &Context, method: &AMQPClass, unconfirmed: &mut Unconfirmed) {
+fn handle_confirm(context: &Context, method: &AMQPClass, unconfirmed: &mut Unconfirmed) {
     let (tag, multiple, outcome) = if let AMQPClass::Basic(basic::AMQPMethod::Ack(ack)) = method {
-        (ack.delivery_tag, ack.multiple, Outcome::Ok(Answer::Done))
+        (ack.delivery_tag, ack.multiple, Outcome::Ok(OpResponse::Done))
     } else if let AMQPClass::Basic(basic::AMQPMethod::Nack(nack)) = method {
         (nack.delivery_tag, nack.multiple, Outcome::Unknown("nack".to_owned()))
     } else {

@@ -2,7 +2,7 @@
 
 use rand::Rng as _;
 
-use crate::history::{Answer, Call};
+use crate::history::{Call, OpResponse};
 use crate::workload::{Context, churn, produce};
 
 /// Maximum number of partitions per topic.
@@ -14,25 +14,27 @@ pub(in crate::workload) async fn run(mut context: Context) {
     while !context.stopped() {
         session += produce::send(&mut context, true, session, &mut number).await;
         if context.rng.random_bool(0.5) {
-            grow(&mut context).await;
+            add_partition(&mut context).await;
         }
         context.pause().await;
     }
 }
 
-async fn grow(context: &mut Context) {
-    let place = context.rng.random_range(0..context.topics.stable.len());
-    let (topic, partitions) = context.topics.stable[place].clone();
+async fn add_partition(context: &mut Context) {
+    let index = context.rng.random_range(0..context.topics.stable.len());
+    let (topic, partitions) = context.topics.stable[index].clone();
     if partitions >= PARTITIONS_MAX {
         return;
     }
-    let more = Call::AddPartitions { topic: topic.clone(), partitions: partitions + 1 };
+    let add = Call::AddPartitions { topic: topic.clone(), partitions: partitions + 1 };
     // If adding a partition fails, describe the topic to learn its actual partition count.
-    for call in [more, Call::DescribeTopic { topic }] {
+    for call in [add, Call::DescribeTopic { topic }] {
         let client = context.client.clone();
-        let answer = context.op(call.clone(), churn::ask(&client, call)).await;
-        if let Some(Answer::Partitions(count) | Answer::Topic { partitions: count, .. }) = answer {
-            context.topics.stable[place].1 = count;
+        let response = context.op(call.clone(), churn::execute(&client, call)).await;
+        if let Some(OpResponse::Partitions(count) | OpResponse::Topic { partitions: count, .. }) =
+            response
+        {
+            context.topics.stable[index].1 = count;
             return;
         }
     }

@@ -6,10 +6,10 @@
 //! * `feed`: produces records and adds partitions
 //! * `drain`: joins after all faults have ended, and reads the remaining records
 
+mod consumer;
+mod drain;
 mod feed;
-mod gather;
 mod member;
-mod shipped;
 
 use std::time::Duration;
 
@@ -17,27 +17,27 @@ use kontiki_checks::names::{GROUPS, SHARED};
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 
+pub(super) use self::consumer::run as read;
+pub use self::drain::{DrainProgress, drain_groups};
 pub(super) use self::feed::run as feed;
-pub use self::gather::{Gathering, gather};
-use self::member::{Member, State, Wanted};
-pub(super) use self::shipped::run as read;
+use self::member::{Member, MemberConfig, MemberState};
 use super::Context;
 
 /// Maximum number of attempts to resume a membership after its stream has failed.
-const TRIES: u32 = 8;
+const RESUME_ATTEMPTS_MAX: u32 = 8;
 
 /// Repeatedly joins a group, works as a member for a while, and leaves.
 pub(super) async fn run(mut context: Context) {
     while !context.stopped() {
-        let wanted = wanted(&mut context);
-        if let Some(member) = Member::join(&mut context, wanted).await {
-            stay(&mut context, member).await;
+        let config = random_config(&mut context);
+        if let Some(member) = Member::join(&mut context, config).await {
+            run_member(&mut context, member).await;
         }
         context.pause().await;
     }
 }
 
-fn wanted(context: &mut Context) -> Wanted {
+fn random_config(context: &mut Context) -> MemberConfig {
     let id = context.id.0;
     let rng = &mut context.rng;
     let topics = match rng.random_range(0..10) {
@@ -46,28 +46,28 @@ fn wanted(context: &mut Context) -> Wanted {
         // Subscribe to all topics by pattern.
         _ => Vec::new(),
     };
-    let has_name = rng.random_bool(0.2);
-    Wanted {
+    let is_static = rng.random_bool(0.2);
+    MemberConfig {
         group: GROUPS.choose(rng).expect("the list is not empty"),
         topics,
-        instance: if has_name { format!("instance-{id}") } else { String::new() },
+        instance: if is_static { format!("instance-{id}") } else { String::new() },
         range: rng.random_bool(0.3),
         session_ms: rng.random_range(1_500..8_000),
-        stubborn: rng.random_bool(0.05),
+        ignores_revokes: rng.random_bool(0.05),
     }
 }
 
 /// Works as a member for a random number of steps, then leaves or disconnects.
-async fn stay(context: &mut Context, mut member: Member) {
+async fn run_member(context: &mut Context, mut member: Member) {
     for _ in 0..context.rng.random_range(10..250) {
         if context.stopped() {
             break;
         }
-        let mut state = work(context, &mut member).await;
+        let mut state = step(context, &mut member).await;
         match context.rng.random_range(0..1_000) {
-            0..12 if state == State::Member => {
-                member.cut(context);
-                state = State::Broken;
+            0..12 if state == MemberState::Member => {
+                member.disconnect(context);
+                state = MemberState::Disconnected;
             }
             // Pause for 0.5 to 1.4 session timeouts, then commit as if still a member.
             12..18 => {
@@ -77,25 +77,25 @@ async fn stay(context: &mut Context, mut member: Member) {
             }
             _ => {}
         }
-        if state == State::Broken {
-            state = come_back(context, &mut member).await;
+        if state == MemberState::Disconnected {
+            state = reconnect(context, &mut member).await;
         }
-        if state != State::Member {
-            return member.end(context);
+        if state != MemberState::Member {
+            return member.abandon(context);
         }
         context.pause().await;
     }
     if context.stopped() || context.rng.random_bool(0.6) {
         member.leave(context).await;
     } else {
-        member.end(context);
+        member.abandon(context);
     }
 }
 
 /// Runs one step of a member: polls, fetches, and randomly commits and releases partitions.
-async fn work(context: &mut Context, member: &mut Member) -> State {
-    let state = member.hear(context, Duration::from_millis(2)).await;
-    if state != State::Member {
+async fn step(context: &mut Context, member: &mut Member) -> MemberState {
+    let state = member.poll_responses(context, Duration::from_millis(2)).await;
+    if state != MemberState::Member {
         return state;
     }
     member.read(context).await;
@@ -107,21 +107,21 @@ async fn work(context: &mut Context, member: &mut Member) -> State {
         member.release(context, commits);
     }
     if context.rng.random_bool(0.03) {
-        member.look(context).await;
+        member.describe_offsets(context).await;
     }
-    member.speak();
-    State::Member
+    member.heartbeat();
+    MemberState::Member
 }
 
 /// Resumes the membership on a new stream, trying random nodes.
-async fn come_back(context: &mut Context, member: &mut Member) -> State {
-    for _ in 0..TRIES {
+async fn reconnect(context: &mut Context, member: &mut Member) -> MemberState {
+    for _ in 0..RESUME_ATTEMPTS_MAX {
         let state = member.resume(context).await;
-        if state != State::Broken || context.stopped() {
+        if state != MemberState::Disconnected || context.stopped() {
             return state;
         }
         let ms = context.rng.random_range(20..500);
         tokio::time::sleep(Duration::from_millis(ms)).await;
     }
-    State::Broken
+    MemberState::Disconnected
 }

@@ -11,8 +11,8 @@ use v1::binding::Destination;
 use v1::exchanges_client::ExchangesClient;
 
 use super::{Context, Ledger, TIMEOUT_MS, retry};
-use crate::history::{Answer, LedgerCall, RecordName};
-use crate::workload::exchanges::published;
+use crate::history::{LedgerCall, OpResponse, RecordName};
+use crate::workload::exchanges::publish_result;
 
 /// An exchange without an alternate: a node that finds no binding confirms without contacting a
 /// shard.
@@ -40,7 +40,7 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         bind(&ledger, &key, queue).await;
         // The history does not order events within the same millisecond.
         tokio::time::sleep(Duration::from_millis(2)).await;
-        let nodes = ledger.context.direct.all();
+        let nodes = ledger.context.direct.node_ids();
         let messages: Vec<_> = nodes.map(|node| (node, ledger.message(100))).collect();
         join_all(messages.into_iter().map(|(node, it)| publish(&ledger, node, &key, it))).await;
         ledger.context.pause().await;
@@ -60,12 +60,12 @@ async fn bind(ledger: &Ledger, key: &str, queue: &str) {
         ..v1::Binding::default()
     };
     let direct = &ledger.context.direct;
-    let attempts = direct.all().map(|node| {
+    let attempts = direct.node_ids().map(|node| {
         let request = v1::BindRequest { binding: Some(binding.clone()) };
         let bind = async move |channel: Channel| ExchangesClient::new(channel).bind(request).await;
         Box::pin(direct.call(node, bind))
     });
-    let work = async { select_ok(attempts).await.map(|_| Answer::Done) };
+    let work = async { select_ok(attempts).await.map(|_| OpResponse::Done) };
     ledger.op(LedgerCall::Bind { key: key.to_owned(), queue: queue.to_owned() }, work).await;
 }
 
@@ -84,6 +84,6 @@ async fn publish(
     let request =
         v1::PublishRequest { exchange, messages, timeout_ms: TIMEOUT_MS, correlation_id: 0 };
     let publish = async |channel: Channel| ExchangesClient::new(channel).publish(request).await;
-    let work = async { published(ledger.context.direct.call(node, publish).await?) };
+    let work = async { publish_result(ledger.context.direct.call(node, publish).await?) };
     ledger.op(LedgerCall::Publish { key: key.to_owned(), message, node }, work).await;
 }

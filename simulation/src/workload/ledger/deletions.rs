@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use v1::queue_client::QueueClient;
 
 use super::{Context, Ledger, Settlement};
-use crate::history::{Answer, LedgerCall};
+use crate::history::{LedgerCall, OpResponse};
 
 const DEAD_LETTERS: &str = "deleted-dead";
 
@@ -24,17 +24,18 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         let (queue, node) = (format!("deleted-{round}"), ledger.any_node());
         ledger.create(&queue, None, Some(DEAD_LETTERS)).await?;
         // Sometimes use more messages than the outbox (pending transfers) moves in one step.
-        let most = if ledger.context.rng.random_bool(0.15) { 600 } else { 20 };
-        let count = ledger.context.rng.random_range(most / 2..most);
+        let count_max = if ledger.context.rng.random_bool(0.15) { 600 } else { 20 };
+        let count = ledger.context.rng.random_range(count_max / 2..count_max);
         let batch = ledger.batch(count, 0);
         ledger.send(node, &queue, batch).await;
         let leases = ledger.receive(node, &queue, 1_000).await.unwrap_or_default();
         rejected.extend(ledger.settle(node, &queue, &leases, Settlement::Reject).await);
         let request = v1::DeleteQueueRequest { queue: queue.clone() };
         let delete = async |channel: Channel| QueueClient::new(channel).delete_queue(request).await;
-        let work = async { ledger.context.direct.call(node, delete).await.map(|_| Answer::Done) };
+        let work =
+            async { ledger.context.direct.call(node, delete).await.map(|_| OpResponse::Done) };
         if ledger.op(LedgerCall::Delete { queue: queue.clone() }, work).await.is_none() {
-            delete_finally(&ledger, queue).await?;
+            delete_with_retries(&ledger, queue).await?;
         }
         ledger.context.pause().await;
     }
@@ -43,7 +44,7 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
 
 /// Retries a deletion until it succeeds: these queues are not listed at the end, so none may
 /// remain.
-async fn delete_finally(ledger: &Ledger, queue: String) -> Result<(), String> {
+async fn delete_with_retries(ledger: &Ledger, queue: String) -> Result<(), String> {
     let admin = ledger.context.client.admin();
     let delete =
         async || match admin.delete_queue(v1::DeleteQueueRequest { queue: queue.clone() }).await {
@@ -51,6 +52,6 @@ async fn delete_finally(ledger: &Ledger, queue: String) -> Result<(), String> {
             Ok(_) | Err(_) => Ok(()),
         };
     super::retry(&queue, delete).await?;
-    ledger.record(LedgerCall::Delete { queue }, Answer::Done).await;
+    ledger.record(LedgerCall::Delete { queue }, OpResponse::Done).await;
     Ok(())
 }

@@ -11,7 +11,7 @@ use tonic::transport::Channel;
 use v1::queue_client::QueueClient;
 
 use super::{Context, Ledger, Settlement, TIMEOUT_MS, names, settle_call};
-use crate::history::{Answer, Call, LedgerCall, Limit, OpId, RecordName};
+use crate::history::{Call, LedgerCall, Limit, OpId, OpResponse, RecordName};
 use crate::workload::direct::failure;
 use crate::workload::outcome;
 
@@ -40,8 +40,8 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         ledger.context.pause().await;
     }
     for queue in &queues {
-        let waiting = ledger.list(queue, &BTreeSet::new()).await?;
-        dead_letters.retain(|message| !waiting.contains(message));
+        let remaining = ledger.list(queue, &BTreeSet::new()).await?;
+        dead_letters.retain(|message| !remaining.contains(message));
     }
     ledger.list(DEAD_LETTERS, &dead_letters).await.map(drop)
 }
@@ -103,7 +103,9 @@ async fn burst(
     let mut stored = Vec::new();
     for (op, message) in ops {
         let done = match responses.iter().find(|response| response.correlation_id == op.0) {
-            Some(response) => response.error.clone().map(Error::from).map_or(Ok(Answer::Done), Err),
+            Some(response) => {
+                response.error.clone().map(Error::from).map_or(Ok(OpResponse::Done), Err)
+            }
             None => Err(failure(v1::ErrorKind::Unknown, "the stream ended without a response")),
         };
         stored.extend(done.is_ok().then_some(message));
@@ -125,15 +127,15 @@ async fn consume(
     let settlement = Settlement::Acknowledge { even_if_ended: false };
     let mut are_leases_known = true;
     let work = async {
-        let answer = ledger.try_settle(node, queue, &leases, settlement).await?;
+        let response = ledger.try_settle(node, queue, &leases, settlement).await?;
         // After a lost response between nodes, other messages are leased, and limits never drop
         // those.
         let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
         let described = ledger.context.client.admin().describe_queue(request).await;
         are_leases_known = described.is_ok_and(|described| described.leased == 0);
-        Ok(answer)
+        Ok(response)
     };
-    let is_answered = ledger.op(settle_call(queue, &leases, settlement), work).await.is_some();
+    let is_settled = ledger.op(settle_call(queue, &leases, settlement), work).await.is_some();
     if !are_leases_known {
         // Record the uncertainty as a separate operation, so that the settlement stays certain.
         let call = LedgerCall::Receive { queue: queue.to_owned() };
@@ -141,5 +143,5 @@ async fn consume(
         let error = failure(v1::ErrorKind::Unknown, "other messages may be leased");
         ledger.context.complete(op, outcome(Err(error)));
     }
-    is_answered && are_leases_known
+    is_settled && are_leases_known
 }

@@ -19,7 +19,7 @@ use v1::peek_response::Standing;
 use v1::queue_client::QueueClient;
 
 use super::{Context, record};
-use crate::history::{Answer, Call, LedgerCall, Limit, RecordName};
+use crate::history::{Call, LedgerCall, Limit, OpResponse, RecordName};
 
 /// Maximum attempts of a step that must succeed; each includes the production client's own retries.
 const ATTEMPTS_MAX: u32 = 100;
@@ -70,7 +70,7 @@ impl Ledger {
     }
 
     fn any_node(&mut self) -> u32 {
-        self.context.direct.any(&mut self.context.rng)
+        self.context.direct.random_node(&mut self.context.rng)
     }
 
     fn message(&mut self, padding_max: usize) -> (RecordName, v1::OutgoingMessage) {
@@ -88,14 +88,14 @@ impl Ledger {
     async fn op(
         &self,
         call: LedgerCall,
-        work: impl Future<Output = Result<Answer, Error>>,
-    ) -> Option<Answer> {
+        work: impl Future<Output = Result<OpResponse, Error>>,
+    ) -> Option<OpResponse> {
         self.context.op(Call::Ledger(call), Box::pin(work)).await
     }
 
     /// Records a step that has succeeded.
-    async fn record(&self, call: LedgerCall, answer: Answer) {
-        self.op(call, async { Ok(answer) }).await;
+    async fn record(&self, call: LedgerCall, response: OpResponse) {
+        self.op(call, async { Ok(response) }).await;
     }
 
     async fn create(
@@ -124,7 +124,7 @@ impl Ledger {
         let admin = self.context.client.admin();
         retry(queue, async || admin.create_queue(request.clone()).await).await?;
         let (queue, dead_letter) = (queue.to_owned(), dead_letter.map(str::to_owned));
-        self.record(LedgerCall::Create { queue, limit, dead_letter }, Answer::Done).await;
+        self.record(LedgerCall::Create { queue, limit, dead_letter }, OpResponse::Done).await;
         Ok(())
     }
 
@@ -135,7 +135,7 @@ impl Ledger {
         let request =
             v1::SendRequest { queue, messages, timeout_ms: TIMEOUT_MS, correlation_id: 0 };
         let send = async |channel: Channel| QueueClient::new(channel).send(request).await;
-        let work = async { self.context.direct.call(node, send).await.map(|_| Answer::Done) };
+        let work = async { self.context.direct.call(node, send).await.map(|_| OpResponse::Done) };
         self.op(call, work).await.is_some()
     }
 
@@ -154,7 +154,7 @@ impl Ledger {
             let messages = self.context.direct.call(node, receive).await?.messages;
             let lease = |it: v1::IncomingMessage| Some((record::name(Some(&it.body))?, it.receipt));
             leases.extend(messages.into_iter().filter_map(lease));
-            Ok(Answer::Messages(leases.iter().map(|(name, _)| *name).collect()))
+            Ok(OpResponse::Messages(leases.iter().map(|(name, _)| *name).collect()))
         };
         self.op(LedgerCall::Receive { queue: queue.to_owned() }, work).await?;
         Some(leases)
@@ -167,7 +167,7 @@ impl Ledger {
         queue: &str,
         leases: &[Lease],
         settlement: Settlement,
-    ) -> Result<Answer, Error> {
+    ) -> Result<OpResponse, Error> {
         let queue = queue.to_owned();
         let receipts = leases.iter().map(|(_, receipt)| receipt.clone()).collect();
         let settle = async move |channel: Channel| {
@@ -184,7 +184,7 @@ impl Ledger {
         };
         let results = self.context.direct.call(node, settle).await?.results;
         let done = leases.iter().zip(results).filter(|(_, result)| result.error.is_none());
-        Ok(Answer::Messages(done.map(|((name, _), _)| *name).collect()))
+        Ok(OpResponse::Messages(done.map(|((name, _), _)| *name).collect()))
     }
 
     /// Settles messages like `try_settle`, and records the operation in the history.
@@ -200,7 +200,7 @@ impl Ledger {
         }
         let work = self.try_settle(node, queue, leases, settlement);
         match self.op(settle_call(queue, leases, settlement), work).await {
-            Some(Answer::Messages(done)) => done,
+            Some(OpResponse::Messages(done)) => done,
             _ => Vec::new(),
         }
     }
@@ -235,8 +235,8 @@ impl Ledger {
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        let answer = Answer::Messages(listed);
-        self.record(LedgerCall::List { name: queue.to_owned() }, answer).await;
+        let response = OpResponse::Messages(listed);
+        self.record(LedgerCall::List { name: queue.to_owned() }, response).await;
         Ok(found)
     }
 }

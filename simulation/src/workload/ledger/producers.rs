@@ -9,12 +9,12 @@ use v1::partition_records::Data;
 
 use super::{Context, Ledger, TIMEOUT_MS, retry};
 use crate::entropy::EPOCH_S;
-use crate::history::{Answer, LedgerCall, Part};
+use crate::history::{LedgerCall, OpResponse, PartitionName};
 use crate::workload::setup;
 
 const TOPIC: &str = "leader-only";
 /// A timestamp one day after the start of the run; such a record is rejected when it is applied.
-const REFUSED_TIMESTAMP_MS: i64 = (EPOCH_S.cast_signed() + 86_400) * 1_000;
+const INVALID_TIMESTAMP_MS: i64 = (EPOCH_S.cast_signed() + 86_400) * 1_000;
 
 pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     let mut ledger = Ledger::new(context);
@@ -23,8 +23,8 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         let node = ledger.any_node();
         let mut producer = ledger.init_producer(node).await;
         for _ in 0..8 {
-            let is_refused = ledger.context.rng.random_bool(0.15);
-            let timestamp_ms = if is_refused { REFUSED_TIMESTAMP_MS } else { 0 };
+            let is_invalid = ledger.context.rng.random_bool(0.15);
+            let timestamp_ms = if is_invalid { INVALID_TIMESTAMP_MS } else { 0 };
             let Some(current) = producer else { break };
             producer = ledger.append(node, TOPIC, current, timestamp_ms).await;
         }
@@ -82,7 +82,7 @@ impl Ledger {
             }
             let base_sequence = producer.base_sequence + 1;
             next = Some(v1::ProducerSequence { base_sequence, ..producer });
-            Ok(Answer::Produced { offset: result.offset_known.then_some(result.base_offset) })
+            Ok(OpResponse::Produced { offset: result.offset_known.then_some(result.base_offset) })
         };
         self.op(LedgerCall::Append { topic: topic.to_owned(), message }, work).await;
         next
@@ -92,10 +92,11 @@ impl Ledger {
     pub(super) async fn list_topic(&self, topic: &str) -> Result<(), String> {
         // Wait until the records that were acknowledged by the leader alone are committed.
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        let part = Part { topic: topic.to_owned(), partition: 0 };
+        let part = PartitionName { topic: topic.to_owned(), partition: 0 };
         let log = Box::pin(setup::read(&self.context.client, &part)).await?;
-        let answer = Answer::Messages(log.records.iter().filter_map(|it| it.record).collect());
-        self.record(LedgerCall::List { name: topic.to_owned() }, answer).await;
+        let response =
+            OpResponse::Messages(log.records.iter().filter_map(|it| it.record).collect());
+        self.record(LedgerCall::List { name: topic.to_owned() }, response).await;
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use kontiki_client::{Admin, Error, v1};
 use rand::Rng as _;
 
 use super::{Context, Lease, Ledger, RETRY_PAUSE, Settlement, retry};
-use crate::history::{Answer, LedgerCall};
+use crate::history::{LedgerCall, OpResponse};
 use crate::workload::direct::failure;
 
 const QUEUE: &str = "restored";
@@ -34,7 +34,7 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
 
     let admin = ledger.context.client.admin();
     let backup = retry("backup", async || back_up(&admin).await).await?;
-    ledger.record(LedgerCall::Backup, Answer::Done).await;
+    ledger.record(LedgerCall::Backup, OpResponse::Done).await;
     leases.extend(send_and_receive(&mut ledger).await);
     producers.extend(init_producers(&ledger).await);
     if ledger.context.rng.random_bool(0.5) {
@@ -47,7 +47,7 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     retry("restore", async || restore(&admin, &backup).await).await?;
-    ledger.record(LedgerCall::Restore, Answer::Done).await;
+    ledger.record(LedgerCall::Restore, OpResponse::Done).await;
 
     // The new leases are never settled: only an old receipt can remove their messages.
     send_and_receive(&mut ledger).await;
@@ -79,7 +79,7 @@ async fn send_and_receive(ledger: &mut Ledger) -> Vec<Lease> {
 /// Initializes one producer on each node, because nodes reserve producer IDs in blocks.
 async fn init_producers(ledger: &Ledger) -> Vec<v1::ProducerSequence> {
     let mut producers = Vec::new();
-    for node in ledger.context.direct.all() {
+    for node in ledger.context.direct.node_ids() {
         producers.extend(ledger.init_producer(node).await);
     }
     producers

@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kontiki_it::process;
-use kontiki_it::scratch::Scratch;
+use kontiki_it::scratch::ScratchDir;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
 use kontiki_storage_rocks::{Options, RocksEngine};
 
 const RESERVE: u64 = 24 << 20;
 /// The file with which the engine reserves disk space.
-const FILE: &str = "reserve.space";
+const RESERVE_FILE: &str = "reserve.space";
 
 /// Environment variable with the mount point, set for the child process that runs
-/// [`on_a_small_disk`].
+/// [`run_on_small_disk`].
 pub const MOUNT_POINT: &str = "KONTIKI_SMALL_DISK";
 
-pub fn a_store_goes_on_and_opens_on_a_full_disk() {
-    let scratch = Scratch::new("engine-full");
+pub fn engine_writes_and_reopens_on_full_disk() {
+    let scratch = ScratchDir::new("engine-full");
     let test = std::env::current_exe().unwrap();
     let mut child = process::on_small_disk(256 << 20, scratch.path(), &test);
     let output = child.env(MOUNT_POINT, scratch.path()).output().unwrap();
@@ -59,8 +59,8 @@ fn count(engine: &RocksEngine, family: Family) -> usize {
 }
 
 /// Fills all free space on the disk with a new file, and returns its path.
-fn fill(place: &Path, name: &str) -> PathBuf {
-    let path = place.join(name);
+fn fill(mount_point: &Path, name: &str) -> PathBuf {
+    let path = mount_point.join(name);
     let mut file = File::create(&path).unwrap();
     for size in [1 << 20, 4096, 1] {
         while file.write_all(&vec![1; size]).is_ok() {}
@@ -68,15 +68,15 @@ fn fill(place: &Path, name: &str) -> PathBuf {
     path
 }
 
-pub fn on_a_small_disk(place: &Path) {
-    let dir = place.join("rows");
-    let held = || fs::metadata(dir.join(FILE)).map_or(0, |file| file.len());
+pub fn run_on_small_disk(mount_point: &Path) {
+    let dir = mount_point.join("rows");
+    let reserved = || fs::metadata(dir.join(RESERVE_FILE)).map_or(0, |file| file.len());
     let engine = RocksEngine::open(&dir, options()).unwrap();
     engine.maintain_reserve();
-    assert_eq!(held(), RESERVE);
+    assert_eq!(reserved(), RESERVE);
     put(&engine, 0..1_000);
 
-    let first = fill(place, "first");
+    let first = fill(mount_point, "first");
     assert!(engine.maintain_reserve() > 0, "part of the reserve must be released");
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -90,39 +90,39 @@ pub fn on_a_small_disk(place: &Path) {
         put(&engine, 1_000..3_500);
         done.store(true, Ordering::Relaxed);
     });
-    assert!(held() > 0, "the writes must not use up the whole reserve");
+    assert!(reserved() > 0, "the writes must not use up the whole reserve");
     // The remaining reserve depends on the timing of flushes, so restore it fully before the next
     // step.
     fs::remove_file(first).unwrap();
     engine.maintain_reserve();
-    assert_eq!(held(), RESERVE);
+    assert_eq!(reserved(), RESERVE);
     drop(engine);
 
-    let second = fill(place, "second");
+    let second = fill(mount_point, "second");
     let engine = RocksEngine::open(&dir, options()).unwrap();
     assert_eq!((count(&engine, Family::Log), count(&engine, Family::State)), (3_500, 3_500));
     put(&engine, 3_500..3_600);
 
     // With the reserve used up and the disk full, opening fails. It succeeds once space is freed.
     drop(engine);
-    let third = fill(place, "third");
-    let refused = RocksEngine::open(&dir, options()).err();
-    assert!(matches!(refused, Some(Error::Full { limit, .. }) if limit > 0), "{refused:?}");
+    let third = fill(mount_point, "third");
+    let error = RocksEngine::open(&dir, options()).err();
+    assert!(matches!(error, Some(Error::Full { limit, .. }) if limit > 0), "{error:?}");
     fs::remove_file(third).unwrap();
     let engine = RocksEngine::open(&dir, options()).unwrap();
 
     // On a full disk without a reserve, writes block and reads still work.
-    let third = fill(place, "third");
-    assert_eq!((held(), engine.maintain_reserve()), (0, 0));
+    let third = fill(mount_point, "third");
+    assert_eq!((reserved(), engine.maintain_reserve()), (0, 0));
     std::thread::scope(|scope| {
-        let waits = scope.spawn(|| put(&engine, 3_600..3_700));
+        let writer = scope.spawn(|| put(&engine, 3_600..3_700));
         std::thread::park_timeout(Duration::from_millis(200));
-        assert!(!waits.is_finished());
+        assert!(!writer.is_finished());
         assert_eq!(count(&engine, Family::State), 3_600);
         [second, third].iter().for_each(|file| fs::remove_file(file).unwrap());
-        waits.join().unwrap();
+        writer.join().unwrap();
     });
     assert_eq!(count(&engine, Family::Log), 3_700);
     engine.maintain_reserve();
-    assert_eq!(held(), RESERVE, "the reserve must be allocated again");
+    assert_eq!(reserved(), RESERVE, "the reserve must be allocated again");
 }

@@ -35,7 +35,7 @@ fn trial(name: &str, requirement: &Requirement, test: fn()) -> Trial {
 
 fn user_namespaces() -> Requirement {
     let missing = "cannot mount a tmpfs with `unshare --user --mount`: enable user namespaces";
-    process::has_small_disks().then_some(()).ok_or_else(|| missing.to_owned())
+    process::supports_small_disks().then_some(()).ok_or_else(|| missing.to_owned())
 }
 
 fn open_files(needed: u64) -> Requirement {
@@ -46,21 +46,25 @@ fn open_files(needed: u64) -> Requirement {
 
 fn main() -> ExitCode {
     if let Some(mount_point) = std::env::var_os(engine::MOUNT_POINT) {
-        engine::on_a_small_disk(Path::new(&mount_point));
+        engine::run_on_small_disk(Path::new(&mount_point));
         return ExitCode::SUCCESS;
     }
     let (namespaces, files) = (user_namespaces(), open_files(connections::OPEN_FILES_MIN));
     let trials = vec![
-        trial("cluster_recovers_after_all_disks_fill_up", &namespaces, full_disks::disks_are_full),
+        trial(
+            "cluster_recovers_after_all_disks_fill_up",
+            &namespaces,
+            full_disks::cluster_recovers_after_all_disks_fill_up,
+        ),
         trial(
             "leader_with_full_disk_is_replaced",
             &namespaces,
-            full_disks::a_leader_has_a_full_disk,
+            full_disks::leader_with_full_disk_is_replaced,
         ),
         trial(
             "engine_writes_and_reopens_on_full_disk",
             &namespaces,
-            engine::a_store_goes_on_and_opens_on_a_full_disk,
+            engine::engine_writes_and_reopens_on_full_disk,
         ),
         trial("ten_thousand_idle_connections", &files, connections::ten_thousand_idle_connections),
     ];

@@ -5,9 +5,9 @@ use std::process::{Command, Output};
 use bytes::Bytes;
 use kontiki_client::{Client, Options, Security, SubscribeOptions, v1};
 use kontiki_it::process::binary;
-use kontiki_it::raw::{Answer, call};
-use kontiki_it::scratch::Scratch;
-use kontiki_it::{Cluster, Launch, http, ports, requests, wait};
+use kontiki_it::raw::{RawResponse, call};
+use kontiki_it::scratch::ScratchDir;
+use kontiki_it::{Cluster, LaunchConfig, http, ports, requests, wait};
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
@@ -20,15 +20,15 @@ const WRITER: &str = "Basic d3JpdGVyOmFubi1zZWNyZXQtNTIyMA==";
 
 /// Starts one node that requires authentication. The returned directory contains the
 /// administrator's credentials file.
-async fn closed(name: &str) -> (Cluster, Scratch) {
-    let scratch = Scratch::new("secrets");
+async fn start_with_authentication(name: &str) -> (Cluster, ScratchDir) {
+    let scratch = ScratchDir::new("secrets");
     let file = scratch.path().join("administrator");
     std::fs::write(&file, format!("chief:{}\n", SECRETS[0])).unwrap();
     let config = format!(
         "[access]\nenabled = true\nadministrator_file = \"{}\"\npassword_iterations = 4096\n",
         file.display()
     );
-    let launch = Launch { config: Some(config), ..Launch::default() };
+    let launch = LaunchConfig { config: Some(config), ..LaunchConfig::default() };
     (Cluster::launch(name, 1, launch).await, scratch)
 }
 
@@ -39,24 +39,28 @@ fn client(cluster: &Cluster, user: &str, password: &str) -> Client {
         .expect("the options are valid")
 }
 
-async fn create_user(chief: &Client, name: &str, role: &str) {
+async fn create_user(administrator: &Client, name: &str, role: &str) {
     let request = v1::CreateUserRequest {
         name: name.to_owned(),
         password: SECRETS[1].to_owned(),
         roles: vec![role.to_owned()],
         quota: None,
     };
-    chief.admin().create_user(request).await.expect("the user is created");
+    administrator.admin().create_user(request).await.expect("the user is created");
 }
 
 /// Whether a call passes authorization. It may still fail for another reason, such as a missing
 /// resource.
-async fn is_let(channel: &Channel, method: &requests::Method, who: Option<&str>) -> bool {
+async fn is_authorized(
+    channel: &Channel,
+    method: &requests::Method,
+    authorization: Option<&str>,
+) -> bool {
     // In a batch request, a denial is reported per item inside the response.
-    let denied = |answer: &Bytes| answer.windows(8).any(|part| part == b" may not");
-    match call(channel.clone(), method, who).await {
-        Answer::Bytes(answer) => !denied(&answer),
-        Answer::Failed(status) => {
+    let denied = |response: &Bytes| response.windows(8).any(|part| part == b" may not");
+    match call(channel.clone(), method, authorization).await {
+        RawResponse::Bytes(response) => !denied(&response),
+        RawResponse::Failed(status) => {
             !matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated)
         }
     }
@@ -65,11 +69,11 @@ async fn is_let(channel: &Channel, method: &requests::Method, who: Option<&str>)
 /// Compares the roles that may call each method, on a resource that no rule covers, with
 /// `rights.txt`. A new method fails this test until its permissions are listed there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_method_knows_who_may_call_it() {
-    let (cluster, _secrets) = closed("rights").await;
-    let chief = client(&cluster, "chief", SECRETS[0]);
-    create_user(&chief, "reader", "reader").await;
-    create_user(&chief, "writer", "writer").await;
+async fn every_method_enforces_its_listed_permissions() {
+    let (cluster, _secrets) = start_with_authentication("rights").await;
+    let administrator = client(&cluster, "chief", SECRETS[0]);
+    create_user(&administrator, "reader", "reader").await;
+    create_user(&administrator, "writer", "writer").await;
     let address = format!("http://{}", cluster.addresses()[0]);
     let channel =
         Endpoint::from_shared(address).unwrap().connect().await.expect("the node is listening");
@@ -77,13 +81,13 @@ async fn every_method_knows_who_may_call_it() {
     for method in requests::all() {
         let mut line = method.path.trim_start_matches("/kontiki.v1.").to_owned();
         // Call as the administrator last: its calls may change the state that the others see.
-        for (name, who) in [
+        for (name, authorization) in [
             ("anonymous", None),
             ("reader", Some(READER)),
             ("writer", Some(WRITER)),
             ("administrator", Some(CHIEF)),
         ] {
-            if is_let(&channel, &method, who).await {
+            if is_authorized(&channel, &method, authorization).await {
                 line = format!("{line} {name}");
             }
         }
@@ -95,10 +99,10 @@ async fn every_method_knows_who_may_call_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rules_open_what_they_name_and_secrets_stay_secret() {
-    let (cluster, scratch) = closed("rules").await;
-    let chief = client(&cluster, "chief", SECRETS[0]);
-    create_user(&chief, "ann", "reader").await;
+async fn rules_grant_access_and_secrets_do_not_leak() {
+    let (cluster, scratch) = start_with_authentication("rules").await;
+    let administrator = client(&cluster, "chief", SECRETS[0]);
+    create_user(&administrator, "ann", "reader").await;
     let kontiki = |arguments: &[&str], user: &str, password: &str| -> Output {
         let mut command = Command::new(binary());
         command.args(arguments).env("KONTIKI_BOOTSTRAP", cluster.addresses()[0].to_string());
@@ -106,9 +110,9 @@ async fn rules_open_what_they_name_and_secrets_stay_secret() {
         command.output().expect("the command starts")
     };
     let create = ["queue", "create", "jobs"];
-    let refused = kontiki(&create, "ann", SECRETS[1]);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(said.contains("ann may not create queue \"jobs\""), "{said}");
+    let denied = kontiki(&create, "ann", SECRETS[1]);
+    let stderr = String::from_utf8_lossy(&denied.stderr).into_owned();
+    assert!(stderr.contains("ann may not create queue \"jobs\""), "{stderr}");
     let allow = ["rule", "allow", "ann", "create,write", "queue", "job*"];
     assert!(kontiki(&allow, "chief", SECRETS[0]).status.success());
     // The new rule takes a moment to reach the node.
@@ -122,7 +126,7 @@ async fn rules_open_what_they_name_and_secrets_stay_secret() {
     let wrong = kontiki(&["user", "whoami"], "ann", SECRETS[2]);
     assert_eq!(wrong.status.code(), Some(4), "{wrong:?}");
 
-    let page =
+    let metrics =
         http::get(cluster.nodes[0].spec.http, "/metrics").await.expect("the node responds").1;
     let log = std::fs::read_to_string(&cluster.nodes[0].spec.log).expect("the log file exists");
     assert!(log.contains("create_queue"), "denials must appear in the audit log");
@@ -133,20 +137,20 @@ async fn rules_open_what_they_name_and_secrets_stay_secret() {
     assert!(printed.contains("administrator_file"), "{printed}");
     let error = String::from_utf8_lossy(&wrong.stderr).into_owned();
     for secret in SECRETS {
-        for (place, text) in
-            [("metrics", &page), ("log", &log), ("config print", &printed), ("an error", &error)]
+        for (source, text) in
+            [("metrics", &metrics), ("log", &log), ("config print", &printed), ("an error", &error)]
         {
-            assert!(!text.contains(secret), "a secret leaked into {place}");
+            assert!(!text.contains(secret), "a secret leaked into {source}");
         }
     }
     drop(scratch);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_who_is_locked_out_is_out_at_once() {
-    let (cluster, _secrets) = closed("locked").await;
-    let chief = client(&cluster, "chief", SECRETS[0]);
-    create_user(&chief, "ann", "administrator").await;
+async fn disabled_user_loses_access_immediately() {
+    let (cluster, _secrets) = start_with_authentication("locked").await;
+    let administrator = client(&cluster, "chief", SECRETS[0]);
+    create_user(&administrator, "ann", "administrator").await;
     let ann = client(&cluster, "ann", SECRETS[1]);
     let create = v1::CreateTopicRequest { topic: "t".to_owned(), ..Default::default() };
     ann.admin().create_topic(create).await.expect("ann is an administrator");
@@ -154,9 +158,9 @@ async fn a_user_who_is_locked_out_is_out_at_once() {
     let mut stream = ann.subscribe(all).await.expect("ann is an administrator");
     let lock =
         v1::AlterUserRequest { name: "ann".to_owned(), disabled: Some(true), ..Default::default() };
-    chief.admin().alter_user(lock).await.expect("the user is disabled");
-    let ended = tokio::time::timeout(wait::PATIENCE, stream.next()).await.expect("the stream ends");
-    assert!(ended.is_err(), "the disabled user's stream must fail: {ended:?}");
+    administrator.admin().alter_user(lock).await.expect("the user is disabled");
+    let result = tokio::time::timeout(wait::TIMEOUT, stream.next()).await.expect("the stream ends");
+    assert!(result.is_err(), "the disabled user's stream must fail: {result:?}");
     let error = ann.admin().who_am_i(v1::WhoAmIRequest {}).await.expect_err("the user is disabled");
     assert!(error.message.contains("locked") || error.message.contains("wrong"), "{error}");
 }
@@ -164,14 +168,14 @@ async fn a_user_who_is_locked_out_is_out_at_once() {
 /// With `kontiki dev --tls`, nodes use mutual TLS, clients verify the nodes' certificates, and
 /// plain text clients are rejected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_ones_own_is_encrypted_with_one_flag() {
-    let scratch = Scratch::new("encrypted");
+async fn dev_tls_flag_encrypts_the_cluster() {
+    let scratch = ScratchDir::new("encrypted");
     let data = scratch.path().display().to_string();
     let base = ports::block(30).port();
     let log = std::fs::File::create(scratch.path().join("dev.log")).unwrap();
     let mut dev = Command::new(binary());
     dev.args(["dev", "--tls", "--data-dir", &data, "--base-port", &base.to_string()]).stdout(log);
-    let mut dev = Running(dev.spawn().expect("the command starts"));
+    let mut dev = ChildGuard(dev.spawn().expect("the command starts"));
     let address = format!("127.0.0.1:{base}");
     let authority = scratch.path().join("tls").join("authority.crt");
     let options = Options { retry_timeout_ms: 1_000, ..Options::bootstrap(&[&address]) };
@@ -181,29 +185,33 @@ async fn a_cluster_of_ones_own_is_encrypted_with_one_flag() {
         let client = Client::secured(options.clone(), security).expect("the options are valid");
         let described = client.admin().describe_cluster(v1::DescribeClusterRequest {}).await;
         let described = described.map_err(|error| error.to_string())?;
-        let led = described.shards.iter().all(|shard| shard.leader != 0);
-        if led && described.shards.len() > 1 { Ok(described) } else { Err("no leader".to_owned()) }
+        let has_leaders = described.shards.iter().all(|shard| shard.leader != 0);
+        if has_leaders && described.shards.len() > 1 {
+            Ok(described)
+        } else {
+            Err("no leader".to_owned())
+        }
     })
     .await;
     assert_eq!(described.nodes.len(), 3);
     let plain = Client::new(options).expect("the options are valid");
     assert!(plain.admin().describe_cluster(v1::DescribeClusterRequest {}).await.is_err());
-    dev.end();
+    dev.terminate();
 }
 
 /// A child process that is terminated on drop.
-struct Running(std::process::Child);
+struct ChildGuard(std::process::Child);
 
-impl Running {
-    fn end(&mut self) {
+impl ChildGuard {
+    fn terminate(&mut self) {
         let pid = rustix::process::Pid::from_child(&self.0);
         let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
         let _ = self.0.wait();
     }
 }
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
-        self.end();
+        self.terminate();
     }
 }

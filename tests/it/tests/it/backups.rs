@@ -6,11 +6,11 @@ use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 
 use kontiki_client::{Admin, Client, NewRecord, Options, ProducerOptions, SubscribeOptions, v1};
-use kontiki_it::s3::{BUCKET, SECRET, Store};
-use kontiki_it::{Cluster, Launch, process, read_all, wait};
+use kontiki_it::s3::{BUCKET, MockS3, SECRET};
+use kontiki_it::{Cluster, LaunchConfig, process, read_all, wait};
 use serde_json::Value;
 
-use kontiki_it::scene::{Scene, TOPIC};
+use kontiki_it::fixture::{Fixture, TOPIC};
 
 const QUEUES: [&str; 3] = ["jobs", "dead", "copies"];
 
@@ -21,11 +21,11 @@ fn client(cluster: &Cluster) -> Client {
 }
 
 /// Builds a `kontiki backup` command for the mock S3 server and, if given, a cluster.
-fn backup(store: &Store, cluster: Option<&Cluster>, what: &str) -> Command {
+fn backup(store: &MockS3, cluster: Option<&Cluster>, subcommand: &str) -> Command {
     let mut command = Command::new(process::binary());
-    store.admit(&mut command);
+    store.configure(&mut command);
     let target = format!("s3://{BUCKET}/of/orders");
-    command.args(["--output", "json", "backup", what, &target]);
+    command.args(["--output", "json", "backup", subcommand, &target]);
     if let Some(cluster) = cluster {
         let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
         command.env("KONTIKI_BOOTSTRAP", addresses.join(","));
@@ -36,23 +36,23 @@ fn backup(store: &Store, cluster: Option<&Cluster>, what: &str) -> Command {
 async fn run(mut command: Command) -> Output {
     let output = tokio::task::spawn_blocking(move || command.output()).await;
     let output = output.unwrap().expect("the command starts");
-    for said in [&output.stdout, &output.stderr] {
+    for stream in [&output.stdout, &output.stderr] {
         assert!(
-            !String::from_utf8_lossy(said).contains(SECRET),
+            !String::from_utf8_lossy(stream).contains(SECRET),
             "the secret key leaked into the output"
         );
     }
     output
 }
 
-async fn done(command: Command) -> Value {
+async fn run_json(command: Command) -> Value {
     let output = run(command).await;
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}: {error}", output.status);
     serde_json::from_slice(&output.stdout).expect("the output is JSON")
 }
 
-async fn failed(command: Command, status: i32) -> String {
+async fn run_failing(command: Command, status: i32) -> String {
     let output = run(command).await;
     let error = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(status), "{error}");
@@ -61,7 +61,7 @@ async fn failed(command: Command, status: i32) -> String {
 
 /// Creates queues with messages in every state, an exchange, and a subscription that has read part
 /// of a topic.
-async fn fill(client: &Client) {
+async fn populate(client: &Client) {
     let admin = client.admin();
     for (queue, settings) in
         [("dead", vec![]), ("jobs", vec![("dead_letter", "dead")]), ("copies", vec![])]
@@ -140,23 +140,23 @@ async fn fill(client: &Client) {
 
 /// Returns the state visible to an administrator and the records of one topic, as lines for
 /// comparison.
-async fn seen(admin: &Admin) -> Vec<String> {
-    let mut seen = Vec::new();
+async fn visible_state(admin: &Admin) -> Vec<String> {
+    let mut visible_state = Vec::new();
     for queue in QUEUES {
         let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
         let mut queue = admin.describe_queue(request).await.unwrap();
         queue.consumers = 0;
         let settings: BTreeMap<_, _> = std::mem::take(&mut queue.settings).into_iter().collect();
-        seen.push(format!("{queue:?} {settings:?}"));
+        visible_state.push(format!("{queue:?} {settings:?}"));
     }
     let bindings = admin.list_bindings(v1::ListBindingsRequest::default()).await.unwrap();
-    seen.push(format!("{bindings:?}"));
+    visible_state.push(format!("{bindings:?}"));
     let request = v1::ListSubscriptionsRequest { lag: true, ..Default::default() };
     let mut durable = admin.list_subscriptions(request).await.unwrap().durable.remove(0);
     durable.attached = None;
     durable.partitions.sort_by_key(|of| of.partition);
     assert!(durable.lag > 0 && durable.lag < 40, "{durable:?}");
-    seen.push(format!("{durable:?}"));
+    visible_state.push(format!("{durable:?}"));
     for partition in 0..2 {
         let partitions = vec![v1::FetchPartition {
             topic: "letters".to_owned(),
@@ -166,47 +166,47 @@ async fn seen(admin: &Admin) -> Vec<String> {
         let fetched = admin.fetch(v1::FetchRequest { partitions, ..Default::default() }).await;
         let fetched = fetched.unwrap().partitions.remove(0);
         assert_eq!(fetched.high_watermark, 20);
-        seen.push(format!("{:?}", fetched.records));
+        visible_state.push(format!("{:?}", fetched.records));
     }
-    seen
+    visible_state
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_in_use_goes_through_a_store_into_another_one() {
-    let store = Store::start().await;
-    let mut scene = Scene::set("backup").await;
-    fill(&client(&scene.cluster)).await;
-    let before = seen(&client(&scene.cluster).admin()).await;
-    let old_id = scene.cluster.describe().await.cluster_id;
-    let known = scene.ledger.acknowledgements();
-    let created = done(backup(&store, Some(&scene.cluster), "create")).await;
+async fn live_cluster_is_backed_up_and_restored_into_new_cluster() {
+    let store = MockS3::start().await;
+    let mut fixture = Fixture::start("backup").await;
+    populate(&client(&fixture.cluster)).await;
+    let before = visible_state(&client(&fixture.cluster).admin()).await;
+    let old_id = fixture.cluster.describe().await.cluster_id;
+    let known = fixture.ledger.acknowledgements();
+    let created = run_json(backup(&store, Some(&fixture.cluster), "create")).await;
     println!("{created}");
     assert_eq!(created["cluster_id"], old_id.as_str());
-    scene.progress().await;
-    let used = failed(backup(&store, Some(&scene.cluster), "restore"), 4).await;
-    assert!(used.contains("found a new cluster"), "{used}");
-    let ledger = Arc::clone(&scene.ledger);
-    scene.check("backup during writes").await;
+    fixture.wait_for_progress().await;
+    let not_empty_error = run_failing(backup(&store, Some(&fixture.cluster), "restore"), 4).await;
+    assert!(not_empty_error.contains("found a new cluster"), "{not_empty_error}");
+    let ledger = Arc::clone(&fixture.ledger);
+    fixture.stop_and_verify("backup during writes").await;
 
-    let path = store.flip("/shard-");
+    let path = store.flip_bit("/shard-");
     let file = path.strip_prefix("of/orders/").expect("the key has the backup's prefix");
-    let damaged = failed(backup(&store, None, "verify"), 1).await;
-    assert!(damaged.contains(file), "error does not name {file}: {damaged}");
-    let cluster = Cluster::launch("restored", 1, Launch::default()).await;
-    let refused = failed(backup(&store, Some(&cluster), "restore"), 1).await;
-    assert!(refused.contains(file), "error does not name {file}: {refused}");
+    let verify_error = run_failing(backup(&store, None, "verify"), 1).await;
+    assert!(verify_error.contains(file), "error does not name {file}: {verify_error}");
+    let cluster = Cluster::launch("restored", 1, LaunchConfig::default()).await;
+    let restore_error = run_failing(backup(&store, Some(&cluster), "restore"), 1).await;
+    assert!(restore_error.contains(file), "error does not name {file}: {restore_error}");
     let admin = client(&cluster).admin();
     let topics = admin.list_topics(v1::ListTopicsRequest::default()).await.unwrap();
     assert_eq!(topics.topics.len(), 0, "a failed restore must not expose any topic");
-    assert_eq!(store.flip("/shard-"), path, "the same object must be repaired");
-    assert_eq!(done(backup(&store, None, "verify")).await, created);
+    assert_eq!(store.flip_bit("/shard-"), path, "the same object must be repaired");
+    assert_eq!(run_json(backup(&store, None, "verify")).await, created);
     // The second restore resumes the failed one.
-    done(backup(&store, Some(&cluster), "restore")).await;
+    run_json(backup(&store, Some(&cluster), "restore")).await;
 
-    assert_eq!(seen(&admin).await, before);
+    assert_eq!(visible_state(&admin).await, before);
     assert_ne!(cluster.describe().await.cluster_id, old_id);
-    let read = read_all(&cluster.any(), TOPIC, 0).await;
-    println!("restored: {}", ledger.check_from(&known, 0, &read));
+    let read = read_all(&cluster.any_node(), TOPIC, 0).await;
+    println!("restored: {}", ledger.check_against(&known, 0, &read));
     let producer = client(&cluster).producer(ProducerOptions::default()).await.unwrap();
     let next = producer.send(NewRecord::new("letters", "next").partition(0)).await.unwrap();
     assert_eq!(next.await.unwrap().offset, Some(20));
@@ -214,29 +214,29 @@ async fn a_cluster_in_use_goes_through_a_store_into_another_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_interrupted_is_no_backup() {
-    let store = Store::start().await;
-    let cluster = Cluster::launch("interrupted", 1, Launch::default()).await;
+async fn interrupted_backup_is_listed_as_incomplete() {
+    let store = MockS3::start().await;
+    let cluster = Cluster::launch("interrupted", 1, LaunchConfig::default()).await;
     cluster.create_topic(TOPIC, 4).await;
-    store.be_silent(Some("manifest.json"));
+    store.stall_puts(Some("manifest.json"));
     let mut command = backup(&store, Some(&cluster), "create");
     let mut child = command.stdout(Stdio::null()).spawn().expect("the command starts");
-    store.reached().await;
+    store.wait_for_stalled_put().await;
     child.kill().expect("the process is running");
     child.wait().expect("the child's status can be read");
-    store.be_silent(None);
-    let list = done(backup(&store, None, "list")).await;
+    store.stall_puts(None);
+    let list = run_json(backup(&store, None, "list")).await;
     assert_eq!((list[0]["state"].as_str(), &list[1]), (Some("incomplete"), &Value::Null));
-    let none = failed(backup(&store, None, "verify"), 3).await;
+    let none = run_failing(backup(&store, None, "verify"), 3).await;
     assert!(none.contains("has no backup"), "{none}");
-    let created = done(backup(&store, Some(&cluster), "create")).await;
-    let list = done(backup(&store, None, "list")).await;
+    let created = run_json(backup(&store, Some(&cluster), "create")).await;
+    let list = run_json(backup(&store, None, "list")).await;
     let complete: Vec<&Value> =
         list.as_array().unwrap().iter().filter(|one| one["state"] == "complete").collect();
     assert_eq!(complete, [&created]);
 
-    let mut stranger = backup(&store, None, "list");
-    stranger.env("AWS_ACCESS_KEY_ID", "SOMEBODYELSE");
-    let denied = failed(stranger, 1).await;
+    let mut wrong_key = backup(&store, None, "list");
+    wrong_key.env("AWS_ACCESS_KEY_ID", "SOMEBODYELSE");
+    let denied = run_failing(wrong_key, 1).await;
     assert!(denied.contains("AccessDenied") || denied.contains("403"), "{denied}");
 }

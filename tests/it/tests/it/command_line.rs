@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Command, Output, Stdio};
 
-use kontiki_it::scratch::Scratch;
+use kontiki_it::scratch::ScratchDir;
 use kontiki_it::{Cluster, process, wait};
 
 /// Large enough that the leader is killed while producing, small enough for every test run.
@@ -18,7 +18,7 @@ pub fn kontiki(cluster: &Cluster, arguments: &[&str]) -> Command {
 }
 
 /// Asserts that a command succeeded and returns its standard output.
-pub fn succeeded(output: &Output) -> String {
+pub fn expect_success(output: &Output) -> String {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}: {text}{error}", output.status);
@@ -26,60 +26,60 @@ pub fn succeeded(output: &Output) -> String {
 }
 
 /// Returns pseudorandom bytes (xorshift), identical in every run.
-pub fn noise(bytes: usize) -> Vec<u8> {
+pub fn random_bytes(bytes: usize) -> Vec<u8> {
     let mut state = 0x2545_f491_4f6c_dd1d_u64;
-    let mut noise = Vec::with_capacity(bytes + 8);
-    while noise.len() < bytes {
+    let mut random_bytes = Vec::with_capacity(bytes + 8);
+    while random_bytes.len() < bytes {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
-        noise.extend_from_slice(&state.to_le_bytes());
+        random_bytes.extend_from_slice(&state.to_le_bytes());
     }
-    noise.truncate(bytes);
-    noise
+    random_bytes.truncate(bytes);
+    random_bytes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_goes_through_while_the_leader_is_killed() {
-    let mut cluster = Cluster::of_three("file").await;
+async fn file_round_trips_while_leader_is_killed() {
+    let mut cluster = Cluster::start_three("file").await;
     let create = ["topic", "create", "files", "--partitions", "1"];
-    succeeded(&kontiki(&cluster, &create).output().expect("the command starts"));
-    let (sent, received) = (cluster.folder().join("sent"), cluster.folder().join("received"));
-    fs::write(&sent, noise(FILE_BYTES)).expect("the file can be written");
+    expect_success(&kontiki(&cluster, &create).output().expect("the command starts"));
+    let (sent, received) = (cluster.directory().join("sent"), cluster.directory().join("received"));
+    fs::write(&sent, random_bytes(FILE_BYTES)).expect("the file can be written");
 
     let (_, leader) = cluster.leader("files", 0).await;
-    let any = cluster.any();
+    let any = cluster.any_node();
     let path = sent.display().to_string();
     let mut produce = kontiki(&cluster, &["produce", "files", "--file", &path]);
     let mut producer = produce.stdout(Stdio::null()).spawn().expect("the command starts");
     wait::until("the first records", || async {
-        let offsets = any.ask("offsets", |api| async move { api.offsets("files", 0).await });
+        let offsets = any.retry("offsets", |api| async move { api.offsets("files", 0).await });
         match offsets.await {
             (_, 0) => Err("no records yet".to_owned()),
             _ => Ok(()),
         }
     })
     .await;
-    let middle = producer.try_wait().expect("the child's status can be read").is_none();
+    let was_producing = producer.try_wait().expect("the child's status can be read").is_none();
     cluster.node(leader).kill();
-    let ended = tokio::task::spawn_blocking(move || producer.wait()).await;
-    let status = ended.expect("no panic").expect("the child's status can be read");
+    let joined = tokio::task::spawn_blocking(move || producer.wait()).await;
+    let status = joined.expect("no panic").expect("the child's status can be read");
     assert!(status.success(), "the producer exited with {status}");
 
     let path = received.display().to_string();
     let consume = ["consume", "files", "--from", "earliest", "--until-end", "-o", &path];
-    succeeded(&kontiki(&cluster, &consume).output().expect("the command starts"));
+    expect_success(&kontiki(&cluster, &consume).output().expect("the command starts"));
     let same = fs::read(&sent).expect("written above")
         == fs::read(&received).expect("the consumer wrote the file");
     assert!(same, "the consumed file differs from the produced file");
-    println!("{FILE_BYTES} bytes; leader killed while producing: {middle}");
+    println!("{FILE_BYTES} bytes; leader killed while producing: {was_producing}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lines_and_failures() {
+async fn lines_round_trip_and_errors_set_exit_status() {
     use std::io::Write as _;
-    let cluster = Cluster::stable("lines").await;
-    succeeded(
+    let cluster = Cluster::start_stable("lines").await;
+    expect_success(
         &kontiki(&cluster, &["topic", "create", "letters"]).output().expect("the command starts"),
     );
     let mut produce = kontiki(&cluster, &["produce", "letters", "--key-separator", ":"]);
@@ -94,19 +94,19 @@ async fn lines_and_failures() {
     assert!(child.wait().expect("the child's status can be read").success());
 
     // Input from a file is all or nothing: one invalid line means that no record is written.
-    let path = cluster.folder().join("last-line-wrong");
+    let path = cluster.directory().join("last-line-wrong");
     fs::write(&path, "carol:1\n".repeat(1_000) + "carol\n").expect("the file can be written");
     let file = fs::File::open(&path).expect("written above");
-    let refused = produce.stdin(file).stderr(Stdio::piped()).output().expect("the command starts");
-    assert_eq!(refused.status.code(), Some(2));
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(said.contains("line 1001: ") && said.contains("nothing was written"), "{said}");
+    let rejected = produce.stdin(file).stderr(Stdio::piped()).output().expect("the command starts");
+    assert_eq!(rejected.status.code(), Some(2));
+    let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
+    assert!(stderr.contains("line 1001: ") && stderr.contains("nothing was written"), "{stderr}");
 
     let consume = ["consume", "letters", "--from", "earliest", "--until-end"];
-    let text = succeeded(&kontiki(&cluster, &consume).output().expect("the command starts"));
+    let text = expect_success(&kontiki(&cluster, &consume).output().expect("the command starts"));
     assert_eq!(text, "hello\nraft\n");
     let json = [&consume[..], &["--output", "json"]].concat();
-    let text = succeeded(&kontiki(&cluster, &json).output().expect("the command starts"));
+    let text = expect_success(&kontiki(&cluster, &json).output().expect("the command starts"));
     assert_eq!(text.lines().count(), 2, "{text}");
     assert!(
         text.lines().all(|line| line.starts_with('{') && line.contains("\"offset\"")),
@@ -116,8 +116,8 @@ async fn lines_and_failures() {
     let missing = kontiki(&cluster, &["topic", "describe", "nothing"]).output();
     let missing = missing.expect("the command starts");
     assert_eq!(missing.status.code(), Some(3), "\"not found\" must exit with status 3");
-    let said = String::from_utf8_lossy(&missing.stderr).into_owned();
-    assert!(said.contains("nothing") && said.contains("does not exist"), "{said}");
+    let stderr = String::from_utf8_lossy(&missing.stderr).into_owned();
+    assert!(stderr.contains("nothing") && stderr.contains("does not exist"), "{stderr}");
     let again =
         kontiki(&cluster, &["topic", "create", "letters"]).output().expect("the command starts");
     assert_eq!(again.status.code(), Some(4), "a conflict must exit with status 4");
@@ -125,13 +125,13 @@ async fn lines_and_failures() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_accepts_counts_dates_and_durations() {
-    let cluster = Cluster::stable("from").await;
-    let run = |arguments: &[&str]| succeeded(&kontiki(&cluster, arguments).output().unwrap());
+    let cluster = Cluster::start_stable("from").await;
+    let run = |arguments: &[&str]| expect_success(&kontiki(&cluster, arguments).output().unwrap());
     run(&["topic", "create", "letters", "--partitions", "1"]);
-    let path = cluster.folder().join("letters");
+    let path = cluster.directory().join("letters");
     fs::write(&path, "a\nb\nc\n").unwrap();
     let input = fs::File::open(&path).unwrap();
-    succeeded(&kontiki(&cluster, &["produce", "letters"]).stdin(input).output().unwrap());
+    expect_success(&kontiki(&cluster, &["produce", "letters"]).stdin(input).output().unwrap());
 
     for (from, expected) in [
         ("-2", "b\nc\n"),
@@ -149,18 +149,18 @@ async fn from_accepts_counts_dates_and_durations() {
     assert_eq!(run(&["consume", "letters", "--group", "readers", "--max-records", "1"]), "c\n");
 
     let mut consume = kontiki(&cluster, &["consume", "letters", "--until-end", "-o", "json"]);
-    let output = consume.current_dir(cluster.folder()).output().unwrap();
-    succeeded(&output);
+    let output = consume.current_dir(cluster.directory()).output().unwrap();
+    expect_success(&output);
     assert!(String::from_utf8_lossy(&output.stderr).contains("use --output json"));
-    assert_eq!(fs::read(cluster.folder().join("json")).unwrap(), b"abc");
+    assert_eq!(fs::read(cluster.directory().join("json")).unwrap(), b"abc");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn control_characters_are_escaped_except_in_piped_records() {
     const RAW: &str = "a\x1b[2J\u{9b}\u{202e}b";
     const ESCAPED: &str = r"a\x1b[2J\u{9b}\u{202e}b";
-    let cluster = Cluster::stable("escapes").await;
-    let run = |arguments: &[&str]| succeeded(&kontiki(&cluster, arguments).output().unwrap());
+    let cluster = Cluster::start_stable("escapes").await;
+    let run = |arguments: &[&str]| expect_success(&kontiki(&cluster, arguments).output().unwrap());
     run(&["queue", "create", "jobs"]);
     run(&["queue", "send", "jobs", RAW, "--header", &format!("{RAW}={RAW}")]);
     let text = run(&["queue", "peek", "jobs"]);
@@ -173,10 +173,10 @@ async fn control_characters_are_escaped_except_in_piped_records() {
     assert!(!failed.status.success() && error.is_ascii() && !error.contains('\x1b'), "{error:?}");
 
     run(&["topic", "create", "letters"]);
-    let path = cluster.folder().join("letters");
+    let path = cluster.directory().join("letters");
     fs::write(&path, RAW).unwrap();
     let input = fs::File::open(&path).unwrap();
-    succeeded(&kontiki(&cluster, &["produce", "letters"]).stdin(input).output().unwrap());
+    expect_success(&kontiki(&cluster, &["produce", "letters"]).stdin(input).output().unwrap());
     assert_eq!(run(&["consume", "letters", "--until-end"]), format!("{RAW}\n"));
 }
 
@@ -192,7 +192,7 @@ kill -9 "$(awk '$1 == 1 { print $2; exit }' log)" || exit
 "#;
 
 #[test]
-fn commands_without_bootstrap_outlive_the_first_node_of_dev() {
+fn default_bootstrap_works_after_first_dev_node_is_killed() {
     // A network namespace keeps the default ports private.
     let isolated = |script: &str| {
         let mut command = Command::new("unshare");
@@ -204,6 +204,6 @@ fn commands_without_bootstrap_outlive_the_first_node_of_dev() {
         println!("skipped: network namespaces or `ip` are not available");
         return;
     }
-    let directory = Scratch::new("dev-default");
-    succeeded(&isolated(KILL_FIRST_NODE).current_dir(directory.path()).output().unwrap());
+    let directory = ScratchDir::new("dev-default");
+    expect_success(&isolated(KILL_FIRST_NODE).current_dir(directory.path()).output().unwrap());
 }

@@ -1,96 +1,96 @@
 //! Tests recovery from lost and corrupt disks.
 
-use kontiki_it::payload::RecordName;
-use kontiki_it::{Launch, files};
+use kontiki_it::payload::RecordId;
+use kontiki_it::{LaunchConfig, files};
 use kontiki_proto::v1;
 
-use kontiki_it::scene::{Scene, TOPIC};
+use kontiki_it::fixture::{Fixture, TOPIC};
 
 /// Keeps the Raft log so short that a replica that lags slightly needs a snapshot.
 const SHORT_LOG: &str = "[raft]\nlog_entries_keep = 50\nlog_bytes_keep = 1048576\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_data_directory_is_deleted() {
-    let launch = Launch { config: Some(SHORT_LOG.to_owned()), ..Launch::default() };
-    let mut scene = Scene::launch("wiped", launch).await;
-    scene.progress().await;
-    let (shard, leader) = scene.cluster.leader(TOPIC, 0).await;
+async fn node_with_deleted_data_directory_is_rebuilt() {
+    let launch = LaunchConfig { config: Some(SHORT_LOG.to_owned()), ..LaunchConfig::default() };
+    let mut fixture = Fixture::launch("wiped", launch).await;
+    fixture.wait_for_progress().await;
+    let (shard, leader) = fixture.cluster.leader(TOPIC, 0).await;
     let wiped = leader % 3 + 1;
     let third = wiped % 3 + 1;
 
-    scene.cluster.node(wiped).kill();
-    scene.progress().await;
-    scene.cluster.node(wiped).wipe();
-    scene.cluster.node(wiped).start();
-    scene.cluster.node(wiped).ready().await;
-    scene.cluster.settled(3).await;
-    scene.progress().await;
+    fixture.cluster.node(wiped).kill();
+    fixture.wait_for_progress().await;
+    fixture.cluster.node(wiped).wipe();
+    fixture.cluster.node(wiped).start();
+    fixture.cluster.node(wiped).wait_ready().await;
+    fixture.cluster.wait_until_stable(3).await;
+    fixture.wait_for_progress().await;
 
     // Make the rebuilt node the leader and kill another node, so that the rebuilt replica serves
     // all reads and is needed for the quorum.
-    scene.cluster.lead(shard, wiped).await;
-    scene.cluster.node(third).kill();
-    scene.progress().await;
-    scene.check("a data directory deleted").await;
+    fixture.cluster.transfer_leadership(shard, wiped).await;
+    fixture.cluster.node(third).kill();
+    fixture.wait_for_progress().await;
+    fixture.stop_and_verify("a data directory deleted").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stored_byte_is_flipped() {
-    let mut scene = Scene::set("flipped").await;
-    scene.progress().await;
-    let (shard, leader) = scene.cluster.leader(TOPIC, 0).await;
-    let damaged = leader % 3 + 1;
-    scene.cluster.node(damaged).kill();
+async fn corrupt_payload_is_repaired_from_peers() {
+    let mut fixture = Fixture::start("flipped").await;
+    fixture.wait_for_progress().await;
+    let (shard, leader) = fixture.cluster.leader(TOPIC, 0).await;
+    let corrupted = leader % 3 + 1;
+    fixture.cluster.node(corrupted).kill();
 
     // Writer 2's large batches are stored verbatim, outside the Raft log.
-    let name = RecordName { writer: 2, number: 45 };
-    let mark = name.mark().into_bytes();
+    let id = RecordId { writer: 2, number: 45 };
+    let marker = id.marker().into_bytes();
     let mut found = None;
-    for path in files::below(&scene.cluster.node(damaged).spec.data) {
-        if let Some(at) = files::position(&path, &mark).expect("the files can be read") {
+    for path in files::list_recursive(&fixture.cluster.node(corrupted).spec.data) {
+        if let Some(at) = files::find_bytes(&path, &marker).expect("the files can be read") {
             found.get_or_insert((path, at));
         }
     }
     let (path, at) = found.expect("an acknowledged record is on disk");
-    files::flip(&path, at + 5).expect("the file can be changed");
+    files::flip_bit(&path, at + 5).expect("the file can be changed");
 
-    scene.cluster.node(damaged).start();
-    scene.progress().await;
+    fixture.cluster.node(corrupted).start();
+    fixture.wait_for_progress().await;
     // Read everything several times while requesting that the corrupt node become the leader. It
     // may decline until it is repaired.
-    let api = scene.cluster.api(leader);
+    let api = fixture.cluster.api(leader);
     for _ in 0..3 {
-        let request = v1::TransferLeadershipRequest { shard, to_node: damaged };
+        let request = v1::TransferLeadershipRequest { shard, to_node: corrupted };
         let _ = api.cluster().transfer_leadership(request).await;
-        scene.check_now().await;
-        scene.progress().await;
+        fixture.verify_while_writing().await;
+        fixture.wait_for_progress().await;
     }
     // The node is rebuilt from its peers, becomes the leader and serves the repaired record.
-    scene.cluster.settled(3).await;
-    scene.cluster.lead(shard, damaged).await;
-    scene.check_now().await;
-    scene.check("a stored byte flipped").await;
+    fixture.cluster.wait_until_stable(3).await;
+    fixture.cluster.transfer_leadership(shard, corrupted).await;
+    fixture.verify_while_writing().await;
+    fixture.stop_and_verify("a stored byte flipped").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stored_row_is_damaged() {
-    let mut scene = Scene::set("row-damaged").await;
-    scene.progress().await;
-    let leader = scene.leader().await;
-    let damaged = leader % 3 + 1;
+async fn corrupt_sst_files_lose_no_records() {
+    let mut fixture = Fixture::start("row-damaged").await;
+    fixture.wait_for_progress().await;
+    let leader = fixture.leader().await;
+    let corrupted = leader % 3 + 1;
     // A graceful shutdown flushes the SST files.
-    scene.cluster.node(damaged).terminate().await;
-    let mut tables = files::below(&scene.cluster.node(damaged).spec.data);
+    fixture.cluster.node(corrupted).terminate().await;
+    let mut tables = files::list_recursive(&fixture.cluster.node(corrupted).spec.data);
     tables.retain(|path| path.extension().is_some_and(|extension| extension == "sst"));
     for table in &tables {
         let length = std::fs::metadata(table).expect("the SST file exists").len();
-        files::flip(table, length / 3).expect("the file can be changed");
+        files::flip_bit(table, length / 3).expect("the file can be changed");
     }
-    println!("corrupted {} SST files on node {damaged}", tables.len());
-    scene.cluster.node(damaged).start();
+    println!("corrupted {} SST files on node {corrupted}", tables.len());
+    fixture.cluster.node(corrupted).start();
     for _ in 0..3 {
-        scene.progress().await;
-        scene.check_now().await;
+        fixture.wait_for_progress().await;
+        fixture.verify_while_writing().await;
     }
-    scene.check("corrupt SST files").await;
+    fixture.stop_and_verify("corrupt SST files").await;
 }

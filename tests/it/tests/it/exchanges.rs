@@ -9,14 +9,14 @@ use kontiki_it::{Cluster, wait};
 
 const MESSAGES: usize = 300;
 
-async fn queue(admin: &Admin, name: &str, settings: &[(&str, &str)]) {
+async fn create_queue(admin: &Admin, name: &str, settings: &[(&str, &str)]) {
     let settings = settings.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
     let queue = name.to_owned();
     let request = v1::CreateQueueRequest { queue, settings, ..Default::default() };
     admin.create_queue(request).await.unwrap();
 }
 
-async fn exchange(admin: &Admin, name: &str, kind: v1::ExchangeKind) {
+async fn create_exchange(admin: &Admin, name: &str, kind: v1::ExchangeKind) {
     let (exchange, kind) = (name.to_owned(), kind.into());
     let exchange = v1::Exchange { exchange, kind, ..Default::default() };
     let request = v1::CreateExchangeRequest { exchange: Some(exchange) };
@@ -56,7 +56,7 @@ async fn publish(admin: &Admin, exchange: &str, publication: v1::Publication, qu
             correlation_id: 0,
         };
         let result = match admin.publish(request).await {
-            Ok(answer) => answer.results.into_iter().next().unwrap(),
+            Ok(response) => response.results.into_iter().next().unwrap(),
             Err(error) => {
                 assert_ne!(error.kind, v1::ErrorKind::Invalid, "{error}");
                 continue;
@@ -93,26 +93,26 @@ async fn drain(admin: &Admin, queue: &str, count: usize) -> BTreeMap<String, u32
             *seen.entry(String::from_utf8(message.body.to_vec()).unwrap()).or_default() += 1;
         }
         let receipts = messages.into_iter().map(|message| message.receipt).collect();
-        let answer = admin
+        let response = admin
             .acknowledge(v1::AcknowledgeRequest { queue, receipts, even_if_ended: false })
             .await
             .unwrap();
-        assert!(answer.results.iter().all(|result| result.error.is_none()), "{answer:?}");
+        assert!(response.results.iter().all(|result| result.error.is_none()), "{response:?}");
     }
     seen
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_published_is_in_every_queue_once_while_a_node_dies() {
-    let mut cluster = Cluster::of_three("exchanges").await;
+async fn published_messages_reach_each_queue_once_while_node_is_killed() {
+    let mut cluster = Cluster::start_three("exchanges").await;
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let to = |addresses: &[&str]| Client::new(Options::bootstrap(addresses)).unwrap().admin();
     let one = to(&[&addresses[0]]);
     let all = to(&addresses.iter().map(String::as_str).collect::<Vec<_>>());
     for name in ["even", "every", "dead", "audit"] {
-        queue(&one, name, &[]).await;
+        create_queue(&one, name, &[]).await;
     }
-    exchange(&one, "orders", v1::ExchangeKind::Topic).await;
+    create_exchange(&one, "orders", v1::ExchangeKind::Topic).await;
     bind(&one, "orders", "even", "*.even").await;
     bind(&one, "orders", "every", "#").await;
     // An exchange declared through one node is immediately usable through another.
@@ -133,7 +133,7 @@ async fn what_is_published_is_in_every_queue_once_while_a_node_dies() {
     cluster.node(3).kill();
     publisher.await.unwrap();
     cluster.node(3).start();
-    cluster.node(3).ready().await;
+    cluster.node(3).wait_ready().await;
 
     let every = drain(&all, "every", MESSAGES).await;
     let even = drain(&all, "even", MESSAGES / 2).await;
@@ -145,15 +145,16 @@ async fn what_is_published_is_in_every_queue_once_while_a_node_dies() {
 
     // The restarted node catches up and routes messages that are published through it.
     let three = to(&[&addresses[2]]);
-    exchange(&one, "graveyard", v1::ExchangeKind::Fanout).await;
+    create_exchange(&one, "graveyard", v1::ExchangeKind::Fanout).await;
     bind(&one, "graveyard", "dead", "").await;
     bind(&one, "graveyard", "audit", "").await;
-    queue(&one, "work", &[("dead_letter_exchange", "graveyard"), ("attempts_max", "1")]).await;
+    create_queue(&one, "work", &[("dead_letter_exchange", "graveyard"), ("attempts_max", "1")])
+        .await;
     bind(&one, "orders", "work", "poison").await;
     // Declarations wait for a restarted node only once its peers have reconnected to it. Describing
     // the exchange through that node waits until it has caught up.
-    let asked = v1::DescribeExchangeRequest { exchange: "orders".to_owned() };
-    assert_eq!(three.describe_exchange(asked).await.unwrap().bindings_from, 3);
+    let describe = v1::DescribeExchangeRequest { exchange: "orders".to_owned() };
+    assert_eq!(three.describe_exchange(describe).await.unwrap().bindings_from, 3);
     publish(&three, "orders", publication("poison", "poison"), 2).await;
     let receive =
         v1::ReceiveRequest { queue: "work".to_owned(), wait_ms: 20_000, ..Default::default() };
@@ -175,15 +176,15 @@ async fn what_is_published_is_in_every_queue_once_while_a_node_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_published_over_a_stream_keeps_its_order_in_each_queue() {
-    let mut cluster = Cluster::stable("publish-stream").await;
+async fn streamed_publishes_keep_their_order_in_each_queue() {
+    let mut cluster = Cluster::start_stable("publish-stream").await;
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
     let client = Client::new(Options::bootstrap(&addresses)).unwrap();
     let admin = client.admin();
-    queue(&admin, "every", &[]).await;
-    queue(&admin, "even", &[]).await;
-    exchange(&admin, "orders", v1::ExchangeKind::Topic).await;
+    create_queue(&admin, "every", &[]).await;
+    create_queue(&admin, "even", &[]).await;
+    create_exchange(&admin, "orders", v1::ExchangeKind::Topic).await;
     bind(&admin, "orders", "every", "#").await;
     bind(&admin, "orders", "even", "*.even").await;
     let publisher = client.publisher(PublisherOptions::default()).unwrap();
@@ -202,7 +203,7 @@ async fn what_is_published_over_a_stream_keeps_its_order_in_each_queue() {
         all.push(publisher.publish(exchange, vec![one]).await.unwrap());
         if number == MESSAGES / 2 {
             let (shard, leader) = cluster.leader("every", 0).await;
-            cluster.lead(shard, leader % 3 + 1).await;
+            cluster.transfer_leadership(shard, leader % 3 + 1).await;
         }
     }
     let mut stored = Vec::new();
@@ -226,12 +227,12 @@ async fn what_is_published_over_a_stream_keeps_its_order_in_each_queue() {
     }
     assert_eq!(stored.len(), MESSAGES - 2);
     let even: Vec<String> = (0..MESSAGES).step_by(2).map(|number| number.to_string()).collect();
-    assert_eq!(in_order(&admin, "every", stored.len()).await, stored);
-    assert_eq!(in_order(&admin, "even", even.len()).await, even);
+    assert_eq!(receive_bodies(&admin, "every", stored.len()).await, stored);
+    assert_eq!(receive_bodies(&admin, "even", even.len()).await, even);
 }
 
 /// Receives at least `count` messages and returns their bodies in delivery order.
-async fn in_order(admin: &Admin, queue: &str, count: usize) -> Vec<String> {
+async fn receive_bodies(admin: &Admin, queue: &str, count: usize) -> Vec<String> {
     let mut bodies = Vec::new();
     while bodies.len() < count {
         let request = v1::ReceiveRequest {

@@ -63,7 +63,7 @@ struct Consumer(Child, std::path::PathBuf);
 
 impl Consumer {
     fn start(cluster: &Cluster, number: usize) -> Self {
-        let path = cluster.folder().join(format!("consumer-{number}"));
+        let path = cluster.directory().join(format!("consumer-{number}"));
         let mut command = Command::new(process::binary());
         command.args(["consume", TOPIC, "--group", GROUP, "--from", "earliest"]);
         let mut addresses = addresses(cluster);
@@ -92,8 +92,8 @@ impl Drop for Consumer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everything_is_read_although_a_consumer_and_the_coordinator_are_killed() {
-    let mut cluster = Cluster::of_three("groups-survive").await;
+async fn all_records_are_read_when_consumer_and_coordinator_are_killed() {
+    let mut cluster = Cluster::start_three("groups-survive").await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     let mut consumers: Vec<Consumer> =
         (0..3).map(|number| Consumer::start(&cluster, number)).collect();
@@ -121,10 +121,10 @@ async fn everything_is_read_although_a_consumer_and_the_coordinator_are_killed()
     let victim = coordinator(&cluster).await;
     cluster.node(victim).kill();
     writer.await.unwrap();
-    let begun = Instant::now();
+    let started = Instant::now();
     while read(&consumers).len() < 12_000 {
         let count = read(&consumers).len();
-        assert!(begun.elapsed() < wait::PATIENCE, "only {count} of 12000 records were read");
+        assert!(started.elapsed() < wait::TIMEOUT, "only {count} of 12000 records were read");
         let now = offsets(&watcher).await;
         for (at, offset) in &committed {
             assert!(
@@ -135,27 +135,31 @@ async fn everything_is_read_although_a_consumer_and_the_coordinator_are_killed()
         committed = now;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let again = consumers.iter().map(|one| one.numbers().len()).sum::<usize>() - 12_000;
-    println!("12000 records read by three consumers, one killed; {again} of them twice");
+    let duplicates = consumers.iter().map(|one| one.numbers().len()).sum::<usize>() - 12_000;
+    println!("12000 records read by three consumers, one killed; {duplicates} of them twice");
     // Eventually every record that was read is committed.
     wait::until("the final commits", || async {
-        let behind: u64 = offsets(&watcher).await.values().sum();
-        if behind == 12_000 { Ok(()) } else { Err(format!("{behind} of 12000")) }
+        let total: u64 = offsets(&watcher).await.values().sum();
+        if total == 12_000 { Ok(()) } else { Err(format!("{total} of 12000")) }
     })
     .await;
 }
 
 /// Waits until a member has exactly `count` partitions, and returns the time elapsed since `since`.
-async fn has(consumer: &mut GroupConsumer, count: usize, since: Instant) -> Duration {
+async fn wait_for_partitions(
+    consumer: &mut GroupConsumer,
+    count: usize,
+    since: Instant,
+) -> Duration {
     while consumer.assignment().count() != count {
-        let event = tokio::time::timeout(wait::PATIENCE, consumer.next_event()).await;
+        let event = tokio::time::timeout(wait::TIMEOUT, consumer.next_event()).await;
         event.expect("the assignment changes in time").expect("the consumer is still a member");
     }
     since.elapsed()
 }
 
 /// Polls a member's events and discards them until an error occurs.
-async fn read_on(mut consumer: GroupConsumer) {
+async fn poll_until_error(mut consumer: GroupConsumer) {
     loop {
         if let Err(error) = consumer.next_event().await {
             println!("group member stopped: {error}");
@@ -165,45 +169,45 @@ async fn read_on(mut consumer: GroupConsumer) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn partitions_move_in_a_moment_and_a_new_coordinator_moves_none() {
-    let mut cluster = Cluster::of_three("groups-move").await;
+async fn join_rebalances_but_coordinator_failover_does_not() {
+    let mut cluster = Cluster::start_three("groups-move").await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     let join = async |cluster: &Cluster, first| {
         let options = GroupOptions::new(GROUP, &[TOPIC]);
         client(cluster, first).join_group(options).await.unwrap()
     };
     let mut first = join(&cluster, 0).await;
-    has(&mut first, 12, Instant::now()).await;
-    tokio::spawn(read_on(first));
-    let begun = Instant::now();
+    wait_for_partitions(&mut first, 12, Instant::now()).await;
+    tokio::spawn(poll_until_error(first));
+    let started = Instant::now();
     let mut second = join(&cluster, 1).await;
-    let took = has(&mut second, 6, begun).await;
+    let took = wait_for_partitions(&mut second, 6, started).await;
     println!("a new member received its partitions after {took:?}");
 
     // After a coordinator failover, no member loses partitions and commits succeed again.
     let victim = coordinator(&cluster).await;
-    let begun = Instant::now();
+    let started = Instant::now();
     cluster.node(victim).kill();
     let offset = |topic: &str, partition| v1::GroupOffset {
         topic: topic.to_owned(),
         partition,
         ..Default::default()
     };
-    let its_own: Vec<v1::GroupOffset> =
+    let assigned: Vec<v1::GroupOffset> =
         second.assignment().map(|(topic, partition, _)| offset(topic, partition)).collect();
-    second.commit_offsets(its_own).await.expect("the consumer is still a member");
-    println!("a commit was confirmed {:?} after the coordinator was killed", begun.elapsed());
+    second.commit_offsets(assigned).await.expect("the consumer is still a member");
+    println!("a commit was confirmed {:?} after the coordinator was killed", started.elapsed());
     let quiet = tokio::time::timeout(Duration::from_secs(3), second.next_event()).await;
     assert!(quiet.is_err(), "the assignment must not change: {quiet:?}");
     let mut third = join(&cluster, 2).await;
-    tokio::spawn(read_on(second));
-    has(&mut third, 4, Instant::now()).await;
+    tokio::spawn(poll_until_error(second));
+    wait_for_partitions(&mut third, 4, Instant::now()).await;
     third.close().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_command_line_shows_and_resets_groups() {
-    let cluster = Cluster::stable("groups-command-line").await;
+async fn command_line_describes_and_resets_groups() {
+    let cluster = Cluster::start_stable("groups-command-line").await;
     cluster.create_topic(TOPIC, PARTITIONS).await;
     write(client(&cluster, 0), 0..120).await;
     let addresses = addresses(&cluster).join(",");
@@ -223,15 +227,15 @@ async fn the_command_line_shows_and_resets_groups() {
     let some = ["consume", TOPIC, "--group", GROUP, "--from", "earliest", "--max-records", "45"];
     let (status, text, error) = run(&some);
     assert_eq!((status, text.lines().count()), (Some(0), 45), "{error}");
-    let (behind, before) = lag();
-    assert_eq!(behind, Some(75), "{before}");
-    let file = cluster.folder().join("before.json");
+    let (total, before) = lag();
+    assert_eq!(total, Some(75), "{before}");
+    let file = cluster.directory().join("before.json");
     std::fs::write(&file, &before).unwrap();
 
     let (status, text, error) = run(&["consume", TOPIC, "--group", GROUP, "--until-end"]);
     assert_eq!((status, text.lines().count()), (Some(0), 75), "{error}");
     assert_eq!(lag().0, Some(0));
-    for (how, expected) in [
+    for (flags, expected) in [
         (vec!["--from", "earliest", "--dry-run"], 0),
         (vec!["--from", "earliest"], 120),
         (vec!["--from", "4"], 72),
@@ -239,9 +243,9 @@ async fn the_command_line_shows_and_resets_groups() {
         (vec!["--from-file", file.to_str().unwrap()], 75),
         (vec!["--from", "latest"], 0),
     ] {
-        let (status, text, error) = run(&[&["group", "reset", GROUP], &how[..]].concat());
-        assert_eq!(status, Some(0), "{how:?}: {text}{error}");
-        assert_eq!(lag().0, Some(expected), "{how:?}: {text}");
+        let (status, text, error) = run(&[&["group", "reset", GROUP], &flags[..]].concat());
+        assert_eq!(status, Some(0), "{flags:?}: {text}{error}");
+        assert_eq!(lag().0, Some(expected), "{flags:?}: {text}");
     }
     let (_, text, error) = run(&["group", "list", "--lag"]);
     assert!(text.lines().any(|line| line.starts_with(GROUP)), "{text}{error}");

@@ -3,19 +3,19 @@
 use std::path::Path;
 
 use kontiki_it::process::{Node, NodeSpec};
-use kontiki_it::{Cluster, Launch, http, wait};
+use kontiki_it::{Cluster, LaunchConfig, http, wait};
 
-use crate::command_line::{kontiki, succeeded};
+use crate::command_line::{expect_success, kontiki};
 
-fn launch() -> Launch {
+fn launch() -> LaunchConfig {
     let config = "[cluster]\nshards = 1\ncheck_ms = 100\nleader_keep_ms = 600000\n\
         [raft]\nelection_timeout_ms_min = 2000\nelection_timeout_ms_max = 2200\n";
-    Launch { config: Some(config.to_owned()), ..Launch::default() }
+    LaunchConfig { config: Some(config.to_owned()), ..LaunchConfig::default() }
 }
 
 fn run(cluster: &Cluster, arguments: &str) -> String {
     let arguments: Vec<&str> = arguments.split(' ').collect();
-    succeeded(&kontiki(cluster, &arguments).output().expect("the command starts"))
+    expect_success(&kontiki(cluster, &arguments).output().expect("the command starts"))
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -24,7 +24,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Waits until a node's `/readyz` response contains `reason`. Fails if the node becomes ready.
-async fn not_ready(node: &Node, reason: &str) {
+async fn wait_for_not_ready_reason(node: &Node, reason: &str) {
     wait::until(reason, || async {
         let (status, body) = http::get(node.spec.http, "/readyz").await?;
         assert_ne!(status, 200, "{body}");
@@ -34,29 +34,30 @@ async fn not_ready(node: &Node, reason: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_with_an_older_disk_is_rebuilt() {
+async fn follower_with_outdated_disk_is_rebuilt() {
     let mut cluster = Cluster::launch("older-disk", 3, launch()).await;
-    let (data, snapshot) = (cluster.node(3).spec.data.clone(), cluster.folder().join("snapshot"));
+    let (data, snapshot) =
+        (cluster.node(3).spec.data.clone(), cluster.directory().join("snapshot"));
     cluster.node(3).kill();
     copy(&data, &snapshot);
     cluster.node(3).start();
     // In the second round, the cluster has already replaced the replicas in the disk snapshot.
     for topic in ["first", "second"] {
-        cluster.lead(0, 1).await;
-        cluster.lead(1, 1).await;
+        cluster.transfer_leadership(0, 1).await;
+        cluster.transfer_leadership(1, 1).await;
         cluster.create_topic(topic, 1).await;
         // Restart and wait for readiness: the node has then caught up and acknowledged the new
         // entries.
         cluster.node(3).kill();
         cluster.node(3).start();
-        cluster.node(3).ready().await;
+        cluster.node(3).wait_ready().await;
         cluster.node(3).kill();
         cluster.node(3).wipe();
         copy(&snapshot, &data);
         cluster.node(3).start();
-        cluster.node(3).ready().await;
+        cluster.node(3).wait_ready().await;
         run(&cluster, "cluster health --wait 2min");
-        cluster.settled(3).await;
+        cluster.wait_until_stable(3).await;
     }
     for node in &mut cluster.nodes {
         let log = std::fs::read_to_string(&node.spec.log).expect("the log file exists");
@@ -66,14 +67,14 @@ async fn a_follower_with_an_older_disk_is_rebuilt() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_founder_returns_empty_and_is_not_a_second_cluster() {
+async fn wiped_bootstrap_node_does_not_keep_running_as_second_cluster() {
     let mut cluster = Cluster::launch("grown", 1, launch()).await;
     cluster.add_node().await;
     cluster.add_node().await;
     for shard in [0, 1] {
         run(&cluster, &format!("cluster move-shard {shard} --to 1,2,3"));
     }
-    cluster.settled(3).await;
+    cluster.wait_until_stable(3).await;
     let id = cluster.describe().await.cluster_id;
 
     // The other nodes contact node 1 too late: it has already bootstrapped a new cluster, and must
@@ -81,7 +82,7 @@ async fn the_only_founder_returns_empty_and_is_not_a_second_cluster() {
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.node(1).wipe();
     cluster.node(1).start();
-    cluster.node(1).ready().await;
+    cluster.node(1).wait_ready().await;
     cluster.create_topic("kept", 1).await;
     // A single node of the old cluster is not a quorum, so node 1 only logs it.
     cluster.node(2).start();
@@ -93,8 +94,8 @@ async fn the_only_founder_returns_empty_and_is_not_a_second_cluster() {
     .await;
     cluster.create_topic("also-kept", 1).await;
     cluster.node(3).start();
-    assert_eq!(cluster.node(1).exited().await.code(), Some(12));
-    assert!(cluster.node(1).log_end().contains("expects it as a member"));
+    assert_eq!(cluster.node(1).wait_for_exit().await.code(), Some(12));
+    assert!(cluster.node(1).log_tail().contains("expects it as a member"));
     cluster.node(1).kill();
     cluster.node(1).wipe();
 
@@ -103,28 +104,28 @@ async fn the_only_founder_returns_empty_and_is_not_a_second_cluster() {
     let config = "[cluster]\nfounding_wait_ms = 600000\n";
     *cluster.node(1) = Node::new(spec.clone(), &format!("1={}", spec.peer), Some(config));
     cluster.node(1).start();
-    cluster.node(1).ready().await;
+    cluster.node(1).wait_ready().await;
     run(&cluster, "cluster health --nodes 3 --wait 2min");
     assert_eq!(cluster.describe().await.cluster_id, id);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_an_operator_gives_the_number_of_a_member_to_another_node() {
+async fn only_operator_can_reassign_node_id() {
     let mut cluster = Cluster::launch("displaced", 3, launch()).await;
-    let folder = cluster.folder().join("other");
-    std::fs::create_dir(&folder).expect("the directory can be created");
-    let spec = NodeSpec::new(3, &folder);
+    let directory = cluster.directory().join("other");
+    std::fs::create_dir(&directory).expect("the directory can be created");
+    let spec = NodeSpec::new(3, &directory);
     let members = format!("1={},3={}", cluster.node(1).spec.peer, spec.peer);
     let mut other = Node::new(spec.clone(), &members, None);
     other.start();
-    not_ready(&other, "and is running").await;
+    wait_for_not_ready_reason(&other, "and is running").await;
     let addresses = format!("--client-address {} --peer-address {}", spec.client, spec.peer);
     let add_node = format!("cluster add-node 3 {addresses}");
     let arguments: Vec<&str> = add_node.split(' ').collect();
-    let refused = kontiki(&cluster, &arguments).output().expect("the command starts");
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("and is running"), "{refused:?}");
+    let rejected = kontiki(&cluster, &arguments).output().expect("the command starts");
+    assert!(String::from_utf8_lossy(&rejected.stderr).contains("and is running"), "{rejected:?}");
     cluster.node(3).kill();
-    not_ready(&other, "may still have its data").await;
+    wait_for_not_ready_reason(&other, "may still have its data").await;
     run(&cluster, &add_node);
-    other.ready().await;
+    other.wait_ready().await;
 }

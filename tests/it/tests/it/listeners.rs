@@ -1,21 +1,21 @@
 //! Tests that each listener advertises its configured address to clients.
 
 use kontiki_it::api::Api;
-use kontiki_it::{Cluster, Launch, ports};
+use kontiki_it::{Cluster, LaunchConfig, ports};
 use kontiki_proto::v1::MetadataRequest;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_of_a_listener_are_told_what_it_advertises() {
+async fn metadata_returns_advertised_address_of_listener() {
     let outside = ports::free();
     let config =
         format!("[listen.outside]\naddress = \"{outside}\"\nadvertise = \"example.com:31000\"\n");
-    let launch = Launch { config: Some(config), ..Launch::default() };
+    let launch = LaunchConfig { config: Some(config), ..LaunchConfig::default() };
     let cluster = Cluster::launch("listeners", 1, launch).await;
-    let told = async |api: Api| {
-        let answer = api.log().metadata(MetadataRequest::default()).await.unwrap().into_inner();
-        answer.nodes.into_iter().map(|node| node.address).collect::<Vec<_>>()
+    let advertised = async |api: Api| {
+        let response = api.log().metadata(MetadataRequest::default()).await.unwrap().into_inner();
+        response.nodes.into_iter().map(|node| node.address).collect::<Vec<_>>()
     };
-    assert_eq!(told(Api::to(outside)).await, ["example.com:31000"]);
-    let own = cluster.addresses()[0];
-    assert_eq!(told(Api::to(own)).await, [own.to_string()]);
+    assert_eq!(advertised(Api::new(outside)).await, ["example.com:31000"]);
+    let default_address = cluster.addresses()[0];
+    assert_eq!(advertised(Api::new(default_address)).await, [default_address.to_string()]);
 }

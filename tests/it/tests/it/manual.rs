@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use kontiki_it::scratch::Scratch;
+use kontiki_it::scratch::ScratchDir;
 use kontiki_it::{Cluster, process};
 
 const PAGES: [&str; 9] = [
@@ -49,14 +49,14 @@ fn receipt(output: &str) -> Option<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_command_of_the_manual_works() {
+async fn documented_commands_succeed() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let bin = Scratch::new("bin");
+    let bin = ScratchDir::new("bin");
     std::os::unix::fs::symlink(process::binary(), bin.path().join("kontiki")).unwrap();
     let path = format!("{}:{}", bin.path().display(), std::env::var("PATH").unwrap());
     for page in PAGES {
         let text = std::fs::read_to_string(root.join(page)).expect("the page exists");
-        let cluster = Cluster::stable("manual").await;
+        let cluster = Cluster::start_stable("manual").await;
         let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
         let blocks = blocks(&text);
         assert!(!blocks.is_empty(), "{page} has no commands");
@@ -65,12 +65,12 @@ async fn every_command_of_the_manual_works() {
             let step = step.replace(RECEIPT, &received);
             let mut shell = Command::new("timeout");
             shell.args(["60", "bash", "-euo", "pipefail", "-c", &step]);
-            shell.current_dir(cluster.folder()).env("PATH", &path);
+            shell.current_dir(cluster.directory()).env("PATH", &path);
             shell.env("KONTIKI_BOOTSTRAP", addresses.join(","));
-            let ended = shell.output().expect("bash is installed");
+            let result = shell.output().expect("bash is installed");
             let (output, error) =
-                (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
-            assert!(ended.status.success(), "{page}:\n{step}\n{output}\n{error}");
+                (String::from_utf8_lossy(&result.stdout), String::from_utf8_lossy(&result.stderr));
+            assert!(result.status.success(), "{page}:\n{step}\n{output}\n{error}");
             if let Some(receipt) = receipt(&output) {
                 received = receipt.to_owned();
             }

@@ -74,8 +74,8 @@ async fn describe(admin: &Admin, queue: &str) -> v1::DescribeQueueResponse {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_go_through_any_node_to_one_consumer_at_a_time() {
-    let cluster = Cluster::stable("queue-any-node").await;
+async fn message_is_leased_to_one_consumer_through_any_node() {
+    let cluster = Cluster::start_stable("queue-any-node").await;
     let (each, _) = clients(&cluster);
     let [one, two, three] = [each[0].admin(), each[1].admin(), each[2].admin()];
     create(&one, QUEUE, &[("lease_ms", "600000"), ("priority_max", "3")]).await;
@@ -119,9 +119,9 @@ async fn messages_go_through_any_node_to_one_consumer_at_a_time() {
     assert_eq!(bodies(&before), ["urgent", "plain"]);
     let peek = v1::PeekRequest { queue: QUEUE.to_owned(), ..Default::default() };
     let peeked = two.peek(peek).await.unwrap();
-    let standings: Vec<_> = peeked.messages.iter().map(|one| one.standing()).collect();
+    let states: Vec<_> = peeked.messages.iter().map(|one| one.standing()).collect();
     use v1::peek_response::Standing;
-    assert_eq!(standings, [Standing::Leased, Standing::Leased, Standing::Scheduled]);
+    assert_eq!(states, [Standing::Leased, Standing::Leased, Standing::Scheduled]);
     let delayed = v1::OutgoingMessage { delay_ms: Some(700), ..message("delayed") };
     let start = Instant::now();
     send(&one, QUEUE, vec![delayed]).await.unwrap();
@@ -137,8 +137,8 @@ async fn messages_go_through_any_node_to_one_consumer_at_a_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_fails_is_moved_and_what_repeats_is_noticed() {
-    let cluster = Cluster::stable("queue-moved").await;
+async fn messages_are_deduplicated_dead_lettered_and_redriven() {
+    let cluster = Cluster::start_stable("queue-moved").await;
     let (_, client) = clients(&cluster);
     let admin = client.admin();
     // Create more queues than there are shards, so that at least two share a shard.
@@ -149,11 +149,12 @@ async fn what_fails_is_moved_and_what_repeats_is_noticed() {
         let (shard, _) = cluster.leader(&queue, 0).await;
         by_shard.entry(shard).or_default().push(queue);
     }
-    let together = by_shard.values().find(|queues| queues.len() > 1).unwrap().clone();
-    let apart: Vec<String> = by_shard.values().map(|queues| queues[0].clone()).collect();
-    assert!(apart.len() > 1, "all queues are on one shard");
-    let other = apart.iter().find(|queue| !together.contains(queue)).unwrap().clone();
-    let pairs = [(together[0].clone(), together[1].clone()), (other.clone(), together[0].clone())];
+    let same_shard = by_shard.values().find(|queues| queues.len() > 1).unwrap().clone();
+    let one_per_shard: Vec<String> = by_shard.values().map(|queues| queues[0].clone()).collect();
+    assert!(one_per_shard.len() > 1, "all queues are on one shard");
+    let other = one_per_shard.iter().find(|queue| !same_shard.contains(queue)).unwrap().clone();
+    let pairs =
+        [(same_shard[0].clone(), same_shard[1].clone()), (other.clone(), same_shard[0].clone())];
     for (queue, dead) in pairs {
         let set = [("attempts_max", "2"), ("dead_letter", dead.as_str())];
         let set = set.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
@@ -180,17 +181,17 @@ async fn what_fails_is_moved_and_what_repeats_is_noticed() {
         }
         let moved = receive(&admin, &dead, 10, WAIT_MS).await;
         assert_eq!(bodies(&moved), ["poison"]);
-        let told: BTreeMap<String, String> = (moved[0].headers.iter())
+        let headers: BTreeMap<String, String> = (moved[0].headers.iter())
             .map(|one| {
                 let value = one.value.clone().unwrap_or_default();
                 (one.name.clone(), String::from_utf8(value.to_vec()).unwrap())
             })
             .collect();
-        assert_eq!(told["kontiki.dlq.source"], queue);
-        assert_eq!(told["kontiki.dlq.reason"], "delivery_limit");
-        assert_eq!(told["kontiki.dlq.error"], "no answer");
-        assert_eq!(told["kontiki.dlq.attempts"].matches("\"class\":\"timeout\"").count(), 2);
-        assert_eq!(told["kontiki.dlq.original-id"], first[0].message_id);
+        assert_eq!(headers["kontiki.dlq.source"], queue);
+        assert_eq!(headers["kontiki.dlq.reason"], "delivery_limit");
+        assert_eq!(headers["kontiki.dlq.error"], "no answer");
+        assert_eq!(headers["kontiki.dlq.attempts"].matches("\"class\":\"timeout\"").count(), 2);
+        assert_eq!(headers["kontiki.dlq.original-id"], first[0].message_id);
         wait::until("the message to be dead-lettered", || async {
             let counts = describe(&admin, &queue).await;
             let left = counts.moving == 0 && counts.moved_total == 1;
@@ -219,8 +220,12 @@ async fn what_fails_is_moved_and_what_repeats_is_noticed() {
         let reason = r#"headers["kontiki.dlq.reason"] == "delivery_limit""#;
         for (filter, dry_run, moves) in [("false", false, 0), (reason, true, 1), (reason, false, 1)]
         {
-            let told = admin.redrive(redrive(filter, dry_run), |_| {}).await.unwrap();
-            assert_eq!((told.examined, told.moved, told.stranded), (1, moves, 0), "{filter}");
+            let progress = admin.redrive(redrive(filter, dry_run), |_| {}).await.unwrap();
+            assert_eq!(
+                (progress.examined, progress.moved, progress.stranded),
+                (1, moves, 0),
+                "{filter}"
+            );
         }
         let back = receive(&admin, &queue, 1, WAIT_MS).await;
         assert_eq!(bodies(&back), ["poison"]);
@@ -231,8 +236,8 @@ async fn what_fails_is_moved_and_what_repeats_is_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_has_as_many_messages_as_it_allows_and_gives_back_what_it_leaves() {
-    let mut cluster = Cluster::stable("queue-stream").await;
+async fn streaming_receive_respects_credit_and_releases_on_close() {
+    let mut cluster = Cluster::start_stable("queue-stream").await;
     let (_, client) = clients(&cluster);
     let admin = client.admin();
     create(&admin, QUEUE, &[]).await;
@@ -259,9 +264,9 @@ async fn a_stream_has_as_many_messages_as_it_allows_and_gives_back_what_it_leave
     let settle =
         v1::StreamingReceiveRequest { settlements: vec![settlement], ..Default::default() };
     requests.send(settle).await.unwrap();
-    let answer = stream.message().await.unwrap().unwrap();
-    assert!(answer.messages.is_empty(), "a message was delivered without credit");
-    assert_eq!((answer.results.len(), answer.results[0].error.clone()), (1, None));
+    let response = stream.message().await.unwrap().unwrap();
+    assert!(response.messages.is_empty(), "a message was delivered without credit");
+    assert_eq!((response.results.len(), response.results[0].error.clone()), (1, None));
     let more = v1::StreamingReceiveRequest { credit: 1, ..Default::default() };
     requests.send(more).await.unwrap();
     assert_eq!(bodies(&stream.message().await.unwrap().unwrap().messages), ["c"]);
@@ -276,26 +281,26 @@ async fn a_stream_has_as_many_messages_as_it_allows_and_gives_back_what_it_leave
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_sent_over_a_stream_keeps_its_order_and_what_is_refused_is_alone() {
-    let mut cluster = Cluster::stable("queue-send-stream").await;
+async fn streamed_sends_keep_order_and_fail_individually() {
+    let mut cluster = Cluster::start_stable("queue-send-stream").await;
     let (_, client) = clients(&cluster);
     let admin = client.admin();
     create(&admin, QUEUE, &[]).await;
     let sender = client.sender(QUEUE, SenderOptions::default()).await.unwrap();
-    let mut sendings = Vec::new();
+    let mut pending_sends = Vec::new();
     for number in 0..300 {
         let group = if number == 150 { "x".repeat(129) } else { String::new() };
         let one = v1::OutgoingMessage { group, ..message(&number.to_string()) };
-        sendings.push(sender.send(vec![one]).await.unwrap());
+        pending_sends.push(sender.send(vec![one]).await.unwrap());
         if number == 200 {
             // Sends continue at the new leader without overtaking earlier ones.
             let (shard, leader) = cluster.leader(QUEUE, 0).await;
-            cluster.lead(shard, leader % 3 + 1).await;
+            cluster.transfer_leadership(shard, leader % 3 + 1).await;
         }
     }
     let mut ids = Vec::new();
-    for (number, sending) in sendings.into_iter().enumerate() {
-        match sending.await {
+    for (number, pending) in pending_sends.into_iter().enumerate() {
+        match pending.await {
             Ok(results) => ids.push(results[0].message_id.clone()),
             Err(error) => {
                 assert_eq!((number, error.kind), (150, v1::ErrorKind::Invalid), "{error}");
@@ -318,37 +323,37 @@ async fn what_is_sent_over_a_stream_keeps_its_order_and_what_is_refused_is_alone
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_is_refused_and_loses_nothing() {
-    let cluster = Cluster::stable("queue-refused").await;
+async fn invalid_requests_are_rejected_without_losing_messages() {
+    let cluster = Cluster::start_stable("queue-refused").await;
     let (_, client) = clients(&cluster);
     let admin = client.admin();
     create(&admin, QUEUE, &[("length_max", "2")]).await;
     create(&admin, "ordered", &[("fifo", "true")]).await;
     cluster.create_topic("letters", 1).await;
 
-    let refused = |outcome: Result<Vec<v1::send_response::Result>, Error>| {
+    let rejection = |outcome: Result<Vec<v1::send_response::Result>, Error>| {
         let error = outcome.unwrap_err();
         (error.kind, error.message)
     };
-    let (kind, text) = refused(send(&admin, "nowhere", vec![message("x")]).await);
+    let (kind, text) = rejection(send(&admin, "nowhere", vec![message("x")]).await);
     assert_eq!(kind, v1::ErrorKind::NotFound, "{text}");
-    let (kind, text) = refused(send(&admin, "letters", vec![message("x")]).await);
+    let (kind, text) = rejection(send(&admin, "letters", vec![message("x")]).await);
     assert_eq!(kind, v1::ErrorKind::Invalid, "{text}");
     assert!(text.contains("letters is a topic and not a queue"), "{text}");
-    let (kind, text) = refused(send(&admin, QUEUE, vec![]).await);
+    let (kind, text) = rejection(send(&admin, QUEUE, vec![]).await);
     assert_eq!(kind, v1::ErrorKind::Invalid, "{text}");
-    let (kind, text) = refused(send(&admin, "ordered", vec![message("x")]).await);
+    let (kind, text) = rejection(send(&admin, "ordered", vec![message("x")]).await);
     assert_eq!(kind, v1::ErrorKind::Invalid, "{text}");
     assert!(text.contains("messages[0]") && text.contains("group"), "{text}");
     let big = message(&"x".repeat(2 << 20));
-    let (kind, text) = refused(send(&admin, QUEUE, vec![big]).await);
+    let (kind, text) = rejection(send(&admin, QUEUE, vec![big]).await);
     assert_eq!(kind, v1::ErrorKind::Invalid, "{text}");
     assert!(text.contains("message_bytes_max"), "{text}");
 
     send(&admin, QUEUE, vec![message("a"), message("b")]).await.unwrap();
-    let patience = Options { retry_timeout_ms: 1_000, ..client.options().clone() };
-    let impatient = Client::new(patience).unwrap().admin();
-    let (kind, text) = refused(send(&impatient, QUEUE, vec![message("c")]).await);
+    let short_timeout = Options { retry_timeout_ms: 1_000, ..client.options().clone() };
+    let short_timeout_admin = Client::new(short_timeout).unwrap().admin();
+    let (kind, text) = rejection(send(&short_timeout_admin, QUEUE, vec![message("c")]).await);
     assert_eq!(kind, v1::ErrorKind::Throttled, "{text}");
     assert!(text.contains("length_max"), "{text}");
 
@@ -357,11 +362,11 @@ async fn what_cannot_be_is_refused_and_loses_nothing() {
     assert_eq!(foreign, [Some(v1::ErrorKind::Invalid)]);
     let (queue, receipts) = (QUEUE.to_owned(), vec!["garbage".to_owned()]);
     let garbage = v1::AcknowledgeRequest { queue, receipts, even_if_ended: true };
-    let answer = admin.acknowledge(garbage).await.unwrap();
-    assert!(answer.results[0].error.as_ref().unwrap().message.contains("is not a receipt"));
+    let response = admin.acknowledge(garbage).await.unwrap();
+    assert!(response.results[0].error.as_ref().unwrap().message.contains("is not a receipt"));
     assert_eq!(acknowledge(&admin, QUEUE, &received).await, [None]);
     assert_eq!(acknowledge(&admin, QUEUE, &received).await, [Some(v1::ErrorKind::Conflict)]);
-    for (name, value, told) in [
+    for (name, value, expected) in [
         ("priority_max", "3", "fifo"),
         ("lease_ms", "0", "lease_ms is 0"),
         ("overflow", "sometimes", "reject or drop-head"),
@@ -373,7 +378,7 @@ async fn what_cannot_be_is_refused_and_loses_nothing() {
             v1::CreateQueueRequest { queue: "odd".to_owned(), settings, ..Default::default() };
         let error = admin.create_queue(request).await.unwrap_err();
         assert_eq!(error.kind, v1::ErrorKind::Invalid, "{error}");
-        assert!(error.message.to_lowercase().contains(told), "{error}");
+        assert!(error.message.to_lowercase().contains(expected), "{error}");
     }
     assert_eq!(bodies(&receive(&admin, QUEUE, 9, 0).await), ["b"]);
 }
@@ -381,9 +386,9 @@ async fn what_cannot_be_is_refused_and_loses_nothing() {
 /// While each node is killed once, every sent message is processed, and none is redelivered after
 /// its acknowledgement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn workers_survive_the_death_of_nodes() {
+async fn workers_survive_node_failures() {
     const MESSAGES: usize = 600;
-    let mut cluster = Cluster::of_three("queue-survives").await;
+    let mut cluster = Cluster::start_three("queue-survives").await;
     let (_, client) = clients(&cluster);
     create(&client.admin(), QUEUE, &[("lease_ms", "3000")]).await;
 
@@ -443,7 +448,7 @@ async fn workers_survive_the_death_of_nodes() {
         cluster.node(id).kill();
         tokio::time::sleep(Duration::from_secs(2)).await;
         cluster.node(id).start();
-        cluster.node(id).ready().await;
+        cluster.node(id).wait_ready().await;
     }
     by_calls.await.unwrap();
     by_stream.await.unwrap();
@@ -465,8 +470,8 @@ async fn workers_survive_the_death_of_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_receive_is_repeated_at_any_node() {
-    let cluster = Cluster::stable("queue-attempts").await;
+async fn receive_attempt_is_idempotent_across_nodes() {
+    let cluster = Cluster::start_stable("queue-attempts").await;
     let (each, client) = clients(&cluster);
     create(&client.admin(), QUEUE, &[]).await;
     send(&client.admin(), QUEUE, vec![message("a"), message("b")]).await.unwrap();

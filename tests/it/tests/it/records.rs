@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_it::api::{Api, CallError, part};
+use kontiki_it::api::{Api, CallError, item_result};
 use kontiki_it::{Cluster, wait};
 use kontiki_proto::v1::{self, ErrorKind, partition_records::Data};
 use kontiki_records::{BatchBuilder, Compression, Limits};
@@ -14,13 +14,13 @@ use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 const TOPIC: &str = "records";
 const TIME: i64 = 1_700_000_000_000;
 
-fn to(data: Data) -> v1::PartitionRecords {
+fn to_partition(data: Data) -> v1::PartitionRecords {
     v1::PartitionRecords { topic: TOPIC.to_owned(), partition: 0, data: Some(data) }
 }
 
-fn set(records: Vec<v1::Record>, compression: v1::Compression) -> v1::PartitionRecords {
+fn record_set(records: Vec<v1::Record>, compression: v1::Compression) -> v1::PartitionRecords {
     let compression = compression.into();
-    to(Data::Records(v1::RecordSet { records, compression, producer: None }))
+    to_partition(Data::Records(v1::RecordSet { records, compression, producer: None }))
 }
 
 fn numbered(number: u64) -> v1::Record {
@@ -30,7 +30,7 @@ fn numbered(number: u64) -> v1::Record {
 
 /// Returns edge case records: null and empty keys and values, duplicate and valueless headers, and
 /// a large value.
-fn peculiar() -> Vec<v1::Record> {
+fn edge_case_records() -> Vec<v1::Record> {
     let header = |name: &str, value: Option<&'static str>| v1::Header {
         name: name.to_owned(),
         value: value.map(Bytes::from),
@@ -62,17 +62,17 @@ fn peculiar() -> Vec<v1::Record> {
 }
 
 /// Starts a cluster with the topic, and returns it with a client for each node.
-async fn scene(name: &str) -> (Cluster, Vec<Api>) {
-    let cluster = Cluster::stable(name).await;
+async fn start_cluster(name: &str) -> (Cluster, Vec<Api>) {
+    let cluster = Cluster::start_stable(name).await;
     cluster.create_topic(TOPIC, 1).await;
     cluster.leader(TOPIC, 0).await;
-    let nodes = cluster.addresses().into_iter().map(Api::to).collect();
+    let nodes = cluster.addresses().into_iter().map(Api::new).collect();
     (cluster, nodes)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_come_back_as_they_went_in() {
-    let (_cluster, nodes) = scene("as-they-went-in").await;
+async fn records_round_trip_unchanged() {
+    let (_cluster, nodes) = start_cluster("as-they-went-in").await;
     let mut expected = Vec::new();
     let compressions = [
         v1::Compression::None,
@@ -81,12 +81,13 @@ async fn records_come_back_as_they_went_in() {
         v1::Compression::Lz4,
         v1::Compression::Zstd,
     ];
-    for (turn, compression) in compressions.into_iter().enumerate() {
-        let node = &nodes[turn % nodes.len()];
-        let written = node.produce(set(peculiar(), compression)).await.expect("written");
+    for (index, compression) in compressions.into_iter().enumerate() {
+        let node = &nodes[index % nodes.len()];
+        let written =
+            node.produce(record_set(edge_case_records(), compression)).await.expect("written");
         assert_eq!(written.base_offset, expected.len() as u64);
         assert_eq!(written.durability(), v1::Durability::QuorumFsync);
-        for record in peculiar() {
+        for record in edge_case_records() {
             let offset = expected.len() as u64;
             expected.push(v1::Record { offset, ..record });
         }
@@ -106,8 +107,8 @@ async fn records_come_back_as_they_went_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn encoded_batches_are_kept_byte_for_byte() {
-    let (_cluster, nodes) = scene("byte-for-byte").await;
+async fn encoded_batches_are_stored_byte_for_byte() {
+    let (_cluster, nodes) = start_cluster("byte-for-byte").await;
     let mut sent = Vec::new();
     for compression in Compression::ALL {
         let mut builder = BatchBuilder::new(Limits::default());
@@ -116,7 +117,7 @@ async fn encoded_batches_are_kept_byte_for_byte() {
             builder.push(TIME, Some(b"k"), Some(value.as_bytes()), &[]).expect("within limits");
         }
         let batch = builder.finish(compression, None).expect("within limits").into_bytes();
-        nodes[0].produce(to(Data::Batch(batch.clone()))).await.expect("written");
+        nodes[0].produce(to_partition(Data::Batch(batch.clone()))).await.expect("written");
         sent.push(batch);
     }
     let request = v1::FetchRequest {
@@ -124,8 +125,8 @@ async fn encoded_batches_are_kept_byte_for_byte() {
         format: v1::RecordFormat::Batches.into(),
         ..Default::default()
     };
-    let answer = nodes[1].log().fetch(request).await.expect("read").into_inner();
-    let got = &answer.partitions[0].batches;
+    let response = nodes[1].log().fetch(request).await.expect("read").into_inner();
+    let got = &response.partitions[0].batches;
     let got: Vec<Bytes> = got.clone();
     assert_eq!(got.len(), sent.len());
     for (number, (got, sent)) in got.iter().zip(&sent).enumerate() {
@@ -138,18 +139,18 @@ async fn encoded_batches_are_kept_byte_for_byte() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_node_answers_and_says_who_leads() {
-    let (mut cluster, nodes) = scene("any-node").await;
+async fn followers_forward_or_return_leader_hint() {
+    let (mut cluster, nodes) = start_cluster("any-node").await;
     let (_, leader) = cluster.leader(TOPIC, 0).await;
     let address = cluster.node(leader).spec.client.to_string();
     for node in &nodes {
         let request = v1::ProduceRequest {
             routing: v1::Routing::LeaderOnly.into(),
-            partitions: vec![set(vec![numbered(0)], v1::Compression::None)],
+            partitions: vec![record_set(vec![numbered(0)], v1::Compression::None)],
             ..Default::default()
         };
-        let answer = node.log().produce(request).await.expect("the call succeeds").into_inner();
-        let error = answer.results.into_iter().next().and_then(|result| result.error);
+        let response = node.log().produce(request).await.expect("the call succeeds").into_inner();
+        let error = response.results.into_iter().next().and_then(|result| result.error);
         if node.address.to_string() == address {
             assert!(error.is_none(), "the leader rejected the request: {error:?}");
         } else {
@@ -158,32 +159,34 @@ async fn any_node_answers_and_says_who_leads() {
             let hint = error.leader.expect("the error names the leader");
             assert_eq!((hint.node_id, hint.address), (leader, address.clone()));
         }
-        node.produce(set(vec![numbered(0)], v1::Compression::None)).await.expect("forwarded");
+        node.produce(record_set(vec![numbered(0)], v1::Compression::None))
+            .await
+            .expect("forwarded");
     }
     let (_, end) = nodes[0].offsets(TOPIC, 0).await.expect("read");
     assert_eq!(end, 4, "expected three writes with default routing and one leader-only write");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_stream_keeps_its_order() {
+async fn produce_stream_preserves_order() {
     const REQUESTS: u64 = 500;
-    let (_cluster, nodes) = scene("produce-stream").await;
+    let (_cluster, nodes) = start_cluster("produce-stream").await;
     // Use every node, to check that forwarding to the leader preserves the order.
-    for (turn, node) in nodes.iter().enumerate() {
-        let start = turn as u64 * REQUESTS;
+    for (index, node) in nodes.iter().enumerate() {
+        let start = index as u64 * REQUESTS;
         let requests = (0..REQUESTS).map(move |number| v1::ProduceRequest {
             correlation_id: number,
-            partitions: vec![set(vec![numbered(start + number)], v1::Compression::None)],
+            partitions: vec![record_set(vec![numbered(start + number)], v1::Compression::None)],
             ..Default::default()
         });
-        let answers = node.log().produce_stream(tokio_stream::iter(requests)).await;
-        let mut answers = answers.expect("the stream is opened").into_inner();
+        let responses = node.log().produce_stream(tokio_stream::iter(requests)).await;
+        let mut responses = responses.expect("the stream is opened").into_inner();
         let mut offsets = BTreeMap::new();
-        while let Some(answer) = answers.next().await {
-            let mut answer = answer.expect("the call succeeds");
-            let result = answer.results.remove(0);
-            part(result.error).expect("written");
-            offsets.insert(answer.correlation_id, result.base_offset);
+        while let Some(response) = responses.next().await {
+            let mut response = response.expect("the call succeeds");
+            let result = response.results.remove(0);
+            item_result(result.error).expect("written");
+            offsets.insert(response.correlation_id, result.base_offset);
         }
         let expected: BTreeMap<u64, u64> = (0..REQUESTS).map(|n| (n, start + n)).collect();
         assert_eq!(offsets, expected, "through {}", node.address);
@@ -191,49 +194,49 @@ async fn one_stream_keeps_its_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fetch_waits_and_a_stream_follows() {
-    let (_cluster, nodes) = scene("following").await;
-    let waiting = {
+async fn long_poll_and_fetch_stream_deliver_new_records() {
+    let (_cluster, nodes) = start_cluster("following").await;
+    let long_poll = {
         let node = nodes[1].clone();
         tokio::spawn(async move { node.fetch(TOPIC, 0, 0, 50_000).await })
     };
-    let (ask, asked) = tokio::sync::mpsc::channel(8);
+    let (sender, receiver) = tokio::sync::mpsc::channel(8);
     let request = |request| v1::FetchStreamRequest { request: Some(request), format: 0 };
     let partition = v1::FetchPartition { topic: TOPIC.to_owned(), ..Default::default() };
     let open = v1::fetch_stream_request::Open { partition: Some(partition) };
-    ask.send(request(v1::fetch_stream_request::Request::Open(open))).await.unwrap();
+    sender.send(request(v1::fetch_stream_request::Request::Open(open))).await.unwrap();
     let credit = |bytes| {
         request(v1::fetch_stream_request::Request::Credit(v1::fetch_stream_request::Credit {
             bytes,
         }))
     };
-    ask.send(credit(1 << 20)).await.unwrap();
-    let stream = nodes[2].log().fetch_stream(ReceiverStream::new(asked)).await;
+    sender.send(credit(1 << 20)).await.unwrap();
+    let stream = nodes[2].log().fetch_stream(ReceiverStream::new(receiver)).await;
     let mut stream = stream.expect("the stream is opened").into_inner();
 
     for number in 0..100 {
-        let one = set(vec![numbered(number)], v1::Compression::None);
+        let one = record_set(vec![numbered(number)], v1::Compression::None);
         nodes[0].produce(one).await.expect("written");
     }
     let first =
-        waiting.await.expect("no panic").expect("the long poll returns when records arrive");
+        long_poll.await.expect("no panic").expect("the long poll returns when records arrive");
     assert_eq!(first.records[0].offset, 0);
     let mut next = 0;
     while next < 100 {
-        let message = tokio::time::timeout(wait::PATIENCE, stream.next()).await.expect("in time");
+        let message = tokio::time::timeout(wait::TIMEOUT, stream.next()).await.expect("in time");
         let message =
             message.expect("the stream stays open").expect("the response is not an error");
-        ask.send(credit(message.credit_used)).await.unwrap();
+        sender.send(credit(message.credit_used)).await.unwrap();
         let Some(partition) = message.partition else { continue };
-        part(partition.error).expect("no error");
+        item_result(partition.error).expect("no error");
         for record in partition.records {
             assert_eq!(record.offset, next);
             assert_eq!(record.value, numbered(next).value);
             next += 1;
         }
     }
-    drop(ask);
-    let end = tokio::time::timeout(wait::PATIENCE, stream.next()).await.expect("in time");
+    drop(sender);
+    let end = tokio::time::timeout(wait::TIMEOUT, stream.next()).await.expect("in time");
     assert!(
         end.is_none_or(|message| message.is_ok()),
         "closing the request side must end the stream without an error"
@@ -241,11 +244,11 @@ async fn a_fetch_waits_and_a_stream_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_are_found_and_records_deleted() {
-    let (_cluster, nodes) = scene("offsets").await;
+async fn offsets_are_found_by_timestamp_and_records_are_deleted() {
+    let (_cluster, nodes) = start_cluster("offsets").await;
     for start in [0, 10, 20] {
         let records = (start..start + 10).map(numbered).collect();
-        nodes[0].produce(set(records, v1::Compression::Lz4)).await.expect("written");
+        nodes[0].produce(record_set(records, v1::Compression::Lz4)).await.expect("written");
     }
     let at = |timestamp_ms| {
         let node = nodes[1].clone();
@@ -254,10 +257,10 @@ async fn offsets_are_found_and_records_deleted() {
             let at = Some(At::TimestampMs(timestamp_ms));
             let query = Query { topic: TOPIC.to_owned(), partition: 0, at };
             let request = v1::ListOffsetsRequest { queries: vec![query], ..Default::default() };
-            let answer =
+            let response =
                 node.log().list_offsets(request).await.expect("the call succeeds").into_inner();
-            let result = answer.results.into_iter().next().expect("one result");
-            part(result.error.clone()).expect("no error");
+            let result = response.results.into_iter().next().expect("one result");
+            item_result(result.error.clone()).expect("no error");
             result.found.then_some((result.offset, result.timestamp_ms))
         }
     };
@@ -272,10 +275,10 @@ async fn offsets_are_found_and_records_deleted() {
         all: false,
     };
     let request = v1::DeleteRecordsRequest { targets: vec![target] };
-    let answer =
+    let response =
         nodes[2].log().delete_records(request).await.expect("the call succeeds").into_inner();
-    assert_eq!(answer.results[0].error, None);
-    assert_eq!(answer.results[0].log_start_offset, 13);
+    assert_eq!(response.results[0].error, None);
+    assert_eq!(response.results[0].log_start_offset, 13);
     let below = nodes[0].fetch(TOPIC, 0, 12, 0).await.expect_err("offset 12 was deleted");
     assert_eq!(below.kind, ErrorKind::NotFound, "{below}");
     assert!(below.message.contains("13"), "the error must include the valid range: {below}");
@@ -287,7 +290,7 @@ async fn offsets_are_found_and_records_deleted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topics_are_created_changed_and_deleted() {
-    let (cluster, nodes) = scene("topics").await;
+    let (cluster, nodes) = start_cluster("topics").await;
     let mut topics = nodes[1].topics();
     let settings = [("retention_ms".to_owned(), "60000".to_owned())].into();
     let request = v1::CreateTopicRequest {
@@ -300,7 +303,7 @@ async fn topics_are_created_changed_and_deleted() {
     assert_eq!(created.partitions, 4);
     // The new topic is immediately writable through another node.
     for partition in 0..4 {
-        let one = set(vec![numbered(1)], v1::Compression::None);
+        let one = record_set(vec![numbered(1)], v1::Compression::None);
         let one = v1::PartitionRecords { topic: "many".to_owned(), partition, ..one };
         nodes[2].produce(one).await.expect("written");
     }
@@ -326,32 +329,33 @@ async fn topics_are_created_changed_and_deleted() {
 
     let request = v1::DeleteTopicRequest { topic: "many".to_owned() };
     topics.delete_topic(request).await.expect("deleted");
-    let one = set(vec![numbered(1)], v1::Compression::None);
+    let one = record_set(vec![numbered(1)], v1::Compression::None);
     let gone = nodes[1].produce(v1::PartitionRecords { topic: "many".to_owned(), ..one }).await;
     let gone: CallError = gone.expect_err("the topic was deleted");
     assert_eq!(gone.kind, ErrorKind::NotFound, "{gone}");
     // The name can be reused, and the new topic is empty.
     cluster.create_topic("many", 1).await;
-    let any = cluster.any();
-    let offsets = any.ask("offsets", |api| async move { api.offsets("many", 0).await }).await;
+    let any = cluster.any_node();
+    let offsets = any.retry("offsets", |api| async move { api.offsets("many", 0).await }).await;
     assert_eq!(offsets, (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn weaker_acknowledgements_say_so() {
-    let (_cluster, nodes) = scene("acks").await;
+async fn weaker_acks_report_their_durability() {
+    let (_cluster, nodes) = start_cluster("acks").await;
     let request = |acks: v1::Acks| v1::ProduceRequest {
         acks: acks.into(),
-        partitions: vec![set(vec![numbered(0)], v1::Compression::None)],
+        partitions: vec![record_set(vec![numbered(0)], v1::Compression::None)],
         ..Default::default()
     };
-    let answer =
+    let response =
         nodes[0].log().produce(request(v1::Acks::Leader)).await.expect("the call succeeds");
-    let result = answer.into_inner().results.remove(0);
+    let result = response.into_inner().results.remove(0);
     assert_eq!(result.durability(), v1::Durability::Leader);
     assert!(!result.offset_known, "the offset is assigned only at commit");
-    let answer = nodes[0].log().produce(request(v1::Acks::None)).await.expect("the call succeeds");
-    let result = answer.into_inner().results.remove(0);
+    let response =
+        nodes[0].log().produce(request(v1::Acks::None)).await.expect("the call succeeds");
+    let result = response.into_inner().results.remove(0);
     assert_eq!(result.durability(), v1::Durability::None);
     // Without failures, both records are committed shortly afterwards.
     wait::until_within(Duration::from_secs(30), "two records", || async {
@@ -364,17 +368,17 @@ async fn weaker_acknowledgements_say_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pages_for_operators() {
-    let (cluster, nodes) = scene("pages").await;
-    nodes[0].produce(set(vec![numbered(0)], v1::Compression::None)).await.expect("written");
+async fn health_and_metrics_endpoints_respond() {
+    let (cluster, nodes) = start_cluster("pages").await;
+    nodes[0].produce(record_set(vec![numbered(0)], v1::Compression::None)).await.expect("written");
     for node in &cluster.nodes {
         for path in ["/livez", "/readyz"] {
             let (status, body) = kontiki_it::http::get(node.spec.http, path).await.expect(path);
             assert_eq!(status, 200, "{path}: {body}");
         }
-        let (status, page) = kontiki_it::http::get(node.spec.http, "/metrics").await.unwrap();
+        let (status, metrics) = kontiki_it::http::get(node.spec.http, "/metrics").await.unwrap();
         assert_eq!(status, 200);
-        assert!(page.contains("# TYPE kontiki_"), "expected Prometheus text format: {page}");
+        assert!(metrics.contains("# TYPE kontiki_"), "expected Prometheus text format: {metrics}");
         let (status, _) = kontiki_it::http::get(node.spec.http, "/nowhere").await.unwrap();
         assert_eq!(status, 404);
     }

@@ -16,7 +16,7 @@ async fn create(admin: &Admin, queue: &str) {
     admin.create_queue(request).await.unwrap();
 }
 
-async fn last(admin: &Admin) -> v1::RedriveTask {
+async fn latest_redrive(admin: &Admin) -> v1::RedriveTask {
     let request = v1::ListRedrivesRequest { queue: DEAD.to_owned() };
     let listed = admin.list_redrives(request).await.unwrap();
     listed.redrives.into_iter().next().unwrap()
@@ -34,8 +34,8 @@ fn redrive(per_second: u32) -> v1::RedriveRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_redrive_survives_the_leaders_of_its_queue() {
-    let mut cluster = Cluster::of_three("redrives").await;
+async fn redrive_survives_leader_failures() {
+    let mut cluster = Cluster::start_three("redrives").await;
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
     let admin = Client::new(Options::bootstrap(&addresses)).unwrap().admin();
@@ -58,23 +58,23 @@ async fn a_redrive_survives_the_leaders_of_its_queue() {
     for round in 0..2 {
         let (_, leader) = cluster.leader(DEAD, 0).await;
         cluster.node(leader).kill();
-        let moved = last(&admin).await.progress.unwrap().moved;
+        let moved = latest_redrive(&admin).await.progress.unwrap().moved;
         assert!(
             round > 0 || moved < MESSAGES as u64,
             "the redrive finished before any leader was killed"
         );
         wait::until("the redrive to make progress", || async {
-            let task = last(&admin).await;
+            let task = latest_redrive(&admin).await;
             // On a slow machine the redrive may have finished during the previous restart.
-            let further = task.progress.unwrap().moved > moved.min(MESSAGES as u64 - 1);
-            further.then_some(()).ok_or_else(|| format!("{task:?}"))
+            let has_progressed = task.progress.unwrap().moved > moved.min(MESSAGES as u64 - 1);
+            has_progressed.then_some(()).ok_or_else(|| format!("{task:?}"))
         })
         .await;
         cluster.node(leader).start();
-        cluster.node(leader).ready().await;
+        cluster.node(leader).wait_ready().await;
     }
     let task = wait::until("the redrive to finish", || async {
-        let task = last(&admin).await;
+        let task = latest_redrive(&admin).await;
         let ended = task.status() != v1::RedriveStatus::Running;
         if ended { Ok(task) } else { Err(format!("{task:?}")) }
     })
@@ -106,8 +106,8 @@ async fn a_redrive_survives_the_leaders_of_its_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_redrive_ends_when_it_is_cancelled_or_its_call_ends() {
-    let cluster = Cluster::stable("redrives-cancelled").await;
+async fn redrive_stops_when_canceled_or_its_call_is_dropped() {
+    let cluster = Cluster::start_stable("redrives-cancelled").await;
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let one = Client::new(Options::bootstrap(&[&addresses[0]])).unwrap().admin();
     let two = Client::new(Options::bootstrap(&[&addresses[1]])).unwrap().admin();
@@ -131,23 +131,24 @@ async fn a_redrive_ends_when_it_is_cancelled_or_its_call_ends() {
         wait::until("the redrive to be canceled", move || {
             let admin = admin.clone();
             async move {
-                let task = last(&admin).await;
-                let is_so = task.redrive == number && task.status() == v1::RedriveStatus::Cancelled;
-                is_so.then_some(()).ok_or_else(|| format!("{task:?}"))
+                let task = latest_redrive(&admin).await;
+                let is_canceled =
+                    task.redrive == number && task.status() == v1::RedriveStatus::Cancelled;
+                is_canceled.then_some(()).ok_or_else(|| format!("{task:?}"))
             }
         })
     };
     ended(number).await;
 
-    let (begun, mut heard) = tokio::sync::mpsc::channel(1);
+    let (progress_sender, mut progress_receiver) = tokio::sync::mpsc::channel(1);
     let following = tokio::spawn(async move {
         let first = |step: &v1::RedriveProgress| {
             // Only the first progress update is needed.
-            let _ = begun.try_send(step.redrive);
+            let _ = progress_sender.try_send(step.redrive);
         };
         two.redrive(redrive(1), first).await
     });
-    let number = heard.recv().await.unwrap();
+    let number = progress_receiver.recv().await.unwrap();
     following.abort();
     ended(number).await;
     let counts = v1::DescribeQueueRequest { queue: DEAD.to_owned() };

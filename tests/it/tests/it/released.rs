@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use kontiki_it::{Cluster, Launch, process, wait};
+use kontiki_it::{Cluster, LaunchConfig, process, wait};
 use serde_json::Value;
 
 use crate::command_line::kontiki;
@@ -15,12 +15,12 @@ const RELEASES: [&str; 2] = ["e62d41a", "2a7ad36"];
 /// `tests/released/open_data.py` checks it.
 const RELEASES_READ_HERE: [&str; 1] = ["e62d41a"];
 
-fn folder(release: &str) -> PathBuf {
+fn release_dir(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release)
 }
 
-fn text(release: &str, file: &str) -> String {
-    let path = folder(release).join(file);
+fn read_release_file(release: &str, file: &str) -> String {
+    let path = release_dir(release).join(file);
     std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
@@ -36,18 +36,18 @@ fn run(cluster: &Cluster, arguments: &[&str]) -> String {
 }
 
 fn json(cluster: &Cluster, arguments: &[&str]) -> Value {
-    let answer = run(cluster, &[arguments, &["--output", "json"]].concat());
-    serde_json::from_str(&answer).unwrap_or_else(|e| panic!("{arguments:?}: {e}: {answer}"))
+    let output = run(cluster, &[arguments, &["--output", "json"]].concat());
+    serde_json::from_str(&output).unwrap_or_else(|e| panic!("{arguments:?}: {e}: {output}"))
 }
 
 /// Appends a line for each scalar field in `value`, at any depth, whose name is in `names`.
-fn pick(value: &Value, names: &[&str], path: &str, lines: &mut Vec<String>) {
+fn collect_fields(value: &Value, names: &[&str], path: &str, lines: &mut Vec<String>) {
     if let Value::Array(items) = value {
-        items.iter().for_each(|item| pick(item, names, path, lines));
+        items.iter().for_each(|item| collect_fields(item, names, path, lines));
     }
     for (name, value) in value.as_object().into_iter().flatten() {
         if value.is_object() || value.is_array() {
-            pick(value, names, path, lines);
+            collect_fields(value, names, path, lines);
         } else if names.contains(&name.as_str()) {
             lines.push(format!("{path} {name} {value}"));
         }
@@ -72,7 +72,7 @@ fn read(cluster: &Cluster) -> Vec<String> {
         records.sort();
         lines.extend(records.iter().map(|(p, offset, r)| format!("{topic} {p} {offset} {r}")));
     }
-    let file = cluster.folder().join("file");
+    let file = cluster.directory().join("file");
     let path = file.display().to_string();
     run(cluster, &["consume", "files", "--from", "earliest", "--until-end", "-o", &path]);
     let bytes = std::fs::read(&file).expect("the consumer wrote the file");
@@ -86,7 +86,7 @@ fn read(cluster: &Cluster) -> Vec<String> {
         ("ordered", [&stored[..], &set[3..5]].concat()),
         ("prio", [&stored[..], &set[5..]].concat()),
     ] {
-        pick(&json(cluster, &["queue", "describe", queue]), &names, queue, &mut lines);
+        collect_fields(&json(cluster, &["queue", "describe", queue]), &names, queue, &mut lines);
     }
     for (command, names) in [
         (&["queue", "peek", "ordered"][..], &["body", "group"][..]),
@@ -94,16 +94,17 @@ fn read(cluster: &Cluster) -> Vec<String> {
         (&["subscription", "list"], &["subscription", "pattern"]),
         (&["topic", "list"], &["topic"]),
     ] {
-        pick(&json(cluster, command), names, &command.join(" "), &mut lines);
+        collect_fields(&json(cluster, command), names, &command.join(" "), &mut lines);
     }
     lines
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_stored_is_read_as_before() {
+async fn data_of_earlier_releases_reads_unchanged() {
     for release in RELEASES_READ_HERE {
-        let data = Some(folder(release).join("data.tar.gz"));
-        let cluster = Cluster::launch("released", 3, Launch { data, ..Launch::default() }).await;
+        let data = Some(release_dir(release).join("data.tar.gz"));
+        let cluster =
+            Cluster::launch("released", 3, LaunchConfig { data, ..LaunchConfig::default() }).await;
         let read = read(&cluster).join("\n") + "\n";
         // To record a new release, run this test with its binary and set this variable to the
         // output path.
@@ -111,13 +112,13 @@ async fn what_was_stored_is_read_as_before() {
             std::fs::write(path, &read).expect("the output file can be written");
             return;
         }
-        let expected = text(release, "read.txt");
+        let expected = read_release_file(release, "read.txt");
         for (now, then) in read.lines().zip(expected.lines()) {
             assert_eq!(now, then, "{release}");
         }
         assert_eq!(read.lines().count(), expected.lines().count(), "{release}");
         // A receipt issued by the old release must still be valid.
-        let receipt = text(release, "receipt");
+        let receipt = read_release_file(release, "receipt");
         run(&cluster, &["queue", "ack", "held", receipt.trim(), "--even-if-ended"]);
         // The cluster must accept new writes.
         run(&cluster, &["queue", "send", "jobs", "one more"]);
@@ -125,9 +126,10 @@ async fn what_was_stored_is_read_as_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_journal_waits_until_no_node_can_go_back_to_a_release_without_one() {
-    let data = Some(folder(RELEASES[0]).join("data.tar.gz"));
-    let cluster = Cluster::launch("journal", 3, Launch { data, ..Launch::default() }).await;
+async fn journal_is_unused_until_feature_level_is_raised() {
+    let data = Some(release_dir(RELEASES[0]).join("data.tar.gz"));
+    let cluster =
+        Cluster::launch("journal", 3, LaunchConfig { data, ..LaunchConfig::default() }).await;
     let in_use = || {
         for _ in 0..3 {
             run(&cluster, &["queue", "send", "jobs", "small"]);
@@ -147,20 +149,20 @@ async fn the_journal_waits_until_no_node_can_go_back_to_a_release_without_one() 
 
 /// Collects one line for each subcommand, argument and flag under the command `path`, from its help
 /// text.
-fn offered(path: &[&str], lines: &mut BTreeSet<String>) {
+fn collect_flags(path: &[&str], lines: &mut BTreeSet<String>) {
     let output = Command::new(process::binary()).args(path).arg("--help").output();
     let help = String::from_utf8(output.expect("the command starts").stdout).expect("help is text");
     let name = if path.is_empty() { "-".to_owned() } else { path.join(" ") };
-    let mut part = "";
+    let mut section = "";
     let mut commands = Vec::new();
     for line in help.lines() {
         if line.ends_with(':') && line.starts_with(|c: char| c.is_ascii_uppercase()) {
-            part = line;
+            section = line;
             continue;
         }
         let (indent, first) = (line.len() - line.trim_start().len(), line.trim_start());
         let word = first.split_whitespace().next().unwrap_or_default();
-        match part {
+        match section {
             "Commands:" if indent == 2 && word != "help" => commands.push(word.to_owned()),
             "Arguments:" if indent == 2 && first.starts_with(['<', '[']) => {
                 lines.insert(format!("{name} {word}"));
@@ -177,18 +179,17 @@ fn offered(path: &[&str], lines: &mut BTreeSet<String>) {
     }
     for command in commands {
         lines.insert(format!("{name} command {command}"));
-        offered(&[path, &[&command]].concat(), lines);
+        collect_flags(&[path, &[&command]].concat(), lines);
     }
 }
 
 #[test]
-fn every_command_and_flag_is_still_there() {
-    let mut offered_now = BTreeSet::new();
-    offered(&[], &mut offered_now);
+fn released_commands_and_flags_still_exist() {
+    let mut current = BTreeSet::new();
+    collect_flags(&[], &mut current);
     for release in RELEASES {
-        let flags = text(release, "flags.txt");
-        let missing: Vec<&str> =
-            flags.lines().filter(|line| !offered_now.contains(*line)).collect();
+        let flags = read_release_file(release, "flags.txt");
+        let missing: Vec<&str> = flags.lines().filter(|line| !current.contains(*line)).collect();
         assert!(
             missing.is_empty(),
             "commands or flags of release {release} are missing: {missing:#?}"
@@ -197,9 +198,9 @@ fn every_command_and_flag_is_still_there() {
 }
 
 #[test]
-fn every_setting_is_still_taken() {
+fn released_settings_are_still_accepted() {
     for release in RELEASES {
-        let config = folder(release).join("config.toml");
+        let config = release_dir(release).join("config.toml");
         let check = ["config", "check", "--skip-files", "--set", "node.id=1", "--config"];
         let output = Command::new(process::binary()).args(check).arg(&config).output();
         let output = output.expect("the command starts");

@@ -20,14 +20,14 @@ async fn create(client: &Client, queue: &str) {
     client.admin().create_queue(request).await.unwrap();
 }
 
-fn question(body: &str, timeout_ms: u32) -> v1::RequestRequest {
+fn new_request(body: &str, timeout_ms: u32) -> v1::RequestRequest {
     let (queue, body) = (QUEUE.to_owned(), body.to_owned().into());
     v1::RequestRequest { queue, body, timeout_ms, ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replies_find_the_node_on_which_their_caller_waits() {
-    let cluster = Cluster::stable("requests").await;
+async fn replies_reach_caller_on_any_node() {
+    let cluster = Cluster::start_stable("requests").await;
     let nodes = [client(&cluster, 1), client(&cluster, 2), client(&cluster, 3)];
     create(&nodes[0], QUEUE).await;
     let (stop, stopped) = watch::channel(false);
@@ -47,26 +47,26 @@ async fn replies_find_the_node_on_which_their_caller_waits() {
     };
     // Send requests through every node, including the queue's leader.
     for number in 0..30_usize {
-        let asked = nodes[number % 3].request(question(&number.to_string(), 20_000)).await;
-        let answer = asked.unwrap();
-        assert_eq!(answer.body, (2 * number).to_string());
-        assert_eq!(answer.error, None);
+        let result = nodes[number % 3].request(new_request(&number.to_string(), 20_000)).await;
+        let response = result.unwrap();
+        assert_eq!(response.body, (2 * number).to_string());
+        assert_eq!(response.error, None);
     }
-    let answer = nodes[2].request(question("seven", 20_000)).await.unwrap();
-    assert!(answer.error.unwrap().contains("invalid digit"));
+    let response = nodes[2].request(new_request("seven", 20_000)).await.unwrap();
+    assert!(response.error.unwrap().contains("invalid digit"));
     stop.send(true).unwrap();
     let summary = worker.await.unwrap();
     assert_eq!((summary.replied, summary.acknowledged), (31, 31), "{summary:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_not_answered_in_time_is_over() {
-    let cluster = Cluster::stable("requests-late").await;
+async fn requests_time_out_and_late_replies_are_rejected() {
+    let cluster = Cluster::start_stable("requests-late").await;
     let (one, two) = (client(&cluster, 1), client(&cluster, 2));
     create(&one, QUEUE).await;
     create(&one, "answers").await;
 
-    let error = one.request(question("nobody is there", 3_000)).await.unwrap_err();
+    let error = one.request(new_request("nobody is there", 3_000)).await.unwrap_err();
     assert_eq!((error.kind, error.code), (v1::ErrorKind::Unknown, 1041), "{error}");
     let receive = |queue: &str, wait_ms| v1::ReceiveRequest {
         queue: queue.to_owned(),
@@ -78,12 +78,12 @@ async fn what_is_not_answered_in_time_is_over() {
     assert!(left.is_empty(), "a request was delivered after it had timed out");
 
     // The request must be received before it expires.
-    let asking = {
+    let caller = {
         let one = one.clone();
-        tokio::spawn(async move { one.request(question("too late", 10_000)).await })
+        tokio::spawn(async move { one.request(new_request("too late", 10_000)).await })
     };
     let received = two.admin().receive(receive(QUEUE, 20_000)).await.unwrap().messages;
-    let error = asking.await.unwrap().unwrap_err();
+    let error = caller.await.unwrap().unwrap_err();
     assert_eq!(error.code, 1041, "{error}");
     let error = two.respond(&received[0], Response::new("late")).await.unwrap_err();
     assert_eq!((error.kind, error.code), (v1::ErrorKind::NotFound, 1042), "{error}");
@@ -105,9 +105,9 @@ async fn what_is_not_answered_in_time_is_over() {
         }
     };
     two.respond(&received, Response::new("later")).await.unwrap();
-    let answers = one.admin().receive(receive("answers", 20_000)).await.unwrap().messages;
-    assert_eq!(answers[0].body, "later");
-    assert_eq!(answers[0].headers, [header("kontiki.correlation-id", "17")]);
+    let replies = one.admin().receive(receive("answers", 20_000)).await.unwrap().messages;
+    assert_eq!(replies[0].body, "later");
+    assert_eq!(replies[0].headers, [header("kontiki.correlation-id", "17")]);
     for wrong in ["answers", "node:1:xyz"] {
         let reply = v1::ReplyRequest { reply_to: wrong.to_owned(), ..Default::default() };
         let error = two.reply(reply).await.unwrap_err();

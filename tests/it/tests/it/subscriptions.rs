@@ -26,7 +26,7 @@ fn clients(cluster: &Cluster) -> Vec<Client> {
     (0..addresses.len()).map(from).collect()
 }
 
-async fn topics(client: &Client, names: &[&str]) {
+async fn create_topics(client: &Client, names: &[&str]) {
     for name in names {
         let topic = (*name).to_owned();
         let request = v1::CreateTopicRequest { topic, partitions: 2, ..Default::default() };
@@ -67,12 +67,12 @@ fn write_across_kill(
 }
 
 /// The number of deliveries of each number.
-type Counts = BTreeMap<u64, u32>;
+type DeliveryCounts = BTreeMap<u64, u32>;
 
 /// Receives and acknowledges records until every number in `wanted` has been delivered.
-async fn take(subscription: &mut Subscription, counts: &mut Counts, wanted: &[u64]) {
+async fn receive_all(subscription: &mut Subscription, counts: &mut DeliveryCounts, wanted: &[u64]) {
     while wanted.iter().any(|number| !counts.contains_key(number)) {
-        let next = tokio::time::timeout(wait::PATIENCE, subscription.next()).await;
+        let next = tokio::time::timeout(wait::TIMEOUT, subscription.next()).await;
         let missing = wanted.iter().find(|number| !counts.contains_key(number));
         let published =
             next.unwrap_or_else(|_| panic!("timed out waiting for {missing:?}")).unwrap();
@@ -94,10 +94,10 @@ async fn list(client: &Client) -> v1::ListSubscriptionsResponse {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_open_subscription_survives_the_nodes_and_misses_nothing() {
-    let mut cluster = Cluster::of_three("subscribe-survive").await;
+async fn ephemeral_subscription_misses_nothing_during_node_failures() {
+    let mut cluster = Cluster::start_three("subscribe-survive").await;
     let clients = clients(&cluster);
-    topics(&clients[0], &["events.a", "events.b", "other"]).await;
+    create_topics(&clients[0], &["events.a", "events.b", "other"]).await;
     let options = SubscribeOptions {
         pattern: "events.*".to_owned(),
         filter: red(),
@@ -105,7 +105,7 @@ async fn an_open_subscription_survives_the_nodes_and_misses_nothing() {
     };
     let mut subscription = clients[1].subscribe(options).await.unwrap();
     let names = &["events.a", "events.b", "other", "events.a"];
-    let mut counts = Counts::new();
+    let mut counts = DeliveryCounts::new();
     for round in 0..3_u32 {
         let from = u64::from(round) * 200;
         let (_, leader) = cluster.leader("events.a", 0).await;
@@ -115,13 +115,13 @@ async fn an_open_subscription_survives_the_nodes_and_misses_nothing() {
         let is_wanted =
             |n: &u64| n.is_multiple_of(3) && names[usize::try_from(n % 4).unwrap()] != "other";
         let wanted: Vec<u64> = (from..from + 200).filter(is_wanted).collect();
-        take(&mut subscription, &mut counts, &wanted[..wanted.len() / 4]).await;
+        receive_all(&mut subscription, &mut counts, &wanted[..wanted.len() / 4]).await;
         cluster.node(victim).kill();
         killed.send(()).unwrap();
-        take(&mut subscription, &mut counts, &wanted).await;
+        receive_all(&mut subscription, &mut counts, &wanted).await;
         writer.await.unwrap();
         cluster.node(victim).start();
-        cluster.node(victim).ready().await;
+        cluster.node(victim).wait_ready().await;
     }
     // The client tracks its position, so no record is delivered twice.
     assert!(counts.values().all(|count| *count == 1), "{counts:?}");
@@ -136,11 +136,11 @@ async fn an_open_subscription_survives_the_nodes_and_misses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_durable_subscription_goes_on_where_it_was_acknowledged() {
-    let mut cluster = Cluster::of_three("subscribe-durable").await;
+async fn durable_subscription_resumes_at_acknowledged_position() {
+    let mut cluster = Cluster::start_three("subscribe-durable").await;
     let clients = clients(&cluster);
     let names = &["orders.a", "orders.b"];
-    topics(&clients[0], names).await;
+    create_topics(&clients[0], names).await;
     write(&clients[0], names, 0..20).await;
     let create = v1::CreateSubscriptionRequest {
         subscription: "audit".to_owned(),
@@ -151,10 +151,10 @@ async fn a_durable_subscription_goes_on_where_it_was_acknowledged() {
     };
     clients[0].admin().create_subscription(create).await.unwrap();
     let named = || SubscribeOptions { name: "audit".to_owned(), ..SubscribeOptions::default() };
-    let mut counts = Counts::new();
+    let mut counts = DeliveryCounts::new();
     let mut subscription = clients[0].subscribe(named()).await.unwrap();
     let all: Vec<u64> = (0..20).collect();
-    take(&mut subscription, &mut counts, &all).await;
+    receive_all(&mut subscription, &mut counts, &all).await;
 
     // Only one consumer may be attached, and the other nodes know which node it uses.
     let node = list(&clients[1]).await.durable[0].attached.clone().unwrap().node_id;
@@ -171,23 +171,23 @@ async fn a_durable_subscription_goes_on_where_it_was_acknowledged() {
     let mut subscription = clients[1].subscribe(named()).await.unwrap();
     let (killed, writer) = write_across_kill(&clients[0], names, 20..220);
     let all: Vec<u64> = (0..220).collect();
-    take(&mut subscription, &mut counts, &all[..60]).await;
+    receive_all(&mut subscription, &mut counts, &all[..60]).await;
     let node = list(&clients[2]).await.durable[0].attached.clone().unwrap().node_id;
     cluster.node(node).kill();
     killed.send(()).unwrap();
-    take(&mut subscription, &mut counts, &all).await;
+    receive_all(&mut subscription, &mut counts, &all).await;
     writer.await.unwrap();
     assert_eq!(counts.len(), 220);
     subscription.close().await.unwrap();
     cluster.node(node).start();
-    cluster.node(node).ready().await;
+    cluster.node(node).wait_ready().await;
 
     // Replay from the earliest record.
     let from = Some(At::Earliest(true));
     let replay = SubscribeOptions { reset: true, from, ..named() };
     let mut subscription = clients[2].subscribe(replay).await.unwrap();
-    let mut again = Counts::new();
-    take(&mut subscription, &mut again, &all).await;
+    let mut again = DeliveryCounts::new();
+    receive_all(&mut subscription, &mut again, &all).await;
     let delete = v1::DeleteSubscriptionRequest { subscription: "audit".to_owned() };
     clients[0].admin().delete_subscription(delete).await.unwrap();
     let ended = tokio::time::timeout(Duration::from_secs(60), async {
@@ -201,10 +201,10 @@ async fn a_durable_subscription_goes_on_where_it_was_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_command_line_subscribes() {
-    let cluster = Cluster::stable("subscribe-command-line").await;
+async fn command_line_manages_and_reads_subscriptions() {
+    let cluster = Cluster::start_stable("subscribe-command-line").await;
     let client = clients(&cluster).remove(0);
-    topics(&client, &["t.a", "t.b"]).await;
+    create_topics(&client, &["t.a", "t.b"]).await;
     let addresses: Vec<String> = cluster.addresses().iter().map(ToString::to_string).collect();
     let run = |arguments: &[&str]| {
         let mut command = Command::new(process::binary());

@@ -6,24 +6,24 @@ enum State {
     Code,
     LineComment,
     BlockComment { depth: usize },
-    Text,
-    RawText { hashes: usize },
+    Str,
+    RawStr { hashes: usize },
 }
 
 /// Splits `text` into classified lines.
 pub(super) fn lines(text: &str) -> Vec<Line> {
-    let letters: Vec<char> = text.chars().collect();
-    let mut lexer = Lexer { letters: &letters, at: 0, state: State::Code, line: Line::default() };
+    let chars: Vec<char> = text.chars().collect();
+    let mut lexer = Lexer { chars: &chars, position: 0, state: State::Code, line: Line::default() };
     let mut lines = Vec::new();
-    while let Some(letter) = lexer.peek(0) {
-        if letter == '\n' {
+    while let Some(character) = lexer.peek(0) {
+        if character == '\n' {
             if matches!(lexer.state, State::LineComment) {
                 lexer.state = State::Code;
             }
-            lexer.at += 1;
+            lexer.position += 1;
             lines.push(std::mem::take(&mut lexer.line));
         } else {
-            lexer.step(letter);
+            lexer.step(character);
         }
     }
     if !lexer.line.text.is_empty() {
@@ -33,88 +33,90 @@ pub(super) fn lines(text: &str) -> Vec<Line> {
 }
 
 struct Lexer<'a> {
-    letters: &'a [char],
-    at: usize,
+    chars: &'a [char],
+    position: usize,
     state: State,
     line: Line,
 }
 
 impl Lexer<'_> {
     fn peek(&self, ahead: usize) -> Option<char> {
-        self.letters.get(self.at + ahead).copied()
+        self.chars.get(self.position + ahead).copied()
     }
 
     /// Consumes `count` characters, none of which may be a line break.
-    fn take(&mut self, count: usize) -> String {
-        let end = (self.at + count).min(self.letters.len());
-        let taken: String = self.letters[self.at..end].iter().collect();
-        self.line.text.push_str(&taken);
-        self.at = end;
-        taken
+    fn consume(&mut self, count: usize) -> String {
+        let end = (self.position + count).min(self.chars.len());
+        let consumed: String = self.chars[self.position..end].iter().collect();
+        self.line.text.push_str(&consumed);
+        self.position = end;
+        consumed
     }
 
-    fn step(&mut self, letter: char) {
+    fn step(&mut self, character: char) {
         match self.state {
-            State::Code => self.code(letter),
+            State::Code => self.code(character),
             State::LineComment => {
-                let taken = self.take(1);
-                self.line.comment.push_str(&taken);
+                let consumed = self.consume(1);
+                self.line.comment.push_str(&consumed);
             }
-            State::BlockComment { depth } => self.block_comment(letter, depth),
-            State::Text => self.text(letter),
-            State::RawText { hashes } => self.raw_text(letter, hashes),
+            State::BlockComment { depth } => self.block_comment(character, depth),
+            State::Str => self.string(character),
+            State::RawStr { hashes } => self.raw_string(character, hashes),
         }
     }
 
-    fn code(&mut self, letter: char) {
-        match (letter, self.peek(1)) {
+    fn code(&mut self, character: char) {
+        match (character, self.peek(1)) {
             ('/', Some('/')) => self.state = State::LineComment,
             ('/', Some('*')) => {
-                let taken = self.take(2);
-                self.line.comment.push_str(&taken);
+                let consumed = self.consume(2);
+                self.line.comment.push_str(&consumed);
                 self.state = State::BlockComment { depth: 1 };
             }
             ('"', _) => {
-                self.take(1);
+                self.consume(1);
                 self.line.code.push('"');
-                self.state = State::Text;
+                self.state = State::Str;
             }
-            ('r', Some('"' | '#')) if !self.follows_a_name() && self.raw_hashes().is_some() => {
+            ('r', Some('"' | '#')) if !self.follows_identifier() && self.raw_hashes().is_some() => {
                 let hashes = self.raw_hashes().unwrap_or_default();
-                self.take(hashes + 2);
+                self.consume(hashes + 2);
                 self.line.code.push_str("r\"");
-                self.state = State::RawText { hashes };
+                self.state = State::RawStr { hashes };
             }
-            ('\'', _) if self.character_letters().is_some() => {
-                let count = self.character_letters().unwrap_or(1);
-                self.take(count);
+            ('\'', _) if self.char_literal_len().is_some() => {
+                let count = self.char_literal_len().unwrap_or(1);
+                self.consume(count);
                 self.line.code.push_str("''");
             }
             _ => {
-                let taken = self.take(1);
-                self.line.code.push_str(&taken);
+                let consumed = self.consume(1);
+                self.line.code.push_str(&consumed);
             }
         }
     }
 
     /// Returns whether the previous character is part of an identifier (`br"` starts a raw string,
     /// `far"` does not).
-    fn follows_a_name(&self) -> bool {
-        let before = self.at.checked_sub(1).and_then(|at| self.letters.get(at));
-        before.is_some_and(|letter| letter.is_alphanumeric() && *letter != 'b' || *letter == '_')
+    fn follows_identifier(&self) -> bool {
+        let before = self.position.checked_sub(1).and_then(|position| self.chars.get(position));
+        before.is_some_and(|character| {
+            character.is_alphanumeric() && *character != 'b' || *character == '_'
+        })
     }
 
     /// Returns the number of hashes if a raw string starts at the current position.
     fn raw_hashes(&self) -> Option<usize> {
-        let hashes = self.letters[self.at + 1..].iter().take_while(|l| **l == '#').count();
+        let hashes = self.chars[self.position + 1..].iter().take_while(|l| **l == '#').count();
         (self.peek(hashes + 1) == Some('"')).then_some(hashes)
     }
 
     /// Returns the length of the character literal at the current position; `None` for a lifetime.
-    fn character_letters(&self) -> Option<usize> {
+    fn char_literal_len(&self) -> Option<usize> {
         match (self.peek(1)?, self.peek(2)?) {
             ('\\', _) => {
-                let rest = self.letters.get(self.at + 3..)?;
+                let rest = self.chars.get(self.position + 3..)?;
                 rest.iter().take(10).position(|l| *l == '\'').map(|end| end + 4)
             }
             (_, '\'') => Some(3),
@@ -122,35 +124,35 @@ impl Lexer<'_> {
         }
     }
 
-    fn block_comment(&mut self, letter: char, depth: usize) {
-        let (count, depth) = match (letter, self.peek(1)) {
+    fn block_comment(&mut self, character: char, depth: usize) {
+        let (count, depth) = match (character, self.peek(1)) {
             ('/', Some('*')) => (2, depth + 1),
             ('*', Some('/')) => (2, depth - 1),
             _ => (1, depth),
         };
-        let taken = self.take(count);
-        self.line.comment.push_str(&taken);
+        let consumed = self.consume(count);
+        self.line.comment.push_str(&consumed);
         self.state = if depth == 0 { State::Code } else { State::BlockComment { depth } };
     }
 
-    fn text(&mut self, letter: char) {
+    fn string(&mut self, character: char) {
         // An escaped line break is left for the next step, which ends the line.
-        let escaped = letter == '\\' && self.peek(1) != Some('\n');
-        self.take(if escaped { 2 } else { 1 });
-        if letter == '"' {
+        let escaped = character == '\\' && self.peek(1) != Some('\n');
+        self.consume(if escaped { 2 } else { 1 });
+        if character == '"' {
             self.line.code.push('"');
             self.state = State::Code;
         }
     }
 
-    fn raw_text(&mut self, letter: char, hashes: usize) {
-        let closes = letter == '"' && (1..=hashes).all(|n| self.peek(n) == Some('#'));
+    fn raw_string(&mut self, character: char, hashes: usize) {
+        let closes = character == '"' && (1..=hashes).all(|n| self.peek(n) == Some('#'));
         if closes {
-            self.take(hashes + 1);
+            self.consume(hashes + 1);
             self.line.code.push('"');
             self.state = State::Code;
         } else {
-            self.take(1);
+            self.consume(1);
         }
     }
 }

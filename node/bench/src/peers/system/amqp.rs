@@ -13,16 +13,16 @@ use lapin::options::{
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{BasicProperties, Channel, Connection, ConnectionProperties};
 
-use super::{Kind, Producer, Purpose, RECEIVE_WAIT, Reader, System, Worker, gather, stamp};
+use super::{Kind, Producer, Purpose, RECEIVE_WAIT, Reader, System, Worker, next_batch, timestamp};
 use crate::peers::children::Children;
 
 /// Prefetch count of a reader.
-const READ_AHEAD: u16 = 2_000;
+const READER_PREFETCH: u16 = 2_000;
 /// The AMQP delivery mode of persistent messages.
 const PERSISTENT: u8 = 2;
 
 /// A cluster of AMQP nodes, indexed from 0.
-pub trait Nodes {
+pub trait AmqpNodes {
     /// Returns the nodes' processes.
     fn processes(&self) -> &Children;
     /// Returns the AMQP port of each node.
@@ -40,34 +40,34 @@ pub struct Amqp<N> {
     admin: Channel,
 }
 
-impl<N: Nodes> Amqp<N> {
+impl<N: AmqpNodes> Amqp<N> {
     /// Connects to nodes that are ready.
-    pub async fn over(nodes: N) -> anyhow::Result<Self> {
+    pub async fn new(nodes: N) -> anyhow::Result<Self> {
         let admin = connect(nodes.amqp_ports()[0]).await?.create_channel().await?;
         Ok(Self { nodes, admin })
     }
 
     /// Connects to the node whose index is `offset` after that of the queue's leader; 0 is the
     /// leader.
-    async fn connection(&self, queue: &str, behind: usize) -> anyhow::Result<Connection> {
+    async fn connection(&self, queue: &str, offset: usize) -> anyhow::Result<Connection> {
         let ports = self.nodes.amqp_ports();
-        connect(ports[(self.nodes.leader(queue).await? + behind) % ports.len()]).await
+        connect(ports[(self.nodes.leader(queue).await? + offset) % ports.len()]).await
     }
 
     async fn consume(
         &self,
         connection: &Connection,
         name: &str,
-        ahead: u16,
+        prefetch: u16,
         no_ack: bool,
-    ) -> anyhow::Result<Deliveries> {
+    ) -> anyhow::Result<AmqpConsumer> {
         let channel = connection.create_channel().await?;
-        channel.basic_qos(ahead, BasicQosOptions::default()).await?;
+        channel.basic_qos(prefetch, BasicQosOptions::default()).await?;
         let options = BasicConsumeOptions { no_ack, ..Default::default() };
         let consumer = channel
             .basic_consume(name.into(), ShortString::default(), options, FieldTable::default())
             .await?;
-        Ok(Deliveries { channel, consumer, batch: ahead.into(), last: None })
+        Ok(AmqpConsumer { channel, consumer, batch: prefetch.into(), last: None })
     }
 }
 
@@ -82,11 +82,11 @@ async fn publisher(connection: &Connection, name: &str) -> anyhow::Result<Publis
     Ok(Publisher { channel: Arc::new(channel), queue: name.into() })
 }
 
-impl<N: Nodes> System for Amqp<N> {
+impl<N: AmqpNodes> System for Amqp<N> {
     type Producer = Publisher;
     type Sender = Publisher;
-    type Worker = Deliveries;
-    type Reader = Deliveries;
+    type Worker = AmqpConsumer;
+    type Reader = AmqpConsumer;
 
     fn children(&self) -> &Children {
         self.nodes.processes()
@@ -107,11 +107,11 @@ impl<N: Nodes> System for Amqp<N> {
     }
 
     async fn producer(&self, name: &str, purpose: Purpose) -> anyhow::Result<Publisher> {
-        let behind = match purpose {
+        let offset = match purpose {
             Purpose::Throughput | Purpose::Latency => 0,
             Purpose::Failover => 1,
         };
-        publisher(&self.connection(name, behind).await?, name).await
+        publisher(&self.connection(name, offset).await?, name).await
     }
 
     async fn senders(&self, name: &str, count: usize) -> anyhow::Result<Vec<Publisher>> {
@@ -128,7 +128,7 @@ impl<N: Nodes> System for Amqp<N> {
         name: &str,
         count: usize,
         batch: u16,
-    ) -> anyhow::Result<Vec<Deliveries>> {
+    ) -> anyhow::Result<Vec<AmqpConsumer>> {
         let connection = self.connection(name, 0).await?;
         let mut workers = Vec::with_capacity(count);
         for _ in 0..count {
@@ -137,9 +137,9 @@ impl<N: Nodes> System for Amqp<N> {
         Ok(workers)
     }
 
-    async fn reader(&self, name: &str) -> anyhow::Result<Deliveries> {
+    async fn reader(&self, name: &str) -> anyhow::Result<AmqpConsumer> {
         let connection = self.connection(name, 0).await?;
-        self.consume(&connection, name, READ_AHEAD, true).await
+        self.consume(&connection, name, READER_PREFETCH, true).await
     }
 
     async fn kill_leader(&mut self, name: &str) -> anyhow::Result<()> {
@@ -157,7 +157,7 @@ pub struct Publisher {
 impl Producer for Publisher {
     type Confirm = BoxFuture<'static, anyhow::Result<()>>;
     // The queue client inside the broker resends unconfirmed messages to the new leader.
-    const ATTEMPT: Duration = Duration::from_secs(5);
+    const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
     async fn send(&self, body: Bytes) -> anyhow::Result<Self::Confirm> {
         let (options, properties) = (BasicPublishOptions::default(), BasicProperties::default());
@@ -186,7 +186,7 @@ impl Producer for Publisher {
 }
 
 /// Consumes from a queue.
-pub struct Deliveries {
+pub struct AmqpConsumer {
     channel: Channel,
     consumer: lapin::Consumer,
     batch: usize,
@@ -194,15 +194,15 @@ pub struct Deliveries {
     last: Option<u64>,
 }
 
-impl Worker for Deliveries {
+impl Worker for AmqpConsumer {
     async fn receive(&mut self) -> anyhow::Result<Vec<Duration>> {
-        let mut stamps = Vec::new();
-        for delivery in gather(&mut self.consumer, self.batch, RECEIVE_WAIT).await? {
+        let mut timestamps = Vec::new();
+        for delivery in next_batch(&mut self.consumer, self.batch, RECEIVE_WAIT).await? {
             let delivery = delivery?;
-            stamps.push(stamp(&delivery.data));
+            timestamps.push(timestamp(&delivery.data));
             self.last = Some(delivery.delivery_tag);
         }
-        Ok(stamps)
+        Ok(timestamps)
     }
 
     async fn acknowledge(&mut self) -> anyhow::Result<()> {
@@ -212,7 +212,7 @@ impl Worker for Deliveries {
     }
 }
 
-impl Reader for Deliveries {
+impl Reader for AmqpConsumer {
     async fn read(&mut self) -> anyhow::Result<Vec<Duration>> {
         self.receive().await
     }

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::{Kind, PATIENCE, Producer, Purpose, RECEIVE_WAIT, Reader, System, Worker};
-use super::{gather, stamp};
+use super::{Kind, Producer, Purpose, READY_TIMEOUT, RECEIVE_WAIT, Reader, System, Worker};
+use super::{next_batch, timestamp};
 use crate::cluster::free_ports;
-use crate::peers::args::Ground;
+use crate::peers::args::RunSettings;
 use crate::peers::children::Children;
 use crate::peers::config::{self, Ports};
 
@@ -26,9 +26,9 @@ const WORKERS: &str = "workers";
 const UNACKNOWLEDGED_MAX: usize = 100_000;
 /// Maximum number of unacknowledged messages across all workers. The NATS default of 1,000 would
 /// throttle them.
-const HELD_MAX: i64 = 100_000;
+const ACK_PENDING_MAX: i64 = 100_000;
 /// Number of records that a reader prefetches.
-const READ_AHEAD: usize = 2_000;
+const READER_PREFETCH: usize = 2_000;
 
 /// A NATS cluster.
 pub struct Nats {
@@ -41,27 +41,31 @@ pub struct Nats {
 
 impl Nats {
     /// Starts the nodes and waits until a stream can be created.
-    pub async fn start(ground: &Ground, server: &Path, sync_always: bool) -> anyhow::Result<Self> {
-        let mut children = Children::in_folder(&ground.dir, "nats")?;
-        let numbers = free_ports(2 * ground.nodes as usize)?;
+    pub async fn start(
+        settings: &RunSettings,
+        server: &Path,
+        sync_always: bool,
+    ) -> anyhow::Result<Self> {
+        let mut children = Children::new_in(&settings.dir, "nats")?;
+        let numbers = free_ports(2 * settings.nodes as usize)?;
         let ports: Vec<Ports> =
             numbers.chunks(2).map(|two| Ports { client: two[0], peer: two[1] }).collect();
         for index in 0..ports.len() {
             let name = name(index);
-            let folder = children.folder().join(&name);
-            let file = children.folder().join(format!("{name}.conf"));
-            fs::write(&file, config::nats(&folder, &ports, index, sync_always))?;
+            let directory = children.directory().join(&name);
+            let file = children.directory().join(format!("{name}.conf"));
+            fs::write(&file, config::nats(&directory, &ports, index, sync_always))?;
             children.start(&name, server, |command| {
                 command.arg("--config").arg(file);
             })?;
         }
-        let begun = Instant::now();
+        let started = Instant::now();
         let admin = loop {
             children.check()?;
             match connect(ports[0]).await {
                 Ok(client) => break context(client),
                 Err(error) => anyhow::ensure!(
-                    begun.elapsed() < PATIENCE,
+                    started.elapsed() < READY_TIMEOUT,
                     "failed to connect to NATS: {error}"
                 ),
             }
@@ -70,7 +74,10 @@ impl Nats {
         let mut nats = Self { children, ports, admin, leader: 0 };
         while let Err(error) = nats.create("ready", Kind::Log).await {
             nats.children.check()?;
-            anyhow::ensure!(begun.elapsed() < PATIENCE, "NATS cluster is not ready: {error}");
+            anyhow::ensure!(
+                started.elapsed() < READY_TIMEOUT,
+                "NATS cluster is not ready: {error}"
+            );
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         nats.delete("ready", Kind::Log).await?;
@@ -82,9 +89,9 @@ impl Nats {
         let mut stream = self.admin.get_stream(name).await?;
         let cluster = stream.info().await?.cluster.as_ref().context("stream is not clustered")?;
         let current = cluster.replicas.iter().filter(|replica| replica.current).count();
-        let is_whole = current + 1 == self.ports.len();
+        let is_in_sync = current + 1 == self.ports.len();
         let leader = (0..self.ports.len()).find(|index| cluster.leader == Some(self::name(*index)));
-        Ok(leader.map(|leader| (leader, is_whole)))
+        Ok(leader.map(|leader| (leader, is_in_sync)))
     }
 }
 
@@ -108,8 +115,8 @@ fn context(client: Client) -> jetstream::Context {
 impl System for Nats {
     type Producer = Publisher;
     type Sender = Publisher;
-    type Worker = Pulled;
-    type Reader = Pulled;
+    type Worker = PullReceiver;
+    type Reader = PullReceiver;
 
     fn children(&self) -> &Children {
         &self.children
@@ -135,17 +142,17 @@ impl System for Nats {
             let config = pull::Config {
                 durable_name: Some(WORKERS.to_owned()),
                 ack_policy: AckPolicy::Explicit,
-                max_ack_pending: HELD_MAX,
+                max_ack_pending: ACK_PENDING_MAX,
                 ..Default::default()
             };
             stream.create_consumer(config).await?;
         }
-        let begun = Instant::now();
+        let started = Instant::now();
         self.leader = loop {
             if let Some((leader, true)) = self.leader(name).await? {
                 break leader;
             }
-            anyhow::ensure!(begun.elapsed() < PATIENCE, "stream {name} has no leader");
+            anyhow::ensure!(started.elapsed() < READY_TIMEOUT, "stream {name} has no leader");
             tokio::time::sleep(Duration::from_millis(50)).await;
         };
         Ok(())
@@ -171,7 +178,12 @@ impl System for Nats {
         Ok(std::iter::repeat_with(sender).take(count).collect())
     }
 
-    async fn workers(&self, name: &str, count: usize, batch: u16) -> anyhow::Result<Vec<Pulled>> {
+    async fn workers(
+        &self,
+        name: &str,
+        count: usize,
+        batch: u16,
+    ) -> anyhow::Result<Vec<PullReceiver>> {
         let context = context(connect(self.ports[self.leader]).await?);
         let consumer: PullConsumer = context
             .get_stream(name)
@@ -181,16 +193,16 @@ impl System for Nats {
             .map_err(|error| anyhow::anyhow!("failed to get the stream's consumer: {error}"))?;
         let mut workers = Vec::with_capacity(count);
         for _ in 0..count {
-            workers.push(pulled(&consumer, batch.into()).await?);
+            workers.push(pull_receiver(&consumer, batch.into()).await?);
         }
         Ok(workers)
     }
 
-    async fn reader(&self, name: &str) -> anyhow::Result<Pulled> {
+    async fn reader(&self, name: &str) -> anyhow::Result<PullReceiver> {
         let context = context(connect(self.ports[self.leader]).await?);
         let config = pull::Config { ack_policy: AckPolicy::None, ..Default::default() };
         let consumer = context.get_stream(name).await?.create_consumer(config).await?;
-        pulled(&consumer, READ_AHEAD).await
+        pull_receiver(&consumer, READER_PREFETCH).await
     }
 
     async fn kill_leader(&mut self, log: &str) -> anyhow::Result<()> {
@@ -199,9 +211,9 @@ impl System for Nats {
     }
 }
 
-async fn pulled(consumer: &PullConsumer, batch: usize) -> anyhow::Result<Pulled> {
+async fn pull_receiver(consumer: &PullConsumer, batch: usize) -> anyhow::Result<PullReceiver> {
     let stream = consumer.stream().max_messages_per_batch(batch).messages().await?;
-    Ok(Pulled { stream, batch, held: Vec::new() })
+    Ok(PullReceiver { stream, batch, unacknowledged: Vec::new() })
 }
 
 /// Publishes to a stream.
@@ -213,7 +225,7 @@ pub struct Publisher {
 impl Producer for Publisher {
     type Confirm = PublishAckFuture;
     // Short, because messages published while there is no leader are lost.
-    const ATTEMPT: Duration = Duration::from_millis(250);
+    const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(250);
 
     async fn send(&self, body: Bytes) -> anyhow::Result<PublishAckFuture> {
         Ok(self.context.publish(self.subject.clone(), body).await?)
@@ -226,22 +238,22 @@ impl Producer for Publisher {
 }
 
 /// Reads from a pull consumer, with prefetching.
-pub struct Pulled {
+pub struct PullReceiver {
     stream: pull::Stream,
     batch: usize,
-    held: Vec<jetstream::Message>,
+    unacknowledged: Vec<jetstream::Message>,
 }
 
-impl Worker for Pulled {
+impl Worker for PullReceiver {
     async fn receive(&mut self) -> anyhow::Result<Vec<Duration>> {
-        let gathered = gather(&mut self.stream, self.batch, RECEIVE_WAIT).await?;
-        self.held = gathered.into_iter().collect::<Result<_, _>>()?;
-        Ok(self.held.iter().map(|message| stamp(&message.payload)).collect())
+        let received = next_batch(&mut self.stream, self.batch, RECEIVE_WAIT).await?;
+        self.unacknowledged = received.into_iter().collect::<Result<_, _>>()?;
+        Ok(self.unacknowledged.iter().map(|message| timestamp(&message.payload)).collect())
     }
 
     async fn acknowledge(&mut self) -> anyhow::Result<()> {
-        let acknowledged = join_all(self.held.iter().map(jetstream::Message::ack)).await;
-        self.held.clear();
+        let acknowledged = join_all(self.unacknowledged.iter().map(jetstream::Message::ack)).await;
+        self.unacknowledged.clear();
         let failed = acknowledged.into_iter().find_map(Result::err);
         failed.map_or(Ok(()), |error| {
             Err(anyhow::anyhow!("failed to acknowledge a message: {error}"))
@@ -249,7 +261,7 @@ impl Worker for Pulled {
     }
 }
 
-impl Reader for Pulled {
+impl Reader for PullReceiver {
     async fn read(&mut self) -> anyhow::Result<Vec<Duration>> {
         self.receive().await
     }

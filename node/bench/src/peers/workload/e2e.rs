@@ -6,8 +6,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{Bodies, Meter};
-use crate::peers::args::Ground;
-use crate::peers::figures::{Figures, of_latencies};
+use crate::peers::args::RunSettings;
+use crate::peers::metrics::{Metrics, latency_metrics};
 use crate::peers::system::{Producer, Purpose, Reader as _, System};
 use crate::stats::Latencies;
 
@@ -19,14 +19,14 @@ const UNCONFIRMED_MAX: usize = 20_000;
 pub async fn run<S: System>(
     system: &S,
     name: &str,
-    ground: &Ground,
+    settings: &RunSettings,
     rate: u64,
-) -> anyhow::Result<Figures> {
+) -> anyhow::Result<Metrics> {
     let rate = rate.max(1);
-    let records = rate * if ground.short { 5 } else { 30 };
+    let records = rate * if settings.short { 5 } else { 30 };
     let mut reader = system.reader(name).await?;
     let producer = system.producer(name, Purpose::Latency).await?;
-    let bodies = Bodies::new(ground.record_bytes);
+    let bodies = Bodies::new(settings.record_bytes);
     let meter = Meter::start(system);
     let epoch = Instant::now();
     let (confirms, mut unconfirmed) = mpsc::channel(UNCONFIRMED_MAX);
@@ -36,7 +36,7 @@ pub async fn run<S: System>(
             if let Some(early) = due.checked_sub(epoch.elapsed()).filter(|e| e.as_micros() > 500) {
                 tokio::time::sleep(early).await;
             }
-            let confirm = producer.send(bodies.due(due)).await?;
+            let confirm = producer.send(bodies.with_timestamp(due)).await?;
             if confirms.send(confirm).await.is_err() {
                 break;
             }
@@ -54,7 +54,7 @@ pub async fn run<S: System>(
         let mut read = 0;
         while read < records {
             for due in reader.read().await? {
-                latencies.note(epoch.elapsed().saturating_sub(due));
+                latencies.record(epoch.elapsed().saturating_sub(due));
                 read += 1;
             }
         }
@@ -62,7 +62,7 @@ pub async fn run<S: System>(
     };
     // Stop at the first error, so that the reader does not wait for records that were never sent.
     tokio::try_join!(async { sending.await? }, async { confirming.await? }, reading)?;
-    let mut figures = meter.stop(records, ground.record_bytes);
-    figures.extend(of_latencies(&latencies));
-    Ok(figures)
+    let mut metrics = meter.stop(records, settings.record_bytes);
+    metrics.extend(latency_metrics(&latencies));
+    Ok(metrics)
 }

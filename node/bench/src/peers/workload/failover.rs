@@ -9,8 +9,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Bodies;
-use crate::peers::args::Ground;
-use crate::peers::figures::{Figure, Figures};
+use crate::peers::args::RunSettings;
+use crate::peers::metrics::{Metric, Metrics};
 use crate::peers::system::{Producer, Purpose, System};
 
 /// Maximum number of unacknowledged records.
@@ -18,9 +18,9 @@ pub const IN_FLIGHT: usize = 64;
 /// The run is abandoned after this long without an acknowledgement.
 const GAP_MAX: Duration = Duration::from_secs(60);
 /// Delay before a producer retries after an error.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Time for which acknowledgements must arrive steadily after the gap before the run ends.
-const AFTERWARDS: Duration = Duration::from_secs(1);
+const STABLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Tracks the gaps between acknowledgements.
 struct Gaps {
@@ -31,7 +31,7 @@ struct Gaps {
 }
 
 impl Gaps {
-    fn acknowledged(&mut self) {
+    fn record_ack(&mut self) {
         let gap = self.last.elapsed();
         self.last = Instant::now();
         self.longest = self.longest.max(gap);
@@ -46,16 +46,16 @@ impl Gaps {
 pub async fn run<S: System>(
     system: &mut S,
     name: &str,
-    ground: &Ground,
-) -> anyhow::Result<Figures> {
-    let (before, after) = if ground.short { (1, 3) } else { (3, 6) };
+    settings: &RunSettings,
+) -> anyhow::Result<Metrics> {
+    let (before, after) = if settings.short { (1, 3) } else { (3, 6) };
     let producer = Arc::new(system.producer(name, Purpose::Failover).await?);
-    let body = Bodies::new(ground.record_bytes).0;
+    let body = Bodies::new(settings.record_bytes).0;
     let now = Instant::now();
     let gaps = Arc::new(Mutex::new(Gaps { last: now, longest: Duration::ZERO, resumed: now }));
     let mut tasks = JoinSet::new();
     for _ in 0..IN_FLIGHT {
-        tasks.spawn(repeat(Arc::clone(&producer), body.clone(), Arc::clone(&gaps)));
+        tasks.spawn(send_forever(Arc::clone(&producer), body.clone(), Arc::clone(&gaps)));
     }
     tokio::time::sleep(Duration::from_secs(before)).await;
     {
@@ -69,24 +69,24 @@ pub async fn run<S: System>(
     loop {
         tokio::time::sleep(Duration::from_millis(50)).await;
         let mut gaps = gaps.lock().unwrap_or_else(PoisonError::into_inner);
-        let waiting = gaps.last.elapsed();
-        gaps.longest = gaps.longest.max(waiting);
-        let flows = waiting < Duration::from_millis(100) && gaps.resumed.elapsed() > AFTERWARDS;
-        if killed.elapsed() > Duration::from_secs(after) && flows || waiting > GAP_MAX {
+        let gap = gaps.last.elapsed();
+        gaps.longest = gaps.longest.max(gap);
+        let is_stable = gap < Duration::from_millis(100) && gaps.resumed.elapsed() > STABLE_PERIOD;
+        if killed.elapsed() > Duration::from_secs(after) && is_stable || gap > GAP_MAX {
             break;
         }
     }
     tasks.shutdown().await;
     let gaps = gaps.lock().unwrap_or_else(PoisonError::into_inner);
-    Ok([(Figure::LongestGapMs, gaps.longest.as_secs_f64() * 1_000.0)].into())
+    Ok([(Metric::LongestGapMs, gaps.longest.as_secs_f64() * 1_000.0)].into())
 }
 
-async fn repeat<P: Producer>(producer: Arc<P>, body: Bytes, gaps: Arc<Mutex<Gaps>>) {
+async fn send_forever<P: Producer>(producer: Arc<P>, body: Bytes, gaps: Arc<Mutex<Gaps>>) {
     loop {
         let attempt = async { P::confirmed(producer.send(body.clone()).await?).await };
-        match tokio::time::timeout(P::ATTEMPT, attempt).await {
-            Ok(Ok(())) => gaps.lock().unwrap_or_else(PoisonError::into_inner).acknowledged(),
-            Ok(Err(_)) => tokio::time::sleep(PAUSE).await,
+        match tokio::time::timeout(P::ATTEMPT_TIMEOUT, attempt).await {
+            Ok(Ok(())) => gaps.lock().unwrap_or_else(PoisonError::into_inner).record_ack(),
+            Ok(Err(_)) => tokio::time::sleep(RETRY_DELAY).await,
             Err(_) => {}
         }
     }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{Bodies, Meter};
-use crate::peers::args::Ground;
-use crate::peers::figures::{Figures, of_latencies};
+use crate::peers::args::RunSettings;
+use crate::peers::metrics::{Metrics, latency_metrics};
 use crate::peers::system::{Producer, Purpose, System};
 use crate::stats::Latencies;
 
@@ -15,25 +15,25 @@ use crate::stats::Latencies;
 pub async fn run<S: System>(
     system: &S,
     name: &str,
-    ground: &Ground,
+    settings: &RunSettings,
     window: usize,
-) -> anyhow::Result<Figures> {
+) -> anyhow::Result<Metrics> {
     let (short, long) = match window {
         ..=1 => (2_000, 10_000),
         2..=99 => (30_000, 200_000),
         100..=4_999 => (100_000, 500_000),
         5_000.. => (150_000, 1_000_000),
     };
-    let records = if ground.short { short } else { long };
+    let records = if settings.short { short } else { long };
     let producer = system.producer(name, Purpose::Throughput).await?;
-    let body = Bodies::new(ground.record_bytes).0;
+    let body = Bodies::new(settings.record_bytes).0;
     send(&producer, &body, records / 10, window.max(1), &mut Latencies::default()).await?;
     let mut latencies = Latencies::default();
     let meter = Meter::start(system);
     send(&producer, &body, records, window.max(1), &mut latencies).await?;
-    let mut figures = meter.stop(records, ground.record_bytes);
-    figures.extend(of_latencies(&latencies));
-    Ok(figures)
+    let mut metrics = meter.stop(records, settings.record_bytes);
+    metrics.extend(latency_metrics(&latencies));
+    Ok(metrics)
 }
 
 /// Sends `records` records, at most `window` in flight, and waits until all are acknowledged.
@@ -44,16 +44,16 @@ pub(super) async fn send<P: Producer>(
     window: usize,
     latencies: &mut Latencies,
 ) -> anyhow::Result<()> {
-    let mut waiting: VecDeque<(Instant, P::Confirm)> = VecDeque::with_capacity(window);
+    let mut pending: VecDeque<(Instant, P::Confirm)> = VecDeque::with_capacity(window);
     for sent in 0.. {
-        if sent >= records || waiting.len() == window {
-            let Some((started, confirm)) = waiting.pop_front() else { break };
+        if sent >= records || pending.len() == window {
+            let Some((started, confirm)) = pending.pop_front() else { break };
             P::confirmed(confirm).await?;
-            latencies.note(started.elapsed());
+            latencies.record(started.elapsed());
         }
         if sent < records {
             let started = Instant::now();
-            waiting.push_back((started, producer.send(body.clone()).await?));
+            pending.push_back((started, producer.send(body.clone()).await?));
         }
     }
     Ok(())

@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::{Bodies, Meter};
-use crate::peers::args::{Ground, PeersArgs};
-use crate::peers::figures::{Figures, of_latencies};
+use crate::peers::args::{PeersArgs, RunSettings};
+use crate::peers::metrics::{Metrics, latency_metrics};
 use crate::peers::system::{Sender, System, Worker};
 use crate::stats::Latencies;
 
@@ -35,11 +35,11 @@ struct Load {
 pub async fn run<S: System>(
     system: &S,
     name: &str,
-    ground: &Ground,
+    settings: &RunSettings,
     args: &PeersArgs,
     rate: u64,
-) -> anyhow::Result<Figures> {
-    let messages = match (rate, ground.short) {
+) -> anyhow::Result<Metrics> {
+    let messages = match (rate, settings.short) {
         (0, true) => 60_000,
         (0, false) => 500_000,
         (rate, true) => rate * 5,
@@ -49,7 +49,7 @@ pub async fn run<S: System>(
     let batch = u16::try_from(args.batch.max(1)).context("--batch must be at most 65535")?;
     let workers = system.workers(name, args.consumers.max(1), batch).await?;
     let load = Arc::new(Load {
-        bodies: Bodies::new(ground.record_bytes),
+        bodies: Bodies::new(settings.record_bytes),
         messages,
         batch: if rate == 0 { batch.into() } else { 1 },
         rate,
@@ -70,14 +70,14 @@ pub async fn run<S: System>(
     loop {
         tokio::select! {
             () = load.done.notified() => break,
-            Some(ended) = tasks.join_next() => ended??,
+            Some(result) = tasks.join_next() => result??,
         }
     }
-    let mut figures = meter.stop(messages, ground.record_bytes);
+    let mut metrics = meter.stop(messages, settings.record_bytes);
     tasks.shutdown().await;
     let latencies = load.latencies.lock().unwrap_or_else(PoisonError::into_inner);
-    figures.extend(of_latencies(&latencies));
-    Ok(figures)
+    metrics.extend(latency_metrics(&latencies));
+    Ok(metrics)
 }
 
 async fn send<S: Sender>(load: Arc<Load>, sender: S) -> anyhow::Result<()> {
@@ -94,7 +94,7 @@ async fn send<S: Sender>(load: Arc<Load>, sender: S) -> anyhow::Result<()> {
                 tokio::time::sleep(early).await;
             }
         }
-        sender.send_all((0..count).map(|_| load.bodies.due(due)).collect()).await?;
+        sender.send_all((0..count).map(|_| load.bodies.with_timestamp(due)).collect()).await?;
     }
 }
 
@@ -105,7 +105,7 @@ async fn work<W: Worker>(load: Arc<Load>, mut worker: W) -> anyhow::Result<()> {
         {
             let mut latencies = load.latencies.lock().unwrap_or_else(PoisonError::into_inner);
             for due in &received {
-                latencies.note(now.saturating_sub(*due));
+                latencies.record(now.saturating_sub(*due));
             }
         }
         if received.is_empty() {

@@ -12,7 +12,7 @@ pub(super) use self::rules::run as rule;
 pub use self::users::UserCommand;
 pub(super) use self::users::run as user;
 use super::output;
-use super::topic::say;
+use super::topic::print_result;
 use super::{CommandError, Globals};
 
 /// Subcommands of `kontiki role`.
@@ -38,7 +38,7 @@ pub(super) async fn role(command: RoleCommand, globals: &Globals) -> Result<(), 
     match command {
         RoleCommand::Create { role } => {
             admin.create_role(v1::CreateRoleRequest { name: role.clone() }).await?;
-            say(json, &format!("Created role {role}"), || json!({ "role": role }))
+            print_result(json, &format!("Created role {role}"), || json!({ "role": role }))
         }
         RoleCommand::List => {
             let names = admin.list_roles(v1::ListRolesRequest {}).await?.names;
@@ -49,7 +49,7 @@ pub(super) async fn role(command: RoleCommand, globals: &Globals) -> Result<(), 
         }
         RoleCommand::Delete { role } => {
             admin.delete_role(v1::DeleteRoleRequest { name: role.clone() }).await?;
-            say(json, &format!("Deleted role {role}"), || json!({ "role": role }))
+            print_result(json, &format!("Deleted role {role}"), || json!({ "role": role }))
         }
     }
 }

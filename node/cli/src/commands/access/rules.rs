@@ -6,7 +6,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
-use crate::commands::topic::say;
+use crate::commands::topic::print_result;
 use crate::commands::{CommandError, Globals, output};
 
 /// Subcommands of `kontiki rule`.
@@ -121,17 +121,17 @@ pub(in crate::commands) async fn run(
         RuleCommand::List => list(&admin, json).await,
         RuleCommand::Delete { number } => {
             admin.delete_rule(v1::DeleteRuleRequest { rule_id: number }).await?;
-            say(json, &format!("Deleted rule {number}"), || json!({ "rule": number }))
+            print_result(json, &format!("Deleted rule {number}"), || json!({ "rule": number }))
         }
     }
 }
 
 async fn add(admin: &Admin, args: RuleArgs, deny: bool, json: bool) -> Result<(), CommandError> {
     let rule = rule(args, deny);
-    let text = shown(&rule).join(" ");
+    let text = rule_words(&rule).join(" ");
     let added = admin.add_rule(v1::AddRuleRequest { rule: Some(rule) }).await?;
     let (number, verb) = (added.rule_id, if added.existed { "Kept existing" } else { "Created" });
-    say(json, &format!("{verb} rule {number}: {text}"), || json!({ "rule": number }))
+    print_result(json, &format!("{verb} rule {number}: {text}"), || json!({ "rule": number }))
 }
 
 fn rule(args: RuleArgs, deny: bool) -> v1::Rule {
@@ -145,7 +145,7 @@ fn rule(args: RuleArgs, deny: bool) -> v1::Rule {
 }
 
 /// Formats a rule as its command-line words: decision, principal, permissions, type and name.
-fn shown(rule: &v1::Rule) -> [String; 5] {
+fn rule_words(rule: &v1::Rule) -> [String; 5] {
     let who = match &rule.who {
         None => "everybody".to_owned(),
         Some(v1::rule::Who::User(name)) => name.clone(),
@@ -162,7 +162,7 @@ async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
     let rules = admin.list_rules(v1::ListRulesRequest {}).await?.rules;
     let rows = rules.iter().map(|one| {
         let rule = one.rule.clone().unwrap_or_default();
-        (one.rule_id, shown(&rule))
+        (one.rule_id, rule_words(&rule))
     });
     if json {
         let document = |(number, [decision, who, rights, kind, name]): (u64, [String; 5])| {
@@ -188,26 +188,29 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct TestCli {
         #[command(flatten)]
         rule: RuleArgs,
     }
 
-    fn read(words: &[&str]) -> v1::Rule {
+    fn parse_rule(words: &[&str]) -> v1::Rule {
         let line = [&["rule"], words].concat();
-        rule(Line::try_parse_from(line).expect("the rule is valid").rule, false)
+        rule(TestCli::try_parse_from(line).expect("the rule is valid").rule, false)
     }
 
     #[test]
-    fn a_rule_is_shown_as_it_is_written() {
+    fn rule_is_formatted_as_it_was_entered() {
         for words in [
             ["ann", "read,write", "topic", "orders.*"],
             ["role:crew", "all", "queue", "jobs"],
             ["everybody", "describe", "any", "*"],
         ] {
-            assert_eq!(shown(&read(&words))[1..], words);
+            assert_eq!(rule_words(&parse_rule(&words))[1..], words);
         }
-        assert_eq!(read(&["ann", "alter", "cluster"]), read(&["ann", "alter", "cluster", "*"]));
-        assert!(Line::try_parse_from(["rule", "ann", "fly", "topic"]).is_err());
+        assert_eq!(
+            parse_rule(&["ann", "alter", "cluster"]),
+            parse_rule(&["ann", "alter", "cluster", "*"])
+        );
+        assert!(TestCli::try_parse_from(["rule", "ann", "fly", "topic"]).is_err());
     }
 }

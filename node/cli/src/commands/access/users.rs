@@ -9,8 +9,8 @@ use kontiki_client::{Admin, v1};
 use rustix::rand::{GetRandomFlags, getrandom};
 use serde_json::{Value, json};
 
-use crate::commands::security::password_in;
-use crate::commands::topic::say;
+use crate::commands::security::read_password;
+use crate::commands::topic::print_result;
 use crate::commands::{CommandError, Globals, bytes, output};
 
 /// Subcommands of `kontiki user`.
@@ -127,11 +127,11 @@ impl QuotaArgs {
             done => return Ok(done.map(drop)?),
         }
         let user = all_users(admin).await?.into_iter().find(|user| user.name == name);
-        let own = user.and_then(|user| user.quota).unwrap_or_default();
+        let current = user.and_then(|user| user.quota).unwrap_or_default();
         let quota = Some(v1::Quota {
-            connections: connections.unwrap_or(own.connections),
-            requests_per_s: requests_per_s.unwrap_or(own.requests_per_s),
-            bytes_per_s: bytes_per_s.unwrap_or(own.bytes_per_s),
+            connections: connections.unwrap_or(current.connections),
+            requests_per_s: requests_per_s.unwrap_or(current.requests_per_s),
+            bytes_per_s: bytes_per_s.unwrap_or(current.bytes_per_s),
         });
         let request = v1::AlterUserRequest { name: name.to_owned(), quota, ..Default::default() };
         Ok(admin.alter_user(request).await.map(drop)?)
@@ -142,12 +142,12 @@ impl PasswordArgs {
     /// Returns the password and whether it was generated.
     fn password(&self) -> Result<(String, bool), CommandError> {
         if let Some(path) = &self.new_password_file {
-            return Ok((password_in(path)?, false));
+            return Ok((read_password(path)?, false));
         }
         let mut random = [0; 18];
-        let got = getrandom(&mut random[..], GetRandomFlags::empty());
-        if got != Ok(random.len()) {
-            return Err(CommandError::fault("failed to generate a password: getrandom failed"));
+        let filled = getrandom(&mut random[..], GetRandomFlags::empty());
+        if filled != Ok(random.len()) {
+            return Err(CommandError::failed("failed to generate a password: getrandom failed"));
         }
         Ok((URL_SAFE_NO_PAD.encode(random), true))
     }
@@ -162,20 +162,26 @@ pub(in crate::commands) async fn run(
     match command {
         UserCommand::Create(args) => create(&admin, args, json).await,
         UserCommand::Password { name, password } => {
-            let (password, made_up) = password.password()?;
+            let (password, is_generated) = password.password()?;
             let request = v1::AlterUserRequest {
                 name: name.clone(),
                 password: Some(password.clone()),
                 ..Default::default()
             };
             admin.alter_user(request).await?;
-            tell(json, &format!("Changed the password of user {name}"), &name, made_up, &password)
+            print_with_password(
+                json,
+                &format!("Changed the password of user {name}"),
+                &name,
+                is_generated,
+                &password,
+            )
         }
         UserCommand::Alter(args) => alter(&admin, args, json).await,
         UserCommand::List => list(&admin, json).await,
         UserCommand::Delete { name } => {
             admin.delete_user(v1::DeleteUserRequest { name: name.clone() }).await?;
-            say(json, &format!("Deleted user {name}"), || json!({ "user": name }))
+            print_result(json, &format!("Deleted user {name}"), || json!({ "user": name }))
         }
         UserCommand::CreateKey { name } => {
             let request = v1::CreateAccessKeyRequest { user: name.clone() };
@@ -185,13 +191,13 @@ pub(in crate::commands) async fn run(
                 output::line(&format!("access key: {id}"))?;
             }
             let text = format!("secret: {secret} (shown only once)");
-            say(json, &text, || json!({ "user": name, "id": id, "secret": secret }))
+            print_result(json, &text, || json!({ "user": name, "id": id, "secret": secret }))
         }
         UserCommand::DeleteKey { name, id } => {
             let request = v1::DeleteAccessKeyRequest { user: name.clone(), id: id.clone() };
             admin.delete_access_key(request).await?;
             let text = format!("Deleted access key {id}");
-            say(json, &text, || json!({ "user": name, "id": id }))
+            print_result(json, &text, || json!({ "user": name, "id": id }))
         }
         UserCommand::Whoami => {
             let v1::WhoAmIResponse { name, roles } = admin.who_am_i(v1::WhoAmIRequest {}).await?;
@@ -199,32 +205,32 @@ pub(in crate::commands) async fn run(
                 [] => name.clone(),
                 roles => format!("{name} (roles: {})", roles.join(", ")),
             };
-            say(json, &text, || json!({ "user": name, "roles": roles }))
+            print_result(json, &text, || json!({ "user": name, "roles": roles }))
         }
     }
 }
 
 /// Prints `text`, followed by the password if it was generated.
-fn tell(
+fn print_with_password(
     json: bool,
     text: &str,
     name: &str,
-    made_up: bool,
+    is_generated: bool,
     password: &str,
 ) -> Result<(), CommandError> {
-    if !made_up {
-        return say(json, text, || json!({ "user": name }));
+    if !is_generated {
+        return print_result(json, text, || json!({ "user": name }));
     }
     if !json {
         output::line(text)?;
     }
     let text = format!("password: {password} (shown only once)");
-    say(json, &text, || json!({ "user": name, "password": password }))
+    print_result(json, &text, || json!({ "user": name, "password": password }))
 }
 
 async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), CommandError> {
     let CreateArgs { name, roles, no_password, password, quota } = args;
-    let (password, made_up) =
+    let (password, is_generated) =
         if no_password { (String::new(), false) } else { password.password()? };
     let request = v1::CreateUserRequest {
         name: name.clone(),
@@ -238,7 +244,7 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
         admin.delete_user(v1::DeleteUserRequest { name }).await?;
         return Err(error);
     }
-    tell(json, &format!("Created user {name}"), &name, made_up, &password)
+    print_with_password(json, &format!("Created user {name}"), &name, is_generated, &password)
 }
 
 async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), CommandError> {
@@ -255,7 +261,7 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
     // changes.
     quota.apply(admin, &name).await?;
     admin.alter_user(request).await?;
-    say(json, &format!("Updated user {name}"), || json!({ "user": name }))
+    print_result(json, &format!("Updated user {name}"), || json!({ "user": name }))
 }
 
 async fn all_users(admin: &Admin) -> Result<Vec<v1::UserDescription>, CommandError> {
@@ -274,17 +280,17 @@ async fn all_users(admin: &Admin) -> Result<Vec<v1::UserDescription>, CommandErr
 async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
     let users = all_users(admin).await?;
     if json {
-        let users: Vec<Value> = users.iter().map(document).collect();
+        let users: Vec<Value> = users.iter().map(user_json).collect();
         return output::json(&json!({ "users": users }));
     }
     let row = |user: &v1::UserDescription| {
-        let proof = match (user.disabled, user.has_password) {
+        let authentication = match (user.disabled, user.has_password) {
             (true, _) => "locked out",
             (false, true) => "password",
             (false, false) => "-",
         };
         let keys = user.access_keys.iter().map(|key| key.id.as_str()).collect::<Vec<_>>();
-        vec![user.name.clone(), user.roles.join(","), proof.to_owned(), keys.join(",")]
+        vec![user.name.clone(), user.roles.join(","), authentication.to_owned(), keys.join(",")]
     };
     output::table(
         &["NAME", "ROLES", "PROOF", "ACCESS KEYS"],
@@ -292,7 +298,7 @@ async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
     )
 }
 
-fn document(user: &v1::UserDescription) -> Value {
+fn user_json(user: &v1::UserDescription) -> Value {
     let quota = user.quota.as_ref().map(|quota| {
         json!({
             "connections": quota.connections,

@@ -8,30 +8,30 @@ use crate::commands::CommandError;
 use crate::commands::output::{self, line, list};
 
 pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
-    let about = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
+    let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
     if json {
-        return output::json(&as_json(&about));
+        return output::json(&cluster_json(&cluster));
     }
     line(&format!(
         "cluster {}, feature level {} (reported by node {}, version {})",
-        about.cluster_id, about.feature_level, about.answered_by, about.version
+        cluster.cluster_id, cluster.feature_level, cluster.answered_by, cluster.version
     ))?;
     line("")?;
-    let time_ms = about.health.as_ref().map_or(0, |health| health.time_ms);
-    let nodes: Vec<_> = about.nodes.iter().map(|node| node_row(node, time_ms)).collect();
-    let heads = ["NODE", "CLIENTS", "PEERS", "STATE", "REACHABLE", "SHARDS", "LEADS", "CLOCK"];
-    output::table(&heads, &nodes)?;
+    let time_ms = cluster.health.as_ref().map_or(0, |health| health.time_ms);
+    let nodes: Vec<_> = cluster.nodes.iter().map(|node| node_row(node, time_ms)).collect();
+    let columns = ["NODE", "CLIENTS", "PEERS", "STATE", "REACHABLE", "SHARDS", "LEADS", "CLOCK"];
+    output::table(&columns, &nodes)?;
     line("")?;
-    let shards: Vec<_> = about.shards.iter().map(shard_row).collect();
-    let heads = ["SHARD", "LEADER", "TERM", "VOTERS", "MOVING", "PARTITIONS", "HEALTH"];
-    output::table(&heads, &shards)?;
-    health::show_problems(&about)
+    let shards: Vec<_> = cluster.shards.iter().map(shard_row).collect();
+    let columns = ["SHARD", "LEADER", "TERM", "VOTERS", "MOVING", "PARTITIONS", "HEALTH"];
+    output::table(&columns, &shards)?;
+    health::print_problems(&cluster)
 }
 
 fn node_row(node: &v1::NodeDescription, time_ms: i64) -> Vec<String> {
     let reachable = match (node.reachable, node.unreachable_since_ms) {
         (true, _) => "yes".to_owned(),
-        (false, Some(since_ms)) => format!("NO, for {}", lasting(time_ms - since_ms)),
+        (false, Some(since_ms)) => format!("NO, for {}", format_duration(time_ms - since_ms)),
         (false, None) => "NO".to_owned(),
     };
     vec![
@@ -42,7 +42,7 @@ fn node_row(node: &v1::NodeDescription, time_ms: i64) -> Vec<String> {
         reachable,
         node.replicas.to_string(),
         node.leaders.to_string(),
-        clock(node.clock_offset_ms),
+        format_clock_offset(node.clock_offset_ms),
     ]
 }
 
@@ -62,26 +62,26 @@ fn shard_row(shard: &v1::ShardDescription) -> Vec<String> {
 /// Summarizes a shard's problems for the HEALTH column, or returns "ok".
 fn shard_health(shard: &v1::ShardDescription) -> String {
     let Some(health) = &shard.health else { return "unknown".to_owned() };
-    let mut words = Vec::new();
+    let mut problems = Vec::new();
     if !health.has_quorum {
-        words.push("NO QUORUM".to_owned());
+        problems.push("NO QUORUM".to_owned());
     } else if shard.leader == 0 {
-        words.push("NO LEADER".to_owned());
+        problems.push("NO LEADER".to_owned());
     }
     for replica in &health.replicas {
         let node = replica.node_id;
         match replica.state() {
             v1::ReplicaState::CaughtUp | v1::ReplicaState::Unspecified => {}
-            v1::ReplicaState::Behind => words.push(format!("node {node} behind")),
-            v1::ReplicaState::Unreachable => words.push(format!("node {node} unreachable")),
-            v1::ReplicaState::Rebuilding => words.push(format!("node {node} rebuilding")),
+            v1::ReplicaState::Behind => problems.push(format!("node {node} behind")),
+            v1::ReplicaState::Unreachable => problems.push(format!("node {node} unreachable")),
+            v1::ReplicaState::Rebuilding => problems.push(format!("node {node} rebuilding")),
         }
     }
-    let wanted = health.replicas_wanted as usize;
-    if health.replicas.len() < wanted {
-        words.push(format!("{} of {wanted} replicas", health.replicas.len()));
+    let target = health.replicas_wanted as usize;
+    if health.replicas.len() < target {
+        problems.push(format!("{} of {target} replicas", health.replicas.len()));
     }
-    if words.is_empty() { "ok".to_owned() } else { words.join(", ") }
+    if problems.is_empty() { "ok".to_owned() } else { problems.join(", ") }
 }
 
 pub(super) fn state_name(state: v1::NodeState) -> &'static str {
@@ -94,12 +94,12 @@ pub(super) fn state_name(state: v1::NodeState) -> &'static str {
 }
 
 /// Formats the offset of a node's clock from cluster time.
-fn clock(offset_ms: Option<i64>) -> String {
+fn format_clock_offset(offset_ms: Option<i64>) -> String {
     offset_ms.map_or_else(|| "unknown".to_owned(), |ms| format!("{:+.3} s", ms as f64 / 1_000.0))
 }
 
 /// Formats a duration, rounded down to a single unit.
-pub(super) fn lasting(ms: i64) -> String {
+pub(super) fn format_duration(ms: i64) -> String {
     let s = ms.max(0) / 1_000;
     match s {
         0..120 => format!("{s} s"),
@@ -109,8 +109,8 @@ pub(super) fn lasting(ms: i64) -> String {
     }
 }
 
-fn as_json(about: &v1::DescribeClusterResponse) -> Value {
-    let nodes = about.nodes.iter().map(|node| {
+fn cluster_json(cluster: &v1::DescribeClusterResponse) -> Value {
+    let nodes = cluster.nodes.iter().map(|node| {
         json!({
             "node_id": node.node_id,
             "client_address": node.client_address,
@@ -127,14 +127,14 @@ fn as_json(about: &v1::DescribeClusterResponse) -> Value {
         })
     });
     json!({
-        "cluster_id": about.cluster_id,
-        "feature_level": about.feature_level,
-        "answered_by": about.answered_by,
-        "version": about.version,
+        "cluster_id": cluster.cluster_id,
+        "feature_level": cluster.feature_level,
+        "answered_by": cluster.answered_by,
+        "version": cluster.version,
         "nodes": nodes.collect::<Value>(),
-        "shards": about.shards.iter().map(shard_json).collect::<Value>(),
-        "whole": about.health.as_ref().map(|health| health.whole),
-        "problems": health::problems_json(about),
+        "shards": cluster.shards.iter().map(shard_json).collect::<Value>(),
+        "whole": cluster.health.as_ref().map(|health| health.whole),
+        "problems": health::problems_json(cluster),
     })
 }
 
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_that_is_not_well_says_why() {
+    fn shard_health_lists_each_problem() {
         let replica = |node_id, state: v1::ReplicaState| v1::ReplicaDescription {
             node_id,
             state: state.into(),
@@ -183,8 +183,8 @@ mod tests {
         let health = shard.health.as_mut().expect("set above");
         health.has_quorum = false;
         assert!(shard_health(&shard).starts_with("NO QUORUM, "));
-        let well = v1::ShardHealth { has_quorum: true, ..Default::default() };
-        let shard = v1::ShardDescription { leader: 1, health: Some(well), ..Default::default() };
+        let healthy = v1::ShardHealth { has_quorum: true, ..Default::default() };
+        let shard = v1::ShardDescription { leader: 1, health: Some(healthy), ..Default::default() };
         assert_eq!(shard_health(&shard), "ok");
     }
 }

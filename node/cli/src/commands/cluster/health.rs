@@ -4,8 +4,8 @@ use clap::Args;
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
-use super::describe::lasting;
-use super::waiting::{self, Found};
+use super::describe::format_duration;
+use super::poll::{self, PollStatus};
 use crate::commands::CommandError;
 use crate::commands::globals::ms;
 use crate::commands::output::{self, line};
@@ -24,36 +24,38 @@ pub struct HealthArgs {
 pub(super) async fn run(admin: &Admin, args: HealthArgs, json: bool) -> Result<(), CommandError> {
     let nodes = args.nodes.unwrap_or(0);
     if let Some(wait_ms) = args.wait {
-        let waited = waiting::until(admin, wait_ms, json, |seen| match missing(seen, nodes) {
-            None => Found::Done,
-            Some(why) => Found::Waits(why),
-        });
-        return show(&waited.await?, nodes, json);
+        let result =
+            poll::until(admin, wait_ms, json, |cluster| match unhealthy_reason(cluster, nodes) {
+                None => PollStatus::Done,
+                Some(reason) => PollStatus::Pending(reason),
+            });
+        return print_health(&result.await?, nodes, json);
     }
-    let seen = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
-    show(&seen, nodes, json)?;
-    match missing(&seen, nodes) {
+    let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
+    print_health(&cluster, nodes, json)?;
+    match unhealthy_reason(&cluster, nodes) {
         None => Ok(()),
-        Some(_) => Err(CommandError::refused("the cluster is not healthy")),
+        Some(_) => Err(CommandError::conflict("the cluster is not healthy")),
     }
 }
 
 /// Returns a message if fewer than `nodes` nodes are active and reachable.
-fn too_few(seen: &v1::DescribeClusterResponse, nodes: usize) -> Option<String> {
-    let is_there =
+fn node_shortage(cluster: &v1::DescribeClusterResponse, nodes: usize) -> Option<String> {
+    let is_available =
         |node: &&v1::NodeDescription| node.reachable && node.state() == v1::NodeState::Active;
-    let there = seen.nodes.iter().filter(is_there).count();
-    (there < nodes).then(|| format!("only {there} of {nodes} nodes are active and reachable"))
+    let available = cluster.nodes.iter().filter(is_available).count();
+    (available < nodes)
+        .then(|| format!("only {available} of {nodes} nodes are active and reachable"))
 }
 
 /// Returns a one-line reason why the cluster is unhealthy, or `None` if it is healthy.
-fn missing(seen: &v1::DescribeClusterResponse, nodes: usize) -> Option<String> {
-    let Some(health) = &seen.health else {
-        let node = seen.answered_by;
+fn unhealthy_reason(cluster: &v1::DescribeClusterResponse, nodes: usize) -> Option<String> {
+    let Some(health) = &cluster.health else {
+        let node = cluster.answered_by;
         return Some(format!("node {node} runs an older release that does not report health"));
     };
-    if let Some(why) = too_few(seen, nodes) {
-        return Some(why);
+    if let Some(reason) = node_shortage(cluster, nodes) {
+        return Some(reason);
     }
     if health.whole {
         return None;
@@ -65,31 +67,36 @@ fn missing(seen: &v1::DescribeClusterResponse, nodes: usize) -> Option<String> {
     Some(texts.join("; "))
 }
 
-fn show(seen: &v1::DescribeClusterResponse, nodes: usize, json: bool) -> Result<(), CommandError> {
-    let is_healthy = missing(seen, nodes).is_none();
+fn print_health(
+    cluster: &v1::DescribeClusterResponse,
+    nodes: usize,
+    json: bool,
+) -> Result<(), CommandError> {
+    let is_healthy = unhealthy_reason(cluster, nodes).is_none();
     if json {
         return output::json(&json!({
             "healthy": is_healthy,
-            "answered_by": seen.answered_by,
-            "problems": problems_json(seen),
+            "answered_by": cluster.answered_by,
+            "problems": problems_json(cluster),
         }));
     }
     if is_healthy {
-        let (shards, node) = (seen.shards.len(), seen.answered_by);
-        let what = "have a leader and all their replicas";
-        line(&format!("healthy: all {shards} shards {what} (reported by node {node})"))?;
+        let (shards, node) = (cluster.shards.len(), cluster.answered_by);
+        let condition = "have a leader and all their replicas";
+        line(&format!("healthy: all {shards} shards {condition} (reported by node {node})"))?;
     } else {
-        let why = too_few(seen, nodes).map_or_else(String::new, |why| format!(": {why}"));
-        line(&format!("NOT HEALTHY (reported by node {}){why}", seen.answered_by))?;
+        let reason =
+            node_shortage(cluster, nodes).map_or_else(String::new, |reason| format!(": {reason}"));
+        line(&format!("NOT HEALTHY (reported by node {}){reason}", cluster.answered_by))?;
     }
-    show_problems(seen)
+    print_problems(cluster)
 }
 
 /// Prints each of the cluster's problems with its suggested fix.
-pub(super) fn show_problems(seen: &v1::DescribeClusterResponse) -> Result<(), CommandError> {
-    let Some(health) = &seen.health else { return Ok(()) };
+pub(super) fn print_problems(cluster: &v1::DescribeClusterResponse) -> Result<(), CommandError> {
+    let Some(health) = &cluster.health else { return Ok(()) };
     for problem in &health.problems {
-        let age = lasting(health.time_ms - problem.since_ms);
+        let age = format_duration(health.time_ms - problem.since_ms);
         let severity = severity(problem.severity());
         line("")?;
         line(&format!("{severity}: {} (for {age})", problem.text))?;
@@ -98,8 +105,8 @@ pub(super) fn show_problems(seen: &v1::DescribeClusterResponse) -> Result<(), Co
     Ok(())
 }
 
-pub(super) fn problems_json(seen: &v1::DescribeClusterResponse) -> Value {
-    let problems = seen.health.iter().flat_map(|health| &health.problems);
+pub(super) fn problems_json(cluster: &v1::DescribeClusterResponse) -> Value {
+    let problems = cluster.health.iter().flat_map(|health| &health.problems);
     let problem = |problem: &v1::Problem| {
         json!({
             "severity": severity(problem.severity()),
@@ -126,7 +133,7 @@ fn severity(severity: v1::Severity) -> &'static str {
 mod tests {
     use super::*;
 
-    fn seen(whole: bool, reachable: [bool; 3]) -> v1::DescribeClusterResponse {
+    fn described_cluster(whole: bool, reachable: [bool; 3]) -> v1::DescribeClusterResponse {
         let node = |reachable| v1::NodeDescription {
             reachable,
             state: v1::NodeState::Active.into(),
@@ -144,13 +151,13 @@ mod tests {
     }
 
     #[test]
-    fn healthy_is_a_cluster_that_is_whole_and_has_its_nodes() {
-        assert_eq!(missing(&seen(true, [true; 3]), 3), None);
-        assert_eq!(missing(&seen(true, [true, true, false]), 0), None);
-        let why = missing(&seen(true, [true, true, false]), 3);
-        assert_eq!(why.as_deref(), Some("only 2 of 3 nodes are active and reachable"));
-        let why = missing(&seen(false, [true; 3]), 3);
-        assert_eq!(why.as_deref(), Some("node 2 can't be reached"));
-        assert!(missing(&v1::DescribeClusterResponse::default(), 0).is_some());
+    fn healthy_requires_all_replicas_and_enough_nodes() {
+        assert_eq!(unhealthy_reason(&described_cluster(true, [true; 3]), 3), None);
+        assert_eq!(unhealthy_reason(&described_cluster(true, [true, true, false]), 0), None);
+        let reason = unhealthy_reason(&described_cluster(true, [true, true, false]), 3);
+        assert_eq!(reason.as_deref(), Some("only 2 of 3 nodes are active and reachable"));
+        let reason = unhealthy_reason(&described_cluster(false, [true; 3]), 3);
+        assert_eq!(reason.as_deref(), Some("node 2 can't be reached"));
+        assert!(unhealthy_reason(&v1::DescribeClusterResponse::default(), 0).is_some());
     }
 }

@@ -7,7 +7,7 @@ use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::waiting::{self, Found};
+use super::poll::{self, PollStatus};
 use crate::commands::globals::ms;
 use crate::commands::output::{self, counted, line};
 use crate::commands::{CommandError, Globals};
@@ -44,14 +44,14 @@ pub(super) async fn remove(
     let json = globals.is_json();
     let mut nodes = args.nodes;
     if let Some(above) = args.above {
-        let seen = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
-        let members = seen.nodes.iter().filter(|node| node.state() != v1::NodeState::Removed);
+        let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
+        let members = cluster.nodes.iter().filter(|node| node.state() != v1::NodeState::Removed);
         nodes = members.map(|node| node.node_id).filter(|node| *node > above).collect();
         if nodes.is_empty() && !json {
             return line(&format!("No nodes with an id greater than {above}"));
         }
     }
-    let mut begun = Vec::new();
+    let mut removals = Vec::new();
     for node_id in nodes.iter().copied() {
         let shards = if args.cancel {
             admin.keep_node(v1::KeepNodeRequest { node_id }).await?;
@@ -59,7 +59,7 @@ pub(super) async fn remove(
         } else {
             admin.remove_node(v1::RemoveNodeRequest { node_id }).await?.shards_to_move
         };
-        begun.push(json!({ "node_id": node_id, "shards_to_move": shards }));
+        removals.push(json!({ "node_id": node_id, "shards_to_move": shards }));
         if json {
             continue;
         }
@@ -79,7 +79,7 @@ pub(super) async fn remove(
         return Ok(());
     }
     // For compatibility, a single explicitly named node prints an object instead of an array.
-    match <[Value; 1]>::try_from(begun) {
+    match <[Value; 1]>::try_from(removals) {
         Ok([one]) if args.above.is_none() => output::json(&one),
         Ok(one) => output::json(&Value::from(one.to_vec())),
         Err(several) => output::json(&Value::from(several)),
@@ -94,36 +94,36 @@ async fn wait(
     nodes: &[u32],
     wait_ms: u64,
 ) -> Result<(), CommandError> {
-    let end = Instant::now() + Duration::from_millis(wait_ms);
+    let deadline = Instant::now() + Duration::from_millis(wait_ms);
     loop {
-        let rest = end.saturating_duration_since(Instant::now());
-        let rest_ms = u64::try_from(rest.as_millis()).unwrap_or(wait_ms);
-        let look = |seen: &v1::DescribeClusterResponse| {
-            let asks_another = rest_ms > 0 && nodes.contains(&seen.answered_by);
-            if asks_another { Found::Done } else { left(seen, nodes) }
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let remaining_ms = u64::try_from(remaining.as_millis()).unwrap_or(wait_ms);
+        let check = |cluster: &v1::DescribeClusterResponse| {
+            let should_switch_node = remaining_ms > 0 && nodes.contains(&cluster.answered_by);
+            if should_switch_node { PollStatus::Done } else { removal_status(cluster, nodes) }
         };
-        let seen = waiting::until(&admin, rest_ms, globals.is_json(), look).await?;
-        if matches!(left(&seen, nodes), Found::Done) {
+        let cluster = poll::until(&admin, remaining_ms, globals.is_json(), check).await?;
+        if matches!(removal_status(&cluster, nodes), PollStatus::Done) {
             return Ok(());
         }
-        let staying = seen
+        let staying = cluster
             .nodes
             .into_iter()
             .filter(|node| node.state() == v1::NodeState::Active && !nodes.contains(&node.node_id));
         let bootstrap = staying.map(|node| node.client_address).collect();
         admin = Globals { bootstrap, ..globals.clone() }.client()?.admin();
-        tokio::time::sleep(waiting::LOOK).await;
+        tokio::time::sleep(poll::POLL_INTERVAL).await;
     }
 }
 
-fn left(seen: &v1::DescribeClusterResponse, nodes: &[u32]) -> Found {
-    let there = seen.nodes.iter().filter(|node| nodes.contains(&node.node_id));
-    let there = there.filter(|node| node.state() != v1::NodeState::Removed);
-    let there: Vec<String> = there
+fn removal_status(cluster: &v1::DescribeClusterResponse, nodes: &[u32]) -> PollStatus {
+    let pending = cluster.nodes.iter().filter(|node| nodes.contains(&node.node_id));
+    let pending = pending.filter(|node| node.state() != v1::NodeState::Removed);
+    let pending: Vec<String> = pending
         .map(|node| match node.replicas {
             0 => format!("node {} is about to be removed", node.node_id),
             shards => format!("node {} still has {}", node.node_id, counted(shards, "shard")),
         })
         .collect();
-    if there.is_empty() { Found::Done } else { Found::Waits(there.join(", ")) }
+    if pending.is_empty() { PollStatus::Done } else { PollStatus::Pending(pending.join(", ")) }
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
-use super::waiting::{self, Found};
+use super::poll::{self, PollStatus};
 use crate::commands::CommandError;
 use crate::commands::globals::ms;
 use crate::commands::output::{self, line, list};
@@ -26,37 +26,45 @@ pub(super) async fn run(
     json: bool,
 ) -> Result<(), CommandError> {
     let dry_run = args.dry_run;
-    let answer = admin.rebalance(v1::RebalanceRequest { dry_run }).await?;
+    let plan = admin.rebalance(v1::RebalanceRequest { dry_run }).await?;
     if json {
         if let Some(wait_ms) = args.wait {
-            waiting::until(admin, wait_ms, json, |seen| moved(seen, &answer.moves)).await?;
+            poll::until(admin, wait_ms, json, |cluster| move_status(cluster, &plan.moves)).await?;
         }
-        let moves = answer.moves.iter();
-        let moves = moves.map(|its| json!({ "shard": its.shard, "from": its.from, "to": its.to }));
-        let transfers = answer.transfers.iter();
-        let transfers =
-            transfers.map(|its| json!({ "shard": its.shard, "from": its.from, "to": its.to }));
+        let moves = plan.moves.iter();
+        let moves = moves.map(
+            |planned| json!({ "shard": planned.shard, "from": planned.from, "to": planned.to }),
+        );
+        let transfers = plan.transfers.iter();
+        let transfers = transfers.map(
+            |planned| json!({ "shard": planned.shard, "from": planned.from, "to": planned.to }),
+        );
         return output::json(&json!({
             "dry_run": dry_run,
             "moves": moves.collect::<Value>(),
             "transfers": transfers.collect::<Value>(),
         }));
     }
-    show(&answer, dry_run)?;
+    print_plan(&plan, dry_run)?;
     if let Some(wait_ms) = args.wait {
-        waiting::until(admin, wait_ms, json, |seen| moved(seen, &answer.moves)).await?;
+        poll::until(admin, wait_ms, json, |cluster| move_status(cluster, &plan.moves)).await?;
         line("All shard moves are complete")?;
     }
     Ok(())
 }
 
-fn show(answer: &v1::RebalanceResponse, dry_run: bool) -> Result<(), CommandError> {
-    let moves = answer.moves.iter().map(|its| {
-        vec!["replicas".to_owned(), its.shard.to_string(), list(&its.from), list(&its.to)]
+fn print_plan(plan: &v1::RebalanceResponse, dry_run: bool) -> Result<(), CommandError> {
+    let moves = plan.moves.iter().map(|planned| {
+        vec![
+            "replicas".to_owned(),
+            planned.shard.to_string(),
+            list(&planned.from),
+            list(&planned.to),
+        ]
     });
-    let transfers = answer.transfers.iter().map(|its| {
-        let (from, to) = (its.from.to_string(), its.to.to_string());
-        vec!["leadership".to_owned(), its.shard.to_string(), from, to]
+    let transfers = plan.transfers.iter().map(|planned| {
+        let (from, to) = (planned.from.to_string(), planned.to.to_string());
+        vec!["leadership".to_owned(), planned.shard.to_string(), from, to]
     });
     let rows: Vec<_> = moves.chain(transfers).collect();
     if rows.is_empty() {
@@ -67,20 +75,28 @@ fn show(answer: &v1::RebalanceResponse, dry_run: bool) -> Result<(), CommandErro
 }
 
 /// Checks whether every shard has its planned voters and no move is in progress.
-fn moved(seen: &v1::DescribeClusterResponse, moves: &[v1::rebalance_response::Move]) -> Found {
+fn move_status(
+    cluster: &v1::DescribeClusterResponse,
+    moves: &[v1::rebalance_response::Move],
+) -> PollStatus {
     let sorted = |nodes: &[u32]| {
         let mut nodes = nodes.to_vec();
         nodes.sort_unstable();
         nodes
     };
-    let is_there = |shard: &v1::ShardDescription| {
-        let its = moves.iter().find(|its| its.shard == shard.shard);
-        shard.moving.is_empty() && its.is_none_or(|its| sorted(&its.to) == sorted(&shard.voters))
+    let is_in_place = |shard: &v1::ShardDescription| {
+        let planned = moves.iter().find(|planned| planned.shard == shard.shard);
+        shard.moving.is_empty()
+            && planned.is_none_or(|planned| sorted(&planned.to) == sorted(&shard.voters))
     };
-    let left: Vec<u32> =
-        seen.shards.iter().filter(|shard| !is_there(shard)).map(|shard| shard.shard).collect();
-    if left.is_empty() {
-        return Found::Done;
+    let pending: Vec<u32> = cluster
+        .shards
+        .iter()
+        .filter(|shard| !is_in_place(shard))
+        .map(|shard| shard.shard)
+        .collect();
+    if pending.is_empty() {
+        return PollStatus::Done;
     }
-    Found::Waits(format!("shards still moving ({}): {}", left.len(), list(&left)))
+    PollStatus::Pending(format!("shards still moving ({}): {}", pending.len(), list(&pending)))
 }

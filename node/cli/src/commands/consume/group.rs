@@ -26,9 +26,9 @@ pub(super) async fn run(
         false => None,
     };
     let mut consumer = client.join_group(options).await?;
-    let done = follow(&mut consumer, args, ends.as_ref(), sink).await;
+    let result = consume_records(&mut consumer, args, ends.as_ref(), sink).await;
     let left = consumer.close().await;
-    done?;
+    result?;
     Ok(left?)
 }
 
@@ -56,7 +56,7 @@ fn options(args: &ConsumeArgs, group: &str) -> Result<GroupOptions, CommandError
     Ok(GroupOptions { begin, pattern, client, topics, ..GroupOptions::new(group, &[]) })
 }
 
-async fn follow(
+async fn consume_records(
     consumer: &mut GroupConsumer,
     args: &ConsumeArgs,
     ends: Option<&HashMap<u32, u64>>,
@@ -64,13 +64,13 @@ async fn follow(
 ) -> Result<(), CommandError> {
     let mut left = args.max_records.unwrap_or(u64::MAX);
     let interrupt = tokio::signal::ctrl_c();
-    let unread = output::unread();
-    tokio::pin!(interrupt, unread);
-    while left > 0 && !ends.is_some_and(|ends| is_over(consumer, ends)) {
+    let stdout_closed = output::stdout_closed();
+    tokio::pin!(interrupt, stdout_closed);
+    while left > 0 && !ends.is_some_and(|ends| has_reached_end(consumer, ends)) {
         let event = tokio::select! {
             event = consumer.next_event() => event?,
             _ = &mut interrupt => break,
-            () = &mut unread => break,
+            () = &mut stdout_closed => break,
         };
         match event {
             GroupEvent::Records(fetched) => {
@@ -81,9 +81,9 @@ async fn follow(
                     consumer.seek(&fetched.topic, fetched.partition, to).await?;
                 }
             }
-            GroupEvent::Assigned(partitions) => tell("assigned", &partitions),
-            GroupEvent::Revoked(partitions) => tell("revoked", &partitions),
-            GroupEvent::Lost(partitions) => tell("lost", &partitions),
+            GroupEvent::Assigned(partitions) => log_partitions("assigned", &partitions),
+            GroupEvent::Revoked(partitions) => log_partitions("revoked", &partitions),
+            GroupEvent::Lost(partitions) => log_partitions("lost", &partitions),
             _ => {}
         }
     }
@@ -106,7 +106,7 @@ fn write(sink: &mut Sink, fetched: &Fetched, left: &mut u64) -> Result<u64, Comm
 }
 
 /// Whether the member has partitions and has read each of them to its end offset.
-fn is_over(consumer: &GroupConsumer, ends: &HashMap<u32, u64>) -> bool {
+fn has_reached_end(consumer: &GroupConsumer, ends: &HashMap<u32, u64>) -> bool {
     let mut partitions = consumer.assignment().peekable();
     let is_read = |(_, partition, next): (&str, u32, Option<u64>)| {
         let end = ends.get(&partition).copied().unwrap_or(0);
@@ -115,8 +115,8 @@ fn is_over(consumer: &GroupConsumer, ends: &HashMap<u32, u64>) -> bool {
     partitions.peek().is_some() && partitions.all(is_read)
 }
 
-fn tell(what: &str, partitions: &[(std::sync::Arc<str>, u32)]) {
+fn log_partitions(change: &str, partitions: &[(std::sync::Arc<str>, u32)]) {
     let names: Vec<String> =
         partitions.iter().map(|(topic, partition)| format!("{topic}/{partition}")).collect();
-    tracing::info!("partitions {what}: {}", names.join(", "));
+    tracing::info!("partitions {change}: {}", names.join(", "));
 }

@@ -103,26 +103,26 @@ pub(super) async fn run(args: ConsumeArgs, globals: &Globals) -> Result<(), Comm
         HashMap::new()
     };
     let mut consumer = consumer(&client, &args)?;
-    let mut left = args.max_records.unwrap_or(u64::MAX);
+    let mut remaining = args.max_records.unwrap_or(u64::MAX);
     let mut open = 0_usize;
-    for (partition, from) in starts(&client, &args, &partitions, &ends).await? {
-        let is_over = ends.get(&partition).is_some_and(|end| *end <= from);
-        if !is_over {
+    for (partition, from) in start_offsets(&client, &args, &partitions, &ends).await? {
+        let is_at_end = ends.get(&partition).is_some_and(|end| *end <= from);
+        if !is_at_end {
             consumer.assign(&args.topic, partition, Position::Offset(from)).await?;
             open += 1;
         }
     }
     let interrupt = tokio::signal::ctrl_c();
-    let unread = output::unread();
-    tokio::pin!(interrupt, unread);
-    while open > 0 && left > 0 {
+    let stdout_closed = output::stdout_closed();
+    tokio::pin!(interrupt, stdout_closed);
+    while open > 0 && remaining > 0 {
         let fetched = tokio::select! {
             fetched = consumer.next() => fetched?,
             _ = &mut interrupt => break,
-            () = &mut unread, if args.output_file.is_none() => break,
+            () = &mut stdout_closed, if args.output_file.is_none() => break,
         };
         let end = ends.get(&fetched.partition).copied();
-        write(&mut sink, &fetched, end, &mut left)?;
+        write(&mut sink, &fetched, end, &mut remaining)?;
         if end.is_some_and(|end| fetched.next_offset >= end) {
             open -= 1;
             consumer.unassign(&args.topic, fetched.partition).await?;
@@ -142,29 +142,29 @@ fn write(
     sink: &mut Sink,
     fetched: &Fetched,
     end: Option<u64>,
-    left: &mut u64,
+    remaining: &mut u64,
 ) -> Result<(), CommandError> {
     for record in &fetched.records {
-        if *left == 0 || end.is_some_and(|end| record.offset >= end) {
+        if *remaining == 0 || end.is_some_and(|end| record.offset >= end) {
             break;
         }
         sink.write(&fetched.topic, fetched.partition, record)?;
-        *left -= 1;
+        *remaining -= 1;
     }
     sink.flush()
 }
 
 /// Returns the partitions selected with `--partition`, or all partitions of the topic.
 async fn partitions(client: &Client, args: &ConsumeArgs) -> Result<Vec<u32>, CommandError> {
-    let answer = client.metadata(&[&args.topic]).await?;
-    let about = answer.topics.into_iter().next();
-    let about = about
-        .ok_or_else(|| CommandError::fault("the metadata response does not include the topic"))?;
-    if let Some(error) = about.error {
+    let response = client.metadata(&[&args.topic]).await?;
+    let metadata = response.topics.into_iter().next();
+    let metadata = metadata
+        .ok_or_else(|| CommandError::failed("the metadata response does not include the topic"))?;
+    if let Some(error) = metadata.error {
         return Err(kontiki_client::Error::from(error).into());
     }
-    let all: Vec<u32> = about.partitions.iter().map(|its| its.partition).collect();
-    if let Some(unknown) = args.partition.iter().find(|asked| !all.contains(asked)) {
+    let all: Vec<u32> = metadata.partitions.iter().map(|info| info.partition).collect();
+    if let Some(unknown) = args.partition.iter().find(|requested| !all.contains(requested)) {
         let (topic, count) = (&args.topic, all.len());
         return Err(CommandError::usage(format!(
             "topic {topic} has no partition {unknown} (it has {count}, numbered from 0)"
@@ -173,14 +173,14 @@ async fn partitions(client: &Client, args: &ConsumeArgs) -> Result<Vec<u32>, Com
     if args.partition.is_empty() {
         return Ok(all);
     }
-    let mut asked = args.partition.clone();
-    asked.sort_unstable();
-    asked.dedup();
-    Ok(asked)
+    let mut requested = args.partition.clone();
+    requested.sort_unstable();
+    requested.dedup();
+    Ok(requested)
 }
 
 /// Resolves `--from` to a start offset for each partition.
-async fn starts(
+async fn start_offsets(
     client: &Client,
     args: &ConsumeArgs,
     partitions: &[u32],
@@ -212,9 +212,9 @@ async fn starts(
             *start = end.saturating_sub(count).max(*start);
         }
     }
-    let mut starts: Vec<(u32, u64)> = found.into_iter().collect();
-    starts.sort_unstable();
-    Ok(starts)
+    let mut start_offsets: Vec<(u32, u64)> = found.into_iter().collect();
+    start_offsets.sort_unstable();
+    Ok(start_offsets)
 }
 
 /// Looks up the offset at `at` in each partition, omitting partitions that have no such offset.
@@ -225,8 +225,8 @@ async fn offsets(
     at: At,
 ) -> Result<HashMap<u32, u64>, CommandError> {
     let mut offsets = HashMap::new();
-    for some in partitions.chunks(QUERIES_MAX) {
-        let queries = some.iter().map(|partition| Query {
+    for chunk in partitions.chunks(QUERIES_MAX) {
+        let queries = chunk.iter().map(|partition| Query {
             topic: topic.to_owned(),
             partition: *partition,
             at: Some(at),

@@ -15,7 +15,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// Output format of records.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::commands) enum Form {
+pub(in crate::commands) enum RecordFormat {
     /// Raw values without separators.
     Bytes,
     /// One value per line, preceded by the key and this separator if one is set.
@@ -26,7 +26,7 @@ pub(in crate::commands) enum Form {
     Json,
 }
 
-impl Form {
+impl RecordFormat {
     /// Returns the line format for standard output: escaped only if it is a terminal.
     pub(in crate::commands) fn for_stdout(separator: Option<String>) -> Self {
         if io::stdout().is_terminal() { Self::Terminal(separator) } else { Self::Lines(separator) }
@@ -35,7 +35,7 @@ impl Form {
 
 /// A buffered writer of records to standard output or a file.
 pub(super) struct Sink {
-    form: Form,
+    form: RecordFormat,
     out: BufWriter<Box<dyn Write + Send>>,
     file: Option<(File, String)>,
 }
@@ -46,8 +46,9 @@ impl Sink {
             None => None,
             Some(path) => {
                 let name = path.display().to_string();
-                let cant = |error| CommandError::usage(format!("failed to create {name}: {error}"));
-                Some((File::create(path).map_err(cant)?, name))
+                let create_error =
+                    |error| CommandError::usage(format!("failed to create {name}: {error}"));
+                Some((File::create(path).map_err(create_error)?, name))
             }
         };
         let out: Box<dyn Write + Send> = match &file {
@@ -55,9 +56,9 @@ impl Sink {
             None => Box::new(io::stdout()),
         };
         let form = match (json, &file) {
-            (true, _) => Form::Json,
-            (false, Some(_)) => Form::Bytes,
-            (false, None) => Form::for_stdout(args.key_separator.clone()),
+            (true, _) => RecordFormat::Json,
+            (false, Some(_)) => RecordFormat::Bytes,
+            (false, None) => RecordFormat::for_stdout(args.key_separator.clone()),
         };
         Ok(Self { form, out: BufWriter::with_capacity(BUFFER_BYTES, out), file })
     }
@@ -69,7 +70,7 @@ impl Sink {
         record: &ConsumedRecord,
     ) -> Result<(), CommandError> {
         let written = write(&mut self.out, &self.form, topic, partition, record);
-        written.map_err(|error| self.named(error))
+        written.map_err(|error| self.with_file_name(error))
     }
 
     /// Flushes standard output. A file is flushed only by `finish`.
@@ -83,16 +84,16 @@ impl Sink {
     /// Flushes the buffer, and syncs the output to disk if it is a regular file.
     pub(super) fn finish(mut self) -> Result<(), CommandError> {
         let flushed = self.out.flush();
-        flushed.map_err(|error| self.named(error))?;
+        flushed.map_err(|error| self.with_file_name(error))?;
         if let Some((file, _)) = &self.file
             && file.metadata()?.is_file()
         {
-            file.sync_all().map_err(|error| self.named(error))?;
+            file.sync_all().map_err(|error| self.with_file_name(error))?;
         }
         Ok(())
     }
 
-    fn named(&self, error: io::Error) -> CommandError {
+    fn with_file_name(&self, error: io::Error) -> CommandError {
         let error = CommandError::from(error);
         match &self.file {
             Some((_, name)) => error.context(name),
@@ -104,15 +105,15 @@ impl Sink {
 /// Writes one record in the given format.
 pub(in crate::commands) fn write(
     out: &mut impl Write,
-    form: &Form,
+    form: &RecordFormat,
     topic: &str,
     partition: u32,
     record: &ConsumedRecord,
 ) -> io::Result<()> {
     let value = record.value.as_deref().unwrap_or_default();
     match form {
-        Form::Bytes => out.write_all(value),
-        Form::Lines(separator) => {
+        RecordFormat::Bytes => out.write_all(value),
+        RecordFormat::Lines(separator) => {
             if let Some(separator) = separator {
                 out.write_all(record.key.as_deref().unwrap_or_default())?;
                 out.write_all(separator.as_bytes())?;
@@ -120,13 +121,13 @@ pub(in crate::commands) fn write(
             out.write_all(value)?;
             out.write_all(b"\n")
         }
-        Form::Terminal(separator) => {
+        RecordFormat::Terminal(separator) => {
             if let Some(separator) = separator {
                 write!(out, "{}{separator}", escape(record.key.as_deref().unwrap_or_default()))?;
             }
             writeln!(out, "{}", escape_multiline(value))
         }
-        Form::Json => json_line(out, &json(topic, partition, record)),
+        RecordFormat::Json => json_line(out, &json(topic, partition, record)),
     }
 }
 
@@ -154,14 +155,14 @@ mod tests {
 
     use super::*;
 
-    fn written(form: &Form, record: &ConsumedRecord) -> String {
+    fn written(form: &RecordFormat, record: &ConsumedRecord) -> String {
         let mut out = Vec::new();
         write(&mut out, form, "t", 2, record).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("the output is UTF-8")
     }
 
     #[test]
-    fn each_form_has_its_own_frame() {
+    fn each_format_frames_records_differently() {
         let mut record = ConsumedRecord {
             offset: 5,
             timestamp_ms: 6,
@@ -169,12 +170,13 @@ mod tests {
             value: Some("v".into()),
             headers: vec![Header::new("h", "x")],
         };
-        assert_eq!(written(&Form::Bytes, &record), "v");
-        assert_eq!(written(&Form::Lines(None), &record), "v\n");
-        assert_eq!(written(&Form::Lines(Some("=".to_owned())), &record), "k=v\n");
+        assert_eq!(written(&RecordFormat::Bytes, &record), "v");
+        assert_eq!(written(&RecordFormat::Lines(None), &record), "v\n");
+        assert_eq!(written(&RecordFormat::Lines(Some("=".to_owned())), &record), "k=v\n");
         record.key = None;
         record.value = Some(vec![0xff].into());
-        let object: Value = serde_json::from_str(&written(&Form::Json, &record)).expect("JSON");
+        let object: Value =
+            serde_json::from_str(&written(&RecordFormat::Json, &record)).expect("JSON");
         assert_eq!(object["value_base64"], "/w==");
         assert_eq!((&object["key"], &object["offset"]), (&Value::Null, &Value::from(5)));
         assert_eq!(object["headers"][0]["value"], "x");
@@ -190,7 +192,7 @@ mod tests {
             headers: Vec::new(),
         };
         let tab = || Some("\t".to_owned());
-        assert_eq!(written(&Form::Lines(tab()), &record), "k\n\t\x1b[2J\nv\n");
-        assert_eq!(written(&Form::Terminal(tab()), &record), "k\\n\t\\x1b[2J\nv\n");
+        assert_eq!(written(&RecordFormat::Lines(tab()), &record), "k\n\t\x1b[2J\nv\n");
+        assert_eq!(written(&RecordFormat::Terminal(tab()), &record), "k\\n\t\\x1b[2J\nv\n");
     }
 }

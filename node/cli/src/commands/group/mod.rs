@@ -9,7 +9,7 @@ use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
 use super::output::{self, line};
-use super::topic::say;
+use super::topic::print_result;
 use super::{CommandError, Globals};
 
 /// Subcommands of `kontiki group`.
@@ -46,25 +46,29 @@ pub(super) async fn run(command: GroupCommand, globals: &Globals) -> Result<(), 
         GroupCommand::List { prefix, lag } => list(&admin, &prefix, lag, json).await,
         GroupCommand::Describe { group } => {
             let described = describe(&admin, &group).await?;
-            if json { output::json(&shown(&group, &described)) } else { table(&group, &described) }
+            if json {
+                output::json(&group_json(&group, &described))
+            } else {
+                print_group(&group, &described)
+            }
         }
         GroupCommand::Reset(args) => reset::run(&client, args, json).await,
         GroupCommand::Delete { group } => {
             admin.delete_group(v1::DeleteGroupRequest { group: group.clone() }).await?;
-            say(json, &format!("Deleted group {group}"), || json!({ "group": group }))
+            print_result(json, &format!("Deleted group {group}"), || json!({ "group": group }))
         }
     }
 }
 
 /// Describes a group, fetching all pages of its offsets.
 async fn describe(admin: &Admin, group: &str) -> Result<v1::DescribeGroupResponse, CommandError> {
-    let ask = |after| v1::DescribeGroupRequest { group: group.to_owned(), after };
-    let mut all = admin.describe_group(ask(None)).await?;
+    let request = |after| v1::DescribeGroupRequest { group: group.to_owned(), after };
+    let mut all = admin.describe_group(request(None)).await?;
     while all.more
         && let Some(last) = all.offsets.last()
     {
         let after = v1::TopicPartition { topic: last.topic.clone(), partition: last.partition };
-        let next = admin.describe_group(ask(Some(after))).await?;
+        let next = admin.describe_group(request(Some(after))).await?;
         all.offsets.extend(next.offsets);
         all.more = next.more;
     }
@@ -73,11 +77,11 @@ async fn describe(admin: &Admin, group: &str) -> Result<v1::DescribeGroupRespons
 
 async fn list(admin: &Admin, prefix: &str, lag: bool, json: bool) -> Result<(), CommandError> {
     let mut groups: Vec<v1::ListedGroup> = Vec::new();
-    let mut silent: Vec<u32> = Vec::new();
+    let mut unresponsive: Vec<u32> = Vec::new();
     let mut after = String::new();
     loop {
         let page = admin.list_groups(v1::ListGroupsRequest { after, limit: 0 }).await?;
-        silent.extend(page.silent_shards);
+        unresponsive.extend(page.silent_shards);
         let last = page.groups.last().map(|last| last.group.clone());
         groups.extend(page.groups.into_iter().filter(|one| one.group.starts_with(prefix)));
         match last {
@@ -85,18 +89,18 @@ async fn list(admin: &Admin, prefix: &str, lag: bool, json: bool) -> Result<(), 
             Some(_) | None => break,
         }
     }
-    silent.sort_unstable();
-    silent.dedup();
+    unresponsive.sort_unstable();
+    unresponsive.dedup();
     let mut rows = Vec::with_capacity(groups.len());
     for group in groups {
-        let behind = match lag {
-            true => Some(Behind::of(&describe(admin, &group.group).await?.offsets)),
+        let total = match lag {
+            true => Some(TotalLag::of(&describe(admin, &group.group).await?.offsets)),
             false => None,
         };
-        rows.push((group, behind));
+        rows.push((group, total));
     }
     if json {
-        let groups = rows.iter().map(|(group, behind)| {
+        let groups = rows.iter().map(|(group, total)| {
             let mut one = json!({
                 "group": group.group,
                 "kind": kind(group.kind()),
@@ -104,33 +108,33 @@ async fn list(admin: &Admin, prefix: &str, lag: bool, json: bool) -> Result<(), 
                 "epoch": group.epoch,
                 "changed_ms": group.changed_ms,
             });
-            if let Some(behind) = behind {
-                one["lag"] = json!(behind.records);
-                one["lag_seconds"] = json!(behind.seconds);
+            if let Some(total) = total {
+                one["lag"] = json!(total.records);
+                one["lag_seconds"] = json!(total.seconds);
             }
             one
         });
         let groups: Value = groups.collect();
-        return output::json(&json!({ "groups": groups, "silent_shards": silent }));
+        return output::json(&json!({ "groups": groups, "silent_shards": unresponsive }));
     }
     let rows: Vec<Vec<String>> = rows
         .iter()
-        .map(|(group, behind)| {
-            let behind = behind.as_ref();
+        .map(|(group, total)| {
+            let total = total.as_ref();
             vec![
                 group.group.clone(),
                 kind(group.kind()).to_owned(),
                 group.members.to_string(),
-                figure(behind.and_then(|behind| behind.records)),
-                figure(behind.and_then(|behind| behind.seconds)),
+                number_or_dash(total.and_then(|total| total.records)),
+                number_or_dash(total.and_then(|total| total.seconds)),
             ]
         })
         .collect();
     output::table(&["GROUP", "KIND", "MEMBERS", "LAG", "SECONDS"], &rows)?;
-    if !silent.is_empty() {
+    if !unresponsive.is_empty() {
         line(&format!(
             "warning: the list is incomplete: shards {} did not respond",
-            output::list(&silent)
+            output::list(&unresponsive)
         ))?;
     }
     Ok(())
@@ -154,7 +158,7 @@ fn state(state: v1::GroupState) -> &'static str {
     }
 }
 
-fn figure(value: Option<u64>) -> String {
+fn number_or_dash(value: Option<u64>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
@@ -164,33 +168,33 @@ fn committed(lag: &v1::GroupLag) -> Option<u64> {
 }
 
 /// Returns the age of the oldest unconsumed record, in seconds.
-fn seconds(lag: &v1::GroupLag) -> Option<u64> {
+fn lag_seconds(lag: &v1::GroupLag) -> Option<u64> {
     if lag.records? == 0 {
         return Some(0);
     }
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).ok()?;
-    let waits_ms = i128::try_from(now.as_millis()).ok()? - i128::from(lag.oldest_ms?);
-    Some(u64::try_from(waits_ms / 1_000).unwrap_or(0))
+    let age_ms = i128::try_from(now.as_millis()).ok()? - i128::from(lag.oldest_ms?);
+    Some(u64::try_from(age_ms / 1_000).unwrap_or(0))
 }
 
 /// The total lag of a group. `None`: a leader did not respond, or the group has no partitions.
-struct Behind {
+struct TotalLag {
     records: Option<u64>,
     seconds: Option<u64>,
 }
 
-impl Behind {
+impl TotalLag {
     fn of(lags: &[v1::GroupLag]) -> Self {
         if lags.is_empty() {
             return Self { records: None, seconds: None };
         }
         let records = lags.iter().map(|lag| lag.records).sum();
-        let seconds = lags.iter().map(seconds).try_fold(0, |most, one| Some(one?.max(most)));
+        let seconds = lags.iter().map(lag_seconds).try_fold(0, |most, one| Some(one?.max(most)));
         Self { records, seconds }
     }
 }
 
-fn shown(group: &str, described: &v1::DescribeGroupResponse) -> Value {
+fn group_json(group: &str, described: &v1::DescribeGroupResponse) -> Value {
     let members = described.members.iter().map(|member| {
         let at = |at: &v1::TopicPartition| json!({ "topic": at.topic, "partition": at.partition });
         json!({
@@ -210,10 +214,10 @@ fn shown(group: &str, described: &v1::DescribeGroupResponse) -> Value {
             "committed_ms": lag.committed_ms,
             "end_offset": lag.end_offset,
             "lag": lag.records,
-            "lag_seconds": seconds(lag),
+            "lag_seconds": lag_seconds(lag),
         })
     });
-    let behind = Behind::of(&described.offsets);
+    let total = TotalLag::of(&described.offsets);
     json!({
         "group": group,
         "state": state(described.state()),
@@ -222,18 +226,18 @@ fn shown(group: &str, described: &v1::DescribeGroupResponse) -> Value {
         "assignor": described.assignor,
         "members": members.collect::<Value>(),
         "members_left_out": described.members_left_out,
-        "lag": behind.records,
-        "lag_seconds": behind.seconds,
+        "lag": total.records,
+        "lag_seconds": total.seconds,
         "partitions": partitions.collect::<Value>(),
     })
 }
 
-fn table(group: &str, described: &v1::DescribeGroupResponse) -> Result<(), CommandError> {
+fn print_group(group: &str, described: &v1::DescribeGroupResponse) -> Result<(), CommandError> {
     let members = described.members.len() + described.members_left_out as usize;
     let (state, kind) = (state(described.state()), kind(described.kind()));
     line(&format!("{group}: {state}, {members} members, kind {kind}, epoch {}", described.epoch))?;
     if !described.members.is_empty() {
-        let rows: Vec<Vec<String>> = described.members.iter().map(member).collect();
+        let rows: Vec<Vec<String>> = described.members.iter().map(member_row).collect();
         line("")?;
         output::table(&["MEMBER", "INSTANCE", "HOST", "PARTITIONS"], &rows)?;
     }
@@ -245,10 +249,10 @@ fn table(group: &str, described: &v1::DescribeGroupResponse) -> Result<(), Comma
             vec![
                 lag.topic.clone(),
                 lag.partition.to_string(),
-                figure(committed(lag)),
-                figure(lag.end_offset),
-                figure(lag.records),
-                figure(seconds(lag)),
+                number_or_dash(committed(lag)),
+                number_or_dash(lag.end_offset),
+                number_or_dash(lag.records),
+                number_or_dash(lag_seconds(lag)),
             ]
         };
         let rows: Vec<Vec<String>> = described.offsets.iter().map(row).collect();
@@ -258,7 +262,7 @@ fn table(group: &str, described: &v1::DescribeGroupResponse) -> Result<(), Comma
     Ok(())
 }
 
-fn member(member: &v1::GroupMember) -> Vec<String> {
+fn member_row(member: &v1::GroupMember) -> Vec<String> {
     let mut topics: Vec<(&str, Vec<u32>)> = Vec::new();
     for at in &member.partitions {
         match topics.last_mut() {
@@ -288,25 +292,26 @@ mod tests {
 
     #[test]
     fn a_group_without_partitions_has_unknown_lag() {
-        let behind = Behind::of(&[]);
-        assert_eq!((behind.records, behind.seconds), (None, None));
+        let total = TotalLag::of(&[]);
+        assert_eq!((total.records, total.seconds), (None, None));
     }
 
     #[test]
     fn an_uncommitted_partition_has_lag_but_no_offset() {
         let offsets = vec![lag(Some(500), Some(0))];
-        let shown = shown("g", &v1::DescribeGroupResponse { offsets, ..Default::default() });
-        assert_eq!(shown["lag"], 500);
-        assert!(shown["partitions"][0]["offset"].is_null());
+        let group_json =
+            group_json("g", &v1::DescribeGroupResponse { offsets, ..Default::default() });
+        assert_eq!(group_json["lag"], 500);
+        assert!(group_json["partitions"][0]["offset"].is_null());
     }
 
     #[test]
-    fn what_a_leader_has_not_said_is_not_zero() {
+    fn total_lag_is_unknown_if_any_partition_lag_is_unknown() {
         let known = [lag(Some(3), Some(0)), lag(Some(0), None)];
-        let behind = Behind::of(&known);
-        assert_eq!(behind.records, Some(3));
-        assert!(behind.seconds.is_some_and(|seconds| seconds > 1_000_000_000));
-        let behind = Behind::of(&[lag(Some(3), Some(0)), lag(None, None)]);
-        assert_eq!((behind.records, behind.seconds), (None, None));
+        let total = TotalLag::of(&known);
+        assert_eq!(total.records, Some(3));
+        assert!(total.seconds.is_some_and(|seconds| seconds > 1_000_000_000));
+        let total = TotalLag::of(&[lag(Some(3), Some(0)), lag(None, None)]);
+        assert_eq!((total.records, total.seconds), (None, None));
     }
 }

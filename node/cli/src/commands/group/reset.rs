@@ -54,32 +54,32 @@ pub struct ResetArgs {
     dry_run: bool,
 }
 
-type Place = (String, u32);
+type PartitionKey = (String, u32);
 
 /// Runs `kontiki group reset`.
 pub(super) async fn run(client: &Client, args: ResetArgs, json: bool) -> Result<(), CommandError> {
     let admin = client.admin();
-    let former = match describe(&admin, &args.group).await {
+    let previous = match describe(&admin, &args.group).await {
         Ok(described) => described.offsets,
         // The group does not exist yet; the reset creates it.
         Err(error) if error.exit == 3 => Vec::new(),
         Err(error) => return Err(error),
     };
     let offset = |lag: &v1::GroupLag| Some(((lag.topic.clone(), lag.partition), committed(lag)?));
-    let former: BTreeMap<Place, u64> = former.iter().filter_map(offset).collect();
-    let wanted = wanted(client, &args, &former).await?;
+    let previous: BTreeMap<PartitionKey, u64> = previous.iter().filter_map(offset).collect();
+    let wanted = target_offsets(client, &args, &previous).await?;
     if wanted.is_empty() {
-        return Err(CommandError::missing(format!(
+        return Err(CommandError::not_found(format!(
             "no offsets to reset for group {}: select topics with --topic",
             args.group
         )));
     }
     if !args.dry_run {
-        set(&admin, &args.group, &wanted).await?;
+        commit_offsets(&admin, &args.group, &wanted).await?;
     }
     if json {
         let partitions = wanted.iter().map(|((topic, partition), offset)| {
-            let before = former.get(&(topic.clone(), *partition));
+            let before = previous.get(&(topic.clone(), *partition));
             json!({ "topic": topic, "partition": partition, "offset": offset, "before": before })
         });
         let partitions: Value = partitions.collect();
@@ -87,28 +87,28 @@ pub(super) async fn run(client: &Client, args: ResetArgs, json: bool) -> Result<
             json!({ "group": args.group, "dry_run": args.dry_run, "partitions": partitions });
         return output::json(&document);
     }
-    let row = |(place, offset): (&Place, &u64)| {
-        let before = former.get(place).map_or_else(|| "-".to_owned(), u64::to_string);
-        vec![place.0.clone(), place.1.to_string(), before, offset.to_string()]
+    let row = |(key, offset): (&PartitionKey, &u64)| {
+        let before = previous.get(key).map_or_else(|| "-".to_owned(), u64::to_string);
+        vec![key.0.clone(), key.1.to_string(), before, offset.to_string()]
     };
     let rows: Vec<Vec<String>> = wanted.iter().map(row).collect();
     output::table(&["TOPIC", "PARTITION", "BEFORE", "OFFSET"], &rows)
 }
 
-async fn set(
+async fn commit_offsets(
     admin: &Admin,
     group: &str,
-    wanted: &BTreeMap<Place, u64>,
+    wanted: &BTreeMap<PartitionKey, u64>,
 ) -> Result<(), CommandError> {
-    let offset = |((topic, partition), offset): (&Place, &u64)| v1::GroupOffset {
+    let offset = |((topic, partition), offset): (&PartitionKey, &u64)| v1::GroupOffset {
         topic: topic.clone(),
         partition: *partition,
         offset: *offset,
         metadata: String::new(),
     };
     let offsets: Vec<v1::GroupOffset> = wanted.iter().map(offset).collect();
-    for some in offsets.chunks(OFFSETS_MAX) {
-        let (group, offsets, forget) = (group.to_owned(), some.to_vec(), Vec::new());
+    for chunk in offsets.chunks(OFFSETS_MAX) {
+        let (group, offsets, forget) = (group.to_owned(), chunk.to_vec(), Vec::new());
         let request = v1::ResetOffsetsRequest { group, offsets, forget };
         let failures = admin.reset_offsets(request).await?.failures;
         if let Some(failure) = failures.into_iter().next() {
@@ -120,60 +120,63 @@ async fn set(
 }
 
 /// Computes the new offset for each selected partition, clamped to the partition's range.
-async fn wanted(
+async fn target_offsets(
     client: &Client,
     args: &ResetArgs,
-    former: &BTreeMap<Place, u64>,
-) -> Result<BTreeMap<Place, u64>, CommandError> {
-    let asked: BTreeMap<Place, Option<u64>> = match &args.from_file {
+    previous: &BTreeMap<PartitionKey, u64>,
+) -> Result<BTreeMap<PartitionKey, u64>, CommandError> {
+    let requested: BTreeMap<PartitionKey, Option<u64>> = match &args.from_file {
         Some(path) => {
             let name = path.display();
             let bytes = std::fs::read(path)
                 .map_err(|error| CommandError::usage(format!("failed to read {name}: {error}")))?;
-            read(&bytes).map_err(|error| CommandError::usage(format!("{name}: {error}")))?
+            parse_offsets(&bytes)
+                .map_err(|error| CommandError::usage(format!("{name}: {error}")))?
         }
-        None => places(client, args, former).await?.into_iter().map(|at| (at, None)).collect(),
+        None => selected_partitions(client, args, previous)
+            .await?
+            .into_iter()
+            .map(|at| (at, None))
+            .collect(),
     };
-    let places: Vec<Place> = asked.keys().cloned().collect();
+    let places: Vec<PartitionKey> = requested.keys().cloned().collect();
     let (starts, ends) = (
-        find(client, &places, At::Earliest(true)).await?,
-        find(client, &places, At::Latest(true)).await?,
+        list_offsets(client, &places, At::Earliest(true)).await?,
+        list_offsets(client, &places, At::Latest(true)).await?,
     );
     let found = match args.from {
         Some(Start::At(Position::Earliest)) => Some(starts.clone()),
         Some(Start::At(Position::Timestamp(ms))) => {
-            Some(find(client, &places, At::TimestampMs(ms)).await?)
+            Some(list_offsets(client, &places, At::TimestampMs(ms)).await?)
         }
         Some(Start::At(Position::Latest | Position::Offset(_)) | Start::Last(_)) | None => None,
     };
-    let offset = |(place, said): (Place, Option<u64>)| {
-        let start = starts.get(&place).copied().unwrap_or(0);
-        let end = ends.get(&place).copied().unwrap_or(start).max(start);
+    let offset = |(key, from_file): (PartitionKey, Option<u64>)| {
+        let start = starts.get(&key).copied().unwrap_or(0);
+        let end = ends.get(&key).copied().unwrap_or(start).max(start);
         let offset = match (&args.from, args.by) {
             (Some(Start::At(Position::Offset(offset))), _) => *offset,
             (Some(Start::Last(count)), _) => end.saturating_sub(*count),
-            (Some(_), _) => {
-                found.as_ref().and_then(|found| found.get(&place)).map_or(end, |at| *at)
-            }
+            (Some(_), _) => found.as_ref().and_then(|found| found.get(&key)).map_or(end, |at| *at),
             (None, Some(by)) => {
-                let before = former.get(&place).copied().unwrap_or(start);
+                let before = previous.get(&key).copied().unwrap_or(start);
                 before.saturating_add_signed(by)
             }
-            (None, None) => said.unwrap_or(start),
+            (None, None) => from_file.unwrap_or(start),
         };
-        (place, offset.clamp(start, end))
+        (key, offset.clamp(start, end))
     };
-    Ok(asked.into_iter().map(offset).collect())
+    Ok(requested.into_iter().map(offset).collect())
 }
 
 /// Returns the partitions selected by `--topic` and `--partition`, or all with a committed offset.
-async fn places(
+async fn selected_partitions(
     client: &Client,
     args: &ResetArgs,
-    former: &BTreeMap<Place, u64>,
-) -> Result<Vec<Place>, CommandError> {
+    previous: &BTreeMap<PartitionKey, u64>,
+) -> Result<Vec<PartitionKey>, CommandError> {
     if args.topic.is_empty() {
-        return Ok(former.keys().cloned().collect());
+        return Ok(previous.keys().cloned().collect());
     }
     let topics: Vec<&str> = args.topic.iter().map(String::as_str).collect();
     let mut places = Vec::new();
@@ -183,8 +186,9 @@ async fn places(
         }
         let count = topic.partitions.len();
         let all = topic.partitions.iter().map(|info| info.partition);
-        let is_meant = |number: &u32| args.partition.is_empty() || args.partition.contains(number);
-        places.extend(all.filter(is_meant).map(|number| (topic.topic.clone(), number)));
+        let is_selected =
+            |number: &u32| args.partition.is_empty() || args.partition.contains(number);
+        places.extend(all.filter(is_selected).map(|number| (topic.topic.clone(), number)));
         if let Some(unknown) = args.partition.iter().find(|number| **number as usize >= count) {
             let topic = topic.topic;
             return Err(CommandError::usage(format!(
@@ -195,28 +199,28 @@ async fn places(
     Ok(places)
 }
 
-async fn find(
+async fn list_offsets(
     client: &Client,
-    places: &[Place],
+    places: &[PartitionKey],
     at: At,
-) -> Result<BTreeMap<Place, u64>, CommandError> {
+) -> Result<BTreeMap<PartitionKey, u64>, CommandError> {
     let mut offsets = BTreeMap::new();
-    for some in places.chunks(QUERIES_MAX) {
-        let query = |(topic, partition): &Place| Query {
+    for chunk in places.chunks(QUERIES_MAX) {
+        let query = |(topic, partition): &PartitionKey| Query {
             topic: topic.clone(),
             partition: *partition,
             at: Some(at),
         };
-        let queries = some.iter().map(query).collect();
+        let queries = chunk.iter().map(query).collect();
         let request = v1::ListOffsetsRequest { queries, routing: 0 };
         let results = client.admin().list_offsets(request).await?.results;
-        for (place, result) in some.iter().zip(results) {
+        for (key, result) in chunk.iter().zip(results) {
             if let Some(error) = result.error {
                 let error = CommandError::from(Error::from(error));
-                return Err(error.context(format!("{}/{}", place.0, place.1)));
+                return Err(error.context(format!("{}/{}", key.0, key.1)));
             }
             if result.found {
-                offsets.insert(place.clone(), result.offset);
+                offsets.insert(key.clone(), result.offset);
             }
         }
     }
@@ -224,7 +228,7 @@ async fn find(
 }
 
 /// Parses an offsets file: a JSON array of partitions, or the output of `group describe`.
-fn read(bytes: &[u8]) -> Result<BTreeMap<Place, Option<u64>>, String> {
+fn parse_offsets(bytes: &[u8]) -> Result<BTreeMap<PartitionKey, Option<u64>>, String> {
     let text = kontiki_text::decode(bytes)?;
     let document: Value =
         serde_json::from_str(&text).map_err(|error| format!("invalid JSON: {error}"))?;
@@ -232,15 +236,15 @@ fn read(bytes: &[u8]) -> Result<BTreeMap<Place, Option<u64>>, String> {
     let list = list.ok_or(
         "expected a JSON array of partitions, or the output of `group describe --output json`",
     )?;
-    let place = |one: &Value| {
+    let key = |one: &Value| {
         let topic = one.get("topic")?.as_str()?.to_owned();
         let partition = u32::try_from(one.get("partition")?.as_u64()?).ok()?;
         Some(((topic, partition), Some(one.get("offset")?.as_u64()?)))
     };
-    let wrong = |one: &Value| format!("expected topic, partition and offset in {one}");
+    let invalid = |one: &Value| format!("expected topic, partition and offset in {one}");
     // `group describe` writes null for a partition without a committed offset.
     let list = list.iter().filter(|one| !one.get("offset").is_some_and(Value::is_null));
-    list.map(|one| place(one).ok_or_else(|| wrong(one))).collect()
+    list.map(|one| key(one).ok_or_else(|| invalid(one))).collect()
 }
 
 #[cfg(test)]
@@ -248,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_are_read_as_they_are_shown() {
+    fn describe_output_is_a_valid_offsets_file() {
         let described = v1::DescribeGroupResponse {
             offsets: vec![
                 v1::GroupLag {
@@ -262,16 +266,19 @@ mod tests {
             ],
             ..Default::default()
         };
-        let text = super::super::shown("g", &described).to_string();
+        let text = super::super::group_json("g", &described).to_string();
         let expected = BTreeMap::from([(("t".to_owned(), 3), Some(7))]);
-        assert_eq!(read(text.as_bytes()), Ok(expected.clone()));
+        assert_eq!(parse_offsets(text.as_bytes()), Ok(expected.clone()));
         let marked = format!("\u{feff}{text}");
         let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert_eq!(read(marked.as_bytes()), Ok(expected.clone()));
-        assert_eq!(read(&utf16), Ok(expected.clone()));
-        assert_eq!(read(br#"[{"topic": "t", "partition": 3, "offset": 7}]"#), Ok(expected));
-        for wrong in ["", "{}", r#"[{"topic": "t", "partition": 3}]"#] {
-            assert!(read(wrong.as_bytes()).is_err(), "{wrong}");
+        assert_eq!(parse_offsets(marked.as_bytes()), Ok(expected.clone()));
+        assert_eq!(parse_offsets(&utf16), Ok(expected.clone()));
+        assert_eq!(
+            parse_offsets(br#"[{"topic": "t", "partition": 3, "offset": 7}]"#),
+            Ok(expected)
+        );
+        for invalid in ["", "{}", r#"[{"topic": "t", "partition": 3}]"#] {
+            assert!(parse_offsets(invalid.as_bytes()).is_err(), "{invalid}");
         }
     }
 }

@@ -23,13 +23,13 @@ pub(super) async fn send(
     sender: &mut Sender,
 ) -> Result<(), CommandError> {
     let name = path.display().to_string();
-    let named = |error: io::Error| CommandError::from(error).context(&name);
+    let with_file_name = |error: io::Error| CommandError::from(error).context(&name);
     let (source, size): (Box<dyn Read + Send>, _) = if path == Path::new("-") {
         (Box::new(io::stdin()), None)
     } else {
         let file = File::open(path)
             .map_err(|error| CommandError::usage(format!("failed to open {name}: {error}")))?;
-        let metadata = file.metadata().map_err(named)?;
+        let metadata = file.metadata().map_err(with_file_name)?;
         (Box::new(file), metadata.is_file().then_some(metadata.len()))
     };
     let mut chunks = read_chunks(source, args.chunk_bytes as usize);
@@ -42,11 +42,11 @@ pub(super) async fn send(
             chunk = chunks.recv() => chunk,
             _ = &mut interrupt => {
                 progress.end();
-                return Err(CommandError::fault(format!("interrupted; {name} was partly sent")));
+                return Err(CommandError::failed(format!("interrupted; {name} was partly sent")));
             }
         };
         let Some(chunk) = chunk else { break };
-        let chunk = chunk.map_err(named)?;
+        let chunk = chunk.map_err(with_file_name)?;
         let bytes = chunk.len() as u64;
         let mut record = NewRecord::new(sender.topic(), chunk);
         record.partition = Some(args.partition.unwrap_or(0));
@@ -74,8 +74,8 @@ fn read_chunks(
                 Ok(_) => Ok(Bytes::from(chunk)),
                 Err(error) => Err(error),
             };
-            let over = item.is_err();
-            if chunks.blocking_send(item).is_err() || over {
+            let failed = item.is_err();
+            if chunks.blocking_send(item).is_err() || failed {
                 return;
             }
         }
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn chunks_are_the_file() {
+    async fn chunks_concatenate_to_the_input() {
         let bytes: Vec<u8> = (0..1_000_u32).map(|number| number as u8).collect();
         let mut chunks = read_chunks(Box::new(io::Cursor::new(bytes.clone())), 300);
         let mut sizes = Vec::new();

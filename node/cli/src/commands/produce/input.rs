@@ -16,11 +16,11 @@ use crate::text::Line;
 
 /// Opens standard input. If it is a regular file, validates every line first, so that an invalid
 /// line fails the command before any record is written.
-pub(super) fn checked(args: &ProduceArgs) -> Result<Lines, CommandError> {
-    let mut lines = Lines::of_input(args.encoding)?;
+pub(super) fn validated_stdin(args: &ProduceArgs) -> Result<Lines, CommandError> {
+    let mut lines = Lines::from_stdin(args.encoding)?;
     let topic: Arc<str> = Arc::from("");
-    let nothing = |error: CommandError| error.and("nothing was written");
-    lines.check(|line| record(args, topic.clone(), line).map(drop)).map_err(nothing)?;
+    let add_note = |error: CommandError| error.with_note("nothing was written");
+    lines.check(|line| record(args, topic.clone(), line).map(drop)).map_err(add_note)?;
     Ok(lines)
 }
 
@@ -71,8 +71,8 @@ fn record(
             None if is_blank => return Ok(None),
             None => {
                 let tab = if separator == "\\t" { "; for a tab, use $'\\t'" } else { "" };
-                let why = format!("key separator {separator:?} not found{tab}");
-                Err(CommandError::usage(why))
+                let reason = format!("key separator {separator:?} not found{tab}");
+                Err(CommandError::usage(reason))
             }
         },
     };
@@ -83,9 +83,9 @@ fn record(
 
 /// Splits a line into key and value at the first separator.
 fn split(mut line: Vec<u8>, separator: &str) -> Option<(Vec<u8>, Vec<u8>)> {
-    let wanted = separator.as_bytes();
-    let at = line.windows(wanted.len()).position(|window| window == wanted)?;
-    let value = line.split_off(at + wanted.len());
+    let needle = separator.as_bytes();
+    let at = line.windows(needle.len()).position(|window| window == needle)?;
+    let value = line.split_off(at + needle.len());
     line.truncate(at);
     Some((line, value))
 }
@@ -95,9 +95,9 @@ fn from_json(topic: Arc<str>, line: &[u8]) -> Result<NewRecord, CommandError> {
     let hint = "expected one JSON object per line, as written by `jq -c`";
     serde_json::from_slice::<IgnoredAny>(line).map_err(|error| {
         // Drop the line number from serde's message: it is always 1.
-        let why = error.to_string();
-        let why = why.split(" at line ").next().unwrap_or_default();
-        wrong(format!("invalid JSON at column {}: {why}; {hint}", error.column()))
+        let reason = error.to_string();
+        let reason = reason.split(" at line ").next().unwrap_or_default();
+        wrong(format!("invalid JSON at column {}: {reason}; {hint}", error.column()))
     })?;
     let line = str::from_utf8(line).map_err(|error| wrong(format!("{error}; {hint}")))?;
     let mut object =
@@ -135,19 +135,22 @@ fn headers(raw: Option<&str>) -> Result<Vec<Header>, CommandError> {
     let wrong = || {
         CommandError::usage("headers must be [{\"name\": .., \"value\": ..}, ..] or {name: value}")
     };
-    let named = |name: String, mut object: RawObject<'_>| {
+    let to_header = |name: String, mut object: RawObject<'_>| {
         let value = take_bytes(&mut object, "value")?.map(Into::into);
         Ok(Header { name: name.into(), value })
     };
     let Some(raw) = raw.filter(|raw| *raw != "null") else { return Ok(Vec::new()) };
     if let Some(all) = raw_json::object(raw) {
-        let header = |(name, value)| named(name, RawObject::from([("value".to_owned(), value)]));
+        let header =
+            |(name, value)| to_header(name, RawObject::from([("value".to_owned(), value)]));
         return all.into_iter().map(header).collect();
     }
     let all = raw_json::array(raw).and_then(|all| all.into_iter().map(raw_json::object).collect());
     let all: Vec<RawObject<'_>> = all.ok_or_else(wrong)?;
     all.into_iter()
-        .map(|mut header| named(header.remove("name").and_then(parse).ok_or_else(wrong)?, header))
+        .map(|mut header| {
+            to_header(header.remove("name").and_then(parse).ok_or_else(wrong)?, header)
+        })
         .collect()
 }
 
@@ -217,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_json_object_has_all_parts_of_a_record() {
+    fn json_input_sets_all_record_fields() {
         let text = br#"{"topic":"x","offset":4,"key":"k","value_base64":"/wA=","partition":2,
             "timestamp_ms":7,"headers":[{"name":"h","value":null},{"name":"i","value":"v"}]}"#;
         let record = from_json(topic(), text).expect("complete");

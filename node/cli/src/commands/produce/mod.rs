@@ -13,7 +13,7 @@ use kontiki_client::{Acks, Compression, Header, ProducerOptions};
 use super::globals::bytes;
 use super::lines::ENCODING;
 use super::{CommandError, Globals};
-use crate::text::Written;
+use crate::text::InputEncoding;
 use sender::Sender;
 
 /// Acknowledgement level.
@@ -76,7 +76,7 @@ pub struct ProduceArgs {
     #[arg(long, value_enum, default_value = "lines", conflicts_with = "file")]
     input: InputArg,
     #[arg(long, value_name = "NAME", conflicts_with = "file", help = ENCODING)]
-    encoding: Option<Written>,
+    encoding: Option<InputEncoding>,
     /// Write this file unchanged, in chunks, to one partition (-: standard input)
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
@@ -151,7 +151,7 @@ pub(super) async fn run(args: ProduceArgs, globals: &Globals) -> Result<(), Comm
             sender
         }
         None => {
-            let lines = input::checked(&args)?;
+            let lines = input::validated_stdin(&args)?;
             let mut sender = sender(&args, globals).await?;
             input::send(lines, &args, &mut sender).await?;
             sender

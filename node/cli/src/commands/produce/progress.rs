@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Minimum interval between updates.
-const EVERY: Duration = Duration::from_millis(200);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Tracks the bytes sent and redraws the progress line.
 #[derive(Debug)]
@@ -14,43 +14,45 @@ pub(super) struct Progress {
     visible: bool,
     size: Option<u64>,
     sent: u64,
-    began: Instant,
-    written: Option<Instant>,
+    started: Instant,
+    last_drawn: Option<Instant>,
 }
 
 impl Progress {
     pub(super) fn new(size: Option<u64>) -> Self {
         let visible = io::stderr().is_terminal();
-        Self { visible, size, sent: 0, began: Instant::now(), written: None }
+        Self { visible, size, sent: 0, started: Instant::now(), last_drawn: None }
     }
 
     /// Adds to the number of bytes sent, and redraws the line if an update is due.
     pub(super) fn add(&mut self, bytes: u64) {
         self.sent += bytes;
-        if self.visible && self.written.is_none_or(|written| written.elapsed() >= EVERY) {
+        if self.visible
+            && self.last_drawn.is_none_or(|last_drawn| last_drawn.elapsed() >= UPDATE_INTERVAL)
+        {
             self.write();
         }
     }
 
     /// Draws the final state and ends the line.
     pub(super) fn end(&mut self) {
-        if self.visible && self.written.is_some() {
+        if self.visible && self.last_drawn.is_some() {
             self.write();
             let _ = writeln!(io::stderr());
         }
     }
 
     fn write(&mut self) {
-        self.written = Some(Instant::now());
-        let text = text(self.sent, self.size, self.began.elapsed());
+        self.last_drawn = Some(Instant::now());
+        let text = text(self.sent, self.size, self.started.elapsed());
         // A failure to print progress must not fail the upload.
         let _ = write!(io::stderr(), "\r{text}\x1b[K").and_then(|()| io::stderr().flush());
     }
 }
 
-fn text(sent: u64, size: Option<u64>, took: Duration) -> String {
+fn text(sent: u64, size: Option<u64>, elapsed: Duration) -> String {
     let mib = |bytes: f64| bytes / f64::from(1 << 20);
-    let rate = mib(sent as f64) / took.as_secs_f64().max(0.001);
+    let rate = mib(sent as f64) / elapsed.as_secs_f64().max(0.001);
     match size.filter(|size| *size > 0) {
         Some(size) => {
             let percent = sent.saturating_mul(100) / size;
@@ -66,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_how_much_of_what_and_how_fast() {
+    fn progress_shows_percent_size_and_rate() {
         let two = Duration::from_secs(2);
         assert_eq!(text(1 << 20, Some(4 << 20), two), " 25 %  1.0 of 4.0 MiB  0.5 MiB/s");
         assert_eq!(text(3 << 20, None, two), "3.0 MiB  1.5 MiB/s");

@@ -17,7 +17,7 @@ const OUTSTANDING_MAX: usize = 100_000;
 
 /// Number and offset range of the records written to one partition.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-struct Written {
+struct PartitionSummary {
     records: u64,
     first: Option<u64>,
     last: Option<u64>,
@@ -32,7 +32,7 @@ pub(super) struct Sender {
     noun: &'static str,
     /// Pending deliveries, each with its line or chunk number.
     outstanding: VecDeque<(u64, Delivery)>,
-    partitions: BTreeMap<u32, Written>,
+    partitions: BTreeMap<u32, PartitionSummary>,
     records: u64,
     bytes: u64,
 }
@@ -65,64 +65,64 @@ impl Sender {
             Ok(delivery) => self.outstanding.push_back((number, delivery)),
             Err(error) => {
                 // An earlier record may have failed too; report that one first.
-                self.settle_all().await?;
-                return Err(self.failed(number, error).await);
+                self.await_all().await?;
+                return Err(self.delivery_error(number, error).await);
             }
         }
-        while let Some((number, outcome)) = self.settled() {
-            self.count(number, outcome).await?;
+        while let Some((number, outcome)) = self.pop_completed() {
+            self.record_outcome(number, outcome).await?;
         }
         if self.outstanding.len() >= OUTSTANDING_MAX {
-            self.settle_first().await?;
+            self.await_oldest().await?;
         }
         Ok(())
     }
 
     /// Waits for all pending deliveries and prints the summary.
     pub(super) async fn finish(mut self, json: bool) -> Result<(), CommandError> {
-        self.settle_all().await?;
+        self.await_all().await?;
         if json { output::json(&self.json()) } else { self.text().lines().try_for_each(line) }
     }
 
     /// Waits for pending deliveries after an input error. Returns `error` with the number of
     /// records written, or the delivery error if one of them failed.
     pub(super) async fn stop(&mut self, error: CommandError) -> CommandError {
-        match self.settle_all().await {
+        match self.await_all().await {
             Ok(()) => {
                 let (topic, records) = (&self.topic, counted(self.records, "record"));
-                error.and(format!("produced {records} to topic {topic} before the error"))
+                error.with_note(format!("produced {records} to topic {topic} before the error"))
             }
             Err(earlier) => earlier,
         }
     }
 
-    async fn settle_all(&mut self) -> Result<(), CommandError> {
+    async fn await_all(&mut self) -> Result<(), CommandError> {
         // Ignore the flush error: the individual deliveries also identify the failed record.
         let _ = self.producer.flush().await;
         while !self.outstanding.is_empty() {
-            self.settle_first().await?;
+            self.await_oldest().await?;
         }
         Ok(())
     }
 
     /// Removes and returns the result of the oldest pending delivery, if it has completed.
-    fn settled(&mut self) -> Option<(u64, Outcome)> {
+    fn pop_completed(&mut self) -> Option<(u64, Outcome)> {
         let (number, delivery) = self.outstanding.front()?;
-        let settled = (*number, delivery.now()?);
+        let pop_completed = (*number, delivery.now()?);
         self.outstanding.pop_front();
-        Some(settled)
+        Some(pop_completed)
     }
 
-    async fn settle_first(&mut self) -> Result<(), CommandError> {
+    async fn await_oldest(&mut self) -> Result<(), CommandError> {
         let Some((number, first)) = self.outstanding.pop_front() else { return Ok(()) };
         let outcome = first.await;
-        self.count(number, outcome).await
+        self.record_outcome(number, outcome).await
     }
 
-    async fn count(&mut self, number: u64, outcome: Outcome) -> Result<(), CommandError> {
+    async fn record_outcome(&mut self, number: u64, outcome: Outcome) -> Result<(), CommandError> {
         let delivered = match outcome {
             Ok(delivered) => delivered,
-            Err(error) => return Err(self.failed(number, error).await),
+            Err(error) => return Err(self.delivery_error(number, error).await),
         };
         self.records += 1;
         let written = self.partitions.entry(delivered.partition).or_default();
@@ -134,19 +134,19 @@ impl Sender {
 
     /// Builds an error that names the failed line or chunk and counts the records stored before and
     /// after it.
-    async fn failed(&mut self, number: u64, error: kontiki_client::Error) -> CommandError {
+    async fn delivery_error(&mut self, number: u64, error: kontiki_client::Error) -> CommandError {
         let _ = self.producer.flush().await;
-        let (mut written, mut unsure) = (0_u64, 0_u64);
+        let (mut written, mut unknown) = (0_u64, 0_u64);
         while let Some((_, later)) = self.outstanding.pop_front() {
             match later.await {
                 Ok(_) => written += 1,
-                Err(error) => unsure += u64::from(!error.surely_not_done()),
+                Err(error) => unknown += u64::from(!error.surely_not_done()),
             }
         }
-        let later = match (written, unsure) {
+        let later = match (written, unknown) {
             (0, 0) => "none after it".to_owned(),
             (_, 0) => format!("{written} after it"),
-            _ => format!("{written} after it, and possibly {unsure} more"),
+            _ => format!("{written} after it, and possibly {unknown} more"),
         };
         let (noun, topic, before) = (self.noun, &self.topic, self.records);
         let stored =

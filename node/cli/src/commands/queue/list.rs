@@ -8,14 +8,14 @@ use crate::commands::CommandError;
 use crate::commands::output;
 
 /// The largest page size that the API allows, because every page queries the shard leaders.
-const PAGE: u32 = 10_000;
+const PAGE_SIZE: u32 = 10_000;
 
 pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandError> {
     let mut queues: Vec<Queue> = Vec::new();
     let mut after = String::new();
     loop {
         let prefix = prefix.clone();
-        let request = v1::ListQueuesRequest { prefix, after, limit: PAGE, counts: true };
+        let request = v1::ListQueuesRequest { prefix, after, limit: PAGE_SIZE, counts: true };
         let page = admin.list_queues(request).await?;
         queues.extend(page.queues);
         match queues.last() {
@@ -25,7 +25,7 @@ pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(),
     }
     if json {
         let queues = queues.iter().map(|one| {
-            let known = |figure: fn(&Counts) -> u64| one.counts.as_ref().map(figure);
+            let known = |count: fn(&Counts) -> u64| one.counts.as_ref().map(count);
             json!({
                 "queue": one.queue,
                 "queue_id": one.queue_id,
@@ -39,17 +39,17 @@ pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(),
         return output::json(&queues.collect());
     }
     let rows: Vec<_> = queues.iter().map(row).collect();
-    let titles = ["QUEUE", "AVAILABLE", "LEASED", "SCHEDULED", "MOVING", "CONSUMERS"];
-    output::table(&titles, &rows)
+    let columns = ["QUEUE", "AVAILABLE", "LEASED", "SCHEDULED", "MOVING", "CONSUMERS"];
+    output::table(&columns, &rows)
 }
 
 fn row(queue: &Queue) -> Vec<String> {
-    let figures = queue.counts.map(|counts| {
+    let cells = queue.counts.map(|counts| {
         let Counts { available, leased, scheduled, moving, consumers } = counts;
-        [available, leased, scheduled, moving, consumers.into()].map(|figure| figure.to_string())
+        [available, leased, scheduled, moving, consumers.into()].map(|count| count.to_string())
     });
-    let figures = figures.unwrap_or_else(|| std::array::from_fn(|_| "?".to_owned()));
-    std::iter::once(queue.queue.clone()).chain(figures).collect()
+    let cells = cells.unwrap_or_else(|| std::array::from_fn(|_| "?".to_owned()));
+    std::iter::once(queue.queue.clone()).chain(cells).collect()
 }
 
 #[cfg(test)]
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_known_is_not_0() {
+    fn unknown_counts_are_shown_as_question_marks() {
         let queue = |counts| row(&Queue { queue: "q".to_owned(), queue_id: 1, counts });
         assert_eq!(queue(None), ["q", "?", "?", "?", "?", "?"]);
         let counts = Counts { available: 3, consumers: 1, ..Counts::default() };

@@ -4,8 +4,8 @@ use clap::{Args, ValueEnum};
 use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
-use crate::commands::globals::unmarked;
-use crate::commands::topic::{say, setting};
+use crate::commands::globals::strip_bom;
+use crate::commands::topic::{print_result, setting};
 use crate::commands::{CommandError, output};
 
 /// Arguments of `queue redrive`.
@@ -18,7 +18,7 @@ pub struct RedriveArgs {
     to: String,
     /// Move only messages that match this filter, such as 'headers.color == "red"'
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-    #[arg(value_parser = unmarked)]
+    #[arg(value_parser = strip_bom)]
     filter: String,
     /// Filter language
     #[arg(long, value_enum, default_value_t = FilterKind::Cel, value_name = "KIND")]
@@ -85,13 +85,13 @@ pub(super) async fn run(admin: &Admin, args: RedriveArgs, json: bool) -> Result<
             "Started redrive {redrive} of queue {queue}; see `kontiki queue redrives {queue}` for \
              progress"
         );
-        return say(json, &text, || json!({ "queue": queue, "redrive": redrive }));
+        return print_result(json, &text, || json!({ "queue": queue, "redrive": redrive }));
     }
-    let show = |step: &v1::RedriveProgress| {
+    let log_progress = |step: &v1::RedriveProgress| {
         tracing::info!(examined = step.examined, moved = step.moved, "redriving");
     };
     let v1::RedriveProgress { examined, moved, stranded, filter_errors, redrive, .. } =
-        admin.redrive(request, show).await?;
+        admin.redrive(request, log_progress).await?;
     let verb = if dry_run { "Would move" } else { "Moved" };
     let mut text = format!("{verb} {moved} of {examined} messages");
     if stranded > 0 {
@@ -102,7 +102,7 @@ pub(super) async fn run(admin: &Admin, args: RedriveArgs, json: bool) -> Result<
     if filter_errors > 0 {
         text += &format!("; the filter failed to evaluate for {filter_errors}");
     }
-    say(json, &text, || {
+    print_result(json, &text, || {
         json!({
             "redrive": redrive,
             "examined": examined,
@@ -117,14 +117,14 @@ pub(super) async fn run(admin: &Admin, args: RedriveArgs, json: bool) -> Result<
 pub(super) async fn list(admin: &Admin, queue: String, json: bool) -> Result<(), CommandError> {
     let redrives = admin.list_redrives(v1::ListRedrivesRequest { queue }).await?.redrives;
     if json {
-        return output::json(&redrives.iter().map(document).collect());
+        return output::json(&redrives.iter().map(redrive_json).collect());
     }
     let rows: Vec<Vec<String>> = redrives
         .iter()
         .map(|task| {
             let progress = task.progress.unwrap_or_default();
             let to = if task.target.is_empty() { "(back)" } else { task.target.as_str() };
-            let what = if task.dry_run { "dry run" } else { task.failure.as_str() };
+            let note = if task.dry_run { "dry run" } else { task.failure.as_str() };
             vec![
                 task.redrive.to_string(),
                 status(task.status()),
@@ -133,7 +133,7 @@ pub(super) async fn list(admin: &Admin, queue: String, json: bool) -> Result<(),
                 progress.moved.to_string(),
                 progress.stranded.to_string(),
                 progress.filter_errors.to_string(),
-                what.to_owned(),
+                note.to_owned(),
             ]
         })
         .collect();
@@ -150,10 +150,10 @@ pub(super) async fn cancel(
     let request = v1::CancelRedriveRequest { queue: queue.clone(), redrive };
     let status = status(admin.cancel_redrive(request).await?.status());
     let text = format!("Redrive {redrive} of queue {queue} is {status}");
-    say(json, &text, || json!({ "queue": queue, "redrive": redrive, "status": status }))
+    print_result(json, &text, || json!({ "queue": queue, "redrive": redrive, "status": status }))
 }
 
-fn document(task: &v1::RedriveTask) -> Value {
+fn redrive_json(task: &v1::RedriveTask) -> Value {
     let progress = task.progress.unwrap_or_default();
     json!({
         "redrive": task.redrive,

@@ -6,10 +6,10 @@ use amq_protocol::protocol::queue::{self, AMQPMethod as Queue};
 use amq_protocol::types::{FieldTable, ShortString};
 
 use super::Channel;
-use super::methods::{Answer, unexpected};
+use super::methods::{MethodResult, unexpected_method};
 use crate::message::{REPLY_QUEUE, reply_address};
 use crate::topology::{
-    Binding, DeclareExchange, DeclareQueue, Declared, Destination, Refusal, arguments,
+    AmqpError, Binding, DeclareExchange, DeclareQueue, DeclaredQueue, Destination, arguments,
 };
 use crate::wire::encode::{method, short};
 
@@ -24,30 +24,30 @@ fn binding(
 
 impl Channel {
     /// Resolves a queue name. An empty name means the last queue declared on this channel.
-    pub(super) fn queue_name(&self, name: &ShortString) -> Result<String, Refusal> {
+    pub(super) fn queue_name(&self, name: &ShortString) -> Result<String, AmqpError> {
         if !name.as_str().is_empty() {
             return Ok(name.to_string());
         }
-        let none = || Refusal::new(Refusal::NOT_FOUND, "no previously declared queue");
+        let none = || AmqpError::new(AmqpError::NOT_FOUND, "no previously declared queue");
         self.last_queue.clone().ok_or_else(none)
     }
 
     /// Resolves the destination and routing key of a binding. If the queue name and the key are
     /// both empty, both default to the name of the last declared queue.
-    fn bound(
+    fn binding_target(
         &self,
         queue: &ShortString,
         key: ShortString,
-    ) -> Result<(Destination, String), Refusal> {
+    ) -> Result<(Destination, String), AmqpError> {
         let name = self.queue_name(queue)?;
         let both = queue.as_str().is_empty() && key.as_str().is_empty();
         let key = if both { name.clone() } else { key.into() };
         Ok((Destination::Queue(name), key))
     }
 
-    pub(super) async fn queue(&mut self, method: Queue) -> Answer {
-        let host = self.link.host();
-        let (nowait, answer) = match method {
+    pub(super) async fn queue(&mut self, method: Queue) -> MethodResult {
+        let host = self.conn.host();
+        let (nowait, response) = match method {
             Queue::Declare(declare) => {
                 let declared = self.declare_queue(&declare).await?;
                 let (message_count, consumer_count) = (declared.messages, declared.consumers);
@@ -56,12 +56,12 @@ impl Channel {
                 (declare.nowait, ok)
             }
             Queue::Bind(bind) => {
-                let (to, key) = self.bound(&bind.queue, bind.routing_key)?;
+                let (to, key) = self.binding_target(&bind.queue, bind.routing_key)?;
                 host.bind(binding(bind.exchange, to, &key, &bind.arguments)).await?;
                 (bind.nowait, method!(Queue, queue::BindOk {}))
             }
             Queue::Unbind(unbind) => {
-                let (to, key) = self.bound(&unbind.queue, unbind.routing_key)?;
+                let (to, key) = self.binding_target(&unbind.queue, unbind.routing_key)?;
                 host.unbind(binding(unbind.exchange, to, &key, &unbind.arguments)).await?;
                 (false, method!(Queue, queue::UnbindOk {}))
             }
@@ -79,14 +79,17 @@ impl Channel {
             | Queue::BindOk(_)
             | Queue::UnbindOk(_)
             | Queue::PurgeOk(_)
-            | Queue::DeleteOk(_) => return Err(unexpected()),
+            | Queue::DeleteOk(_) => return Err(unexpected_method()),
         };
-        Ok((!nowait).then_some(answer))
+        Ok((!nowait).then_some(response))
     }
 
-    async fn declare_queue(&mut self, declare: &queue::Declare) -> Result<Declared, Refusal> {
+    async fn declare_queue(
+        &mut self,
+        declare: &queue::Declare,
+    ) -> Result<DeclaredQueue, AmqpError> {
         let queue::Declare { passive, durable, exclusive, auto_delete, .. } = *declare;
-        let host = self.link.host();
+        let host = self.conn.host();
         let name =
             if passive { self.queue_name(&declare.queue)? } else { declare.queue.to_string() };
         if !name.starts_with(REPLY_QUEUE) {
@@ -96,20 +99,20 @@ impl Channel {
             return host.declare_queue(declare).await;
         }
         // RPC servers declare a reply queue to check whether the requester is still connected.
-        let is_there = match reply_address(&name) {
+        let exists = match reply_address(&name) {
             Some(address) => host.session().is_awaited(address).await,
             None => name == REPLY_QUEUE,
         };
-        if !is_there {
+        if !exists {
             let text = format!("no queue '{name}' in vhost '{}'", host.name());
-            return Err(Refusal::new(Refusal::NOT_FOUND, text));
+            return Err(AmqpError::new(AmqpError::NOT_FOUND, text));
         }
-        Ok(Declared { name, messages: 0, consumers: 1 })
+        Ok(DeclaredQueue { name, messages: 0, consumers: 1 })
     }
 
-    pub(super) async fn exchange(&mut self, method: Exchange) -> Answer {
-        let host = self.link.host();
-        let (nowait, answer) = match method {
+    pub(super) async fn exchange(&mut self, method: Exchange) -> MethodResult {
+        let host = self.conn.host();
+        let (nowait, response) = match method {
             Exchange::Declare(declare) => {
                 let exchange = DeclareExchange {
                     name: declare.exchange.into(),
@@ -141,8 +144,8 @@ impl Channel {
             Exchange::DeclareOk(_)
             | Exchange::DeleteOk(_)
             | Exchange::BindOk(_)
-            | Exchange::UnbindOk(_) => return Err(unexpected()),
+            | Exchange::UnbindOk(_) => return Err(unexpected_method()),
         };
-        Ok((!nowait).then_some(answer))
+        Ok((!nowait).then_some(response))
     }
 }

@@ -4,47 +4,48 @@ use amq_protocol::protocol::basic::{AMQPMethod as Basic, Ack, Nack, Reject};
 use amq_protocol::protocol::{AMQPClass, access, channel, confirm};
 use kontiki_broker::queues::Action;
 
-use super::settling::requeue;
-use super::unacked::Verdict;
-use super::{Channel, failed};
-use crate::topology::Refusal;
+use super::settler::requeue;
+use super::unacked::ClientAck;
+use super::{Channel, precondition_failed};
+use crate::topology::AmqpError;
 use crate::wire::encode::method;
 
 /// Result of a method handler: the response, or `None` if there is none to send (`nowait`).
-pub(super) type Answer = Result<Option<AMQPClass>, Refusal>;
+pub(super) type MethodResult = Result<Option<AMQPClass>, AmqpError>;
 
 /// Parses `basic.ack`, `basic.nack` or `basic.reject`; returns `None` for other methods.
-pub(super) fn verdict(method: &AMQPClass) -> Option<Verdict> {
+pub(super) fn parse_ack(method: &AMQPClass) -> Option<ClientAck> {
     // As in RabbitMQ 4.3, a reject counts toward the delivery limit and a nack does not.
-    let refusal = |again, failed| if again { requeue(failed) } else { Action::Reject };
+    let negative_action =
+        |is_requeue, failed| if is_requeue { requeue(failed) } else { Action::Reject };
     let AMQPClass::Basic(method) = method else { return None };
     let (tag, multiple, action) = if let Basic::Ack(Ack { delivery_tag, multiple }) = *method {
         (delivery_tag, multiple, Action::Acknowledge)
     } else if let Basic::Nack(Nack { delivery_tag, multiple, requeue }) = *method {
-        (delivery_tag, multiple, refusal(requeue, false))
+        (delivery_tag, multiple, negative_action(requeue, false))
     } else if let Basic::Reject(Reject { delivery_tag, requeue }) = *method {
-        (delivery_tag, false, refusal(requeue, true))
+        (delivery_tag, false, negative_action(requeue, true))
     } else {
         return None;
     };
-    Some(Verdict { tag, multiple, action })
+    Some(ClientAck { tag, multiple, action })
 }
 
 /// Whether a method must wait until earlier publishes and acknowledgements are stored.
-pub(super) fn waits(method: &AMQPClass) -> bool {
+pub(super) fn is_barrier(method: &AMQPClass) -> bool {
     // `basic.qos` is exempt because Celery changes its prefetch for every scheduled task.
-    verdict(method).is_none() && !matches!(method, AMQPClass::Basic(Basic::Qos(_)))
+    parse_ack(method).is_none() && !matches!(method, AMQPClass::Basic(Basic::Qos(_)))
 }
 
-pub(super) fn unexpected() -> Refusal {
-    Refusal::new(Refusal::COMMAND_INVALID, "unexpected method from client")
+pub(super) fn unexpected_method() -> AmqpError {
+    AmqpError::new(AmqpError::COMMAND_INVALID, "unexpected method from client")
 }
 
 impl Channel {
     /// Executes a method and sends its response. Not used for publishes, acknowledgements or
     /// `channel.close`.
-    pub(super) async fn call(&mut self, method: AMQPClass) -> Result<(), Refusal> {
-        let answer = match method {
+    pub(super) async fn handle_method(&mut self, method: AMQPClass) -> Result<(), AmqpError> {
+        let response = match method {
             AMQPClass::Basic(method) => Box::pin(self.basic(method)).await,
             AMQPClass::Queue(method) => Box::pin(self.queue(method)).await,
             AMQPClass::Exchange(method) => Box::pin(self.exchange(method)).await,
@@ -55,7 +56,7 @@ impl Channel {
                 Ok(Some(method!(Channel, channel::FlowOk { active })))
             }
             AMQPClass::Channel(channel::AMQPMethod::Open(_)) => {
-                Err(Refusal::new(Refusal::CHANNEL_ERROR, "second 'channel.open' seen"))
+                Err(AmqpError::new(AmqpError::CHANNEL_ERROR, "second 'channel.open' seen"))
             }
             AMQPClass::Access(access::AMQPMethod::Request(_)) => {
                 Ok(Some(method!(Access, access::RequestOk {})))
@@ -63,31 +64,31 @@ impl Channel {
             AMQPClass::Connection(_)
             | AMQPClass::Channel(_)
             | AMQPClass::Access(_)
-            | AMQPClass::Confirm(_) => Err(unexpected()),
+            | AMQPClass::Confirm(_) => Err(unexpected_method()),
         };
-        if let Some(answer) = answer? {
-            self.send(&answer);
+        if let Some(response) = response? {
+            self.send(&response);
         }
         Ok(())
     }
 
-    fn confirm(&mut self, nowait: bool) -> Answer {
+    fn confirm(&mut self, nowait: bool) -> MethodResult {
         if self.transaction.is_some() {
-            return Err(failed("cannot switch from tx to confirm mode"));
+            return Err(precondition_failed("cannot switch from tx to confirm mode"));
         }
         self.publishing.confirmed.get_or_insert(0);
-        self.link.show(self.number, |info| info.confirm = true);
+        self.conn.update_channel_info(self.number, |info| info.confirm = true);
         Ok((!nowait).then_some(method!(Confirm, confirm::SelectOk {})))
     }
 
-    async fn basic(&mut self, method: Basic) -> Answer {
+    async fn basic(&mut self, method: Basic) -> MethodResult {
         match method {
             Basic::Qos(qos) => Ok(Some(self.qos(&qos))),
             Basic::Consume(consume) => self.consume(consume).await,
             Basic::Cancel(cancel) => {
                 let consumer_tag = cancel.consumer_tag;
                 self.consumers.cancel(consumer_tag.as_str(), &mut self.unacked).await?;
-                self.unacked.settling.finish().await;
+                self.unacked.settler.finish().await;
                 Ok((!cancel.nowait).then_some(method!(Basic, basic::CancelOk { consumer_tag })))
             }
             Basic::Get(get) => self.get(&get).await,
@@ -108,7 +109,7 @@ impl Channel {
             | Basic::Ack(_)
             | Basic::Reject(_)
             | Basic::RecoverOk(_)
-            | Basic::Nack(_) => Err(unexpected()),
+            | Basic::Nack(_) => Err(unexpected_method()),
         }
     }
 }

@@ -16,9 +16,9 @@ mod consumers;
 mod declare;
 mod feed;
 mod methods;
+mod publish_batch;
 mod publishing;
-mod round;
-mod settling;
+mod settler;
 mod transaction;
 mod unacked;
 
@@ -34,28 +34,28 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::consumers::Consumers;
-use self::publishing::Publishing;
+use self::publishing::PublishPipeline;
 use self::transaction::Transaction;
 use self::unacked::Unacked;
-use crate::command::{Command, Request};
-use crate::link::{EndedBy, Link};
+use crate::command::{ChannelRequest, Command};
+use crate::context::{ConnectionContext, EndedBy};
 use crate::registry::ChannelInfo;
-use crate::topology::Refusal;
+use crate::topology::AmqpError;
 use crate::wire::encode::{method, short};
 use crate::wire::method::{Fault, PUBLISH, id_of};
 
 /// Interval of lease renewal and timeout checks while a channel holds messages.
-const TICK: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a queue deletion waits for other channels to store their rejects and nacks.
-const FLUSH_WAIT: Duration = Duration::from_secs(10);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// State of one open channel.
 pub(crate) struct Channel {
-    link: Arc<Link>,
+    conn: Arc<ConnectionContext>,
     number: u16,
     commands: mpsc::Receiver<Vec<Command>>,
-    waiting: VecDeque<Command>,
-    publishing: Publishing,
+    pending: VecDeque<Command>,
+    publishing: PublishPipeline,
     consumers: Consumers,
     unacked: Unacked,
     transaction: Option<Transaction>,
@@ -71,21 +71,21 @@ pub(crate) struct Channel {
 impl Channel {
     /// Creates the channel and sends `channel.open-ok`.
     pub(crate) fn open(
-        link: &Arc<Link>,
+        conn: &Arc<ConnectionContext>,
         number: u16,
         commands: mpsc::Receiver<Vec<Command>>,
         memory: Share,
     ) -> Box<Self> {
-        link.registered.info().channels.insert(number, ChannelInfo::default());
-        link.output.method(number, &method!(Channel, channel::OpenOk {}));
+        conn.registration.info().channels.insert(number, ChannelInfo::default());
+        conn.output.method(number, &method!(Channel, channel::OpenOk {}));
         Box::new(Self {
-            link: Arc::clone(link),
+            conn: Arc::clone(conn),
             number,
             commands,
-            waiting: VecDeque::new(),
-            publishing: Publishing::new(link, number),
-            consumers: Consumers::new(link, number),
-            unacked: Unacked::new(link),
+            pending: VecDeque::new(),
+            publishing: PublishPipeline::new(conn, number),
+            consumers: Consumers::new(conn, number),
+            unacked: Unacked::new(conn),
             transaction: None,
             last_queue: None,
             next_tick: Instant::now(),
@@ -97,11 +97,11 @@ impl Channel {
     /// Runs until the channel or its connection is closed.
     pub(crate) async fn run(mut self: Box<Self>) {
         let served = self.serve().await;
-        let finished = Box::pin(self.wind_down()).await;
-        self.link.registered.info().channels.remove(&self.number);
+        let finished = Box::pin(self.drain()).await;
+        self.conn.registration.info().channels.remove(&self.number);
         match (served, finished) {
-            (Err(fault), _) | (_, Err(fault)) if fault.refusal.is_hard() => {
-                self.link.registered.close(fault);
+            (Err(fault), _) | (_, Err(fault)) if fault.error.is_connection_error() => {
+                self.conn.registration.close(fault);
             }
             (Err(fault), _) => self.fail(fault).await,
             (Ok(true), _) => self.send(&method!(Channel, channel::CloseOk {})),
@@ -110,92 +110,92 @@ impl Channel {
     }
 
     fn send(&self, method: &AMQPClass) {
-        self.link.output.method(self.number, method);
+        self.conn.output.method(self.number, method);
     }
 
     /// Runs the event loop. Returns true if the client closed the channel, false if the connection
     /// ended.
     async fn serve(&mut self) -> Result<bool, Fault> {
-        let mut rights = self.link.watch_host();
+        let mut permissions = self.conn.watch_host();
         loop {
             if self.execute().await?.is_break() {
                 return Ok(true);
             }
             let congested = self.advance();
-            let output = &self.link.output;
+            let output = &self.conn.output;
             // Read the deadline before checking the next command, so that a deadline that passes in
             // between still wakes this task.
-            let requeue = self.unacked.settling.requeue_deadline();
-            let may_go_on = self.waiting.front().is_some_and(|next| self.is_due(next));
-            let holds = self.unacked.len() > 0 || self.consumers.has_undelivered();
+            let requeue = self.unacked.settler.requeue_deadline();
+            let can_execute_next = self.pending.front().is_some_and(|next| self.is_runnable(next));
+            let has_messages = self.unacked.len() > 0 || self.consumers.has_undelivered();
             tokio::select! {
                 biased;
-                _ = rights.changed() => {
-                    self.consumers.check_rights().inspect_err(|_| self.is_evicted = true)?;
+                _ = permissions.changed() => {
+                    self.consumers.check_permissions().inspect_err(|_| self.is_evicted = true)?;
                 }
-                () = sleep_until(self.next_tick), if holds => self.tick()?,
-                stored = self.publishing.stored() => stored.map_err(Fault::of(PUBLISH))?,
-                () = self.unacked.settling.progress() => {}
-                event = self.consumers.event() => self.consumers.take(event, &mut self.unacked)?,
-                batch = self.commands.recv(), if self.waiting.is_empty() => match batch {
-                    Some(batch) => self.waiting = batch.into(),
+                () = sleep_until(self.next_tick), if has_messages => self.tick()?,
+                stored = self.publishing.complete_batch() => stored.map_err(Fault::of(PUBLISH))?,
+                () = self.unacked.settler.complete_next() => {}
+                event = self.consumers.next_event() => self.consumers.handle_event(event, &mut self.unacked)?,
+                batch = self.commands.recv(), if self.pending.is_empty() => match batch {
+                    Some(batch) => self.pending = batch.into(),
                     None => return Ok(false),
                 },
                 () = sleep_until(requeue.unwrap_or(self.next_tick)), if requeue.is_some() => {}
-                () = output.answers.room(), if may_go_on => {}
-                () = output.deliveries.room(), if congested => {}
+                () = output.responses.wait_for_capacity(), if can_execute_next => {}
+                () = output.deliveries.wait_for_capacity(), if congested => {}
             }
         }
     }
 
     fn is_idle(&self) -> bool {
-        self.publishing.len() == 0 && self.unacked.settling.is_idle()
+        self.publishing.len() == 0 && self.unacked.settler.is_idle()
     }
 
-    fn is_due(&self, command: &Command) -> bool {
-        let waits = match &command.request {
-            Request::Method(method) => methods::waits(method),
-            Request::Flush { .. } | Request::AwaitFlushes(_) => true,
-            Request::Publish(_) | Request::Refused(_) => false,
+    fn is_runnable(&self, command: &Command) -> bool {
+        let is_barrier = match &command.request {
+            ChannelRequest::Method(method) => methods::is_barrier(method),
+            ChannelRequest::Flush { .. } | ChannelRequest::AwaitFlushes(_) => true,
+            ChannelRequest::Publish(_) | ChannelRequest::Discarded(_) => false,
         };
         // A publish waits for pending requeues, so that they count toward queue limits first.
-        let overtakes = matches!(command.request, Request::Publish(_))
-            && self.unacked.settling.requeue_deadline().is_some();
-        !self.is_committing() && !overtakes && (!waits || self.is_idle())
+        let awaits_requeue = matches!(command.request, ChannelRequest::Publish(_))
+            && self.unacked.settler.requeue_deadline().is_some();
+        !self.is_committing() && !awaits_requeue && (!is_barrier || self.is_idle())
     }
 
     /// Executes queued commands until one has to wait. Returns `Break` at `channel.close`.
     async fn execute(&mut self) -> Result<ControlFlow<()>, Fault> {
         loop {
             self.continue_commit()?;
-            if self.waiting.is_empty() {
-                self.waiting = self.commands.try_recv().unwrap_or_default().into();
+            if self.pending.is_empty() {
+                self.pending = self.commands.try_recv().unwrap_or_default().into();
             }
-            let is_due = self.waiting.front().is_some_and(|next| self.is_due(next));
-            let is_due = is_due && !self.link.output.answers.is_full();
-            let Some(Command { request, cost }) = self.waiting.pop_front_if(|_| is_due) else {
+            let is_runnable = self.pending.front().is_some_and(|next| self.is_runnable(next));
+            let is_runnable = is_runnable && !self.conn.output.responses.is_full();
+            let Some(Command { request, cost }) = self.pending.pop_front_if(|_| is_runnable) else {
                 return Ok(ControlFlow::Continue(()));
             };
             match request {
-                Request::Publish(content) => {
+                ChannelRequest::Publish(content) => {
                     self.publish(content, cost).map_err(Fault::of(PUBLISH))?;
                 }
-                Request::Refused(fault) => return Err(fault),
-                Request::Flush { .. } => {}
-                Request::AwaitFlushes(flushes) => {
+                ChannelRequest::Discarded(fault) => return Err(fault),
+                ChannelRequest::Flush { .. } => {}
+                ChannelRequest::AwaitFlushes(flushes) => {
                     // A stuck channel must not block the others indefinitely.
-                    let _ = timeout(FLUSH_WAIT, flushes.closed()).await;
+                    let _ = timeout(FLUSH_TIMEOUT, flushes.closed()).await;
                 }
-                Request::Method(AMQPClass::Channel(Method::Close(_))) => {
+                ChannelRequest::Method(AMQPClass::Channel(Method::Close(_))) => {
                     return Ok(ControlFlow::Break(()));
                 }
-                Request::Method(method) => {
+                ChannelRequest::Method(method) => {
                     let fault = Fault::of(id_of(&method));
-                    if let Some(verdict) = methods::verdict(&method) {
-                        self.acknowledge(verdict).map_err(fault)?;
+                    if let Some(ack) = methods::parse_ack(&method) {
+                        self.acknowledge(ack).map_err(fault)?;
                         continue;
                     }
-                    Box::pin(self.call(method)).await.map_err(fault)?;
+                    Box::pin(self.handle_method(method)).await.map_err(fault)?;
                     // The method may have been slow: return so that lease renewal and deliveries
                     // can run.
                     self.continue_commit()?;
@@ -210,22 +210,24 @@ impl Channel {
     fn advance(&mut self) -> bool {
         self.publishing.start();
         let congested = self.consumers.deliver(&mut self.unacked);
-        self.unacked.settling.start();
+        self.unacked.settler.start();
         // Stop fetching while a method waits for settlements: a stream of `no-ack` deliveries could
         // starve it.
-        let has_waiter = !self.waiting.is_empty() || self.is_committing();
-        let drains = has_waiter && self.publishing.len() == 0 && !self.is_idle();
+        let has_waiter = !self.pending.is_empty() || self.is_committing();
+        let is_draining = has_waiter && self.publishing.len() == 0 && !self.is_idle();
         // To preserve order, a requeue must complete before the next message is fetched.
-        if !congested && !drains && self.unacked.settling.permits_receiving() {
-            self.consumers.ask();
+        if !congested && !is_draining && self.unacked.settler.permits_receiving() {
+            self.consumers.request_messages();
         }
         let counts = (self.unacked.len(), self.publishing.len());
-        self.link.show(self.number, |info| (info.unacknowledged, info.unconfirmed) = counts);
+        self.conn.update_channel_info(self.number, |info| {
+            (info.unacknowledged, info.unconfirmed) = counts
+        });
         congested
     }
 
-    fn tick(&mut self) -> Result<(), Refusal> {
-        self.next_tick = Instant::now() + TICK;
+    fn tick(&mut self) -> Result<(), AmqpError> {
+        self.next_tick = Instant::now() + TICK_INTERVAL;
         self.consumers.return_stalled(&mut self.unacked);
         self.unacked.renew().map_err(|timeout| {
             self.is_evicted = true;
@@ -234,39 +236,39 @@ impl Channel {
                 "delivery acknowledgement on channel {number} timed out. Timeout value used: {ms} \
                  ms. See amqp.consumer_timeout_ms and x-consumer-timeout"
             );
-            Refusal::new(Refusal::PRECONDITION_FAILED, text)
+            AmqpError::new(AmqpError::PRECONDITION_FAILED, text)
         })
     }
 
     /// Requeues unacknowledged deliveries and stores pending publishes.
-    async fn wind_down(&mut self) -> Result<(), Fault> {
+    async fn drain(&mut self) -> Result<(), Fault> {
         self.transaction = None;
-        let failed = !self.is_evicted && self.link.ended.get() != Some(&EndedBy::Node);
+        let failed = !self.is_evicted && self.conn.ended_by.get() != Some(&EndedBy::Node);
         let Self { consumers, unacked, publishing, .. } = self;
-        let give_back = async {
+        let release_all = async {
             // Settle first, so that rejected messages are dead-lettered before an auto-delete queue
             // is deleted.
-            unacked.settling.finish().await;
+            unacked.settler.finish().await;
             consumers.cancel_all(unacked).await;
             unacked.requeue_all(failed);
-            unacked.settling.finish().await;
+            unacked.settler.finish().await;
         };
-        tokio::join!(give_back, publishing.finish()).1.map_err(Fault::of(PUBLISH))
+        tokio::join!(release_all, publishing.finish()).1.map_err(Fault::of(PUBLISH))
     }
 
     /// Sends `channel.close`, then discards commands until the client confirms the close.
     async fn fail(&mut self, fault: Fault) {
-        let Fault { refusal, method: (class_id, method_id) } = fault;
-        tracing::debug!(channel = self.number, why = refusal.text, "closing channel");
-        let (reply_code, reply_text) = (refusal.code, short(&refusal.text));
+        let Fault { error, method: (class_id, method_id) } = fault;
+        tracing::debug!(channel = self.number, why = error.text, "closing channel");
+        let (reply_code, reply_text) = (error.code, short(&error.text));
         self.send(&method!(
             Channel,
             channel::Close { reply_code, reply_text, class_id, method_id }
         ));
         let closes = |command: Command| {
-            matches!(command.request, Request::Method(AMQPClass::Channel(Method::Close(_))))
+            matches!(command.request, ChannelRequest::Method(AMQPClass::Channel(Method::Close(_))))
         };
-        let mut batch = Vec::from(std::mem::take(&mut self.waiting));
+        let mut batch = Vec::from(std::mem::take(&mut self.pending));
         while !batch.into_iter().any(closes) {
             let Some(next) = self.commands.recv().await else { return };
             batch = next;
@@ -279,13 +281,13 @@ impl Drop for Channel {
     fn drop(&mut self) {
         // After a panic, close the connection; otherwise the client would wait forever.
         if std::thread::panicking() {
-            self.link
-                .registered
-                .close(Fault::new(Refusal::INTERNAL_ERROR, "channel task panicked"));
+            self.conn
+                .registration
+                .close(Fault::new(AmqpError::INTERNAL_ERROR, "channel task panicked"));
         }
     }
 }
 
-fn failed(text: impl std::fmt::Display) -> Refusal {
-    Refusal::new(Refusal::PRECONDITION_FAILED, text)
+fn precondition_failed(text: impl std::fmt::Display) -> AmqpError {
+    AmqpError::new(AmqpError::PRECONDITION_FAILED, text)
 }

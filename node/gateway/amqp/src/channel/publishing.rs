@@ -9,22 +9,22 @@ use std::sync::Arc;
 use amq_protocol::protocol::basic;
 use futures_util::future::BoxFuture;
 
-use super::round::{self, Entry, Fate};
+use super::publish_batch::{self, PendingPublish, PublishOutcome};
 use crate::command::{Content, Cost};
-use crate::link::Link;
-use crate::topology::Refusal;
+use crate::context::ConnectionContext;
+use crate::topology::AmqpError;
 use crate::wire::encode::{Frames, method};
 
 /// Memory limit of one batch; its last message may exceed it.
-const ROUND_BYTES_MAX: usize = 4 << 20;
+const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// The queued and in-flight publishes of one channel.
-pub(super) struct Publishing {
-    link: Arc<Link>,
+pub(super) struct PublishPipeline {
+    conn: Arc<ConnectionContext>,
     channel: u16,
-    waiting: VecDeque<Entry>,
+    pending: VecDeque<PendingPublish>,
     /// The in-flight batch: its message count and the future that stores it.
-    round: Option<(usize, BoxFuture<'static, Vec<Entry>>)>,
+    in_flight: Option<(usize, BoxFuture<'static, Vec<PendingPublish>>)>,
     /// The last authorized publish of the next batch. Further publishes to its exchange skip the
     /// check.
     checked: Option<Arc<basic::Publish>>,
@@ -34,13 +34,13 @@ pub(super) struct Publishing {
     pub(super) has_failed: bool,
 }
 
-impl Publishing {
-    pub(super) fn new(link: &Arc<Link>, channel: u16) -> Self {
+impl PublishPipeline {
+    pub(super) fn new(conn: &Arc<ConnectionContext>, channel: u16) -> Self {
         Self {
-            link: Arc::clone(link),
+            conn: Arc::clone(conn),
             channel,
-            waiting: VecDeque::new(),
-            round: None,
+            pending: VecDeque::new(),
+            in_flight: None,
             checked: None,
             confirmed: None,
             has_failed: false,
@@ -49,7 +49,7 @@ impl Publishing {
 
     /// Returns the number of messages that are not stored yet.
     pub(super) fn len(&self) -> usize {
-        self.waiting.len() + self.round.as_ref().map_or(0, |(count, _)| *count)
+        self.pending.len() + self.in_flight.as_ref().map_or(0, |(count, _)| *count)
     }
 
     /// Validates and authorizes a published message.
@@ -58,78 +58,83 @@ impl Publishing {
         content: Content,
         cost: Cost,
         reply_name: Option<Arc<str>>,
-    ) -> Result<Entry, Refusal> {
+    ) -> Result<PendingPublish, AmqpError> {
         let publish = &content.publish;
         if publish.immediate {
-            return Err(Refusal::new(Refusal::NOT_IMPLEMENTED, "immediate=true"));
+            return Err(AmqpError::new(AmqpError::NOT_IMPLEMENTED, "immediate=true"));
         }
         if self.checked.as_ref().is_none_or(|checked| checked.exchange != publish.exchange) {
-            self.link.host().check_publish(publish.exchange.as_str())?;
+            self.conn.host().check_publish(publish.exchange.as_str())?;
             self.checked = Some(Arc::clone(publish));
         }
-        Entry::new(content, cost, &self.link.user, reply_name)
+        PendingPublish::new(content, cost, &self.conn.user, reply_name)
     }
 
-    pub(super) fn add(&mut self, entries: impl IntoIterator<Item = Entry>) {
-        self.waiting.extend(entries);
+    pub(super) fn add(&mut self, entries: impl IntoIterator<Item = PendingPublish>) {
+        self.pending.extend(entries);
     }
 
     /// Starts storing the next batch, unless one is in flight.
     pub(super) fn start(&mut self) {
-        if self.round.is_some() || self.waiting.is_empty() {
+        if self.in_flight.is_some() || self.pending.is_empty() {
             return;
         }
         let mut bytes = 0;
-        let last = self.waiting.iter().position(|entry| {
+        let last = self.pending.iter().position(|entry| {
             bytes += entry.cost.memory.bytes();
-            bytes >= ROUND_BYTES_MAX
+            bytes >= BATCH_BYTES_MAX
         });
-        let entries: Vec<Entry> = match last.filter(|last| last + 1 < self.waiting.len()) {
-            Some(last) => self.waiting.drain(..=last).collect(),
-            None => std::mem::take(&mut self.waiting).into(),
+        let entries: Vec<PendingPublish> = match last.filter(|last| last + 1 < self.pending.len()) {
+            Some(last) => self.pending.drain(..=last).collect(),
+            None => std::mem::take(&mut self.pending).into(),
         };
-        let (link, confirms) = (Arc::clone(&self.link), self.confirmed.is_some());
-        self.round = Some((entries.len(), Box::pin(round::store(link, entries, confirms))));
+        let (conn, confirms) = (Arc::clone(&self.conn), self.confirmed.is_some());
+        self.in_flight =
+            Some((entries.len(), Box::pin(publish_batch::store(conn, entries, confirms))));
         self.checked = None;
     }
 
     /// Waits for the in-flight batch, then sends its confirms and returns. Cancel safe.
-    pub(super) async fn stored(&mut self) -> Result<(), Refusal> {
-        let Some((_, round)) = &mut self.round else { return std::future::pending().await };
-        let entries = round.await;
-        self.round = None;
+    pub(super) async fn complete_batch(&mut self) -> Result<(), AmqpError> {
+        let Some((_, in_flight)) = &mut self.in_flight else { return std::future::pending().await };
+        let entries = in_flight.await;
+        self.in_flight = None;
         let mut frames = Frames::new(self.channel);
-        let answered = self.answer(&entries, &mut frames);
-        self.link.output.answer(frames);
-        answered.inspect_err(|_| self.waiting.clear())
+        let result = self.write_confirms(&entries, &mut frames);
+        self.conn.output.respond(frames);
+        result.inspect_err(|_| self.pending.clear())
     }
 
     /// Stores all pending messages.
-    pub(super) async fn finish(&mut self) -> Result<(), Refusal> {
+    pub(super) async fn finish(&mut self) -> Result<(), AmqpError> {
         while self.len() > 0 {
             self.start();
-            self.stored().await?;
+            self.complete_batch().await?;
         }
         Ok(())
     }
 
-    fn answer(&mut self, entries: &[Entry], frames: &mut Frames) -> Result<(), Refusal> {
-        let kind = |entry: &Entry| std::mem::discriminant(&entry.fate);
+    fn write_confirms(
+        &mut self,
+        entries: &[PendingPublish],
+        frames: &mut Frames,
+    ) -> Result<(), AmqpError> {
+        let kind = |entry: &PendingPublish| std::mem::discriminant(&entry.outcome);
         for run in entries.chunk_by(|one, next| kind(one) == kind(next)) {
-            let taken = match &run[0].fate {
-                Fate::Stored => true,
-                Fate::Returned => {
-                    run.iter().for_each(|entry| self.give_back(&entry.content, frames));
+            let is_accepted = match &run[0].outcome {
+                PublishOutcome::Stored => true,
+                PublishOutcome::Returned => {
+                    run.iter().for_each(|entry| self.write_return(&entry.content, frames));
                     true
                 }
-                Fate::Rejected | Fate::Open => false,
-                Fate::Refused(refusal) => return Err(refusal.clone()),
+                PublishOutcome::Rejected | PublishOutcome::Pending => false,
+                PublishOutcome::Failed(error) => return Err(error.clone()),
             };
-            self.has_failed |= !taken;
+            self.has_failed |= !is_accepted;
             if let Some(confirmed) = &mut self.confirmed {
                 *confirmed += run.len() as u64;
                 let (delivery_tag, multiple) = (*confirmed, run.len() > 1);
-                frames.method(&match taken {
+                frames.method(&match is_accepted {
                     true => method!(Basic, basic::Ack { delivery_tag, multiple }),
                     false => method!(Basic, basic::Nack { delivery_tag, multiple, requeue: false }),
                 });
@@ -138,14 +143,14 @@ impl Publishing {
         Ok(())
     }
 
-    fn give_back(&self, content: &Content, frames: &mut Frames) {
+    fn write_return(&self, content: &Content, frames: &mut Frames) {
         let basic::Publish { exchange, routing_key, .. } = (*content.publish).clone();
-        let (reply_code, reply_text) = (Refusal::NO_ROUTE, "NO_ROUTE".into());
+        let (reply_code, reply_text) = (AmqpError::NO_ROUTE, "NO_ROUTE".into());
         frames.method(&method!(
             Basic,
             basic::Return { reply_code, reply_text, exchange, routing_key }
         ));
         let properties = |out: &mut Vec<u8>| out.extend_from_slice(&content.properties);
-        frames.content(properties, &content.body, self.link.frame_max);
+        frames.content(properties, &content.body, self.conn.frame_max);
     }
 }

@@ -6,12 +6,12 @@
 
 use amq_protocol::protocol::tx::AMQPMethod as Tx;
 
-use super::methods::{Answer, unexpected};
-use super::round::Entry;
-use super::unacked::Verdict;
-use super::{Channel, failed};
+use super::methods::{MethodResult, unexpected_method};
+use super::publish_batch::PendingPublish;
+use super::unacked::ClientAck;
+use super::{Channel, precondition_failed};
 use crate::command::{Content, Cost};
-use crate::topology::Refusal;
+use crate::topology::AmqpError;
 use crate::wire::encode::method;
 use crate::wire::method::{Fault, MethodId};
 
@@ -29,13 +29,13 @@ enum Phase {
 /// unacknowledged deliveries.
 #[derive(Default)]
 pub(super) struct Transaction {
-    entries: Vec<Entry>,
+    entries: Vec<PendingPublish>,
     bytes: usize,
     phase: Phase,
 }
 
 impl Channel {
-    pub(super) fn publish(&mut self, content: Content, cost: Cost) -> Result<(), Refusal> {
+    pub(super) fn publish(&mut self, content: Content, cost: Cost) -> Result<(), AmqpError> {
         let mut entry = self.publishing.accept(content, cost, self.consumers.reply_name())?;
         let Some(transaction) = &mut self.transaction else {
             self.publishing.add([entry]);
@@ -45,9 +45,9 @@ impl Channel {
         entry.cost.backlog = None;
         transaction.bytes += entry.cost.memory.bytes();
         transaction.entries.push(entry);
-        let max = self.link.options.unconfirmed_bytes_max;
+        let max = self.conn.options.unconfirmed_bytes_max;
         if transaction.bytes > max {
-            return Err(failed(format_args!(
+            return Err(precondition_failed(format_args!(
                 "transaction exceeds the limit of {max} bytes (amqp.unconfirmed_bytes_max): commit \
                  more often"
             )));
@@ -55,26 +55,26 @@ impl Channel {
         Ok(())
     }
 
-    pub(super) fn acknowledge(&mut self, verdict: Verdict) -> Result<(), Refusal> {
-        self.unacked.decide(verdict)?;
+    pub(super) fn acknowledge(&mut self, ack: ClientAck) -> Result<(), AmqpError> {
+        self.unacked.stage(ack)?;
         if self.transaction.is_none() {
             self.unacked.commit(|consumer| self.consumers.settled(consumer));
         }
         Ok(())
     }
 
-    pub(super) fn tx(&mut self, method: &Tx) -> Answer {
+    pub(super) fn tx(&mut self, method: &Tx) -> MethodResult {
         match (method, &mut self.transaction) {
             (Tx::Select(_), _) if self.publishing.confirmed.is_some() => {
-                Err(failed("cannot switch from confirm to tx mode"))
+                Err(precondition_failed("cannot switch from confirm to tx mode"))
             }
             (Tx::Select(_), transaction) => {
                 transaction.get_or_insert_default();
-                self.link.show(self.number, |info| info.transactional = true);
+                self.conn.update_channel_info(self.number, |info| info.transactional = true);
                 Ok(Some(method!(Tx, tx::SelectOk {})))
             }
             (Tx::Commit(_), Some(transaction)) => {
-                (self.publishing.has_failed, self.unacked.settling.has_failed) = (false, false);
+                (self.publishing.has_failed, self.unacked.settler.has_failed) = (false, false);
                 self.publishing.add(std::mem::take(transaction).entries);
                 transaction.phase = Phase::Storing;
                 Ok(None)
@@ -84,8 +84,10 @@ impl Channel {
                 self.unacked.roll_back();
                 Ok(Some(method!(Tx, tx::RollbackOk {})))
             }
-            (Tx::Commit(_) | Tx::Rollback(_), None) => Err(failed("channel is not transactional")),
-            (Tx::SelectOk(_) | Tx::CommitOk(_) | Tx::RollbackOk(_), _) => Err(unexpected()),
+            (Tx::Commit(_) | Tx::Rollback(_), None) => {
+                Err(precondition_failed("channel is not transactional"))
+            }
+            (Tx::SelectOk(_) | Tx::CommitOk(_) | Tx::RollbackOk(_), _) => Err(unexpected_method()),
         }
     }
 
@@ -96,8 +98,8 @@ impl Channel {
     /// Advances a running commit as far as possible without waiting.
     pub(super) fn continue_commit(&mut self) -> Result<(), Fault> {
         while self.is_committing() && self.is_idle() {
-            if self.publishing.has_failed || self.unacked.settling.has_failed {
-                return Err(Fault::of(COMMIT)(failed("partial tx completion")));
+            if self.publishing.has_failed || self.unacked.settler.has_failed {
+                return Err(Fault::of(COMMIT)(precondition_failed("partial tx completion")));
             }
             let phase =
                 &mut self.transaction.as_mut().expect("a commit implies a transaction").phase;

@@ -11,17 +11,17 @@ use kontiki_broker::memory::Share;
 use kontiki_broker::queues::Action;
 use tokio::time::Instant;
 
-use super::failed;
-use super::settling::{Settling, requeue};
-use crate::link::Link;
-use crate::topology::Refusal;
+use super::precondition_failed;
+use super::settler::{Settler, requeue};
+use crate::context::ConnectionContext;
+use crate::topology::AmqpError;
 
 /// Estimated memory of an unacknowledged delivery.
-const HELD_BYTES: usize = 160;
+const DELIVERY_BYTES: usize = 160;
 
 /// Properties shared by all deliveries of one consumer or one `basic.get`.
 #[derive(Debug)]
-pub(super) struct Origin {
+pub(super) struct DeliveryOrigin {
     /// The consumer's number within its channel; `None` for `basic.get`.
     pub(super) consumer: Option<u64>,
     /// The queue's AMQP name.
@@ -35,104 +35,107 @@ pub(super) struct Origin {
 
 /// A client's ack, nack or reject of one delivery or, with `multiple`, of all up to `tag`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Verdict {
+pub(super) struct ClientAck {
     pub(super) tag: u64,
     pub(super) multiple: bool,
     pub(super) action: Action,
 }
 
-struct Held {
-    origin: Arc<Origin>,
+struct UnackedDelivery {
+    origin: Arc<DeliveryOrigin>,
     receipt: Option<String>,
     /// Time at which the message was leased.
-    since: Instant,
+    leased_at: Instant,
 }
 
 /// The unacknowledged deliveries of one channel.
 pub(super) struct Unacked {
-    pub(super) settling: Settling,
-    link: Arc<Link>,
+    pub(super) settler: Settler,
+    conn: Arc<ConnectionContext>,
     last_tag: u64,
-    held: BTreeMap<u64, Held>,
+    deliveries: BTreeMap<u64, UnackedDelivery>,
     /// Deliveries that the client has settled, but that are not committed yet.
-    decided: Vec<(u64, Held, Action)>,
-    renewed: Instant,
+    staged: Vec<(u64, UnackedDelivery, Action)>,
+    renewed_at: Instant,
     _memory: Option<Share>,
 }
 
 impl Unacked {
-    pub(super) fn new(link: &Arc<Link>) -> Self {
+    pub(super) fn new(conn: &Arc<ConnectionContext>) -> Self {
         Self {
-            settling: Settling::new(link),
-            link: Arc::clone(link),
+            settler: Settler::new(conn),
+            conn: Arc::clone(conn),
             last_tag: 0,
-            held: BTreeMap::new(),
-            decided: Vec::new(),
-            renewed: Instant::now(),
+            deliveries: BTreeMap::new(),
+            staged: Vec::new(),
+            renewed_at: Instant::now(),
             _memory: None,
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.held.len() + self.decided.len()
+        self.deliveries.len() + self.staged.len()
     }
 
     /// Records a delivery and returns its tag.
     pub(super) fn add(
         &mut self,
-        origin: &Arc<Origin>,
+        origin: &Arc<DeliveryOrigin>,
         receipt: Option<String>,
-        since: Instant,
+        leased_at: Instant,
     ) -> u64 {
         self.last_tag += 1;
         if origin.timeout.is_some() {
-            self.held.insert(self.last_tag, Held { origin: Arc::clone(origin), receipt, since });
+            self.deliveries.insert(
+                self.last_tag,
+                UnackedDelivery { origin: Arc::clone(origin), receipt, leased_at },
+            );
         } else {
-            self.settling.add(&origin.native, receipt, Action::Acknowledge);
+            self.settler.add(&origin.native, receipt, Action::Acknowledge);
         }
         self.last_tag
     }
 
-    pub(super) fn decide(&mut self, verdict: Verdict) -> Result<(), Refusal> {
-        let Verdict { tag, multiple, action } = verdict;
+    pub(super) fn stage(&mut self, ack: ClientAck) -> Result<(), AmqpError> {
+        let ClientAck { tag, multiple, action } = ack;
         let tags = match (tag, multiple) {
             (0, true) => 0..=u64::MAX,
-            _ if !self.held.contains_key(&tag) => {
-                return Err(failed(format_args!("unknown delivery tag {tag}")));
+            _ if !self.deliveries.contains_key(&tag) => {
+                return Err(precondition_failed(format_args!("unknown delivery tag {tag}")));
             }
             (_, true) => 0..=tag,
             (_, false) => tag..=tag,
         };
-        let taken = self.held.extract_if(tags, |_, _| true);
-        self.decided.extend(taken.map(|(tag, held)| (tag, held, action)));
+        let taken = self.deliveries.extract_if(tags, |_, _| true);
+        self.staged.extend(taken.map(|(tag, held)| (tag, held, action)));
         Ok(())
     }
 
-    /// Commits the staged settlements, and calls `settled` with the consumer of each delivery.
-    pub(super) fn commit(&mut self, mut settled: impl FnMut(u64)) {
-        for (_, Held { origin, receipt, .. }, action) in self.decided.drain(..) {
-            self.settling.add(&origin.native, receipt, action);
+    /// Commits the staged settlements, and calls `on_settled` with the consumer of each delivery.
+    pub(super) fn commit(&mut self, mut on_settled: impl FnMut(u64)) {
+        for (_, UnackedDelivery { origin, receipt, .. }, action) in self.staged.drain(..) {
+            self.settler.add(&origin.native, receipt, action);
             if let Some(consumer) = origin.consumer {
-                settled(consumer);
+                on_settled(consumer);
             }
         }
-        if self.held.is_empty() {
+        if self.deliveries.is_empty() {
             self._memory = None;
-            self.decided.shrink_to(4);
+            self.staged.shrink_to(4);
         }
     }
 
     pub(super) fn roll_back(&mut self) {
-        self.held.extend(self.decided.drain(..).map(|(tag, held, _)| (tag, held)));
+        self.deliveries.extend(self.staged.drain(..).map(|(tag, held, _)| (tag, held)));
     }
 
-    /// Requeues all unsettled deliveries. `settled` is called as in [`commit`](Self::commit).
-    pub(super) fn recover(&mut self, failed: bool, settled: impl FnMut(u64)) {
-        let all = std::mem::take(&mut self.held).into_iter();
+    /// Requeues all unsettled deliveries. `on_settled` is called as in [`commit`](Self::commit).
+    pub(super) fn recover(&mut self, failed: bool, on_settled: impl FnMut(u64)) {
+        let all = std::mem::take(&mut self.deliveries).into_iter();
         let all = all.map(|(tag, held)| (tag, held, requeue(failed))).collect();
-        let uncommitted = std::mem::replace(&mut self.decided, all);
-        self.commit(settled);
-        self.decided = uncommitted;
+        let uncommitted = std::mem::replace(&mut self.staged, all);
+        self.commit(on_settled);
+        self.staged = uncommitted;
     }
 
     /// Requeues all deliveries, including those with uncommitted settlements. Called when the
@@ -145,21 +148,21 @@ impl Unacked {
     /// Renews leases, three times per lease duration. If a delivery has exceeded its
     /// acknowledgement timeout, returns that timeout as the error.
     pub(super) fn renew(&mut self) -> Result<(), Duration> {
-        self._memory = Some(self.link.memory.hold(self.len() * HELD_BYTES));
-        let (now, lease_ms) = (Instant::now(), self.link.options.lease_ms);
-        let every = Duration::from_millis(lease_ms.into()) / 3;
-        let is_due = now >= self.renewed + every;
+        self._memory = Some(self.conn.memory.force_reserve(self.len() * DELIVERY_BYTES));
+        let (now, lease_ms) = (Instant::now(), self.conn.options.lease_ms);
+        let interval = Duration::from_millis(lease_ms.into()) / 3;
+        let is_due = now >= self.renewed_at + interval;
         if is_due {
-            self.renewed = now;
+            self.renewed_at = now;
         }
-        for held in self.held.values().chain(self.decided.iter().map(|(_, held, _)| held)) {
-            let age = now - held.since;
+        for held in self.deliveries.values().chain(self.staged.iter().map(|(_, held, _)| held)) {
+            let age = now - held.leased_at;
             if let Some(timeout) = held.origin.timeout.filter(|timeout| age >= *timeout) {
                 return Err(timeout);
             }
-            if is_due && age >= every / 4 {
+            if is_due && age >= interval / 4 {
                 let action = Action::Extend { lease_ms: lease_ms.into() };
-                self.settling.add(&held.origin.native, held.receipt.clone(), action);
+                self.settler.add(&held.origin.native, held.receipt.clone(), action);
             }
         }
         Ok(())

@@ -11,25 +11,25 @@ use bytes::Bytes;
 use kontiki_broker::memory::Share;
 
 use crate::command::{COMMAND_BYTES, Content};
-use crate::gauge::Charge;
-use crate::topology::Refusal;
-use crate::wire::fields::{Cursor, DECODED};
-use crate::wire::frame::Kind;
+use crate::gauge::GaugeGuard;
+use crate::topology::AmqpError;
+use crate::wire::fields::{Cursor, DECODED_SIZE_FACTOR};
+use crate::wire::frame::FrameKind;
 use crate::wire::method::{self, BASIC, Fault};
 
 /// A content header.
-pub(super) struct Announced<'a> {
+pub(super) struct ContentHeader<'a> {
     pub(super) size: usize,
     properties: &'a [u8],
 }
 
-impl<'a> Announced<'a> {
-    pub(super) fn parse(payload: &'a [u8]) -> Result<Self, Refusal> {
+impl<'a> ContentHeader<'a> {
+    pub(super) fn parse(payload: &'a [u8]) -> Result<Self, AmqpError> {
         let mut cursor = Cursor(payload);
         let class = u16::from_be_bytes(cursor.array()?);
         if class != BASIC {
             let text = format!("expected content header for class 60, got one for class {class}");
-            return Err(Refusal::new(Refusal::UNEXPECTED_FRAME, text));
+            return Err(AmqpError::new(AmqpError::UNEXPECTED_FRAME, text));
         }
         let _weight = cursor.take(2)?;
         let size = usize::try_from(u64::from_be_bytes(cursor.array()?)).unwrap_or(usize::MAX);
@@ -38,22 +38,22 @@ impl<'a> Announced<'a> {
 
     /// Returns the estimated memory of the message.
     pub(super) fn cost(&self) -> usize {
-        COMMAND_BYTES + self.properties.len() * DECODED + self.size
+        COMMAND_BYTES + self.properties.len() * DECODED_SIZE_FACTOR + self.size
     }
 }
 
 /// A message whose body is incomplete.
-struct Partial {
+struct PartialMessage {
     /// The properties, then the body.
     bytes: Vec<u8>,
     body_at: usize,
     memory: Share,
-    _incomplete: Charge,
+    _incomplete: GaugeGuard,
 }
 
 /// Frame reassembly state of one channel.
 #[derive(Default)]
-pub(super) struct Assembly {
+pub(super) struct FrameAssembler {
     /// The last `basic.publish` and its encoding, cached so that an identical one is not decoded
     /// again.
     publish: Arc<basic::Publish>,
@@ -62,22 +62,22 @@ pub(super) struct Assembly {
     /// Body bytes still to be received.
     missing: usize,
     /// The message being received; `None` while a body is being discarded.
-    partial: Option<Partial>,
+    partial: Option<PartialMessage>,
 }
 
-impl Assembly {
+impl FrameAssembler {
     /// Checks that a frame of this kind is expected next.
-    pub(super) fn admit(&self, kind: Kind) -> Result<(), Refusal> {
+    pub(super) fn check_expected(&self, kind: FrameKind) -> Result<(), AmqpError> {
         let expected = match (self.expects_header, self.missing) {
-            (true, _) => Kind::Header,
-            (false, 0) => Kind::Method,
-            (false, _) => Kind::Body,
+            (true, _) => FrameKind::Header,
+            (false, 0) => FrameKind::Method,
+            (false, _) => FrameKind::Body,
         };
         if kind == expected {
             return Ok(());
         }
         let text = format!("expected a {expected:?} frame, got a {kind:?} frame instead");
-        Err(Refusal::new(Refusal::UNEXPECTED_FRAME, text.to_lowercase()))
+        Err(AmqpError::new(AmqpError::UNEXPECTED_FRAME, text.to_lowercase()))
     }
 
     /// Decodes a method frame. Returns `None` for `basic.publish`, whose content follows.
@@ -95,21 +95,25 @@ impl Assembly {
     }
 
     /// Starts receiving a body. Without a reservation, the body is discarded.
-    pub(super) fn header(&mut self, announced: &Announced<'_>, room: Option<(Share, Charge)>) {
-        let Announced { size, properties } = *announced;
+    pub(super) fn header(
+        &mut self,
+        content_header: &ContentHeader<'_>,
+        reservation: Option<(Share, GaugeGuard)>,
+    ) {
+        let ContentHeader { size, properties } = *content_header;
         (self.expects_header, self.missing) = (false, size);
-        self.partial = room.map(|(memory, incomplete)| {
+        self.partial = reservation.map(|(memory, incomplete)| {
             let mut bytes = Vec::with_capacity(properties.len() + size);
             bytes.extend_from_slice(properties);
-            Partial { bytes, body_at: properties.len(), memory, _incomplete: incomplete }
+            PartialMessage { bytes, body_at: properties.len(), memory, _incomplete: incomplete }
         });
     }
 
-    pub(super) fn body(&mut self, part: &[u8]) -> Result<(), Refusal> {
+    pub(super) fn body(&mut self, part: &[u8]) -> Result<(), AmqpError> {
         self.missing = self.missing.checked_sub(part.len()).ok_or_else(|| {
             let excess = part.len() - self.missing;
             let text = format!("content is {excess} bytes larger than the size in its header");
-            Refusal::new(Refusal::FRAME_ERROR, text)
+            AmqpError::new(AmqpError::FRAME_ERROR, text)
         })?;
         if let Some(partial) = &mut self.partial {
             partial.bytes.extend_from_slice(part);

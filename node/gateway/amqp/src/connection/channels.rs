@@ -13,15 +13,15 @@ use kontiki_broker::memory::{Purpose, Share};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::assembly::{Announced, Assembly};
+use super::assembly::{ContentHeader, FrameAssembler};
 use super::linger::Arrivals;
 use crate::channel::Channel;
-use crate::command::{COMMAND_BYTES, Command, Cost, Request};
+use crate::command::{COMMAND_BYTES, ChannelRequest, Command, Cost};
+use crate::context::ConnectionContext;
 use crate::gauge::Gauge;
-use crate::link::Link;
-use crate::topology::Refusal;
-use crate::wire::fields::DECODED;
-use crate::wire::frame::{Frame, Kind};
+use crate::topology::AmqpError;
+use crate::wire::fields::DECODED_SIZE_FACTOR;
+use crate::wire::frame::{Frame, FrameKind};
 use crate::wire::method::{self, Fault, PUBLISH};
 
 /// Estimated memory of an open channel.
@@ -29,12 +29,12 @@ const CHANNEL_BYTES: usize = 8 << 10;
 /// Number of maximum-size messages that the channels of a connection may interleave.
 const INTERLEAVED_MAX: usize = 8;
 
-struct Slot {
-    assembly: Assembly,
+struct ChannelSlot {
+    assembler: FrameAssembler,
     /// Commands not yet sent to the channel task.
     batch: Vec<Command>,
     sender: mpsc::Sender<Vec<Command>>,
-    /// Whether the channel may have rejected a message since its last [`Request::Flush`].
+    /// Whether the channel may have rejected a message since its last [`ChannelRequest::Flush`].
     has_rejected: bool,
     /// Open while the last flush may be pending, so that a later queue deletion also waits for it.
     flush: Option<watch::Sender<()>>,
@@ -42,9 +42,9 @@ struct Slot {
     may_auto_delete: bool,
 }
 
-impl Slot {
+impl ChannelSlot {
     /// Whether the channel may have rejects or nacks that are not stored yet.
-    fn is_rejecting(&self) -> bool {
+    fn has_pending_rejections(&self) -> bool {
         self.has_rejected || self.flush.as_ref().is_some_and(|flush| !flush.is_closed())
     }
 }
@@ -53,87 +53,92 @@ impl Slot {
 pub(super) struct Channels {
     /// Counts of the commands received since this field was last reset.
     pub(super) arrivals: Arrivals,
-    link: Arc<Link>,
+    conn: Arc<ConnectionContext>,
     channel_max: u16,
-    slots: BTreeMap<u16, Slot>,
+    slots: BTreeMap<u16, ChannelSlot>,
     /// Flushes of closing channels, whose slots are removed before their rejections are stored.
     closing: Vec<watch::Sender<()>>,
     /// Channels with a nonempty batch.
-    touched: Vec<u16>,
+    dirty: Vec<u16>,
     /// Total size of the messages whose bodies are incomplete.
     incomplete: Arc<Gauge>,
     tasks: JoinSet<()>,
 }
 
 impl Channels {
-    pub(super) fn new(link: &Arc<Link>) -> Self {
+    pub(super) fn new(conn: &Arc<ConnectionContext>) -> Self {
         Self {
             arrivals: Arrivals::default(),
-            link: Arc::clone(link),
-            channel_max: link.registered.info().channel_max,
+            conn: Arc::clone(conn),
+            channel_max: conn.registration.info().channel_max,
             slots: BTreeMap::new(),
             closing: Vec::new(),
-            touched: Vec::new(),
-            incomplete: Gauge::new(link.options.message_bytes_max.max(1 << 20) * INTERLEAVED_MAX),
+            dirty: Vec::new(),
+            incomplete: Gauge::new(conn.options.message_bytes_max.max(1 << 20) * INTERLEAVED_MAX),
             tasks: JoinSet::new(),
         }
     }
 
     /// Handles a frame on any channel other than 0.
-    pub(super) async fn take(&mut self, frame: Frame<'_>) -> Result<(), Fault> {
+    pub(super) async fn handle_frame(&mut self, frame: Frame<'_>) -> Result<(), Fault> {
         let Frame { kind, channel, payload } = frame;
-        let Some(Slot { assembly, .. }) = self.slots.get_mut(&channel) else {
+        let Some(ChannelSlot { assembler, .. }) = self.slots.get_mut(&channel) else {
             return self.open(frame);
         };
-        assembly.admit(kind)?;
+        assembler.check_expected(kind)?;
         match kind {
-            Kind::Method => {
-                if let Some(method) = assembly.method(payload)? {
+            FrameKind::Method => {
+                if let Some(method) = assembler.method(payload)? {
                     self.method(channel, method, payload.len()).await;
                 }
                 return Ok(());
             }
-            Kind::Header => self.header(channel, &Announced::parse(payload)?).await,
-            Kind::Body | Kind::Heartbeat => assembly.body(payload)?,
+            FrameKind::Header => self.header(channel, &ContentHeader::parse(payload)?).await,
+            FrameKind::Body | FrameKind::Heartbeat => assembler.body(payload)?,
         }
-        if let Some((content, memory)) = self.slot(channel).assembly.finish() {
-            self.push(channel, Request::Publish(content), memory);
+        if let Some((content, memory)) = self.slot(channel).assembler.finish() {
+            self.push(channel, ChannelRequest::Publish(content), memory);
         }
         Ok(())
     }
 
-    fn slot(&mut self, channel: u16) -> &mut Slot {
+    fn slot(&mut self, channel: u16) -> &mut ChannelSlot {
         self.slots.get_mut(&channel).expect("the channel is open")
     }
 
     fn open(&mut self, frame: Frame<'_>) -> Result<(), Fault> {
-        let method = (frame.kind == Kind::Method).then(|| method::decode(frame.payload));
+        let method = (frame.kind == FrameKind::Method).then(|| method::decode(frame.payload));
         let method = method.transpose()?;
         let id = method.as_ref().map(method::id_of).unwrap_or_default();
-        let fault = |code, text: &str| Fault::of(id)(Refusal::new(code, text));
+        let fault = |code, text: &str| Fault::of(id)(AmqpError::new(code, text));
         match method {
             Some(AMQPClass::Channel(Method::Open(_))) => {}
             // Both sides closed the channel at the same time.
             Some(AMQPClass::Channel(Method::CloseOk(_))) => return Ok(()),
-            Some(_) | None => return Err(fault(Refusal::CHANNEL_ERROR, "expected 'channel.open'")),
+            Some(_) | None => {
+                return Err(fault(AmqpError::CHANNEL_ERROR, "expected 'channel.open'"));
+            }
         }
         let (number, max) = (frame.channel, self.channel_max);
         if number > max {
             let text = format!("channel {number} is above the negotiated channel_max ({max})");
-            return Err(fault(Refusal::NOT_ALLOWED, &text));
+            return Err(fault(AmqpError::NOT_ALLOWED, &text));
         }
-        let memory = &self.link.memory;
-        let share = memory.take(CHANNEL_BYTES, Purpose::Open).ok_or_else(|| {
-            fault(Refusal::RESOURCE_ERROR, &memory.refusal(CHANNEL_BYTES, Purpose::Open).detail)
+        let memory = &self.conn.memory;
+        let share = memory.try_reserve(CHANNEL_BYTES, Purpose::Open).ok_or_else(|| {
+            fault(
+                AmqpError::RESOURCE_ERROR,
+                &memory.limit_error(CHANNEL_BYTES, Purpose::Open).detail,
+            )
         })?;
         // Sized so that the connection's backlog limit is reached before this queue fills.
-        let batches_max = self.link.options.unconfirmed_bytes_max / COMMAND_BYTES * 2;
+        let batches_max = self.conn.options.unconfirmed_bytes_max / COMMAND_BYTES * 2;
         let (sender, commands) = mpsc::channel(batches_max);
         while self.tasks.try_join_next().is_some() {}
-        self.tasks.spawn(Channel::open(&self.link, number, commands, share).run());
-        let (assembly, batch) = (Assembly::default(), Vec::new());
-        let slot = Slot {
-            assembly,
+        self.tasks.spawn(Channel::open(&self.conn, number, commands, share).run());
+        let (assembler, batch) = (FrameAssembler::default(), Vec::new());
+        let slot = ChannelSlot {
+            assembler,
             batch,
             sender,
             has_rejected: false,
@@ -154,25 +159,25 @@ impl Channels {
         ) {
             self.slot(channel).has_rejected = true;
         } else if let AMQPClass::Basic(Basic::Consume(consume)) = &method {
-            let may_auto_delete = self.link.host().may_auto_delete(consume.queue.as_str());
+            let may_auto_delete = self.conn.host().may_auto_delete(consume.queue.as_str());
             self.slot(channel).may_auto_delete |= may_auto_delete;
         } else if matches!(method, AMQPClass::Queue(Queue::Delete(_)))
             || (cancels && self.slot(channel).may_auto_delete)
         {
             self.await_rejections(&[channel]);
         }
-        if is_last && self.slot(channel).is_rejecting() {
+        if is_last && self.slot(channel).has_pending_rejections() {
             let (flush, done) = watch::channel(());
             self.push(
                 channel,
-                Request::Flush { _done: done },
-                self.link.memory.hold(COMMAND_BYTES),
+                ChannelRequest::Flush { _done: done },
+                self.conn.memory.force_reserve(COMMAND_BYTES),
             );
             self.closing.retain(|earlier| !earlier.is_closed());
             self.closing.push(flush);
         }
-        let memory = self.link.memory.hold(COMMAND_BYTES + bytes * DECODED);
-        self.push(channel, Request::Method(method), memory);
+        let memory = self.conn.memory.force_reserve(COMMAND_BYTES + bytes * DECODED_SIZE_FACTOR);
+        self.push(channel, ChannelRequest::Method(method), memory);
         if is_last {
             self.flush().await;
             self.slots.remove(&channel);
@@ -184,39 +189,47 @@ impl Channels {
     fn await_rejections(&mut self, channels: &[u16]) {
         // A single channel already waits for its own rejections.
         let others = self.slots.iter().filter_map(|(number, slot)| {
-            (channels != [*number] && slot.is_rejecting()).then_some(*number)
+            (channels != [*number] && slot.has_pending_rejections()).then_some(*number)
         });
         let flushes = watch::Sender::new(());
         for other in others.collect::<Vec<_>>() {
             let slot = self.slot(other);
             (slot.has_rejected, slot.flush) = (false, Some(flushes.clone()));
-            let flush = Request::Flush { _done: flushes.subscribe() };
-            self.push(other, flush, self.link.memory.hold(COMMAND_BYTES));
+            let flush = ChannelRequest::Flush { _done: flushes.subscribe() };
+            self.push(other, flush, self.conn.memory.force_reserve(COMMAND_BYTES));
         }
         let all = self.closing.clone().into_iter().chain([flushes]);
         for pending in all.filter(|flush| !flush.is_closed()) {
             for channel in channels {
-                let wait = Request::AwaitFlushes(pending.clone());
-                self.push(*channel, wait, self.link.memory.hold(COMMAND_BYTES));
+                let wait = ChannelRequest::AwaitFlushes(pending.clone());
+                self.push(*channel, wait, self.conn.memory.force_reserve(COMMAND_BYTES));
             }
         }
     }
 
-    async fn header(&mut self, channel: u16, announced: &Announced<'_>) {
-        let room = match self.room(announced).await {
-            Ok(memory) => Some((memory, self.incomplete.add(announced.size))),
+    async fn header(&mut self, channel: u16, content_header: &ContentHeader<'_>) {
+        let reservation = match self.reserve_memory(content_header).await {
+            Ok(memory) => Some((memory, self.incomplete.add(content_header.size))),
             Err(text) => {
-                let fault = Fault::of(PUBLISH)(Refusal::new(Refusal::PRECONDITION_FAILED, text));
-                self.push(channel, Request::Refused(fault), self.link.memory.hold(COMMAND_BYTES));
+                let fault =
+                    Fault::of(PUBLISH)(AmqpError::new(AmqpError::PRECONDITION_FAILED, text));
+                self.push(
+                    channel,
+                    ChannelRequest::Discarded(fault),
+                    self.conn.memory.force_reserve(COMMAND_BYTES),
+                );
                 None
             }
         };
-        self.slot(channel).assembly.header(announced, room);
+        self.slot(channel).assembler.header(content_header, reservation);
     }
 
     /// Reserves memory for a message. Blocks the connection while memory is exhausted.
-    async fn room(&mut self, announced: &Announced<'_>) -> Result<Share, String> {
-        let (size, max) = (announced.size, self.link.options.message_bytes_max);
+    async fn reserve_memory(
+        &mut self,
+        content_header: &ContentHeader<'_>,
+    ) -> Result<Share, String> {
+        let (size, max) = (content_header.size, self.conn.options.message_bytes_max);
         if size > max {
             return Err(format!("message size {size} is larger than configured max size {max}"));
         }
@@ -226,48 +239,48 @@ impl Channels {
                 "{used} bytes of incomplete messages on other channels: finish sending them first"
             ));
         }
-        let cost = announced.cost();
-        if let Some(share) = self.link.memory.take(cost, Purpose::Write) {
+        let cost = content_header.cost();
+        if let Some(share) = self.conn.memory.try_reserve(cost, Purpose::Write) {
             return Ok(share);
         }
         // Waiting could deadlock: incomplete messages free their memory only if reading continues.
         if self.incomplete.used() > 0 {
-            let share = self.link.memory.take(cost, Purpose::Open);
-            return share.ok_or_else(|| self.link.memory.refusal(cost, Purpose::Open).detail);
+            let share = self.conn.memory.try_reserve(cost, Purpose::Open);
+            return share.ok_or_else(|| self.conn.memory.limit_error(cost, Purpose::Open).detail);
         }
         self.flush().await;
         let mut blocked = None;
         loop {
-            match Box::pin(self.link.memory.room(cost, Purpose::Write)).await {
+            match Box::pin(self.conn.memory.reserve(cost, Purpose::Write)).await {
                 Ok(share) => return Ok(share),
                 Err(error) if error.kind == kontiki_broker::Kind::Throttled => {
-                    blocked.get_or_insert_with(|| self.link.block("low on memory"));
+                    blocked.get_or_insert_with(|| self.conn.block("low on memory"));
                 }
                 Err(error) => return Err(error.detail),
             }
         }
     }
 
-    fn push(&mut self, channel: u16, request: Request, memory: Share) {
+    fn push(&mut self, channel: u16, request: ChannelRequest, memory: Share) {
         match request {
-            Request::Publish(_) => self.arrivals.messages += 1,
-            Request::Method(_)
-            | Request::Refused(_)
-            | Request::Flush { .. }
-            | Request::AwaitFlushes(_) => self.arrivals.has_method = true,
+            ChannelRequest::Publish(_) => self.arrivals.messages += 1,
+            ChannelRequest::Method(_)
+            | ChannelRequest::Discarded(_)
+            | ChannelRequest::Flush { .. }
+            | ChannelRequest::AwaitFlushes(_) => self.arrivals.has_method = true,
         }
         self.arrivals.bytes += memory.bytes();
-        let cost = Cost { backlog: Some(self.link.backlog.add(memory.bytes())), memory };
+        let cost = Cost { backlog: Some(self.conn.backlog.add(memory.bytes())), memory };
         let batch = &mut self.slot(channel).batch;
         batch.push(Command { request, cost });
         if batch.len() == 1 {
-            self.touched.push(channel);
+            self.dirty.push(channel);
         }
     }
 
     /// Sends all batched commands to their channel tasks.
     pub(super) async fn flush(&mut self) {
-        for channel in self.touched.drain(..) {
+        for channel in self.dirty.drain(..) {
             let Some(slot) = self.slots.get_mut(&channel) else { continue };
             // If the channel task has exited, it has already closed the connection.
             let _ =

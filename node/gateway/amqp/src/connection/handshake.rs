@@ -3,16 +3,16 @@
 use amq_protocol::protocol::AMQPClass;
 use amq_protocol::protocol::connection::{AMQPMethod as Method, TuneOk};
 use amq_protocol::types::{AMQPValue, FieldTable};
-use kontiki_gateway::line::Line;
+use kontiki_gateway::peer_info::PeerInfo;
 use tokio::io::AsyncWriteExt as _;
 
 use super::input::Input;
-use super::{End, Writer, login};
-use crate::link::has_capability;
+use super::{Termination, Writer, login};
+use crate::context::has_capability;
 use crate::registry::ConnectionInfo;
-use crate::topology::{Refusal, VirtualHost};
+use crate::topology::{AmqpError, VirtualHost};
 use crate::wire::encode::{Frames, method};
-use crate::wire::frame::{Kind, PROTOCOL_HEADER};
+use crate::wire::frame::{FrameKind, PROTOCOL_HEADER};
 use crate::wire::method::{self as methods, Fault, MethodId};
 use crate::{Gateway, Options};
 
@@ -33,53 +33,57 @@ const CAPABILITIES: [&str; 9] = [
 ];
 
 /// Result of a successful handshake. `connection.open-ok` is not sent yet.
-pub(super) struct Opened {
+pub(super) struct HandshakeResult {
     pub(super) host: VirtualHost,
     pub(super) info: ConnectionInfo,
     /// Expiry of the credentials, in seconds since the Unix epoch.
-    pub(super) until: Option<u64>,
+    pub(super) expires_at_s: Option<u64>,
 }
 
 pub(super) async fn run(
     gateway: &Gateway,
-    line: &Line,
+    peer: &PeerInfo,
     input: &mut Input,
     writer: &mut Writer,
-) -> Result<Opened, End> {
+) -> Result<HandshakeResult, Termination> {
     let Gateway { broker, options, listener, registry, .. } = gateway;
     if input.protocol_header().await? != *PROTOCOL_HEADER {
         writer.write_all(PROTOCOL_HEADER).await?;
-        return Err(End::Lost("unsupported protocol header, expected AMQP 0-9-1".to_owned()));
+        return Err(Termination::Lost(
+            "unsupported protocol header, expected AMQP 0-9-1".to_owned(),
+        ));
     }
-    let offered = login::mechanisms(options, line);
+    let offered = login::mechanisms(options, peer);
     send(writer, &start(options, &offered)).await?;
-    let Method::StartOk(start) = next(input).await? else { return Err(expected("start-ok")) };
-    let door = broker.door().via(listener.protocol.name());
-    let (entry, user) = match login::enter(&door, line, &offered, &start).await {
-        Ok(entered) => entered,
-        Err(refusal)
+    let Method::StartOk(start) = read_method(input).await? else {
+        return Err(expected("start-ok"));
+    };
+    let authenticator = broker.authenticator().with_protocol(listener.protocol.name());
+    let (identity, user) = match login::authenticate(&authenticator, peer, &offered, &start).await {
+        Ok(authenticated) => authenticated,
+        Err(rejection)
             if has_capability(&start.client_properties, "authentication_failure_close") =>
         {
-            return Err(refusal.into());
+            return Err(rejection.into());
         }
-        Err(refusal) => return Err(End::Lost(refusal.text)),
+        Err(rejection) => return Err(Termination::Lost(rejection.text)),
     };
     let (channel_max, frame_max) = (options.channels_max, options.frame_bytes_max);
     let heartbeat = u16::try_from(options.heartbeat_ms.div_ceil(1_000)).unwrap_or(u16::MAX);
     let tune = method!(Connection, connection::Tune { channel_max, frame_max, heartbeat });
     send(writer, &tune).await?;
-    let Method::TuneOk(tuned) = next(input).await? else { return Err(expected("tune-ok")) };
-    let TuneOk { channel_max, frame_max, heartbeat } = agree(options, &tuned)?;
+    let Method::TuneOk(tuned) = read_method(input).await? else { return Err(expected("tune-ok")) };
+    let TuneOk { channel_max, frame_max, heartbeat } = negotiate(options, &tuned)?;
     input.frame_max = frame_max as usize;
-    let Method::Open(open) = next(input).await? else { return Err(expected("open")) };
-    let counted = line.belongs_to(&entry.client);
-    counted.map_err(|error| Refusal::new(Refusal::NOT_ALLOWED, error.detail))?;
-    let session = broker.session(listener.clone(), entry.client);
-    let from = line.from().map_or_else(|| session.consumer_id(), |from| from.to_string());
+    let Method::Open(open) = read_method(input).await? else { return Err(expected("open")) };
+    let counted = peer.charge_to(&identity.client);
+    counted.map_err(|error| AmqpError::new(AmqpError::NOT_ALLOWED, error.detail))?;
+    let session = broker.session(listener.clone(), identity.client);
+    let from = peer.remote_address().map_or_else(|| session.consumer_id(), |from| from.to_string());
     let at = listener.name.as_deref().unwrap_or("amqp");
     let info = ConnectionInfo {
         name: format!("{from} -> node-{}:{at}", session.node().0),
-        from: line.from(),
+        from: peer.remote_address(),
         user,
         mechanism: start.mechanism.into(),
         vhost: open.virtual_host.into(),
@@ -91,7 +95,7 @@ pub(super) async fn run(
         ..ConnectionInfo::default()
     };
     let host = registry.hosts.connect(broker, session, &info.vhost).map_err(Fault::of(OPEN))?;
-    Ok(Opened { host, info, until: entry.until })
+    Ok(HandshakeResult { host, info, expires_at_s: identity.expires_s })
 }
 
 fn start(options: &Options, mechanisms: &[&str]) -> AMQPClass {
@@ -127,9 +131,9 @@ fn start(options: &Options, mechanisms: &[&str]) -> AMQPClass {
 
 /// Negotiates the lower of both sides' limits (0 means unlimited). The client chooses the
 /// heartbeat.
-fn agree(options: &Options, client: &TuneOk) -> Result<TuneOk, Refusal> {
-    fn lower<T: Ord + Default>(ours: T, theirs: T) -> T {
-        if theirs == T::default() { ours } else { ours.min(theirs) }
+fn negotiate(options: &Options, client: &TuneOk) -> Result<TuneOk, AmqpError> {
+    fn lower<T: Ord + Default>(server_limit: T, client_limit: T) -> T {
+        if client_limit == T::default() { server_limit } else { server_limit.min(client_limit) }
     }
     let frame_max = lower(options.frame_bytes_max, client.frame_max);
     if frame_max < FRAME_BYTES_MIN {
@@ -137,7 +141,7 @@ fn agree(options: &Options, client: &TuneOk) -> Result<TuneOk, Refusal> {
             "negotiated frame_max = {frame_max} is lower than the minimum allowed value \
              ({FRAME_BYTES_MIN})"
         );
-        return Err(Refusal::new(Refusal::NOT_ALLOWED, text));
+        return Err(AmqpError::new(AmqpError::NOT_ALLOWED, text));
     }
     let channel_max = lower(options.channels_max, client.channel_max);
     Ok(TuneOk { channel_max, frame_max, heartbeat: client.heartbeat })
@@ -150,26 +154,30 @@ pub(super) async fn send(writer: &mut Writer, method: &AMQPClass) -> std::io::Re
     writer.flush().await
 }
 
-async fn next(input: &mut Input) -> Result<Method, End> {
+async fn read_method(input: &mut Input) -> Result<Method, Termination> {
     loop {
         let Some(frame) = input.frame()? else {
             input.fill().await?;
             continue;
         };
-        if frame.kind == Kind::Heartbeat {
+        if frame.kind == FrameKind::Heartbeat {
             continue;
         }
-        if (frame.kind, frame.channel) == (Kind::Method, 0)
+        if (frame.kind, frame.channel) == (FrameKind::Method, 0)
             && let AMQPClass::Connection(method) = methods::decode(frame.payload)?
         {
-            return if matches!(method, Method::Close(_)) { Err(End::Closed) } else { Ok(method) };
+            return if matches!(method, Method::Close(_)) {
+                Err(Termination::ClientClose)
+            } else {
+                Ok(method)
+            };
         }
         return Err(
-            Fault::new(Refusal::UNEXPECTED_FRAME, "unexpected frame during handshake").into()
+            Fault::new(AmqpError::UNEXPECTED_FRAME, "unexpected frame during handshake").into()
         );
     }
 }
 
-fn expected(method: &str) -> End {
-    Fault::new(Refusal::COMMAND_INVALID, format_args!("expected 'connection.{method}'")).into()
+fn expected(method: &str) -> Termination {
+    Fault::new(AmqpError::COMMAND_INVALID, format_args!("expected 'connection.{method}'")).into()
 }

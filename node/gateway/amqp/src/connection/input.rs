@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use kontiki_broker::memory::{Memory, Share};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use crate::topology::Refusal;
+use crate::topology::AmqpError;
 use crate::wire::frame::{self, Frame, OVERHEAD};
 
 const READ_BYTES_MIN: usize = 512;
@@ -25,15 +25,16 @@ pub(super) struct Input {
     /// Position of the first unconsumed byte in `buffer`.
     start: usize,
     /// Size of the next read.
-    wanted: usize,
+    read_size: usize,
     memory: Arc<Memory>,
     share: Share,
 }
 
 impl Input {
     pub(super) fn new(reader: Box<dyn AsyncRead + Send + Unpin>, memory: Arc<Memory>) -> Self {
-        let (frame_max, wanted, share) = (HANDSHAKE_FRAME_MAX, READ_BYTES_MIN, memory.hold(0));
-        Self { reader, frame_max, buffer: Vec::new(), start: 0, wanted, memory, share }
+        let (frame_max, read_size, share) =
+            (HANDSHAKE_FRAME_MAX, READ_BYTES_MIN, memory.force_reserve(0));
+        Self { reader, frame_max, buffer: Vec::new(), start: 0, read_size, memory, share }
     }
 
     /// Reads the protocol header, the first 8 bytes of the connection.
@@ -44,7 +45,7 @@ impl Input {
     }
 
     /// Returns the next complete frame in the buffer.
-    pub(super) fn frame(&mut self) -> Result<Option<Frame<'_>>, Refusal> {
+    pub(super) fn frame(&mut self) -> Result<Option<Frame<'_>>, AmqpError> {
         let frame = frame::parse(&self.buffer[self.start..], self.frame_max)?;
         self.start += frame.map_or(0, |frame| frame.payload.len() + OVERHEAD);
         Ok(frame)
@@ -58,7 +59,7 @@ impl Input {
     /// Reads the available bytes without waiting. EOF is reported by the next [`fill`](Self::fill),
     /// so that the frames before it are still processed.
     pub(super) fn fill_now(&mut self) {
-        self.wanted = self.wanted.max(READ_BYTES_MAX / 4);
+        self.read_size = self.read_size.max(READ_BYTES_MAX / 4);
         while let Some(Ok(())) = self.fill().now_or_never()
             && self.buffer.len() < STEP_BYTES_MAX
         {}
@@ -67,19 +68,19 @@ impl Input {
     /// Waits for more bytes. Cancel safe.
     pub(super) async fn fill(&mut self) -> io::Result<()> {
         self.buffer.drain(..std::mem::take(&mut self.start));
-        let needed = self.buffer.len() + self.wanted;
+        let needed = self.buffer.len() + self.read_size;
         if self.buffer.capacity() > needed * 4 {
             self.buffer.shrink_to(needed);
         }
-        self.buffer.reserve_exact(self.wanted);
+        self.buffer.reserve_exact(self.read_size);
         if self.share.bytes() != self.buffer.capacity() {
-            self.share = self.memory.hold(self.buffer.capacity());
+            self.share = self.memory.force_reserve(self.buffer.capacity());
         }
         let read = self.reader.read_buf(&mut self.buffer).await?;
         if read == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        self.wanted = (read * 2).max(self.wanted / 2).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
+        self.read_size = (read * 2).max(self.read_size / 2).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
         Ok(())
     }
 }

@@ -20,8 +20,8 @@ const GAP_MAX: Duration = Duration::from_micros(250);
 const BYTES_MAX: usize = 1 << 20;
 /// Bounds of the observation period before lingering. The period grows after each unsuccessful
 /// attempt.
-const WATCH_MIN: Duration = Duration::from_millis(4);
-const WATCH_MAX: Duration = Duration::from_secs(1);
+const OBSERVE_MIN: Duration = Duration::from_millis(4);
+const OBSERVE_MAX: Duration = Duration::from_secs(1);
 
 /// Counts of the commands received in one read.
 #[derive(Debug, Clone, Copy, Default)]
@@ -34,7 +34,7 @@ pub(super) struct Arrivals {
 
 /// The connection's next action after a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum ReadAction {
     /// Flush, and read as soon as more data arrives.
     Read,
     /// Keep buffering, and read again after [`STEP`].
@@ -45,54 +45,74 @@ pub(super) enum Next {
 
 /// Linger state of one connection.
 pub(super) struct Linger {
-    longest: Duration,
+    linger_max: Duration,
     /// Whether the current phase is lingering; otherwise it is observing.
     is_lingering: bool,
     /// Start of the current phase; `seen` counts the arrivals since then.
     since: Instant,
     seen: Arrivals,
-    watch: Duration,
+    observe_period: Duration,
     /// Unconfirmed bytes after the last read; `peak` is their recent maximum.
     unconfirmed: usize,
     peak: usize,
 }
 
 impl Linger {
-    pub(super) fn new(longest: Duration, now: Instant) -> Self {
-        let (seen, watch) = (Arrivals::default(), WATCH_MIN);
-        Self { longest, is_lingering: false, since: now, seen, watch, unconfirmed: 0, peak: 0 }
+    pub(super) fn new(linger_max: Duration, now: Instant) -> Self {
+        let (seen, observe_period) = (Arrivals::default(), OBSERVE_MIN);
+        Self {
+            linger_max,
+            is_lingering: false,
+            since: now,
+            seen,
+            observe_period,
+            unconfirmed: 0,
+            peak: 0,
+        }
     }
 
     /// Returns the next action. `unconfirmed` is the number of bytes not stored yet, including this
     /// read.
-    pub(super) fn after_read(&mut self, now: Instant, read: Arrivals, unconfirmed: usize) -> Next {
+    pub(super) fn after_read(
+        &mut self,
+        now: Instant,
+        read: Arrivals,
+        unconfirmed: usize,
+    ) -> ReadAction {
         let before = std::mem::replace(&mut self.unconfirmed, unconfirmed);
         self.peak = self.peak.max(unconfirmed);
         self.seen.messages = self.seen.messages.saturating_add(read.messages);
         self.seen.bytes += read.bytes;
         self.seen.has_method |= read.has_method;
         let (Arrivals { messages, bytes, has_method }, elapsed) = (self.seen, now - self.since);
-        let streams = !has_method && GAP_MAX * messages >= elapsed && !self.longest.is_zero();
+        let is_streaming =
+            !has_method && GAP_MAX * messages >= elapsed && !self.linger_max.is_zero();
         if !self.is_lingering {
-            return if elapsed < self.watch { Next::Read } else { self.begin(now, streams) };
+            return if elapsed < self.observe_period {
+                ReadAction::Read
+            } else {
+                self.start_phase(now, is_streaming)
+            };
         }
-        let waits = read.messages == 0 && (before <= bytes || before >= self.peak / 4 * 3);
-        let is_in_vain = waits || has_method || bytes >= BYTES_MAX;
-        if !is_in_vain && elapsed < self.longest {
-            return Next::Step;
+        let awaits_confirms =
+            read.messages == 0 && (before <= bytes || before >= self.peak / 4 * 3);
+        let should_stop = awaits_confirms || has_method || bytes >= BYTES_MAX;
+        if !should_stop && elapsed < self.linger_max {
+            return ReadAction::Step;
         }
-        let pays = streams && !is_in_vain;
+        let is_effective = is_streaming && !should_stop;
         // Back off faster than recovering, so that a client that waits every other time is not
         // delayed.
-        let watch = if pays { self.watch * 3 / 4 } else { self.watch * 2 };
-        self.watch = watch.clamp(WATCH_MIN, WATCH_MAX);
-        self.begin(now, pays)
+        let observe_period =
+            if is_effective { self.observe_period * 3 / 4 } else { self.observe_period * 2 };
+        self.observe_period = observe_period.clamp(OBSERVE_MIN, OBSERVE_MAX);
+        self.start_phase(now, is_effective)
     }
 
-    fn begin(&mut self, now: Instant, lingers: bool) -> Next {
+    fn start_phase(&mut self, now: Instant, lingers: bool) -> ReadAction {
         (self.is_lingering, self.since, self.seen) = (lingers, now, Arrivals::default());
         self.peak -= self.peak / 64;
-        if lingers { Next::FlushAndStep } else { Next::Read }
+        if lingers { ReadAction::FlushAndStep } else { ReadAction::Read }
     }
 }
 
@@ -108,11 +128,11 @@ mod tests {
     fn run(linger_ms: u64, window: usize, offers: impl Fn(u32) -> usize) -> (usize, usize) {
         let began = Instant::now();
         let mut linger = Linger::new(Duration::from_millis(linger_ms), began);
-        let (mut sent, mut commits, mut held, mut storing) = (0, 0, 0, [0; 2]);
+        let (mut sent, mut commits, mut buffered, mut storing) = (0, 0, 0, [0; 2]);
         for ms in 1..=10_000 {
             storing = [storing[1], 0];
-            let count = offers(ms).min(window - held - storing[0]);
-            (sent, held) = (sent + count, held + count);
+            let count = offers(ms).min(window - buffered - storing[0]);
+            (sent, buffered) = (sent + count, buffered + count);
             if count == 0 && !linger.is_lingering {
                 continue;
             }
@@ -121,17 +141,17 @@ mod tests {
                 bytes: count * MESSAGE_BYTES,
                 has_method: false,
             };
-            let unconfirmed = (held + storing[0]) * MESSAGE_BYTES;
-            if linger.after_read(began + STEP * ms, read, unconfirmed) != Next::Step {
-                commits += usize::from(held > 0);
-                storing[1] = std::mem::take(&mut held);
+            let unconfirmed = (buffered + storing[0]) * MESSAGE_BYTES;
+            if linger.after_read(began + STEP * ms, read, unconfirmed) != ReadAction::Step {
+                commits += usize::from(buffered > 0);
+                storing[1] = std::mem::take(&mut buffered);
             }
         }
         (sent, commits)
     }
 
     #[test]
-    fn a_stream_has_one_commit_in_each_linger_even_if_it_stutters() {
+    fn streaming_publisher_gets_one_commit_per_linger_despite_gaps() {
         assert_eq!(run(0, 1_024, |_| 20), (200_000, 10_000));
         assert_eq!(run(5, 1_024, |_| 20), (200_000, 2_003));
         let (_, commits) = run(5, 1_024, |ms| if ms % 97 == 0 { 0 } else { 20 });
@@ -149,13 +169,13 @@ mod tests {
     }
 
     #[test]
-    fn slow_publishers_and_other_methods_never_wait() {
+    fn slow_publishers_and_other_methods_are_not_delayed() {
         assert_eq!(run(5, 1_024, |_| 3), (30_000, 10_000));
         let began = Instant::now();
         let mut linger = Linger::new(Duration::from_millis(5), began);
         let mut read = |ms, has_method| {
             linger.after_read(began + STEP * ms, Arrivals { messages: 99, bytes: 1, has_method }, 1)
         };
-        assert_eq!([read(4, false), read(5, true)], [Next::FlushAndStep, Next::Read]);
+        assert_eq!([read(4, false), read(5, true)], [ReadAction::FlushAndStep, ReadAction::Read]);
     }
 }

@@ -6,7 +6,7 @@ use kontiki_broker::options::bounds::RESERVED_PREFIX;
 use kontiki_records::Header;
 
 use super::{DEDUPLICATION_ID, GROUP, KEY, PROPERTY_HEADERS, REPLY_QUEUE, header_text};
-use crate::topology::Refusal;
+use crate::topology::AmqpError;
 use crate::wire::fields::{self, Value};
 use crate::wire::properties::{
     self, DELIVERY_MODE, EXPIRATION, HEADERS, PRIORITY, REPLY_TO, TIMESTAMP, USER_ID,
@@ -17,15 +17,15 @@ const EXPIRATION_MS_MAX: i64 = 315_360_000_000;
 
 /// The publisher of a message.
 #[derive(Debug, Default)]
-pub(crate) struct Sender<'a> {
+pub(crate) struct PublisherInfo<'a> {
     /// Required value of the `user-id` property; `None` if the caller checks it.
     pub(crate) user: Option<&'a str>,
     /// The channel's direct reply-to queue name.
     pub(crate) reply_name: Option<&'a str>,
 }
 
-fn failed(text: impl std::fmt::Display) -> Refusal {
-    Refusal::new(Refusal::PRECONDITION_FAILED, text)
+fn precondition_failed(text: impl std::fmt::Display) -> AmqpError {
+    AmqpError::new(AmqpError::PRECONDITION_FAILED, text)
 }
 
 /// Converts a message. Header strings reference the `encoded` properties without copying.
@@ -33,20 +33,20 @@ pub(crate) fn convert(
     routing_key: &str,
     encoded: &Bytes,
     body: Bytes,
-    sender: &Sender<'_>,
-) -> Result<Publication, Refusal> {
+    sender: &PublisherInfo<'_>,
+) -> Result<Publication, AmqpError> {
     let mut publication = Publication { routing_key: routing_key.into(), ..Publication::default() };
     publication.message.body = body;
     for (at, bytes) in properties::parse(encoded)?.into_iter().enumerate() {
         let Some(bytes) = bytes else { continue };
-        let shown = || String::from_utf8_lossy(bytes);
+        let as_text = || String::from_utf8_lossy(bytes);
         match (at, sender.user) {
             (PRIORITY, _) => publication.message.priority = bytes[0],
-            (EXPIRATION, _) => publication.message.time_to_live_ms = Some(expiration(&shown())?),
+            (EXPIRATION, _) => publication.message.time_to_live_ms = Some(expiration(&as_text())?),
             (USER_ID, Some(user)) if user.as_bytes() != bytes => {
-                return Err(failed(format_args!(
+                return Err(precondition_failed(format_args!(
                     "user_id property set to '{}' but authenticated user was '{user}'",
-                    shown()
+                    as_text()
                 )));
             }
             _ => {}
@@ -58,7 +58,7 @@ pub(crate) fn convert(
             },
             DELIVERY_MODE | PRIORITY | TIMESTAMP => decimal(bytes),
             REPLY_TO if bytes == REPLY_QUEUE.as_bytes() => {
-                let missing = || failed("fast reply consumer does not exist");
+                let missing = || precondition_failed("fast reply consumer does not exist");
                 sender.reply_name.ok_or_else(missing)?.to_owned().into()
             }
             _ => encoded.slice_ref(bytes),
@@ -75,9 +75,11 @@ fn decimal(big_endian: &[u8]) -> Bytes {
     }
 }
 
-fn expiration(text: &str) -> Result<i64, Refusal> {
+fn expiration(text: &str) -> Result<i64, AmqpError> {
     text.parse().ok().filter(|ms| (0..=EXPIRATION_MS_MAX).contains(ms)).ok_or_else(|| {
-        failed(format_args!("invalid expiration '{text}': expected 0 to {EXPIRATION_MS_MAX} ms"))
+        precondition_failed(format_args!(
+            "invalid expiration '{text}': expected 0 to {EXPIRATION_MS_MAX} ms"
+        ))
     })
 }
 
@@ -87,7 +89,7 @@ fn table(
     encoded: &Bytes,
     table: &[u8],
     publication: &mut Publication,
-) -> Result<Option<Bytes>, Refusal> {
+) -> Result<Option<Bytes>, AmqpError> {
     let Publication { cc, bcc, message, .. } = publication;
     let (mut types, before) = (Vec::new(), message.headers.len());
     for (name, value) in fields::entries(table) {
@@ -99,7 +101,9 @@ fn table(
             (DEDUPLICATION_ID, Some(id)) => message.deduplication_id = text(id),
             _ if name.starts_with(RESERVED_PREFIX) => {
                 let advice = format!("use a name that does not start with {RESERVED_PREFIX}");
-                return Err(failed(format_args!("header '{name}' is reserved: {advice}")));
+                return Err(precondition_failed(format_args!(
+                    "header '{name}' is reserved: {advice}"
+                )));
             }
             (_, string) => {
                 if name == "CC" {
@@ -118,9 +122,10 @@ fn table(
 }
 
 /// Parses the routing keys in `CC` or `BCC`. As in RabbitMQ, non-string elements are skipped.
-fn keys(name: &str, value: Value<'_>) -> Result<Vec<String>, Refusal> {
+fn keys(name: &str, value: Value<'_>) -> Result<Vec<String>, AmqpError> {
     let value = value.decode();
-    let wrong = || failed(format_args!("invalid message: header '{name}' must be an array"));
-    let all = value.as_array().ok_or_else(wrong)?.as_slice().iter();
+    let invalid =
+        || precondition_failed(format_args!("invalid message: header '{name}' must be an array"));
+    let all = value.as_array().ok_or_else(invalid)?.as_slice().iter();
     Ok(all.filter_map(|key| Some(key.as_long_string()?.to_string())).collect())
 }

@@ -17,9 +17,9 @@ use bytes::Bytes;
 use kontiki_broker::exchanges::Publication;
 use kontiki_broker::queues::Message;
 
-use self::outbound::Stored;
+use self::outbound::OutboundMessage;
 pub use self::text::header_text;
-use crate::topology::Refusal;
+use crate::topology::AmqpError;
 use crate::wire::properties;
 
 /// Header name of each property, in protocol order. These names are persisted and must not change.
@@ -83,23 +83,23 @@ pub fn publication(
     routing_key: &str,
     properties: &BasicProperties,
     body: Bytes,
-) -> Result<Publication, Refusal> {
+) -> Result<Publication, AmqpError> {
     let written = gen_properties(properties)(Vec::new().into());
     let encoded = Bytes::from(written.map_err(crate::wire::fields::malformed)?.write);
-    inbound::convert(routing_key, &encoded, body, &inbound::Sender::default())
+    inbound::convert(routing_key, &encoded, body, &inbound::PublisherInfo::default())
 }
 
 /// Converts a native message to an AMQP delivery.
 #[must_use]
 pub fn delivery(message: &Message) -> Delivery {
-    let stored = Stored::from(message.clone());
-    let view = stored.view();
+    let outbound = OutboundMessage::from(message.clone());
+    let view = outbound.view();
     let mut encoded = Vec::new();
     view.write_properties(&mut encoded);
     Delivery {
         exchange: view.exchange.to_owned(),
         routing_key: view.routing_key.map(str::to_owned),
-        redelivered: stored.redelivered,
+        redelivered: outbound.redelivered,
         properties: parse_properties(&encoded[..]).map(|parsed| parsed.1).unwrap_or_default(),
         body: message.body.clone(),
     }

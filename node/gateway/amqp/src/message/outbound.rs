@@ -21,7 +21,7 @@ use crate::wire::properties::{
 
 /// A message to deliver: a queue message, a stream record or a direct reply.
 #[derive(Debug, Default)]
-pub(crate) struct Stored {
+pub(crate) struct OutboundMessage {
     pub(crate) key: Option<Bytes>,
     pub(crate) headers: Vec<Header>,
     pub(crate) body: Bytes,
@@ -32,7 +32,7 @@ pub(crate) struct Stored {
     pub(crate) counters: [Option<(&'static str, i64)>; 2],
 }
 
-impl From<Message> for Stored {
+impl From<Message> for OutboundMessage {
     fn from(message: Message) -> Self {
         let Message { key, headers, body, receipt, acquired, .. } = message;
         let (redelivered, receipt) = (acquired > 1, Some(receipt));
@@ -41,26 +41,26 @@ impl From<Message> for Stored {
 }
 
 /// A message with its reserved headers parsed.
-pub(crate) struct View<'a> {
-    stored: &'a Stored,
+pub(crate) struct MessageView<'a> {
+    message: &'a OutboundMessage,
     pub(crate) exchange: &'a str,
     pub(crate) routing_key: Option<&'a str>,
     /// The properties, as text.
     texts: Properties<'a>,
     /// Reply address of a requester that uses another protocol.
-    caller: Option<&'a str>,
+    requester: Option<&'a str>,
     is_dead_letter: bool,
     has_cc: bool,
 }
 
-impl Stored {
-    pub(crate) fn view(&self) -> View<'_> {
-        let mut view = View {
-            stored: self,
+impl OutboundMessage {
+    pub(crate) fn view(&self) -> MessageView<'_> {
+        let mut view = MessageView {
+            message: self,
             exchange: "",
             routing_key: None,
             texts: Properties::default(),
-            caller: None,
+            requester: None,
             is_dead_letter: false,
             has_cc: false,
         };
@@ -73,7 +73,7 @@ impl Stored {
                 "kontiki.cc" => view.has_cc = true,
                 "kontiki.dlq.source" => view.is_dead_letter = true,
                 "kontiki.priority" => view.texts[PRIORITY] = view.texts[PRIORITY].or(value),
-                requests::REPLY_TO => view.caller = text(),
+                requests::REPLY_TO => view.requester = text(),
                 requests::CORRELATION_ID => view.texts[CORRELATION_ID] = value,
                 name => {
                     if let Some(at) = PROPERTY_HEADERS.iter().position(|known| *known == name) {
@@ -90,18 +90,18 @@ fn is_reserved(header: &Header) -> bool {
     header.name.starts_with(RESERVED_PREFIX.as_bytes())
 }
 
-impl View<'_> {
+impl MessageView<'_> {
     pub(crate) fn write_properties(&self, out: &mut Vec<u8>) {
         let table = self.table();
         let (mode, priority) = (self.number::<u8>(DELIVERY_MODE), self.number::<u8>(PRIORITY));
         let timestamp = self.number(TIMESTAMP).map(u64::to_be_bytes);
-        let caller = self.caller.map(reply_name);
+        let requester = self.requester.map(reply_name);
         let mut all = self.texts;
         all[HEADERS] = (all[HEADERS].is_some() || !table.is_empty()).then_some(&table);
         all[DELIVERY_MODE] = mode.as_ref().map(std::slice::from_ref);
         all[PRIORITY] = priority.as_ref().map(std::slice::from_ref);
         all[TIMESTAMP] = timestamp.as_ref().map(|bytes| &bytes[..]);
-        all[REPLY_TO] = all[REPLY_TO].or(caller.as_deref().map(str::as_bytes));
+        all[REPLY_TO] = all[REPLY_TO].or(requester.as_deref().map(str::as_bytes));
         all[EXPIRATION] = all[EXPIRATION].filter(|_| !self.is_dead_letter);
         properties::write(&all, out);
     }
@@ -111,8 +111,8 @@ impl View<'_> {
     }
 
     /// Returns the header entries that the broker adds. They override headers of the same name.
-    fn added(&self) -> Vec<(&'static str, AMQPValue)> {
-        let Stored { key, headers, counters, .. } = self.stored;
+    fn broker_headers(&self) -> Vec<(&'static str, AMQPValue)> {
+        let OutboundMessage { key, headers, counters, .. } = self.message;
         let mut added = Vec::new();
         if self.is_dead_letter {
             added = deaths::entries(headers, self.texts[EXPIRATION]);
@@ -128,9 +128,9 @@ impl View<'_> {
         let typed: BTreeMap<_, _> = fields::entries(types.unwrap_or_default())
             .map(|(name, value)| ((name.as_bytes(), header_text(&value.decode())), value))
             .collect();
-        let added = self.added();
+        let added = self.broker_headers();
         let mut table = Vec::new();
-        for header in &self.stored.headers {
+        for header in &self.message.headers {
             let Header { name, value } = header;
             let hidden = is_reserved(header) && name != GROUP
                 || name == "CC" && self.is_dead_letter && !self.has_cc

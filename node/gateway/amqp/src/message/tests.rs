@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use kontiki_records::Header;
 
-use super::inbound::{Sender, convert};
-use super::outbound::Stored;
+use super::inbound::{PublisherInfo, convert};
+use super::outbound::OutboundMessage;
 use crate::wire::fields::put_short;
 use crate::wire::properties;
 
@@ -31,7 +31,7 @@ const VALUES: [(&[u8], Option<&[u8]>); 18] = [
 ];
 
 /// Encodes all 14 properties, with an unsorted table and a correlation id that is not UTF-8.
-fn everything() -> Vec<u8> {
+fn all_properties() -> Vec<u8> {
     let mut table = Vec::new();
     for (name, (value, _)) in (b'a'..=b'z').rev().zip(VALUES) {
         put_short(&mut table, &[name]);
@@ -43,26 +43,27 @@ fn everything() -> Vec<u8> {
 }
 
 fn store(encoded: &[u8]) -> Option<Vec<Header>> {
-    let converted = convert("", &Bytes::copy_from_slice(encoded), Bytes::new(), &Sender::default());
+    let converted =
+        convert("", &Bytes::copy_from_slice(encoded), Bytes::new(), &PublisherInfo::default());
     Some(converted.ok()?.message.headers)
 }
 
 fn load(headers: Vec<Header>) -> Vec<u8> {
     let mut encoded = Vec::new();
-    Stored { headers, ..Stored::default() }.view().write_properties(&mut encoded);
+    OutboundMessage { headers, ..OutboundMessage::default() }.view().write_properties(&mut encoded);
     encoded
 }
 
 #[test]
-fn properties_come_back_byte_for_byte() {
-    for encoded in [&everything()[..], b"\0\0", b"\x20\0\0\0\0\0"] {
+fn properties_round_trip_byte_for_byte() {
+    for encoded in [&all_properties()[..], b"\0\0", b"\x20\0\0\0\0\0"] {
         assert_eq!(load(store(encoded).unwrap()), encoded);
     }
 }
 
 #[test]
-fn the_text_that_other_protocols_read_is_frozen() {
-    let headers = store(&everything()).unwrap();
+fn text_form_of_headers_is_stable() {
+    let headers = store(&all_properties()).unwrap();
     let plain = headers.iter().filter(|header| header.name.len() == 1);
     let texts: Vec<_> = plain.map(|header| header.value.as_deref()).collect();
     assert_eq!(texts, VALUES.map(|(_, text)| text));
@@ -72,7 +73,7 @@ fn the_text_that_other_protocols_read_is_frozen() {
 }
 
 #[test]
-fn a_header_that_was_changed_or_has_damaged_types_is_a_string() {
+fn modified_header_or_corrupt_types_yield_a_string() {
     for types in [&b"\x01nb\x07"[..], b"\x01nF\xff"] {
         let headers = vec![Header::new("n", "8"), Header::new("kontiki.amqp.types", types)];
         assert_eq!(load(headers), b"\x20\0\0\0\0\x08\x01nS\0\0\0\x018");
@@ -80,8 +81,8 @@ fn a_header_that_was_changed_or_has_damaged_types_is_a_string() {
 }
 
 #[test]
-fn damaged_properties_are_refused_or_kept() {
-    let whole = everything();
+fn corrupt_properties_are_rejected_or_preserved() {
+    let whole = all_properties();
     for at in 0..whole.len() {
         assert_eq!(store(&whole[..at]), None);
         for byte in [0, 1, b'A', b'F', b'S', 0xff] {

@@ -3,7 +3,7 @@
 use amq_protocol::protocol::BasicProperties;
 use amq_protocol::types::AMQPValue;
 
-use super::client::{hear, say, table, text};
+use super::client::{recv, send, table, text};
 use super::node::TestNode;
 use crate::Options;
 
@@ -13,7 +13,7 @@ fn frame(kind: u8, channel: u16, payload: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrong_frames_close_their_connection_only() {
+async fn invalid_frames_close_only_their_connection() {
     let node = TestNode::start().await;
     let mut bystander = node.connect().await;
     bystander.consume("q", &[]).await;
@@ -48,38 +48,38 @@ async fn wrong_frames_close_their_connection_only() {
     ] {
         let mut client = node.connect().await;
         client.write(&frames.concat()).await;
-        client.closed(code, part).await;
+        client.expect_connection_close(code, part).await;
     }
     bystander.publish("q", &["still here"]).await;
     bystander.expect(&["still here"]).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn tables_nested_100_deep_are_refused_wherever_they_come() {
+async fn deeply_nested_tables_are_rejected_in_every_method() {
     let node = TestNode::start().await;
     let deep = || (0..100).fold(table(&[]), |inner, _| table(&[("a", inner.into())]));
     for case in 0..10 {
         let mut client = node.connect().await;
         match case {
-            0 => say!(client, Queue, queue::Declare, arguments = deep()),
-            1 => say!(client, Queue, queue::Bind, arguments = deep()),
-            2 => say!(client, Queue, queue::Unbind, arguments = deep()),
-            3 => say!(client, Exchange, exchange::Declare, arguments = deep()),
-            4 => say!(client, Exchange, exchange::Bind, arguments = deep()),
-            5 => say!(client, Exchange, exchange::Unbind, arguments = deep()),
-            6 => say!(client, Basic, basic::Consume, arguments = deep()),
-            7 => say!(client, Connection, connection::Start, server_properties = deep()),
-            8 => say!(client, Connection, connection::StartOk, client_properties = deep()),
+            0 => send!(client, Queue, queue::Declare, arguments = deep()),
+            1 => send!(client, Queue, queue::Bind, arguments = deep()),
+            2 => send!(client, Queue, queue::Unbind, arguments = deep()),
+            3 => send!(client, Exchange, exchange::Declare, arguments = deep()),
+            4 => send!(client, Exchange, exchange::Bind, arguments = deep()),
+            5 => send!(client, Exchange, exchange::Unbind, arguments = deep()),
+            6 => send!(client, Basic, basic::Consume, arguments = deep()),
+            7 => send!(client, Connection, connection::Start, server_properties = deep()),
+            8 => send!(client, Connection, connection::StartOk, client_properties = deep()),
             _ => {
                 client.publish_with("q", BasicProperties::default().with_headers(deep()), "").await
             }
         }
-        client.closed(502, "nested more than 32 deep").await;
+        client.expect_connection_close(502, "nested more than 32 deep").await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wrong_message_closes_its_channel_after_those_before_it() {
+async fn invalid_message_closes_its_channel_after_earlier_messages_are_stored() {
     let options = Options { message_bytes_max: 5_000, ..Options::default() };
     let node = TestNode::with(options, Default::default()).await;
     let mut client = node.connect().await;
@@ -98,7 +98,7 @@ async fn a_wrong_message_closes_its_channel_after_those_before_it() {
         client.publish("q", &["before"]).await;
         client.publish_with("q", properties, &"x".repeat(size)).await;
         client.publish("q", &["after"]).await;
-        client.refused(406, part).await;
+        client.expect_channel_close(406, part).await;
         assert_eq!(client.declare("q", &[]).await, count);
     }
 }
@@ -111,18 +111,18 @@ async fn an_unknown_delivery_tag_closes_one_channel_and_requeues_its_messages() 
     client.consume("q", &[]).await;
     client.expect(&["a", "b"]).await;
     client.open(2).await;
-    say!(client, Basic, basic::Ack, delivery_tag = 1);
-    client.refused(406, "unknown delivery tag 1").await;
+    send!(client, Basic, basic::Ack, delivery_tag = 1);
+    client.expect_channel_close(406, "unknown delivery tag 1").await;
     assert_eq!(client.declare("q", &[]).await, 0);
     client.channel = 1;
-    say!(client, Basic, basic::Ack, delivery_tag = 1);
-    say!(client, Basic, basic::Ack, delivery_tag = 1);
+    send!(client, Basic, basic::Ack, delivery_tag = 1);
+    send!(client, Basic, basic::Ack, delivery_tag = 1);
     // Both sides close the channel at the same time.
-    say!(client, Channel, channel::Close);
-    let close = hear!(client, Channel, channel::Close);
+    send!(client, Channel, channel::Close);
+    let close = recv!(client, Channel, channel::Close);
     assert_eq!((close.reply_code, close.class_id, close.method_id), (406, 60, 80));
-    say!(client, Channel, channel::CloseOk);
-    hear!(client, Channel, channel::CloseOk);
+    send!(client, Channel, channel::CloseOk);
+    recv!(client, Channel, channel::CloseOk);
     client.open(1).await;
     client.consume("q", &[]).await;
     client.expect(&["b*"]).await;

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::timeout;
 
 /// Sends a method. Omitted fields have their default values.
-macro_rules! say {
+macro_rules! send {
     ($client:expr, $class:ident, $module:ident :: $name:ident $(, $field:ident = $with:expr)*) => {{
         #[allow(clippy::needless_update, reason = "some calls name every field")]
         let method = $crate::wire::encode::method!(
@@ -20,7 +20,7 @@ macro_rules! say {
 }
 
 /// Reads the next method, and panics unless it has the given type.
-macro_rules! hear {
+macro_rules! recv {
     ($client:expr, $class:ident, $module:ident :: $name:ident) => {{
         use amq_protocol::protocol::{AMQPClass, $module::AMQPMethod};
         let next = $client.next().await;
@@ -28,7 +28,7 @@ macro_rules! hear {
         method
     }};
 }
-pub(super) use {hear, say};
+pub(super) use {recv, send};
 
 pub(super) type Entries<'a> = &'a [(&'a str, AMQPValue)];
 
@@ -90,13 +90,13 @@ impl Client {
     }
 
     /// Asserts that no frame arrives for three seconds of paused time.
-    pub(super) async fn silence(&mut self) {
+    pub(super) async fn expect_no_frame(&mut self) {
         assert_eq!(timeout(Duration::from_secs(3), self.frame()).await.ok(), None);
     }
 
     pub(super) async fn log_in(&mut self, mechanism: &str, response: &[u8]) {
         self.write(b"AMQP\0\0\x09\x01").await;
-        let client_properties = hear!(self, Connection, connection::Start).server_properties;
+        let client_properties = recv!(self, Connection, connection::Start).server_properties;
         let (mechanism, response, locale) = (mechanism.into(), response.into(), "en_US".into());
         let start_ok = crate::wire::encode::method!(
             Connection,
@@ -106,22 +106,22 @@ impl Client {
     }
 
     pub(super) async fn tune(&mut self, vhost: &str, heartbeat: u16) {
-        hear!(self, Connection, connection::Tune);
-        say!(self, Connection, connection::TuneOk, frame_max = 4_096, heartbeat = heartbeat);
-        say!(self, Connection, connection::Open, virtual_host = vhost.into());
+        recv!(self, Connection, connection::Tune);
+        send!(self, Connection, connection::TuneOk, frame_max = 4_096, heartbeat = heartbeat);
+        send!(self, Connection, connection::Open, virtual_host = vhost.into());
     }
 
     pub(super) async fn open(&mut self, channel: u16) {
         self.channel = channel;
-        say!(self, Channel, channel::Open);
-        hear!(self, Channel, channel::OpenOk);
+        send!(self, Channel, channel::Open);
+        recv!(self, Channel, channel::OpenOk);
     }
 
     /// Declares a durable queue and returns its number of ready messages.
     pub(super) async fn declare(&mut self, queue: &str, arguments: Entries<'_>) -> u32 {
         let (queue, arguments) = (queue.into(), table(arguments));
-        say!(self, Queue, queue::Declare, queue = queue, durable = true, arguments = arguments);
-        hear!(self, Queue, queue::DeclareOk).message_count
+        send!(self, Queue, queue::Declare, queue = queue, durable = true, arguments = arguments);
+        recv!(self, Queue, queue::DeclareOk).message_count
     }
 
     pub(super) async fn publish(&mut self, key: &str, bodies: &[&str]) {
@@ -131,7 +131,7 @@ impl Client {
     }
 
     pub(super) async fn publish_with(&mut self, key: &str, with: BasicProperties, body: &str) {
-        say!(self, Basic, basic::Publish, routing_key = key.into(), mandatory = true);
+        send!(self, Basic, basic::Publish, routing_key = key.into(), mandatory = true);
         let header =
             AMQPContentHeader { class_id: 60, body_size: body.len() as u64, properties: with };
         self.send_frame(AMQPFrame::Header(self.channel, header)).await;
@@ -141,15 +141,22 @@ impl Client {
     }
 
     pub(super) async fn qos(&mut self, count: u16, global: bool) {
-        say!(self, Basic, basic::Qos, prefetch_count = count, global = global);
-        hear!(self, Basic, basic::QosOk);
+        send!(self, Basic, basic::Qos, prefetch_count = count, global = global);
+        recv!(self, Basic, basic::QosOk);
     }
 
     /// Starts a consumer whose tag is the queue name.
     pub(super) async fn consume(&mut self, queue: &str, arguments: Entries<'_>) {
         let (queue, tag, arguments) = (queue.into(), queue.into(), table(arguments));
-        say!(self, Basic, basic::Consume, queue = queue, consumer_tag = tag, arguments = arguments);
-        hear!(self, Basic, basic::ConsumeOk);
+        send!(
+            self,
+            Basic,
+            basic::Consume,
+            queue = queue,
+            consumer_tag = tag,
+            arguments = arguments
+        );
+        recv!(self, Basic, basic::ConsumeOk);
     }
 
     pub(super) async fn content(&mut self) -> (BasicProperties, String) {
@@ -164,7 +171,7 @@ impl Client {
     }
 
     pub(super) async fn delivery(&mut self) -> (basic::Deliver, BasicProperties, String) {
-        let deliver = hear!(self, Basic, basic::Deliver);
+        let deliver = recv!(self, Basic, basic::Deliver);
         let (properties, body) = self.content().await;
         (deliver, properties, body)
     }
@@ -175,22 +182,22 @@ impl Client {
             let (deliver, _, body) = self.delivery().await;
             assert_eq!(body + if deliver.redelivered { "*" } else { "" }, *expected);
         }
-        self.silence().await;
+        self.expect_no_frame().await;
     }
 
     /// Asserts that the node closes the channel with this code and text, then reopens it.
-    pub(super) async fn refused(&mut self, code: u16, part: &str) {
-        let close = hear!(self, Channel, channel::Close);
+    pub(super) async fn expect_channel_close(&mut self, code: u16, part: &str) {
+        let close = recv!(self, Channel, channel::Close);
         assert!(close.reply_code == code && close.reply_text.as_str().contains(part), "{close:?}");
-        say!(self, Channel, channel::CloseOk);
+        send!(self, Channel, channel::CloseOk);
         self.open(self.channel).await;
     }
 
     /// Asserts that the node closes the connection with this code and text.
-    pub(super) async fn closed(&mut self, code: u16, part: &str) {
-        let close = hear!(self, Connection, connection::Close);
+    pub(super) async fn expect_connection_close(&mut self, code: u16, part: &str) {
+        let close = recv!(self, Connection, connection::Close);
         assert!(close.reply_code == code && close.reply_text.as_str().contains(part), "{close:?}");
-        say!(self, Connection, connection::CloseOk);
+        send!(self, Connection, connection::CloseOk);
         assert_eq!(self.frame().await, None);
     }
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use amq_protocol::frame::AMQPFrame;
 use kontiki_broker::{Component, Parameter, ParameterKey, access};
 
-use super::client::{hear, say, text};
+use super::client::{recv, send, text};
 use super::node::TestNode;
 use crate::Options;
 
 const AMQPLAIN: &[u8] = b"\x05LOGINS\0\0\0\x05admin\x08PASSWORDS\0\0\0\x10a long password!";
 
 #[tokio::test(start_paused = true)]
-async fn handshakes_that_fail_say_why() {
+async fn failed_handshakes_report_the_reason() {
     let node = TestNode::start().await;
     let mut client = node.dial();
     client.write(b"AMQP\0\x01\0\0").await;
@@ -26,12 +26,12 @@ async fn handshakes_that_fail_say_why() {
     ] {
         let mut client = node.dial();
         client.log_in(mechanism, AMQPLAIN).await;
-        client.closed(403, part).await;
+        client.expect_connection_close(403, part).await;
     }
     let mut client = node.dial();
     client.log_in("PLAIN", b"\0guest\0guest").await;
     client.tune("nowhere", 0).await;
-    client.closed(530, "nowhere").await;
+    client.expect_connection_close(530, "nowhere").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -45,24 +45,24 @@ async fn passwords_are_checked_at_login_and_when_they_are_updated() {
         let mut client = node.dial();
         client.log_in(mechanism, response).await;
         client.tune("/", 0).await;
-        hear!(client, Connection, connection::OpenOk);
-        say!(client, Connection, connection::UpdateSecret, new_secret = "a long password!".into());
-        hear!(client, Connection, connection::UpdateSecretOk);
-        say!(client, Connection, connection::UpdateSecret, new_secret = "wrong".into());
-        client.closed(530, "New secret was refused").await;
+        recv!(client, Connection, connection::OpenOk);
+        send!(client, Connection, connection::UpdateSecret, new_secret = "a long password!".into());
+        recv!(client, Connection, connection::UpdateSecretOk);
+        send!(client, Connection, connection::UpdateSecret, new_secret = "wrong".into());
+        client.expect_connection_close(530, "New secret was refused").await;
     }
     let mut client = node.dial();
     client.log_in("PLAIN", b"\0admin\0wrong").await;
-    client.closed(403, "Login was refused").await;
+    client.expect_connection_close(403, "Login was refused").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn heartbeats_keep_a_connection_and_two_missed_ones_end_it() {
+async fn connection_closes_after_two_missed_heartbeats() {
     let node = TestNode::start().await;
     let mut client = node.dial();
     client.log_in("PLAIN", b"\0guest\0guest").await;
     client.tune("/", 2).await;
-    hear!(client, Connection, connection::OpenOk);
+    recv!(client, Connection, connection::OpenOk);
     for _ in 0..10 {
         assert_eq!(client.frame().await, Some(AMQPFrame::Heartbeat));
         client.send_frame(AMQPFrame::Heartbeat).await;
@@ -74,49 +74,49 @@ async fn heartbeats_keep_a_connection_and_two_missed_ones_end_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_connection_stores_its_messages_and_leaves_nothing_else() {
+async fn lost_connection_stores_its_publishes_and_releases_its_resources() {
     let node = TestNode::start().await;
     let before = node.0.broker.memory().used();
     let (mut owner, mut other) = (node.connect().await, node.connect().await);
-    say!(owner, Queue, queue::Declare, queue = "mine".into(), exclusive = true);
-    hear!(owner, Queue, queue::DeclareOk);
-    say!(other, Basic, basic::Consume, queue = "mine".into());
-    other.refused(405, "exclusive access").await;
+    send!(owner, Queue, queue::Declare, queue = "mine".into(), exclusive = true);
+    recv!(owner, Queue, queue::DeclareOk);
+    send!(other, Basic, basic::Consume, queue = "mine".into());
+    other.expect_channel_close(405, "exclusive access").await;
     owner.consume("mine", &[]).await;
     owner.publish("q", &["a", "b"]).await;
     drop(owner);
     other.consume("q", &[]).await;
     other.expect(&["a", "b"]).await;
-    say!(other, Basic, basic::Get, queue = "mine".into());
-    other.refused(404, "no queue 'mine'").await;
-    say!(other, Connection, connection::Close);
-    hear!(other, Connection, connection::CloseOk);
+    send!(other, Basic, basic::Get, queue = "mine".into());
+    other.expect_channel_close(404, "no queue 'mine'").await;
+    send!(other, Connection, connection::Close);
+    recv!(other, Connection, connection::CloseOk);
     other.publish("q", &["buffered before the close"]).await;
     assert_eq!(other.frame().await, None);
     assert_eq!(node.0.broker.memory().used(), before);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operator_sees_and_closes_connections_and_so_does_a_shutdown() {
+async fn connections_are_listed_and_closed_by_operator_or_shutdown() {
     let node = TestNode::start().await;
     let mut client = node.connect().await;
     client.qos(7, false).await;
     client.consume("q", &[]).await;
     client.publish("q", &["a"]).await;
     client.expect(&["a"]).await;
-    let shown = node.0.registry.connections().remove(0);
-    let channel = &shown.channels[&1];
+    let info = node.0.registry.connections().remove(0);
+    let channel = &info.channels[&1];
     assert_eq!((channel.prefetch, channel.unacknowledged, channel.consumers.len()), (7, 1, 1));
-    assert!(node.0.registry.close(&shown.name, "maintenance"));
-    client.closed(320, "maintenance").await;
+    assert!(node.0.registry.close(&info.name, "maintenance"));
+    client.expect_connection_close(320, "maintenance").await;
     let mut client = node.connect().await;
     client.consume("q", &[]).await;
     client.expect(&["a*"]).await;
-    tokio::join!(node.0.broker.shutdown(), client.closed(320, "shutdown"));
+    tokio::join!(node.0.broker.shutdown(), client.expect_connection_close(320, "shutdown"));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiting_consumer_ends_with_its_right_to_read() {
+async fn idle_consumer_is_closed_when_read_permission_is_revoked() {
     let access =
         access::Options { enabled: true, password_iterations: 4_096, ..Default::default() };
     let node = TestNode::with(Options::default(), access).await;
@@ -132,26 +132,26 @@ async fn a_waiting_consumer_ends_with_its_right_to_read() {
         let mut client = node.dial();
         client.log_in("PLAIN", b"\0ann\0a long password!").await;
         client.tune("/", 0).await;
-        hear!(client, Connection, connection::OpenOk);
+        recv!(client, Connection, connection::OpenOk);
         client.open(1).await;
         client.declare(kind, &[("x-queue-type", text(kind))]).await;
         client.consume(kind, &[]).await;
         may_read(kind).await;
-        client.silence().await;
+        client.expect_no_frame().await;
         may_read("other").await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         client.publish(kind, &["not for ann"]).await;
-        client.refused(403, kind).await;
+        client.expect_channel_close(403, kind).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shutdown_frees_what_is_exclusive_and_keeps_auto_delete_queues() {
+async fn shutdown_releases_exclusive_resources_and_keeps_auto_delete_queues() {
     let node = TestNode::start().await;
     let (mut client, session) = (node.connect().await, node.session());
     for (queue, exclusive) in [("mine", true), ("auto", false)] {
         let queue = queue.into();
-        say!(
+        send!(
             client,
             Queue,
             queue::Declare,
@@ -159,14 +159,14 @@ async fn a_shutdown_frees_what_is_exclusive_and_keeps_auto_delete_queues() {
             exclusive = exclusive,
             auto_delete = true
         );
-        hear!(client, Queue, queue::DeclareOk);
+        recv!(client, Queue, queue::DeclareOk);
     }
     client.consume("auto", &[]).await;
-    say!(client, Basic, basic::Consume, queue = "q".into(), exclusive = true);
-    hear!(client, Basic, basic::ConsumeOk);
-    let still_open = session.open();
+    send!(client, Basic, basic::Consume, queue = "q".into(), exclusive = true);
+    recv!(client, Basic, basic::ConsumeOk);
+    let still_open = session.shutdown_guard();
     let successor = async {
-        client.closed(320, "shutdown").await;
+        client.expect_connection_close(320, "shutdown").await;
         assert_eq!(session.attach("q", "successor", true).await, Ok(()));
         assert!(session.queue_info("mine").is_err() && session.queue_info("auto").is_ok());
         drop(still_open);

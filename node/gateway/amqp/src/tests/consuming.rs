@@ -8,34 +8,34 @@ use kontiki_broker::testing::Disk;
 use kontiki_broker::{FeatureLevel, access};
 use tokio::time::sleep;
 
-use super::client::{hear, say, table, text};
+use super::client::{recv, send, table, text};
 use super::node::TestNode;
 use crate::Options;
 
 #[tokio::test(start_paused = true)]
-async fn prefetch_changes_live_and_a_requeued_message_keeps_its_place() {
+async fn prefetch_changes_apply_immediately_and_requeue_preserves_order() {
     let node = TestNode::start().await;
     let mut client = node.connect().await;
     client.publish("q", &["a", "b", "c", "d", "e", "f"]).await;
     client.qos(1, false).await;
     client.consume("q", &[]).await;
     client.expect(&["a"]).await;
-    say!(client, Basic, basic::Reject, delivery_tag = 1, requeue = true);
+    send!(client, Basic, basic::Reject, delivery_tag = 1, requeue = true);
     client.expect(&["a*"]).await;
     client.qos(3, false).await;
     client.expect(&["b", "c"]).await;
-    say!(client, Basic, basic::Ack, delivery_tag = 3, multiple = true);
+    send!(client, Basic, basic::Ack, delivery_tag = 3, multiple = true);
     client.expect(&["d", "e"]).await;
     client.qos(2, false).await;
-    say!(client, Basic, basic::Recover, requeue = true);
-    hear!(client, Basic, basic::RecoverOk);
+    send!(client, Basic, basic::Recover, requeue = true);
+    recv!(client, Basic, basic::RecoverOk);
     client.expect(&["c*", "d*"]).await;
-    say!(client, Basic, basic::Nack, multiple = true);
+    send!(client, Basic, basic::Nack, multiple = true);
     client.expect(&["e*", "f"]).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shared_prefetch_holds_over_queues_and_leaves_the_rest_to_others() {
+async fn global_prefetch_spans_queues_and_surplus_is_returned() {
     let node = TestNode::start().await;
     let (mut client, mut other) = (node.connect().await, node.connect().await);
     client.declare("r", &[]).await;
@@ -45,44 +45,44 @@ async fn a_shared_prefetch_holds_over_queues_and_leaves_the_rest_to_others() {
     other.publish("q", &["a"]).await;
     client.expect(&["a"]).await;
     other.publish("r", &["b"]).await;
-    client.silence().await;
+    client.expect_no_frame().await;
     assert_eq!(other.declare("r", &[]).await, 1);
-    say!(client, Basic, basic::Ack, delivery_tag = 1);
+    send!(client, Basic, basic::Ack, delivery_tag = 1);
     client.expect(&["b"]).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn flow_and_cancel_stop_deliveries_and_a_deleted_queue_cancels() {
+async fn flow_cancel_and_queue_deletion_stop_deliveries() {
     let node = TestNode::start().await;
     let (mut client, mut other) = (node.connect().await, node.connect().await);
     client.consume("q", &[]).await;
-    say!(other, Basic, basic::Consume, queue = "q".into(), exclusive = true);
-    other.refused(403, "in exclusive use").await;
+    send!(other, Basic, basic::Consume, queue = "q".into(), exclusive = true);
+    other.expect_channel_close(403, "in exclusive use").await;
     for (active, expected) in [(false, &[][..]), (true, &["a", "a"])] {
-        say!(client, Channel, channel::Flow, active = active);
-        hear!(client, Channel, channel::FlowOk);
+        send!(client, Channel, channel::Flow, active = active);
+        recv!(client, Channel, channel::FlowOk);
         other.publish("q", &["a"]).await;
         client.expect(expected).await;
     }
-    say!(client, Basic, basic::Cancel, consumer_tag = "q".into());
-    hear!(client, Basic, basic::CancelOk);
-    say!(client, Basic, basic::Ack, delivery_tag = 2, multiple = true);
+    send!(client, Basic, basic::Cancel, consumer_tag = "q".into());
+    recv!(client, Basic, basic::CancelOk);
+    send!(client, Basic, basic::Ack, delivery_tag = 2, multiple = true);
     client.publish("q", &["b", "c"]).await;
-    for (body, left) in [("b", 1), ("c", 0)] {
-        say!(client, Basic, basic::Get, no_ack = true);
-        assert_eq!(hear!(client, Basic, basic::GetOk).message_count, left);
+    for (body, remaining) in [("b", 1), ("c", 0)] {
+        send!(client, Basic, basic::Get, no_ack = true);
+        assert_eq!(recv!(client, Basic, basic::GetOk).message_count, remaining);
         assert_eq!(client.content().await.1, body);
     }
-    say!(client, Basic, basic::Get);
-    hear!(client, Basic, basic::GetEmpty);
+    send!(client, Basic, basic::Get);
+    recv!(client, Basic, basic::GetEmpty);
     assert_eq!(node.session().describe_queue("q").await.unwrap().totals.acknowledged, 4);
     client.consume("q", &[]).await;
-    say!(other, Queue, queue::Delete, queue = "q".into());
-    assert_eq!(hear!(client, Basic, basic::Cancel).consumer_tag.as_str(), "q");
+    send!(other, Queue, queue::Delete, queue = "q".into());
+    assert_eq!(recv!(client, Basic, basic::Cancel).consumer_tag.as_str(), "q");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_stays_with_its_consumer_beyond_its_lease_until_the_timeout() {
+async fn leases_are_renewed_until_the_consumer_timeout() {
     let node = TestNode::start().await;
     let (mut slow, mut other) = (node.connect().await, node.connect().await);
     slow.publish("q", &["a"]).await;
@@ -90,27 +90,27 @@ async fn a_message_stays_with_its_consumer_beyond_its_lease_until_the_timeout() 
     slow.expect(&["a"]).await;
     other.consume("q", &[]).await;
     sleep(Duration::from_secs(90)).await;
-    other.silence().await;
-    slow.refused(406, "timed out").await;
+    other.expect_no_frame().await;
+    slow.expect_channel_close(406, "timed out").await;
     other.expect(&["a*"]).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_does_not_read_holds_little_and_can_still_publish() {
+async fn client_that_does_not_read_uses_little_memory_and_can_publish() {
     let node = TestNode::start().await;
-    let (mut deaf, mut other) = (node.connect().await, node.connect().await);
-    deaf.consume("q", &[]).await;
-    deaf.publish("q", &["x".repeat(100_000).as_str(); 100]).await;
+    let (mut stalled, mut other) = (node.connect().await, node.connect().await);
+    stalled.consume("q", &[]).await;
+    stalled.publish("q", &["x".repeat(100_000).as_str(); 100]).await;
     sleep(Duration::from_secs(5)).await;
     assert!(other.declare("q", &[]).await >= 90);
     assert!(node.0.broker.memory().used() < 2 << 20);
     for _ in 0..100 {
-        assert!(!deaf.delivery().await.0.redelivered);
+        assert!(!stalled.delivery().await.0.redelivered);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_loop_is_told_in_x_death() {
+async fn retry_loop_is_recorded_in_x_death() {
     let node = TestNode::start().await;
     let mut client = node.connect().await;
     let (by, key) = (("x-dead-letter-exchange", text("")), "x-dead-letter-routing-key");
@@ -122,7 +122,7 @@ async fn a_retry_loop_is_told_in_x_death() {
         .await;
     for tag in [1, 2] {
         client.delivery().await;
-        say!(client, Basic, basic::Reject, delivery_tag = tag);
+        send!(client, Basic, basic::Reject, delivery_tag = tag);
     }
     let (_, properties, _) = client.delivery().await;
     assert_eq!(*properties.expiration(), None);
@@ -137,7 +137,7 @@ async fn a_retry_loop_is_told_in_x_death() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_is_read_from_where_its_consumer_says() {
+async fn stream_consumer_starts_at_the_requested_offset() {
     let node = TestNode::start().await;
     let mut client = node.connect().await;
     client.declare("s", &[("x-queue-type", text("stream"))]).await;
@@ -156,7 +156,7 @@ async fn a_stream_is_read_from_where_its_consumer_says() {
     ] {
         client.consume("s", &[("x-stream-offset", offset)]).await;
         client.expect(expected).await;
-        say!(client, Basic, basic::Cancel, consumer_tag = "s".into(), nowait = true);
+        send!(client, Basic, basic::Cancel, consumer_tag = "s".into(), nowait = true);
     }
     client.consume("s", &[("x-stream-offset", 0.into()), ("x-stream-filter", text("red"))]).await;
     let headers = client.delivery().await.1.headers().clone().unwrap();
@@ -172,9 +172,9 @@ async fn nothing_new_is_delivered_while_a_close_waits_for_acknowledgements() {
         client.qos(1, false).await;
         client.consume("q", &[]).await;
         client.expect(&[body]).await;
-        say!(client, Basic, basic::Ack, delivery_tag = 1);
-        say!(client, Channel, channel::Close);
-        hear!(client, Channel, channel::CloseOk);
+        send!(client, Basic, basic::Ack, delivery_tag = 1);
+        send!(client, Channel, channel::Close);
+        recv!(client, Channel, channel::CloseOk);
         client.open(1).await;
     }
 }
@@ -187,13 +187,13 @@ async fn rejects_count_towards_the_delivery_limit_and_nacks_do_not() {
     client.publish("r", &["a"]).await;
     client.consume("r", &[]).await;
     client.expect(&["a"]).await;
-    say!(client, Basic, basic::Nack, delivery_tag = 1, requeue = true);
+    send!(client, Basic, basic::Nack, delivery_tag = 1, requeue = true);
     client.expect(&["a*"]).await;
-    say!(client, Basic, basic::Reject, delivery_tag = 2, requeue = true);
+    send!(client, Basic, basic::Reject, delivery_tag = 2, requeue = true);
     let counts = table(&[("x-delivery-count", 1_i64.into()), ("x-acquired-count", 2_i64.into())]);
     assert_eq!(*client.delivery().await.1.headers(), Some(counts));
-    say!(client, Basic, basic::Reject, delivery_tag = 3, requeue = true);
-    client.silence().await;
+    send!(client, Basic, basic::Reject, delivery_tag = 3, requeue = true);
+    client.expect_no_frame().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -205,28 +205,28 @@ async fn a_queue_whose_newest_message_was_settled_first_can_be_deleted() {
         client.publish("q", &[body]).await;
         client.expect(&[body]).await;
     }
-    say!(client, Basic, basic::Ack, delivery_tag = 2);
-    say!(client, Queue, queue::Delete);
-    hear!(client, Queue, queue::DeleteOk);
-    hear!(client, Basic, basic::Cancel);
+    send!(client, Basic, basic::Ack, delivery_tag = 2);
+    send!(client, Queue, queue::Delete);
+    recv!(client, Queue, queue::DeleteOk);
+    recv!(client, Basic, basic::Cancel);
     assert_eq!(client.declare("q", &[]).await, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_leader_deletes_only_auto_delete_queues_that_had_a_consumer() {
     let disk = Disk::new();
-    let start = || TestNode::on(&disk, Options::default(), access::Options::default());
+    let start = || TestNode::on_disk(&disk, Options::default(), access::Options::default());
     let node = start().await;
     let mut client = node.connect().await;
     for queue in ["consumed", "polled"] {
-        say!(client, Queue, queue::Declare, queue = queue.into(), auto_delete = true);
-        hear!(client, Queue, queue::DeclareOk);
+        send!(client, Queue, queue::Declare, queue = queue.into(), auto_delete = true);
+        recv!(client, Queue, queue::DeclareOk);
     }
     // Simulates a consumer that receives nothing and is lost with its node.
     node.session().attach("consumed", "lost", false).await.unwrap();
     client.publish("polled", &["a", "b"]).await;
-    say!(client, Basic, basic::Get, no_ack = true);
-    hear!(client, Basic, basic::GetOk);
+    send!(client, Basic, basic::Get, no_ack = true);
+    recv!(client, Basic, basic::GetOk);
     sleep(Duration::from_secs(1)).await;
     node.0.broker.shutdown().await;
 
@@ -238,7 +238,7 @@ async fn a_new_leader_deletes_only_auto_delete_queues_that_had_a_consumer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn streams_get_dead_letters_once_whatever_other_targets_refuse() {
+async fn streams_get_dead_letters_once_even_if_other_targets_reject_them() {
     let node = TestNode::start().await;
     let (mut client, session) = (node.connect().await, node.session());
     let limit = async |bytes: &str| {
@@ -247,14 +247,15 @@ async fn streams_get_dead_letters_once_whatever_other_targets_refuse() {
     };
     let stream = [("x-queue-type", text("stream"))];
     let full = [("x-max-length", 0.into()), ("x-overflow", text("reject-publish"))];
-    let dies = [("x-dead-letter-exchange", text("amq.fanout")), ("x-message-ttl", 10.into())];
-    client.declare("work", &dies).await;
+    let dead_lettering =
+        [("x-dead-letter-exchange", text("amq.fanout")), ("x-message-ttl", 10.into())];
+    client.declare("work", &dead_lettering).await;
     for (name, arguments) in [("s", &stream[..]), ("full", &full), ("small", &stream)] {
         client.declare(name, arguments).await;
-        say!(client, Queue, queue::Bind, exchange = "amq.fanout".into());
-        hear!(client, Queue, queue::BindOk);
+        send!(client, Queue, queue::Bind, exchange = "amq.fanout".into());
+        recv!(client, Queue, queue::BindOk);
         client.publish("work", &[name, name]).await;
-        client.silence().await;
+        client.expect_no_frame().await;
     }
     limit("4096").await;
     let large = "x".repeat(5_000);
@@ -270,7 +271,7 @@ async fn streams_get_dead_letters_once_whatever_other_targets_refuse() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_quorum_queue_has_priorities_without_asking_once_all_nodes_know_them() {
+async fn quorum_queue_has_default_priorities_from_the_feature_level_on() {
     let sent = ["none", "2", "4", "5", "9"];
     let arguments = [("x-queue-type", text("quorum")), ("x-max-priority", 4.into())];
     for (level, given, expected) in [
@@ -279,7 +280,7 @@ async fn a_quorum_queue_has_priorities_without_asking_once_all_nodes_know_them()
         (FeatureLevel::NEWEST, 1, ["9", "5", "none", "2", "4"]),
         (FeatureLevel::NEWEST, 2, ["4", "5", "9", "2", "none"]),
     ] {
-        let mut client = TestNode::at(level).await.connect().await;
+        let mut client = TestNode::at_level(level).await.connect().await;
         client.declare("jobs", &arguments[..given]).await;
         client.publish("jobs", &sent[..1]).await;
         for body in &sent[1..] {

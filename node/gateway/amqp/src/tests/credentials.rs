@@ -2,31 +2,31 @@
 
 use std::time::Duration;
 
-use kontiki_broker::Start;
+use kontiki_broker::BrokerConfig;
 use kontiki_broker::access::UserChange;
 use kontiki_broker::queues::Receive;
 use kontiki_broker::testing::{self, Disk, tokens};
 use tempfile::TempDir;
 
-use super::client::{Client, hear, say};
+use super::client::{Client, recv, send};
 use super::node::TestNode;
 use crate::Options;
 
 /// Starts a node with the administrator `ann`, whose first token expires in 100 seconds.
 async fn start() -> (TestNode, TempDir) {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let start = testing::start(&Disk::new(), tokens::FIRST_EXPIRES_MS - 100_000);
-    let start = Start { access: tokens::options(folder.path()), ..start };
+    let start = BrokerConfig { access: tokens::options(dir.path()), ..start };
     let node = TestNode::run(start, Options::default()).await;
     node.create_user("ann", "", &["administrator"]).await;
-    (node, folder)
+    (node, dir)
 }
 
 async fn consumer(node: &TestNode, name: &str, secret: &str) -> Client {
     let mut client = node.dial();
     client.log_in("PLAIN", format!("\0{name}\0{secret}").as_bytes()).await;
     client.tune("/", 0).await;
-    hear!(client, Connection, connection::OpenOk);
+    recv!(client, Connection, connection::OpenOk);
     client.open(1).await;
     client.declare("q", &[]).await;
     client.consume("q", &[]).await;
@@ -35,29 +35,29 @@ async fn consumer(node: &TestNode, name: &str, secret: &str) -> Client {
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_key_closes_its_connection() {
-    let (node, _folder) = start().await;
+    let (node, _dir) = start().await;
     let (id, secret) = node.session().create_access_key("ann".to_owned()).await.unwrap();
     let mut client = consumer(&node, &id, &secret).await;
     node.session().delete_access_key("ann".to_owned(), id).await.unwrap();
-    client.closed(320, "was deleted").await;
+    client.expect_connection_close(320, "was deleted").await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_outlives_its_token_only_with_a_new_one() {
-    let (node, _folder) = start().await;
+async fn consumer_survives_token_expiry_only_after_update_secret() {
+    let (node, _dir) = start().await;
     let mut expiring = consumer(&node, "", tokens::FIRST).await;
     let mut renewing = consumer(&node, "", tokens::FIRST).await;
-    say!(renewing, Connection, connection::UpdateSecret, new_secret = tokens::SECOND.into());
-    hear!(renewing, Connection, connection::UpdateSecretOk);
+    send!(renewing, Connection, connection::UpdateSecret, new_secret = tokens::SECOND.into());
+    recv!(renewing, Connection, connection::UpdateSecretOk);
     tokio::time::sleep(Duration::from_secs(90)).await;
-    expiring.closed(320, "credential expired").await;
+    expiring.expect_connection_close(320, "credential expired").await;
     renewing.publish("q", &["a"]).await;
     renewing.expect(&["a"]).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_that_loses_its_right_gives_back_its_messages() {
-    let (node, _folder) = start().await;
+async fn revoking_read_permission_requeues_unacked_messages() {
+    let (node, _dir) = start().await;
     let session = node.session();
     let key = kontiki_broker::ParameterKey::new(kontiki_broker::Component::Permission, "/", "ann");
     let value = r#"{"configure":"","write":".*","read":""}"#.to_owned();
@@ -67,7 +67,7 @@ async fn a_consumer_that_loses_its_right_gives_back_its_messages() {
     client.expect(&["a"]).await;
     let (name, roles) = ("ann".to_owned(), Some(Vec::new()));
     session.alter_user(UserChange { name, roles, ..UserChange::default() }).await.unwrap();
-    client.refused(403, "'q'").await;
+    client.expect_channel_close(403, "'q'").await;
     let receive = Receive { queue: "q".to_owned(), max: 1, ..Receive::default() };
     assert_eq!(session.receive(receive).await.unwrap()[0].failed, 0);
 }

@@ -2,18 +2,18 @@
 
 use kontiki_broker::testing::eventually;
 
-use super::client::{Client, hear, say, table, text};
+use super::client::{Client, recv, send, table, text};
 use super::node::TestNode;
 
 const MESSAGES: u64 = 600;
 
 /// Returns a client that holds all messages of the queue `work` unacknowledged. `work` dead-letters
 /// to `q`.
-async fn holding(node: &TestNode, exclusive: bool, auto_delete: bool) -> Client {
+async fn client_with_unacked(node: &TestNode, exclusive: bool, auto_delete: bool) -> Client {
     let mut client = node.connect().await;
     let arguments =
         table(&[("x-dead-letter-exchange", text("")), ("x-dead-letter-routing-key", text("q"))]);
-    say!(
+    send!(
         client,
         Queue,
         queue::Declare,
@@ -23,7 +23,7 @@ async fn holding(node: &TestNode, exclusive: bool, auto_delete: bool) -> Client 
         auto_delete = auto_delete,
         arguments = arguments
     );
-    hear!(client, Queue, queue::DeclareOk);
+    recv!(client, Queue, queue::DeclareOk);
     client.publish("work", &["m"; MESSAGES as usize]).await;
     client.consume("work", &[]).await;
     for _ in 0..MESSAGES {
@@ -35,11 +35,11 @@ async fn holding(node: &TestNode, exclusive: bool, auto_delete: bool) -> Client 
 /// Sends declarations that delay later rejections on the client's current channel.
 async fn occupy_channel(client: &mut Client) {
     for name in ["a", "b", "c"] {
-        say!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
+        send!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);
     }
 }
 
-async fn all_arrive(node: &TestNode) {
+async fn expect_all_dead_lettered(node: &TestNode) {
     let session = node.session();
     eventually("the queue is deleted", async || session.queue_info("work").is_err()).await;
     let arrived = async || session.describe_queue("q").await.unwrap().available == MESSAGES;
@@ -47,97 +47,97 @@ async fn all_arrive(node: &TestNode) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn exclusive_and_auto_delete_queues_end_with_the_connection() {
+async fn rejections_are_dead_lettered_when_the_queue_is_deleted_with_its_connection() {
     for exclusive in [true, false] {
         let node = TestNode::start().await;
-        let mut client = holding(&node, exclusive, !exclusive).await;
-        say!(client, Basic, basic::Nack, multiple = true);
-        say!(client, Connection, connection::Close);
-        all_arrive(&node).await;
+        let mut client = client_with_unacked(&node, exclusive, !exclusive).await;
+        send!(client, Basic, basic::Nack, multiple = true);
+        send!(client, Connection, connection::Close);
+        expect_all_dead_lettered(&node).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_delete_waits_for_earlier_rejections_on_another_channel() {
     let node = TestNode::start().await;
-    let mut client = holding(&node, false, false).await;
+    let mut client = client_with_unacked(&node, false, false).await;
     client.open(2).await;
     client.channel = 1;
     occupy_channel(&mut client).await;
-    say!(client, Basic, basic::Nack, multiple = true);
+    send!(client, Basic, basic::Nack, multiple = true);
     client.channel = 2;
-    say!(client, Queue, queue::Delete, queue = "work".into());
-    all_arrive(&node).await;
+    send!(client, Queue, queue::Delete, queue = "work".into());
+    expect_all_dead_lettered(&node).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_of_two_concurrent_deletes_waits_for_earlier_rejections() {
     let node = TestNode::start().await;
-    let mut client = holding(&node, false, false).await;
-    say!(client, Queue, queue::Declare, queue = "other".into(), durable = true);
-    hear!(client, Queue, queue::DeclareOk);
+    let mut client = client_with_unacked(&node, false, false).await;
+    send!(client, Queue, queue::Declare, queue = "other".into(), durable = true);
+    recv!(client, Queue, queue::DeclareOk);
     client.open(2).await;
     client.open(3).await;
     client.channel = 1;
     occupy_channel(&mut client).await;
-    say!(client, Basic, basic::Nack, multiple = true);
+    send!(client, Basic, basic::Nack, multiple = true);
     for (channel, name) in [(2, "other"), (3, "work")] {
         client.channel = channel;
-        say!(client, Queue, queue::Delete, queue = name.into());
+        send!(client, Queue, queue::Delete, queue = name.into());
     }
-    all_arrive(&node).await;
+    expect_all_dead_lettered(&node).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_delete_waits_for_the_rejections_of_a_closing_channel() {
     let node = TestNode::start().await;
-    let mut client = holding(&node, false, false).await;
+    let mut client = client_with_unacked(&node, false, false).await;
     client.open(2).await;
     client.channel = 1;
     occupy_channel(&mut client).await;
-    say!(client, Basic, basic::Nack, multiple = true);
-    say!(client, Channel, channel::Close);
+    send!(client, Basic, basic::Nack, multiple = true);
+    send!(client, Channel, channel::Close);
     client.channel = 2;
-    say!(client, Queue, queue::Delete, queue = "work".into());
-    all_arrive(&node).await;
+    send!(client, Queue, queue::Delete, queue = "work".into());
+    expect_all_dead_lettered(&node).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_delete_waits_for_a_commit_whose_rejections_came_before_an_earlier_delete() {
     let node = TestNode::start().await;
-    let mut client = holding(&node, false, false).await;
-    say!(client, Tx, tx::Select);
-    hear!(client, Tx, tx::SelectOk);
-    say!(client, Basic, basic::Nack, multiple = true);
+    let mut client = client_with_unacked(&node, false, false).await;
+    send!(client, Tx, tx::Select);
+    recv!(client, Tx, tx::SelectOk);
+    send!(client, Basic, basic::Nack, multiple = true);
     client.open(2).await;
-    say!(client, Queue, queue::Delete, queue = "other".into());
-    hear!(client, Queue, queue::DeleteOk);
+    send!(client, Queue, queue::Delete, queue = "other".into());
+    recv!(client, Queue, queue::DeleteOk);
     client.channel = 1;
     occupy_channel(&mut client).await;
-    say!(client, Tx, tx::Commit);
+    send!(client, Tx, tx::Commit);
     client.channel = 2;
-    say!(client, Queue, queue::Delete, queue = "work".into());
-    all_arrive(&node).await;
+    send!(client, Queue, queue::Delete, queue = "work".into());
+    expect_all_dead_lettered(&node).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_auto_deletion_waits_for_earlier_rejections_on_another_channel() {
     for ending in ["consumer", "channel", "connection"] {
         let node = TestNode::start().await;
-        let mut client = holding(&node, false, true).await;
+        let mut client = client_with_unacked(&node, false, true).await;
         client.open(2).await;
         client.consume("work", &[]).await;
         client.channel = 1;
-        say!(client, Basic, basic::Cancel, consumer_tag = "work".into());
-        hear!(client, Basic, basic::CancelOk);
+        send!(client, Basic, basic::Cancel, consumer_tag = "work".into());
+        recv!(client, Basic, basic::CancelOk);
         occupy_channel(&mut client).await;
-        say!(client, Basic, basic::Nack, multiple = true);
+        send!(client, Basic, basic::Nack, multiple = true);
         client.channel = 2;
         match ending {
-            "consumer" => say!(client, Basic, basic::Cancel, consumer_tag = "work".into()),
-            "channel" => say!(client, Channel, channel::Close),
-            _ => say!(client, Connection, connection::Close),
+            "consumer" => send!(client, Basic, basic::Cancel, consumer_tag = "work".into()),
+            "channel" => send!(client, Channel, channel::Close),
+            _ => send!(client, Connection, connection::Close),
         }
-        all_arrive(&node).await;
+        expect_all_dead_lettered(&node).await;
     }
 }

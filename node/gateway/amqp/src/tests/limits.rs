@@ -6,9 +6,9 @@ use std::time::Duration;
 use amq_protocol::types::AMQPValue;
 use kontiki_broker::queues::{Create, LimitScope};
 
-use super::client::{Client, hear, say, text};
+use super::client::{Client, recv, send, text};
 use super::node::TestNode;
-use super::publishing::{confirming, confirms};
+use super::publishing::{confirms, connect_with_confirms};
 use crate::topology::VirtualHost;
 
 /// Each limit allows ten of the 4-byte bodies below.
@@ -35,9 +35,9 @@ impl Client {
     async fn burst(&mut self, count: usize) -> usize {
         let bodies = bodies(0..count);
         self.publish("limited", &Vec::from_iter(bodies.iter().map(String::as_str))).await;
-        let answers = confirms(self, count).await;
-        assert!(!answers.contains("-+"), "{answers}");
-        answers.matches('+').count()
+        let results = confirms(self, count).await;
+        assert!(!results.contains("-+"), "{results}");
+        results.matches('+').count()
     }
 
     async fn expect_numbers(&mut self, numbers: Range<usize>) {
@@ -61,7 +61,7 @@ async fn each_message_of_a_burst_is_kept_or_dead_lettered() {
     for limit in LIMITS {
         for (overflow, confirmed, kept, dead) in cases.clone() {
             let node = TestNode::start().await;
-            let mut client = confirming(&node).await;
+            let mut client = connect_with_confirms(&node).await;
             client.declare_limited(limit, overflow).await;
             assert_eq!(client.burst(100).await, confirmed, "{limit:?} {overflow}");
             expect_in(&node, "limited", kept).await;
@@ -76,7 +76,8 @@ async fn messages_that_a_waiting_consumer_can_take_do_not_count() {
     for limit in LIMITS {
         for (overflow, confirmed, kept, dead) in cases.clone() {
             let node = TestNode::start().await;
-            let (mut publisher, mut consumer) = (confirming(&node).await, node.connect().await);
+            let (mut publisher, mut consumer) =
+                (connect_with_confirms(&node).await, node.connect().await);
             publisher.declare_limited(limit, overflow).await;
             consumer.qos(30, false).await;
             consumer.consume("limited", &[]).await;
@@ -91,9 +92,9 @@ async fn messages_that_a_waiting_consumer_can_take_do_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_counts_from_its_consume_ok_on() {
+async fn consumer_credit_applies_right_after_consume_ok() {
     let node = TestNode::start().await;
-    let (mut publisher, mut consumer) = (confirming(&node).await, node.connect().await);
+    let (mut publisher, mut consumer) = (connect_with_confirms(&node).await, node.connect().await);
     publisher.declare_limited(("x-max-length", 1), "drop-head").await;
     consumer.qos(100, false).await;
     consumer.consume("limited", &[]).await;
@@ -102,48 +103,48 @@ async fn a_consumer_counts_from_its_consume_ok_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_messages_of_a_consumer_go_back_if_its_client_does_not_read() {
+async fn initial_messages_are_returned_if_the_client_does_not_read() {
     let node = TestNode::start().await;
-    let (mut publisher, mut deaf) = (confirming(&node).await, node.connect().await);
+    let (mut publisher, mut stalled) = (connect_with_confirms(&node).await, node.connect().await);
     publisher.declare_limited(LIMITS[0], "drop-head").await;
     assert_eq!(publisher.burst(3).await, 3);
-    deaf.consume("q", &[]).await;
-    deaf.publish("q", &["x".repeat(100_000).as_str(); 30]).await;
+    stalled.consume("q", &[]).await;
+    stalled.publish("q", &["x".repeat(100_000).as_str(); 30]).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
-    say!(deaf, Basic, basic::Consume, queue = "limited".into());
+    send!(stalled, Basic, basic::Consume, queue = "limited".into());
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(node.session().describe_queue("limited").await.unwrap().available, 3);
     expect_in(&node, "limited", 0..3).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cancelled_consumer_makes_no_room() {
+async fn canceled_consumer_does_not_raise_the_limit() {
     let node = TestNode::start().await;
-    let mut client = confirming(&node).await;
+    let mut client = connect_with_confirms(&node).await;
     client.declare_limited(LIMITS[0], "reject-publish").await;
     client.consume("limited", &[]).await;
-    client.silence().await;
-    say!(client, Basic, basic::Cancel, consumer_tag = "limited".into());
-    hear!(client, Basic, basic::CancelOk);
+    client.expect_no_frame().await;
+    send!(client, Basic, basic::Cancel, consumer_tag = "limited".into());
+    recv!(client, Basic, basic::CancelOk);
     assert_eq!(client.burst(20).await, 10);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_requeued_message_counts_before_a_later_publish() {
     let node = TestNode::start().await;
-    let mut client = confirming(&node).await;
+    let mut client = connect_with_confirms(&node).await;
     client.declare_limited(("x-max-length", 1), "reject-publish").await;
     assert_eq!(client.burst(1).await, 1);
-    say!(client, Basic, basic::Get, queue = "limited".into());
-    hear!(client, Basic, basic::GetOk);
+    send!(client, Basic, basic::Get, queue = "limited".into());
+    recv!(client, Basic, basic::GetOk);
     client.content().await;
-    say!(client, Basic, basic::Nack, delivery_tag = 1, requeue = true);
+    send!(client, Basic, basic::Nack, delivery_tag = 1, requeue = true);
     client.publish("limited", &["late"]).await;
-    assert_eq!(hear!(client, Basic, basic::Nack).delivery_tag, 2);
+    assert_eq!(recv!(client, Basic, basic::Nack).delivery_tag, 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_declared_by_an_earlier_release_follows_and_a_native_one_does_not() {
+async fn limit_scope_is_upgraded_for_amqp_queues_but_not_native_ones() {
     let node = TestNode::start().await;
     let session = node.session();
     for (queue, label) in [("earlier", "label.amqp.declared"), ("native", "label.other")] {

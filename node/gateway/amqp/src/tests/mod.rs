@@ -8,5 +8,5 @@ mod credentials;
 mod deleting;
 mod limits;
 mod node;
+mod permissions;
 mod publishing;
-mod rights;

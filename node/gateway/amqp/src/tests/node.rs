@@ -4,8 +4,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use kontiki_broker::testing::{self, Disk};
-use kontiki_broker::{FeatureLevel, Start, access};
-use kontiki_gateway::line::Line;
+use kontiki_broker::{BrokerConfig, FeatureLevel, access};
+use kontiki_gateway::peer_info::PeerInfo;
 
 use super::client::Client;
 use crate::{Gateway, Options, Registry, serve_connection};
@@ -28,31 +28,31 @@ impl TestNode {
     }
 
     pub(super) async fn with(options: Options, access: access::Options) -> Self {
-        Self::on(&Disk::new(), options, access).await
+        Self::on_disk(&Disk::new(), options, access).await
     }
 
     /// Starts a node on a disk that may already contain data.
-    pub(super) async fn on(disk: &Disk, options: Options, access: access::Options) -> Self {
-        Self::run(Start { access, ..testing::start(disk, BEGIN_MS) }, options).await
+    pub(super) async fn on_disk(disk: &Disk, options: Options, access: access::Options) -> Self {
+        Self::run(BrokerConfig { access, ..testing::start(disk, BEGIN_MS) }, options).await
     }
 
     /// Starts a node whose cluster is at the given feature level.
-    pub(super) async fn at(level: FeatureLevel) -> Self {
+    pub(super) async fn at_level(level: FeatureLevel) -> Self {
         let mut start = testing::start(&Disk::new(), BEGIN_MS);
         start.spec.features.newest = level;
         Self::run(start, Options::default()).await
     }
 
-    pub(super) async fn run(start: Start, options: Options) -> Self {
+    pub(super) async fn run(start: BrokerConfig, options: Options) -> Self {
         let base = testing::TestNode::start(start).await;
         Self(Gateway::new(base.broker.clone(), &options, None, Registry::default()), base)
     }
 
     /// Opens a connection without starting the handshake.
     pub(super) fn dial(&self) -> Client {
-        let (ours, theirs) = tokio::io::duplex(64 << 10);
-        tokio::spawn(serve_connection(Arc::clone(&self.0), theirs, Line::default()));
-        Client::new(ours)
+        let (client_io, server_io) = tokio::io::duplex(64 << 10);
+        tokio::spawn(serve_connection(Arc::clone(&self.0), server_io, PeerInfo::default()));
+        Client::new(client_io)
     }
 
     /// Returns a connection with channel 1 open and the queue `q` declared.

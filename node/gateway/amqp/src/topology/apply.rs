@@ -7,48 +7,50 @@ use kontiki_broker::exchanges::AlterExchange;
 use kontiki_broker::{Error, FeatureLevel, Kind};
 
 use super::exchange::DeclareExchange;
-use super::queue::{DECLARED, Declaration};
-use super::{Queue, QueueType, Refusal, VirtualHost};
+use super::queue::{DECLARATION_LABEL, Declaration};
+use super::{AmqpError, Queue, QueueType, VirtualHost};
 
 /// Number of queues that are updated concurrently.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 /// Maximum attempts to update a queue that is being modified concurrently.
 const ATTEMPTS: usize = 8;
 /// The settings that together define the dead-letter destination.
-const ROUTE: [&str; 2] = ["dead_letter_exchange", "dead_letter_routing_key"];
+const DEAD_LETTER_ROUTE: [&str; 2] = ["dead_letter_exchange", "dead_letter_routing_key"];
 
 impl VirtualHost {
     /// Whether a queue of this type can apply its limits to ready messages only, as RabbitMQ does.
-    pub(super) fn limits_ready(&self, kind: QueueType) -> bool {
-        kind != QueueType::Stream && self.session.is_at(FeatureLevel::MESSAGE_LIMITS)
+    pub(super) fn supports_ready_limits(&self, kind: QueueType) -> bool {
+        kind != QueueType::Stream && self.session.has_feature_level(FeatureLevel::MESSAGE_LIMITS)
     }
 
     /// Applies the current policies, regardless of the client's own permissions.
     ///
     /// # Errors
     /// Returns the last failure; the other updates are still applied.
-    pub async fn apply_policies(&self) -> Result<(), Refusal> {
+    pub async fn apply_policies(&self) -> Result<(), AmqpError> {
         self.apply_policies_to(self.as_system().queues()?).await
     }
 
     /// Applies the policies to these queues and to all exchanges.
-    pub(super) async fn apply_policies_to(&self, queues: Vec<Queue>) -> Result<(), Refusal> {
+    pub(super) async fn apply_policies_to(&self, queues: Vec<Queue>) -> Result<(), AmqpError> {
         let host = &self.as_system();
         let policies = host.policies();
         let mut changes = Vec::new();
         for queue in queues.into_iter().filter(Queue::is_declared) {
             let policy = policies.of_queue(&queue.name, queue.kind).definition;
-            let is_outdated = !queue.declaration.limits_ready && host.limits_ready(queue.kind);
+            let is_outdated =
+                !queue.declaration.limits_ready && host.supports_ready_limits(queue.kind);
             if policy != queue.declaration.policy || is_outdated {
                 changes.push(queue.name);
             }
         }
         let changes = stream::iter(changes).map(|name| host.apply_to(name));
-        let mut done: Vec<_> = changes.buffer_unordered(AT_ONCE).collect().await;
+        let mut done: Vec<_> = changes.buffer_unordered(CONCURRENCY).collect().await;
         for exchange in host.native_exchanges()? {
-            let declared = DeclareExchange::of(&exchange);
+            let declared = DeclareExchange::from_native(&exchange);
             let alternate = host.alternate(&declared, &policies);
-            let is_declared = exchange.labels.contains_key(DECLARED) || declared.is_built_in();
+            let is_declared =
+                exchange.labels.contains_key(DECLARATION_LABEL) || declared.is_built_in();
             if is_declared && alternate != exchange.alternate {
                 let (name, labels) = (exchange.name.clone(), exchange.labels.clone());
                 done.push(
@@ -76,13 +78,13 @@ impl VirtualHost {
         let Some(queue) = self.find(name)?.filter(Queue::is_declared) else { return Ok(()) };
         let policy = self.policies().of_queue(name, queue.kind).definition;
         let before = queue.declaration.settings(self.name());
-        let limits_ready = queue.declaration.limits_ready || self.limits_ready(queue.kind);
+        let limits_ready = queue.declaration.limits_ready || self.supports_ready_limits(queue.kind);
         let declaration = Declaration { policy, limits_ready, ..queue.declaration };
         let mut set = declaration.settings(self.name());
         // Replace exchange and routing key together: a mix with a natively set value was never
         // authorized.
-        let is_rerouted = ROUTE.iter().any(|name| before.get(*name) != set.get(*name));
-        let route: &[&str] = if is_rerouted { &ROUTE } else { &[] };
+        let is_rerouted = DEAD_LETTER_ROUTE.iter().any(|name| before.get(*name) != set.get(*name));
+        let route: &[&str] = if is_rerouted { &DEAD_LETTER_ROUTE } else { &[] };
         let others = before.keys().map(String::as_str).filter(|name| !route.contains(name));
         let names = others.chain(route.iter().copied());
         let reset = names.filter(|name| !set.contains_key(*name)).map(str::to_owned).collect();

@@ -1,15 +1,17 @@
 //! Binding and unbinding of queues, streams and exchanges.
 
 use kontiki_broker::Kind;
-use kontiki_broker::access::{Kind as Thing, Right};
-use kontiki_broker::exchanges::{Argument, Bound, Ends, PatternSyntax, To};
+use kontiki_broker::access::{Kind as ResourceKind, Right};
+use kontiki_broker::exchanges::{
+    Argument, BindingQuery, BindingSpec, BindingTarget, PatternSyntax,
+};
 use kontiki_broker::host::local;
 use serde_json::Value;
 
-use super::exchange::not_default;
-use super::queue::{DECLARED, PAGE};
+use super::exchange::check_not_default;
+use super::queue::{DECLARATION_LABEL, PAGE_SIZE};
 use super::tables::text;
-use super::{Arguments, QueueType, Refusal, VirtualHost};
+use super::{AmqpError, Arguments, QueueType, VirtualHost};
 
 /// The destination of a binding.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,8 +40,8 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403, 404, 405 or 406, as in RabbitMQ.
-    pub async fn bind(&self, binding: Binding) -> Result<(), Refusal> {
-        let bound = self.bound("bind", binding).await?;
+    pub async fn bind(&self, binding: Binding) -> Result<(), AmqpError> {
+        let bound = self.resolve_binding("bind", binding).await?;
         Box::pin(self.session.bind(bound)).await?;
         Ok(())
     }
@@ -48,13 +50,13 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403 or 405, as in RabbitMQ.
-    pub async fn unbind(&self, binding: Binding) -> Result<(), Refusal> {
-        let unbound = match self.bound("unbind", binding).await {
-            Ok(bound) => Box::pin(self.session.unbind(bound)).await.map_err(Refusal::from),
-            Err(refusal) => Err(refusal),
+    pub async fn unbind(&self, binding: Binding) -> Result<(), AmqpError> {
+        let unbound = match self.resolve_binding("unbind", binding).await {
+            Ok(bound) => Box::pin(self.session.unbind(bound)).await.map_err(AmqpError::from),
+            Err(error) => Err(error),
         };
         match unbound {
-            Err(refusal) if refusal.code != Refusal::NOT_FOUND => Err(refusal),
+            Err(error) if error.code != AmqpError::NOT_FOUND => Err(error),
             Ok(_) | Err(_) => Ok(()),
         }
     }
@@ -64,7 +66,7 @@ impl VirtualHost {
     ///
     /// # Errors
     /// The node is not ready.
-    pub fn bindings(&self) -> Result<Vec<Binding>, Refusal> {
+    pub fn bindings(&self) -> Result<Vec<Binding>, AmqpError> {
         self.bindings_between(None, None)
     }
 
@@ -77,79 +79,86 @@ impl VirtualHost {
         &self,
         source: Option<&str>,
         destination: Option<&Destination>,
-    ) -> Result<Vec<Binding>, Refusal> {
+    ) -> Result<Vec<Binding>, AmqpError> {
         let to = destination.map(|destination| match destination {
-            Destination::Exchange(name) => To::Exchange(self.native(name)),
+            Destination::Exchange(name) => BindingTarget::Exchange(self.native(name)),
             Destination::Queue(name) => {
                 let native = self.native(name);
                 let is_stream = self.system.stream_id(&native).is_some();
-                if is_stream { To::Topic(native) } else { To::Queue(native) }
+                if is_stream { BindingTarget::Topic(native) } else { BindingTarget::Queue(native) }
             }
         });
         let source = source.map(|name| self.native(name));
-        let (mut all, mut ends) = (Vec::new(), Ends { source, to, after: 0, limit: PAGE });
+        let (mut all, mut query) =
+            (Vec::new(), BindingQuery { source, to, after: 0, limit: PAGE_SIZE });
         loop {
-            let (page, more) = match self.session.list_bindings(&ends) {
+            let (page, more) = match self.session.list_bindings(&query) {
                 Err(error) if error.kind == Kind::NotFound => return Ok(Vec::new()),
                 listed => listed?,
             };
-            ends.after = page.last().map_or(0, |last| last.id);
-            all.extend(page.into_iter().filter_map(|listed| self.binding(listed.bound)));
+            query.after = page.last().map_or(0, |last| last.id);
+            all.extend(page.into_iter().filter_map(|listed| self.amqp_binding(listed.spec)));
             if !more {
                 return Ok(all);
             }
         }
     }
 
-    async fn bound(&self, verb: &str, binding: Binding) -> Result<Bound, Refusal> {
+    async fn resolve_binding(
+        &self,
+        verb: &str,
+        binding: Binding,
+    ) -> Result<BindingSpec, AmqpError> {
         let Binding { source, destination, key, arguments } = binding;
-        not_default(&source)?;
-        self.may(verb, Right::Read, Thing::Exchange, &source)?;
+        check_not_default(&source)?;
+        self.authorize(verb, Right::Read, ResourceKind::Exchange, &source)?;
         self.session.catalog_barrier().await?;
         let source = self.native_exchange(&source)?.name.clone();
         let to = match &destination {
             Destination::Queue(name) => {
                 let queue = self.queue(name)?;
-                self.may(verb, Right::Write, queue.kind.thing(), name)?;
+                self.authorize(verb, Right::Write, queue.kind.resource_kind(), name)?;
                 match queue.kind {
-                    QueueType::Classic | QueueType::Quorum => To::Queue(queue.native),
-                    QueueType::Stream => To::Topic(queue.native),
+                    QueueType::Classic | QueueType::Quorum => BindingTarget::Queue(queue.native),
+                    QueueType::Stream => BindingTarget::Topic(queue.native),
                 }
             }
             Destination::Exchange(name) => {
-                not_default(name)?;
-                self.may(verb, Right::Write, Thing::Exchange, name)?;
-                To::Exchange(self.native_exchange(name)?.name.clone())
+                check_not_default(name)?;
+                self.authorize(verb, Right::Write, ResourceKind::Exchange, name)?;
+                BindingTarget::Exchange(self.native_exchange(name)?.name.clone())
             }
         };
         // Headers are compared as text. The label preserves the argument types for export.
         let is_typed = !arguments.values().all(Value::is_string);
-        let label =
-            is_typed.then(|| (DECLARED.to_owned(), Value::from(arguments.clone()).to_string()));
+        let label = is_typed
+            .then(|| (DECLARATION_LABEL.to_owned(), Value::from(arguments.clone()).to_string()));
         let argument = |(name, value): (String, Value)| Argument {
             name,
             value: (!value.is_null()).then(|| text(&value).into_bytes()),
         };
         let arguments = arguments.into_iter().map(argument).collect();
         let (syntax, labels) = (PatternSyntax::Amqp, label.into_iter().collect());
-        Ok(Bound { source, to, key, syntax, arguments, filter: None, labels })
+        Ok(BindingSpec { source, to, key, syntax, arguments, filter: None, labels })
     }
 
-    fn binding(&self, bound: Bound) -> Option<Binding> {
-        let Bound { source, to, key, syntax, arguments, filter, labels } = bound;
+    fn amqp_binding(&self, bound: BindingSpec) -> Option<Binding> {
+        let BindingSpec { source, to, key, syntax, arguments, filter, labels } = bound;
         if syntax != PatternSyntax::Amqp || filter.is_some() {
             return None;
         }
-        let own = |native: &str| self.has(native).then(|| local(native).to_owned());
+        let own = |native: &str| self.contains(native).then(|| local(native).to_owned());
         let source = own(&source)?;
         let destination = match &to {
-            To::Queue(name) | To::Topic(name) => Destination::Queue(own(name)?),
-            To::Exchange(name) => Destination::Exchange(own(name)?),
+            BindingTarget::Queue(name) | BindingTarget::Topic(name) => {
+                Destination::Queue(own(name)?)
+            }
+            BindingTarget::Exchange(name) => Destination::Exchange(own(name)?),
         };
         let plain = arguments.into_iter().map(|Argument { name, value }| {
             (name, value.as_deref().map(String::from_utf8_lossy).into())
         });
-        let typed = labels.get(DECLARED).and_then(|json| serde_json::from_str(json).ok());
+        let typed = labels.get(DECLARATION_LABEL).and_then(|json| serde_json::from_str(json).ok());
         let arguments = typed.unwrap_or_else(|| plain.collect());
         Some(Binding { source, destination, key, arguments })
     }

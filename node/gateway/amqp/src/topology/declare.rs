@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_broker::access::{Kind as Thing, Right};
+use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::{
     Component, Destination, Error, FeatureLevel, Kind, Parameter, ParameterKey, queues, topics,
 };
@@ -10,14 +10,14 @@ use serde::Deserialize as _;
 
 use super::host::check_name;
 use super::hosts::lock;
-use super::known::{self, same, same_argument};
 use super::queue::Declaration;
-use super::{Arguments, Queue, QueueType, Refusal, VirtualHost};
+use super::validation::{self, check_same_argument, check_same_property};
+use super::{AmqpError, Arguments, Queue, QueueType, VirtualHost};
 
 /// Maximum retries of a declaration that races with the creation or deletion of the same queue.
 const ATTEMPTS: u32 = 30;
 /// Increment of the linear backoff between attempts.
-const PAUSE: Duration = Duration::from_millis(20);
+const BACKOFF_STEP: Duration = Duration::from_millis(20);
 const TYPE: &str = "x-queue-type";
 
 /// The fields of `queue.declare`.
@@ -39,7 +39,7 @@ pub struct DeclareQueue {
 
 /// The fields of `queue.declare-ok`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Declared {
+pub struct DeclaredQueue {
     /// The queue's name.
     pub name: String,
     /// Number of ready messages.
@@ -53,49 +53,53 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403, 404, 405 or 406, as in RabbitMQ.
-    pub async fn declare_queue(&self, asked: DeclareQueue) -> Result<Declared, Refusal> {
-        let name = if asked.name.is_empty() && !asked.passive {
+    pub async fn declare_queue(&self, request: DeclareQueue) -> Result<DeclaredQueue, AmqpError> {
+        let name = if request.name.is_empty() && !request.passive {
             format!("amq.gen-{}", self.session.unique_name())
         } else {
-            asked.name.replace(['\n', '\r'], "")
+            request.name.replace(['\n', '\r'], "")
         };
-        let wanted = (!asked.passive).then(|| self.declaration(&name, asked)).transpose()?;
+        let desired = (!request.passive).then(|| self.declaration(&name, request)).transpose()?;
         let mut attempt = 0;
         loop {
             self.session.catalog_barrier().await?;
-            let done = match (self.queue(&name), &wanted) {
+            let done = match (self.queue(&name), &desired) {
                 (Ok(queue), _) => {
-                    wanted.iter().try_for_each(|wanted| self.check_same(&queue, wanted))?;
-                    self.session.catalog_everywhere().await;
-                    Box::pin(self.redeclare(&queue, wanted.as_ref())).await
+                    desired
+                        .iter()
+                        .try_for_each(|desired| self.check_equivalent(&queue, desired))?;
+                    self.session.await_catalog_sync().await;
+                    Box::pin(self.redeclare(&queue, desired.as_ref())).await
                 }
-                (Err(refusal), Some(wanted)) if refusal.code == Refusal::NOT_FOUND => {
-                    self.check_room(&name)?;
-                    Box::pin(self.create(&name, wanted.clone())).await.map(|()| (0, 0))
+                (Err(lookup_error), Some(desired)) if lookup_error.code == AmqpError::NOT_FOUND => {
+                    self.check_queue_limit(&name)?;
+                    Box::pin(self.create(&name, desired.clone())).await.map(|()| (0, 0))
                 }
-                (Err(refusal), _) => return Err(refusal),
+                (Err(lookup_error), _) => return Err(lookup_error),
             };
             match done {
-                Ok((messages, consumers)) => return Ok(Declared { name, messages, consumers }),
+                Ok((messages, consumers)) => {
+                    return Ok(DeclaredQueue { name, messages, consumers });
+                }
                 Err(error) if attempt < ATTEMPTS && is_race(&error) => {
-                    tokio::time::sleep(PAUSE * attempt).await;
+                    tokio::time::sleep(BACKOFF_STEP * attempt).await;
                     attempt += 1;
                 }
-                Err(error) => return Err(self.queue_refusal(&name, error)),
+                Err(error) => return Err(self.queue_error(&name, error)),
             }
         }
     }
 
     /// Validates and authorizes a request, and builds its declaration.
-    fn declaration(&self, name: &str, asked: DeclareQueue) -> Result<Declaration, Refusal> {
-        let DeclareQueue { durable, exclusive, auto_delete, arguments, .. } = asked;
-        if !asked.name.is_empty() {
-            check_name(Thing::Queue, name)?;
+    fn declaration(&self, name: &str, request: DeclareQueue) -> Result<Declaration, AmqpError> {
+        let DeclareQueue { durable, exclusive, auto_delete, arguments, .. } = request;
+        if !request.name.is_empty() {
+            check_name(ResourceKind::Queue, name)?;
         }
         if name.is_empty() {
-            return Err(Refusal::precondition("queue name contains only line breaks"));
+            return Err(AmqpError::precondition("queue name contains only line breaks"));
         }
-        let thing = self.thing(Thing::Queue, name);
+        let resource = self.describe_resource(ResourceKind::Queue, name);
         let properties = [
             ("auto-delete", auto_delete),
             ("exclusive-owner", exclusive),
@@ -103,30 +107,31 @@ impl VirtualHost {
         ];
         let transient = properties.into_iter().find_map(|(name, is)| is.then_some(name));
         let kind = match arguments.get(TYPE) {
-            Some(kind) => QueueType::deserialize(kind)
-                .map_err(|_| known::invalid(TYPE, &thing, "expected classic, quorum or stream"))?,
+            Some(kind) => QueueType::deserialize(kind).map_err(|_| {
+                validation::invalid(TYPE, &resource, "expected classic, quorum or stream")
+            })?,
             None if transient.is_some() => QueueType::Classic,
             None => {
                 let host = self.parameter(Component::Host, "");
                 QueueType::deserialize(&host["default_queue_type"]).unwrap_or_default()
             }
         };
-        self.may("create_queue", Right::Create, kind.thing(), name)?;
+        self.authorize("create_queue", Right::Create, kind.resource_kind(), name)?;
         if let Some(property) = transient.filter(|_| kind != QueueType::Classic) {
-            return Err(Refusal::precondition(format!(
-                "invalid property '{property}' for {thing}"
+            return Err(AmqpError::precondition(format!(
+                "invalid property '{property}' for {resource}"
             )));
         }
-        known::check(&arguments, kind, &thing)?;
+        validation::check(&arguments, kind, &resource)?;
         if let Some(exchange) = arguments.get("x-dead-letter-exchange").and_then(|it| it.as_str()) {
-            self.may("create_queue", Right::Read, Thing::Queue, name)?;
-            self.may("create_queue", Right::Write, Thing::Exchange, exchange)?;
+            self.authorize("create_queue", Right::Read, ResourceKind::Queue, name)?;
+            self.authorize("create_queue", Right::Write, ResourceKind::Exchange, exchange)?;
         }
         let owner = self.owner.as_ref().filter(|_| exclusive);
         let owner = owner.map(|owner| (self.session.node().0, owner.id.clone()));
         let default_priorities = kind == QueueType::Quorum
             && !arguments.contains_key("x-max-priority")
-            && self.session.is_at(FeatureLevel::PRIORITY_MIN);
+            && self.session.has_feature_level(FeatureLevel::PRIORITY_MIN);
         Ok(Declaration {
             kind,
             durable,
@@ -134,39 +139,43 @@ impl VirtualHost {
             owner,
             arguments,
             default_priorities,
-            limits_ready: self.limits_ready(kind),
+            limits_ready: self.supports_ready_limits(kind),
             ..Declaration::default()
         })
     }
 
     /// Checks that a redeclaration is equivalent. For a queue created through another protocol,
     /// only the arguments that the client specifies are compared.
-    fn check_same(&self, queue: &Queue, wanted: &Declaration) -> Result<(), Refusal> {
-        let (thing, current) = (&self.thing(Thing::Queue, &queue.name), &queue.declaration);
-        if wanted.owner != current.owner {
-            return Err(self.locked(&queue.name));
+    fn check_equivalent(&self, queue: &Queue, desired: &Declaration) -> Result<(), AmqpError> {
+        let (resource, current) =
+            (&self.describe_resource(ResourceKind::Queue, &queue.name), &queue.declaration);
+        if desired.owner != current.owner {
+            return Err(self.locked_error(&queue.name));
         }
         if !current.foreign && !queue.exclusive {
-            same("durable", thing, wanted.durable, current.durable)?;
+            check_same_property("durable", resource, desired.durable, current.durable)?;
         }
-        same("auto_delete", thing, wanted.auto_delete, current.auto_delete)?;
-        let has_type = wanted.arguments.contains_key(TYPE) || current.arguments.contains_key(TYPE);
-        if has_type && !current.foreign || wanted.kind.thing() != current.kind.thing() {
-            same(TYPE, thing, wanted.kind.name(), current.kind.name())?;
+        check_same_property("auto_delete", resource, desired.auto_delete, current.auto_delete)?;
+        let has_type = desired.arguments.contains_key(TYPE) || current.arguments.contains_key(TYPE);
+        if has_type && !current.foreign
+            || desired.kind.resource_kind() != current.kind.resource_kind()
+        {
+            check_same_property(TYPE, resource, desired.kind.name(), current.kind.name())?;
         }
         if current.foreign && current.kind == QueueType::Stream {
             return Ok(());
         }
-        let mut names =
-            known::names().filter(|name| !current.foreign || wanted.arguments.contains_key(name));
-        names
-            .try_for_each(|name| same_argument(&name, thing, &wanted.arguments, &current.arguments))
+        let mut names = validation::names()
+            .filter(|name| !current.foreign || desired.arguments.contains_key(name));
+        names.try_for_each(|name| {
+            check_same_argument(&name, resource, &desired.arguments, &current.arguments)
+        })
     }
 
-    fn check_room(&self, name: &str) -> Result<(), Refusal> {
+    fn check_queue_limit(&self, name: &str) -> Result<(), AmqpError> {
         match self.limit("max-queues") {
             Some(limit) if self.system.queue_count(self.name())? >= limit => {
-                Err(Refusal::precondition(format_args!(
+                Err(AmqpError::precondition(format_args!(
                     "cannot declare queue '{name}': queue limit in vhost '{}' ({limit}) is reached",
                     self.name
                 )))
@@ -181,8 +190,14 @@ impl VirtualHost {
         let (validate_only, if_not_exists) = (false, false);
         if declaration.kind == QueueType::Stream {
             let (topic, partitions, queue) = (native.clone(), 1, None);
-            let create =
-                topics::Create { topic, partitions, settings, validate_only, if_not_exists, queue };
+            let create = topics::NewTopic {
+                topic,
+                partitions,
+                settings,
+                validate_only,
+                if_not_exists,
+                queue,
+            };
             self.session.create_topic(create).await?;
             return self.mark_stream(&native, &declaration).await;
         }
@@ -206,12 +221,12 @@ impl VirtualHost {
     async fn redeclare(
         &self,
         queue: &Queue,
-        wanted: Option<&Declaration>,
+        desired: Option<&Declaration>,
     ) -> Result<(u32, u32), Error> {
-        match wanted {
+        match desired {
             // Declare an existing topic as a stream. It keeps its retention settings.
-            Some(wanted) if queue.kind == QueueType::Stream && !queue.is_declared() => {
-                self.mark_stream(&queue.native, wanted).await?;
+            Some(desired) if queue.kind == QueueType::Stream && !queue.is_declared() => {
+                self.mark_stream(&queue.native, desired).await?;
             }
             _ if queue.kind == QueueType::Stream => {}
             _ => self.session.renew_queue(&queue.native).await?,
@@ -235,7 +250,7 @@ impl VirtualHost {
     pub async fn counts(&self, queue: &Queue) -> Result<(u32, u32), Error> {
         let (messages, consumers) = if queue.kind == QueueType::Stream {
             let topic = self.session.describe_topic(&queue.native).await?;
-            let size = topic.partitions.first().and_then(|first| first.known);
+            let size = topic.partitions.first().and_then(|first| first.size);
             let size = size.ok_or_else(|| Error::unknown_topic(&queue.native))?;
             (size.high_watermark.saturating_sub(size.log_start_offset), 0)
         } else {

@@ -1,14 +1,14 @@
 //! Implements `queue.delete`, `queue.purge` and the deletion of exclusive queues.
 
 use futures_util::stream::{self, StreamExt as _};
-use kontiki_broker::access::{Kind as Thing, Right};
+use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::{Error, Kind};
 
 use super::hosts::lock;
-use super::{Queue, QueueType, Refusal, VirtualHost};
+use super::{AmqpError, Queue, QueueType, VirtualHost};
 
 /// Number of a connection's exclusive queues that are deleted concurrently.
-const DELETED_AT_ONCE: usize = 16;
+const DELETE_CONCURRENCY: usize = 16;
 
 impl VirtualHost {
     /// Deletes a queue or stream, if it exists. Returns its number of ready messages.
@@ -20,25 +20,25 @@ impl VirtualHost {
         name: &str,
         if_unused: bool,
         if_empty: bool,
-    ) -> Result<u32, Refusal> {
+    ) -> Result<u32, AmqpError> {
         self.session.catalog_barrier().await?;
         let queue = match self.queue(name) {
-            Err(refusal) if refusal.code == Refusal::NOT_FOUND => return Ok(0),
+            Err(lookup_error) if lookup_error.code == AmqpError::NOT_FOUND => return Ok(0),
             found => found?,
         };
-        self.may("delete_queue", Right::Delete, queue.kind.thing(), name)?;
+        self.authorize("delete_queue", Right::Delete, queue.kind.resource_kind(), name)?;
         let (messages, consumers) = match Box::pin(self.counts(&queue)).await {
             Err(error) if error.kind == Kind::NotFound && !if_empty => (0, 0),
-            counts => counts.map_err(|error| self.queue_refusal(name, error))?,
+            counts => counts.map_err(|error| self.queue_error(name, error))?,
         };
-        let thing = self.thing(Thing::Queue, name);
+        let resource = self.describe_resource(ResourceKind::Queue, name);
         if if_empty && messages > 0 {
-            return Err(Refusal::precondition(format!("{thing} not empty")));
+            return Err(AmqpError::precondition(format!("{resource} not empty")));
         }
         if if_unused && consumers > 0 {
-            return Err(Refusal::precondition(format!("{thing} in use")));
+            return Err(AmqpError::precondition(format!("{resource} in use")));
         }
-        self.remove(&queue).await.map_err(|error| self.queue_refusal(name, error))?;
+        self.remove(&queue).await.map_err(|error| self.queue_error(name, error))?;
         Ok(messages)
     }
 
@@ -46,15 +46,15 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403, 404, 405, or 540 for a stream, as in RabbitMQ.
-    pub async fn purge_queue(&self, name: &str) -> Result<u32, Refusal> {
+    pub async fn purge_queue(&self, name: &str) -> Result<u32, AmqpError> {
         let queue = self.queue(name)?;
         if queue.kind == QueueType::Stream {
-            let thing = self.thing(Thing::Queue, name);
-            let reason = format!("queue.purge not supported by stream queues {thing}");
-            return Err(Refusal::new(Refusal::NOT_IMPLEMENTED, reason));
+            let resource = self.describe_resource(ResourceKind::Queue, name);
+            let reason = format!("queue.purge not supported by stream queues {resource}");
+            return Err(AmqpError::new(AmqpError::NOT_IMPLEMENTED, reason));
         }
         let purged = Box::pin(self.session.purge_queue(&queue.native)).await;
-        let purged = purged.map_err(|error| self.queue_refusal(name, error))?;
+        let purged = purged.map_err(|error| self.queue_error(name, error))?;
         Ok(u32::try_from(purged).unwrap_or(u32::MAX))
     }
 
@@ -75,7 +75,7 @@ impl VirtualHost {
                 self.discard(&queue).await;
             }
         };
-        stream::iter(names).for_each_concurrent(DELETED_AT_ONCE, discard).await;
+        stream::iter(names).for_each_concurrent(DELETE_CONCURRENCY, discard).await;
     }
 
     /// Deletes an exclusive queue. If this fails, the maintenance task deletes it later.

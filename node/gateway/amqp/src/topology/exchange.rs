@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use kontiki_broker::access::{Kind as Thing, Right};
+use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::exchanges::{BUILT_IN_EXCHANGES, CreateExchange, Exchange, ExchangeKind};
 use kontiki_broker::{Kind, host};
 use serde_json::{Value, json};
 
 use super::host::check_name;
-use super::known::{Form, invalid, same, same_argument};
-use super::queue::{DECLARED, PAGE};
-use super::{Arguments, Policies, Refusal, VirtualHost};
+use super::queue::{DECLARATION_LABEL, PAGE_SIZE};
+use super::validation::{ArgumentType, check_same_argument, check_same_property, invalid};
+use super::{AmqpError, Arguments, Policies, VirtualHost};
 
 const ALTERNATE: &str = "alternate-exchange";
 const DELAYED: &str = "x-delayed-message";
@@ -62,8 +62,9 @@ impl DeclareExchange {
 
     /// Returns an exchange's stored declaration, or derives one if it was created through another
     /// protocol.
-    pub(super) fn of(exchange: &Exchange) -> Self {
-        let label = exchange.labels.get(DECLARED).and_then(|json| serde_json::from_str(json).ok());
+    pub(super) fn from_native(exchange: &Exchange) -> Self {
+        let label =
+            exchange.labels.get(DECLARATION_LABEL).and_then(|json| serde_json::from_str(json).ok());
         let label: Value = label.unwrap_or_else(|| label_of_native(exchange));
         Self {
             name: host::local(&exchange.name).to_owned(),
@@ -76,41 +77,44 @@ impl DeclareExchange {
         }
     }
 
-    fn word(&self, argument: &str) -> Option<&str> {
+    fn string_argument(&self, argument: &str) -> Option<&str> {
         self.arguments.get(argument)?.as_str()
     }
 
-    fn native_kind(&self, thing: &str) -> Result<ExchangeKind, Refusal> {
+    fn native_kind(&self, resource: &str) -> Result<ExchangeKind, AmqpError> {
         let named = |name: &str| KINDS.into_iter().find(|(known, _)| *known == name);
         let (_, mut kind) = if self.kind == DELAYED {
             let reason = "Invalid argument, 'x-delayed-type' must be an existing exchange type";
-            self.word(DELAYED_TYPE).and_then(named).ok_or_else(|| Refusal::precondition(reason))?
+            self.string_argument(DELAYED_TYPE)
+                .and_then(named)
+                .ok_or_else(|| AmqpError::precondition(reason))?
         } else {
             let reason = format!("unknown exchange type '{}'", self.kind);
-            named(&self.kind).ok_or_else(|| Refusal::precondition(reason))?
+            named(&self.kind).ok_or_else(|| AmqpError::precondition(reason))?
         };
         for name in [ALTERNATE, HASH_HEADER] {
-            let checked = self.arguments.get(name).map_or(Ok(()), |value| Form::Name.check(value));
-            checked.map_err(|why| invalid(name, thing, &why))?;
+            let checked =
+                self.arguments.get(name).map_or(Ok(()), |value| ArgumentType::Name.check(value));
+            checked.map_err(|why| invalid(name, resource, &why))?;
         }
         if let ExchangeKind::ConsistentHash { header } = &mut kind {
             if self.arguments.contains_key("hash-property") {
-                return Err(invalid("hash-property", thing, "not supported, use hash-header"));
+                return Err(invalid("hash-property", resource, "not supported, use hash-header"));
             }
-            *header = self.word(HASH_HEADER).map(str::to_owned);
+            *header = self.string_argument(HASH_HEADER).map(str::to_owned);
         }
         Ok(kind)
     }
 
-    fn check_same(&self, exchange: &Exchange, thing: &str) -> Result<(), Refusal> {
-        let current = Self::of(exchange);
-        same("type", thing, &*self.kind, &*current.kind)?;
-        if exchange.labels.contains_key(DECLARED) || current.is_built_in() {
-            same("durable", thing, self.durable, current.durable)?;
+    fn check_equivalent(&self, exchange: &Exchange, resource: &str) -> Result<(), AmqpError> {
+        let current = Self::from_native(exchange);
+        check_same_property("type", resource, &*self.kind, &*current.kind)?;
+        if exchange.labels.contains_key(DECLARATION_LABEL) || current.is_built_in() {
+            check_same_property("durable", resource, self.durable, current.durable)?;
         }
-        same("auto_delete", thing, self.auto_delete, current.auto_delete)?;
-        same("internal", thing, self.internal, current.internal)?;
-        same_argument(ALTERNATE, thing, &self.arguments, &current.arguments)
+        check_same_property("auto_delete", resource, self.auto_delete, current.auto_delete)?;
+        check_same_property("internal", resource, self.internal, current.internal)?;
+        check_same_argument(ALTERNATE, resource, &self.arguments, &current.arguments)
     }
 }
 
@@ -133,9 +137,13 @@ fn label_of_native(exchange: &Exchange) -> Value {
     label
 }
 
-pub(super) fn not_default(exchange: &str) -> Result<(), Refusal> {
+pub(super) fn check_not_default(exchange: &str) -> Result<(), AmqpError> {
     let reason = "operation not permitted on the default exchange";
-    if exchange.is_empty() { Err(Refusal::new(Refusal::ACCESS_REFUSED, reason)) } else { Ok(()) }
+    if exchange.is_empty() {
+        Err(AmqpError::new(AmqpError::ACCESS_REFUSED, reason))
+    } else {
+        Ok(())
+    }
 }
 
 impl VirtualHost {
@@ -143,46 +151,46 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403, 404 or 406, as in RabbitMQ.
-    pub async fn declare_exchange(&self, mut asked: DeclareExchange) -> Result<(), Refusal> {
-        asked.name.retain(|letter| letter != '\n' && letter != '\r');
-        let (name, thing) = (&asked.name, self.thing(Thing::Exchange, &asked.name));
-        not_default(name)?;
+    pub async fn declare_exchange(&self, mut request: DeclareExchange) -> Result<(), AmqpError> {
+        request.name.retain(|c| c != '\n' && c != '\r');
+        let (name, resource) =
+            (&request.name, self.describe_resource(ResourceKind::Exchange, &request.name));
+        check_not_default(name)?;
         self.session.catalog_barrier().await?;
-        if asked.passive {
+        if request.passive {
             self.native_exchange(name)?;
-            self.session.catalog_everywhere().await;
+            self.session.await_catalog_sync().await;
             return Ok(());
         }
-        let kind = asked.native_kind(&thing)?;
-        self.may("create_exchange", Right::Create, Thing::Exchange, name)?;
+        let kind = request.native_kind(&resource)?;
+        self.authorize("create_exchange", Right::Create, ResourceKind::Exchange, name)?;
         if let Ok(exchange) = self.native_exchange(name) {
-            self.session.catalog_everywhere().await;
-            return asked.check_same(&exchange, &thing);
+            self.session.await_catalog_sync().await;
+            return request.check_equivalent(&exchange, &resource);
         }
-        check_name(Thing::Exchange, name)?;
-        if let Some(alternate) = asked.word(ALTERNATE) {
-            self.may("create_exchange", Right::Read, Thing::Exchange, name)?;
-            self.may("create_exchange", Right::Write, Thing::Exchange, alternate)?;
+        check_name(ResourceKind::Exchange, name)?;
+        if let Some(alternate) = request.string_argument(ALTERNATE) {
+            self.authorize("create_exchange", Right::Read, ResourceKind::Exchange, name)?;
+            self.authorize("create_exchange", Right::Write, ResourceKind::Exchange, alternate)?;
         }
-        let label =
-            json!({ "type": asked.kind, "durable": asked.durable, "arguments": asked.arguments });
+        let label = json!({ "type": request.kind, "durable": request.durable, "arguments": request.arguments });
         let create = CreateExchange {
             name: self.native(name),
             kind,
-            alternate: self.alternate(&asked, &self.policies()),
-            internal: asked.internal,
-            auto_delete: asked.auto_delete,
-            delayed: asked.kind == DELAYED,
-            labels: [(DECLARED.to_owned(), label.to_string())].into(),
+            alternate: self.alternate(&request, &self.policies()),
+            internal: request.internal,
+            auto_delete: request.auto_delete,
+            delayed: request.kind == DELAYED,
+            labels: [(DECLARATION_LABEL.to_owned(), label.to_string())].into(),
         };
-        let requested = asked.word(ALTERNATE).map(|alternate| self.native(alternate));
+        let requested = request.string_argument(ALTERNATE).map(|alternate| self.native(alternate));
         match Box::pin(self.session.declare_exchange(create, requested.as_deref())).await {
             Ok(true) => Ok(()),
-            Err(error) if error.kind != Kind::Exists => Err(self.exchange_refusal(name, error)),
+            Err(error) if error.kind != Kind::Exists => Err(self.exchange_error(name, error)),
             // Another client created the exchange concurrently.
             Ok(false) | Err(_) => {
                 self.session.catalog_barrier().await?;
-                asked.check_same(&*self.native_exchange(name)?, &thing)
+                request.check_equivalent(&*self.native_exchange(name)?, &resource)
             }
         }
     }
@@ -191,18 +199,18 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403 or 406, as in RabbitMQ.
-    pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<(), Refusal> {
-        not_default(name)?;
-        let thing = self.thing(Thing::Exchange, name);
+    pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<(), AmqpError> {
+        check_not_default(name)?;
+        let resource = self.describe_resource(ResourceKind::Exchange, name);
         if name.starts_with("amq.") {
-            let reason = format!("deletion of system {thing} not allowed");
-            return Err(Refusal::new(Refusal::ACCESS_REFUSED, reason));
+            let reason = format!("deletion of system {resource} not allowed");
+            return Err(AmqpError::new(AmqpError::ACCESS_REFUSED, reason));
         }
         match Box::pin(self.session.delete_exchange(&self.native(name), if_unused)).await {
             Err(error) if error.kind == Kind::Conflict => {
-                Err(Refusal::precondition(format!("{thing} in use")))
+                Err(AmqpError::precondition(format!("{resource} in use")))
             }
-            Err(error) if error.kind != Kind::NotFound => Err(self.exchange_refusal(name, error)),
+            Err(error) if error.kind != Kind::NotFound => Err(self.exchange_error(name, error)),
             Ok(_) | Err(_) => Ok(()),
         }
     }
@@ -212,53 +220,62 @@ impl VirtualHost {
     ///
     /// # Errors
     /// Reply code 403 or 404, as in RabbitMQ.
-    pub fn check_publish(&self, exchange: &str) -> Result<(), Refusal> {
+    pub fn check_publish(&self, exchange: &str) -> Result<(), AmqpError> {
         if exchange.is_empty() {
             return Ok(());
         }
-        self.may("publish", Right::Write, Thing::Exchange, exchange)?;
-        if self.native_exchange(exchange)?.internal { Err(self.internal(exchange)) } else { Ok(()) }
+        self.authorize("publish", Right::Write, ResourceKind::Exchange, exchange)?;
+        if self.native_exchange(exchange)?.internal {
+            Err(self.internal_exchange_error(exchange))
+        } else {
+            Ok(())
+        }
     }
 
     /// Looks up an exchange by name.
     ///
     /// # Errors
     /// The exchange does not exist, or the client has no permission for it.
-    pub fn exchange(&self, name: &str) -> Result<DeclareExchange, Refusal> {
+    pub fn exchange(&self, name: &str) -> Result<DeclareExchange, AmqpError> {
         if name.is_empty() {
             let kind = "direct".to_owned();
             return Ok(DeclareExchange { kind, durable: true, ..DeclareExchange::default() });
         }
-        self.native_exchange(name).map(|exchange| DeclareExchange::of(&exchange))
+        self.native_exchange(name).map(|exchange| DeclareExchange::from_native(&exchange))
     }
 
     /// Lists the exchanges visible to the client, sorted by name.
     ///
     /// # Errors
     /// The node is not ready.
-    pub fn exchanges(&self) -> Result<Vec<DeclareExchange>, Refusal> {
-        let named = self.native_exchanges()?.into_iter().map(|one| DeclareExchange::of(&one));
+    pub fn exchanges(&self) -> Result<Vec<DeclareExchange>, AmqpError> {
+        let named =
+            self.native_exchanges()?.into_iter().map(|one| DeclareExchange::from_native(&one));
         Ok([self.exchange("")?].into_iter().chain(named).collect())
     }
 
-    pub(super) fn native_exchange(&self, name: &str) -> Result<Arc<Exchange>, Refusal> {
+    pub(super) fn native_exchange(&self, name: &str) -> Result<Arc<Exchange>, AmqpError> {
         let found = self.session.exchange_info(&host::native(self.name(), name));
-        found.map_err(|error| self.exchange_refusal(name, error))
+        found.map_err(|error| self.exchange_error(name, error))
     }
 
-    pub(super) fn native_exchanges(&self) -> Result<Vec<Arc<Exchange>>, Refusal> {
+    pub(super) fn native_exchanges(&self) -> Result<Vec<Arc<Exchange>>, AmqpError> {
         let mut all: Vec<Arc<Exchange>> = Vec::new();
         loop {
             let after = all.last().map_or("", |last| &last.name);
-            let (page, more) = self.session.list_exchanges(&self.prefix(), after, PAGE)?;
+            let (page, more) = self.session.list_exchanges(&self.prefix(), after, PAGE_SIZE)?;
             all.extend(page);
             if !more {
                 break;
             }
         }
-        all.retain(|exchange| self.has(&exchange.name));
+        all.retain(|exchange| self.contains(&exchange.name));
         for (name, _) in BUILT_IN_EXCHANGES {
-            if self.session.client().allowed(Right::Describe, Thing::Exchange, &self.native(name)) {
+            if self.session.client().allowed(
+                Right::Describe,
+                ResourceKind::Exchange,
+                &self.native(name),
+            ) {
                 all.extend(self.native_exchange(name));
             }
         }
@@ -275,7 +292,8 @@ impl VirtualHost {
         policies: &Policies,
     ) -> Option<String> {
         let policy = policies.of_exchange(&exchange.name).definition;
-        let name = exchange.word(ALTERNATE).or_else(|| policy.get(ALTERNATE)?.as_str())?;
+        let name =
+            exchange.string_argument(ALTERNATE).or_else(|| policy.get(ALTERNATE)?.as_str())?;
         (name != exchange.name).then(|| self.native(name))
     }
 }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use kontiki_broker::access::{Kind as Thing, Right};
+use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::{
     Broker, Client, Code, Component, Error, Kind, Listener, ParameterKey, Protocol, Session, host,
 };
 use serde_json::Value;
 
-use super::Refusal;
-use super::hosts::{Owner, is_remote_guest, not_allowed};
+use super::AmqpError;
+use super::hosts::{QueueOwner, is_remote_guest, not_allowed};
 
 /// A virtual host opened with a client's session. Cheap to clone.
 #[derive(Clone)]
@@ -19,11 +19,11 @@ pub struct VirtualHost {
     /// Unrestricted session for the node's own work: applying policies and deleting unused queues.
     pub(super) system: Session,
     /// The connection that owns exclusive queues; `None` in the management API.
-    pub(super) owner: Option<Arc<Owner>>,
+    pub(super) owner: Option<Arc<QueueOwner>>,
 }
 
 pub(super) fn system_session(broker: &Broker) -> Session {
-    broker.session(Listener::own(Protocol::Amqp), Client::anonymous())
+    broker.session(Listener::unnamed(Protocol::Amqp), Client::anonymous())
 }
 
 impl VirtualHost {
@@ -32,29 +32,33 @@ impl VirtualHost {
     ///
     /// # Errors
     /// The virtual host does not exist, or the client has no access to it.
-    pub fn open(broker: &Broker, session: Session, name: &str) -> Result<Self, Refusal> {
-        Self { name: name.into(), session, system: system_session(broker), owner: None }.checked()
+    pub fn open(broker: &Broker, session: Session, name: &str) -> Result<Self, AmqpError> {
+        Self { name: name.into(), session, system: system_session(broker), owner: None }
+            .check_access()
     }
 
     /// Reopens the virtual host with a new session, after the client's permissions have changed.
     ///
     /// # Errors
     /// The client no longer has access to the virtual host.
-    pub fn with_session(&self, session: Session) -> Result<Self, Refusal> {
-        Self { session, ..self.clone() }.checked().map_err(not_allowed)
+    pub fn with_session(&self, session: Session) -> Result<Self, AmqpError> {
+        Self { session, ..self.clone() }.check_access().map_err(not_allowed)
     }
 
-    fn checked(self) -> Result<Self, Refusal> {
+    fn check_access(self) -> Result<Self, AmqpError> {
         let (name, client) = (self.name(), self.session.client());
         let exists = self.session.has_host(name)?;
         // Check access before existence, so that the error does not reveal which virtual hosts
         // exist.
-        if !client.may_enter(name) || is_remote_guest(client) {
-            self.session.audit_refusal("open_vhost", "vhost", name);
-            return Err(self.refused(&format!("vhost '{name}'")));
+        if !client.may_access_host(name) || is_remote_guest(client) {
+            self.session.audit_denial("open_vhost", "vhost", name);
+            return Err(self.access_refused(&format!("vhost '{name}'")));
         }
         if !exists {
-            return Err(Refusal::new(Refusal::NOT_FOUND, format_args!("vhost {name} not found")));
+            return Err(AmqpError::new(
+                AmqpError::NOT_FOUND,
+                format_args!("vhost {name} not found"),
+            ));
         }
         Ok(self)
     }
@@ -89,7 +93,7 @@ impl VirtualHost {
     }
 
     /// Whether a native name belongs to this virtual host.
-    pub(super) fn has(&self, native: &str) -> bool {
+    pub(super) fn contains(&self, native: &str) -> bool {
         host::native(&self.name, host::local(native)) == native
     }
 
@@ -114,20 +118,20 @@ impl VirtualHost {
 
     /// Converts a broker error about a queue to RabbitMQ's reply code and text.
     #[must_use]
-    pub fn queue_refusal(&self, name: &str, error: Error) -> Refusal {
-        self.refusal(Thing::Queue, name, error)
+    pub fn queue_error(&self, name: &str, error: Error) -> AmqpError {
+        self.resource_error(ResourceKind::Queue, name, error)
     }
 
     /// Converts a broker error about an exchange to RabbitMQ's reply code and text.
     #[must_use]
-    pub fn exchange_refusal(&self, name: &str, error: Error) -> Refusal {
-        self.refusal(Thing::Exchange, name, error)
+    pub fn exchange_error(&self, name: &str, error: Error) -> AmqpError {
+        self.resource_error(ResourceKind::Exchange, name, error)
     }
 
-    fn refusal(&self, kind: Thing, name: &str, error: Error) -> Refusal {
+    fn resource_error(&self, kind: ResourceKind, name: &str, error: Error) -> AmqpError {
         match error.code {
-            Code::NOT_PERMITTED => self.refused(&self.thing(kind, name)),
-            Code::INTERNAL_EXCHANGE => self.internal(name),
+            Code::NOT_PERMITTED => self.access_refused(&self.describe_resource(kind, name)),
+            Code::INTERNAL_EXCHANGE => self.internal_exchange_error(name),
             Code::RETURNED => error.into(),
             _ if error.kind == Kind::NotFound => self.not_found(kind, name),
             _ => error.into(),
@@ -135,20 +139,21 @@ impl VirtualHost {
     }
 
     /// Checks a permission that AMQP requires even if the operation changes nothing.
-    pub(super) fn may(
+    pub(super) fn authorize(
         &self,
         verb: &str,
-        right: Right,
-        kind: Thing,
+        permission: Right,
+        kind: ResourceKind,
         name: &str,
-    ) -> Result<(), Refusal> {
-        let permitted = self.session.authorize(verb, right, kind, &host::native(&self.name, name));
-        permitted.map_err(|error| self.refusal(kind, name, error))
+    ) -> Result<(), AmqpError> {
+        let permitted =
+            self.session.authorize(verb, permission, kind, &host::native(&self.name, name));
+        permitted.map_err(|error| self.resource_error(kind, name, error))
     }
 
     /// Formats the name of a queue or exchange for an error text.
-    pub(super) fn thing(&self, kind: Thing, name: &str) -> String {
-        let (kind, name) = match (kind == Thing::Exchange, name) {
+    pub(super) fn describe_resource(&self, kind: ResourceKind, name: &str) -> String {
+        let (kind, name) = match (kind == ResourceKind::Exchange, name) {
             (true, "") => ("exchange", "amq.default"),
             (true, name) => ("exchange", name),
             (false, name) => ("queue", name),
@@ -156,32 +161,38 @@ impl VirtualHost {
         format!("{kind} '{name}' in vhost '{}'", self.name)
     }
 
-    pub(super) fn not_found(&self, kind: Thing, name: &str) -> Refusal {
-        Refusal::new(Refusal::NOT_FOUND, format_args!("no {}", self.thing(kind, name)))
+    pub(super) fn not_found(&self, kind: ResourceKind, name: &str) -> AmqpError {
+        AmqpError::new(
+            AmqpError::NOT_FOUND,
+            format_args!("no {}", self.describe_resource(kind, name)),
+        )
     }
 
-    pub(super) fn internal(&self, exchange: &str) -> Refusal {
-        let thing = self.thing(Thing::Exchange, exchange);
-        Refusal::new(Refusal::ACCESS_REFUSED, format_args!("cannot publish to internal {thing}"))
+    pub(super) fn internal_exchange_error(&self, exchange: &str) -> AmqpError {
+        let resource = self.describe_resource(ResourceKind::Exchange, exchange);
+        AmqpError::new(
+            AmqpError::ACCESS_REFUSED,
+            format_args!("cannot publish to internal {resource}"),
+        )
     }
 
-    fn refused(&self, thing: &str) -> Refusal {
+    fn access_refused(&self, resource: &str) -> AmqpError {
         let user = self.session.client().principal();
-        Refusal::new(
-            Refusal::ACCESS_REFUSED,
-            format!("access to {thing} refused for user '{user}'"),
+        AmqpError::new(
+            AmqpError::ACCESS_REFUSED,
+            format!("access to {resource} refused for user '{user}'"),
         )
     }
 }
 
 /// Validates the name of a new queue or exchange.
-pub(super) fn check_name(kind: Thing, name: &str) -> Result<(), Refusal> {
+pub(super) fn check_name(kind: ResourceKind, name: &str) -> Result<(), AmqpError> {
     if name.starts_with("amq.") {
         let reason = format!("{kind} name '{name}' contains reserved prefix 'amq.*'");
-        return Err(Refusal::new(Refusal::ACCESS_REFUSED, reason));
+        return Err(AmqpError::new(AmqpError::ACCESS_REFUSED, reason));
     }
     if name.len() > 255 {
-        return Err(Refusal::precondition(format_args!("{kind} name exceeds 255 bytes")));
+        return Err(AmqpError::precondition(format_args!("{kind} name exceeds 255 bytes")));
     }
     Ok(())
 }

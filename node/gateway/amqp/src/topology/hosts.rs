@@ -7,14 +7,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use kontiki_broker::{Broker, Client, Session};
 use tokio::sync::watch;
 
-use super::{Refusal, VirtualHost};
+use super::{AmqpError, VirtualHost};
 
 /// The node's open connections, by virtual host. Cheap to clone; all listeners of a node share one.
 #[derive(Debug, Clone, Default)]
-pub struct Hosts(pub(super) Arc<Shared>);
+pub struct Hosts(pub(super) Arc<HostsState>);
 
 #[derive(Debug, Default)]
-pub(super) struct Shared {
+pub(super) struct HostsState {
     /// Connection ids by virtual host. A virtual host without connections has no entry.
     pub(super) connections: Mutex<BTreeMap<Arc<str>, BTreeSet<String>>>,
     /// Connections whose exclusive queues the next maintenance pass must check.
@@ -22,18 +22,18 @@ pub(super) struct Shared {
     /// Signals that a virtual host with connections has been deleted.
     pub(super) deletions: watch::Sender<()>,
     /// Held by the listener that runs the maintenance task.
-    pub(super) upkeep: tokio::sync::Mutex<()>,
+    pub(super) maintenance: tokio::sync::Mutex<()>,
 }
 
 /// A connection's identity as the owner of exclusive queues.
-pub(super) struct Owner {
+pub(super) struct QueueOwner {
     pub(super) id: String,
     host: Arc<str>,
     pub(super) queues: Mutex<BTreeSet<String>>,
     pub(super) hosts: Hosts,
 }
 
-impl Drop for Owner {
+impl Drop for QueueOwner {
     fn drop(&mut self) {
         let mut connections = lock(&self.hosts.0.connections);
         if let Some(ids) = connections.get_mut(&self.host) {
@@ -58,7 +58,7 @@ impl Hosts {
         broker: &Broker,
         session: Session,
         name: &str,
-    ) -> Result<VirtualHost, Refusal> {
+    ) -> Result<VirtualHost, AmqpError> {
         let id = session.unique_name();
         let mut host = VirtualHost::open(broker, session, name).map_err(not_allowed)?;
         let limit = host.limit("max-connections");
@@ -68,18 +68,22 @@ impl Hosts {
         {
             let reason =
                 format!("access to vhost '{name}' refused: connection limit ({limit}) is reached");
-            return Err(Refusal::new(Refusal::NOT_ALLOWED, reason));
+            return Err(AmqpError::new(AmqpError::NOT_ALLOWED, reason));
         }
         connections.entry(Arc::clone(&host.name)).or_default().insert(id.clone());
         let (queues, hosts) = (Mutex::default(), self.clone());
-        host.owner = Some(Arc::new(Owner { id, host: Arc::clone(&host.name), queues, hosts }));
+        host.owner = Some(Arc::new(QueueOwner { id, host: Arc::clone(&host.name), queues, hosts }));
         Ok(host)
     }
 }
 
 /// Converts a channel-level error to the connection-level error `NOT_ALLOWED`.
-pub(super) fn not_allowed(refusal: Refusal) -> Refusal {
-    if refusal.is_hard() { refusal } else { Refusal::new(Refusal::NOT_ALLOWED, refusal.reason()) }
+pub(super) fn not_allowed(error: AmqpError) -> AmqpError {
+    if error.is_connection_error() {
+        error
+    } else {
+        AmqpError::new(AmqpError::NOT_ALLOWED, error.reason())
+    }
 }
 
 /// Whether the client is the user `guest` on a non-loopback address. RabbitMQ rejects such logins,

@@ -7,13 +7,13 @@ use kontiki_broker::access::Pattern;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::known::Form;
-use super::{Arguments, QueueType, Refusal, VirtualHost};
+use super::validation::ArgumentType;
+use super::{AmqpError, Arguments, QueueType, VirtualHost};
 
 const TARGETS: &[&str] =
     &["all", "exchanges", "queues", "classic_queues", "quorum_queues", "streams"];
 /// Keys that an operator policy may set.
-const LIMITS: [&str; 6] = [
+const OPERATOR_KEYS: [&str; 6] = [
     "consumer-disconnected-timeout",
     "delivery-limit",
     "expires",
@@ -22,10 +22,10 @@ const LIMITS: [&str; 6] = [
     "message-ttl",
 ];
 /// Keys that only a declaration may set, never a policy.
-const FIXED: [&str; 2] = ["max-priority", "single-active-consumer"];
+const DECLARATION_ONLY_KEYS: [&str; 2] = ["max-priority", "single-active-consumer"];
 /// Prefixes of keys that control RabbitMQ's replication and memory. They are accepted but have no
 /// effect.
-const IGNORED: [&str; 5] =
+const IGNORED_PREFIXES: [&str; 5] =
     ["ha-", "max-in-memory-", "queue-master-locator", "queue-version", "target-group-size"];
 
 /// A policy or operator policy, in the management API's format.
@@ -48,27 +48,29 @@ impl Policy {
     ///
     /// # Errors
     /// The pattern, a key or a value is invalid.
-    pub fn check(&self, component: Component) -> Result<(), Refusal> {
-        let invalid = |key: &str, why: &str| {
-            Refusal::precondition(format_args!("invalid policy: {key}: {why}"))
+    pub fn check(&self, component: Component) -> Result<(), AmqpError> {
+        let invalid = |key: &str, reason: &str| {
+            AmqpError::precondition(format_args!("invalid policy: {key}: {reason}"))
         };
         Pattern::new(&self.pattern)?;
-        let target = Form::OneOf(TARGETS).check(&self.apply_to.as_str().into());
-        target.map_err(|why| invalid("apply-to", &why))?;
+        let target = ArgumentType::OneOf(TARGETS).check(&self.apply_to.as_str().into());
+        target.map_err(|reason| invalid("apply-to", &reason))?;
         if self.definition.is_empty() {
             return Err(invalid("definition", "expected at least one key"));
         }
         for (key, value) in &self.definition {
-            let form = match key.as_str() {
-                key if IGNORED.iter().any(|start| key.starts_with(start)) => continue,
-                key if component == Component::OperatorPolicy && !LIMITS.contains(&key) => None,
-                key if FIXED.contains(&key) => None,
-                "alternate-exchange" => Some(Form::Name),
-                key => Form::of(key),
+            let argument_type = match key.as_str() {
+                key if IGNORED_PREFIXES.iter().any(|start| key.starts_with(start)) => continue,
+                key if component == Component::OperatorPolicy && !OPERATOR_KEYS.contains(&key) => {
+                    None
+                }
+                key if DECLARATION_ONLY_KEYS.contains(&key) => None,
+                "alternate-exchange" => Some(ArgumentType::Name),
+                key => ArgumentType::of(key),
             };
-            let form =
-                form.ok_or_else(|| invalid(key, "key not supported in this kind of policy"))?;
-            form.check(value).map_err(|why| invalid(key, &why))?;
+            let argument_type = argument_type
+                .ok_or_else(|| invalid(key, "key not supported in this kind of policy"))?;
+            argument_type.check(value).map_err(|reason| invalid(key, &reason))?;
         }
         Ok(())
     }
@@ -76,11 +78,11 @@ impl Policy {
 
 /// The compiled policies of a virtual host, sorted by descending priority.
 pub struct Policies {
-    ordinary: Vec<Compiled>,
-    operator: Vec<Compiled>,
+    ordinary: Vec<CompiledPolicy>,
+    operator: Vec<CompiledPolicy>,
 }
 
-struct Compiled {
+struct CompiledPolicy {
     name: String,
     pattern: Pattern,
     policy: Policy,
@@ -88,7 +90,7 @@ struct Compiled {
 
 /// The effective policy of one queue or exchange.
 #[derive(Debug, Clone, Default)]
-pub struct Effective {
+pub struct EffectivePolicy {
     /// Name of the matching policy.
     pub policy: Option<String>,
     /// Name of the matching operator policy.
@@ -106,9 +108,9 @@ impl VirtualHost {
             let compiled = rows.iter().filter_map(|row| {
                 let policy: Policy = serde_json::from_str(&row.value).ok()?;
                 let pattern = Pattern::new(&policy.pattern).ok()?;
-                Some(Compiled { name: row.key.name.clone(), pattern, policy })
+                Some(CompiledPolicy { name: row.key.name.clone(), pattern, policy })
             });
-            let mut compiled: Vec<Compiled> = compiled.collect();
+            let mut compiled: Vec<CompiledPolicy> = compiled.collect();
             compiled.sort_by_key(|one| Reverse(one.policy.priority));
             compiled
         };
@@ -122,35 +124,42 @@ impl VirtualHost {
 impl Policies {
     /// Returns the effective policy of a queue.
     #[must_use]
-    pub fn of_queue(&self, name: &str, kind: QueueType) -> Effective {
+    pub fn of_queue(&self, name: &str, kind: QueueType) -> EffectivePolicy {
         let own = match kind {
             QueueType::Classic => "classic_queues",
             QueueType::Quorum => "quorum_queues",
             QueueType::Stream => "streams",
         };
         let targets = ["all", "queues", own];
-        merge(first(&self.ordinary, name, &targets), first(&self.operator, name, &targets))
+        merge(
+            first_match(&self.ordinary, name, &targets),
+            first_match(&self.operator, name, &targets),
+        )
     }
 
     /// Returns the effective policy of an exchange.
     #[must_use]
-    pub fn of_exchange(&self, name: &str) -> Effective {
-        merge(first(&self.ordinary, name, &["all", "exchanges"]), None)
+    pub fn of_exchange(&self, name: &str) -> EffectivePolicy {
+        merge(first_match(&self.ordinary, name, &["all", "exchanges"]), None)
     }
 }
 
-fn first<'a>(all: &'a [Compiled], name: &str, targets: &[&str]) -> Option<&'a Compiled> {
+fn first_match<'a>(
+    all: &'a [CompiledPolicy],
+    name: &str,
+    targets: &[&str],
+) -> Option<&'a CompiledPolicy> {
     all.iter().find(|one| targets.contains(&&*one.policy.apply_to) && one.pattern.matches(name))
 }
 
-fn merge(ordinary: Option<&Compiled>, operator: Option<&Compiled>) -> Effective {
+fn merge(ordinary: Option<&CompiledPolicy>, operator: Option<&CompiledPolicy>) -> EffectivePolicy {
     let mut definition = ordinary.map(|one| one.policy.definition.clone()).unwrap_or_default();
     for (key, limit) in operator.iter().flat_map(|one| &one.policy.definition) {
         let value = definition.get(key).map_or(limit, |value| stricter(limit, value)).clone();
         definition.insert(key.clone(), value);
     }
-    let name = |one: &Compiled| one.name.clone();
-    Effective { policy: ordinary.map(name), operator_policy: operator.map(name), definition }
+    let name = |one: &CompiledPolicy| one.name.clone();
+    EffectivePolicy { policy: ordinary.map(name), operator_policy: operator.map(name), definition }
 }
 
 /// Returns the lower of two integer limits (-1 means unlimited). For other values, returns `first`.

@@ -1,18 +1,18 @@
 //! The AMQP view of queues and streams, read from this node's copy of the catalog.
 
-use kontiki_broker::access::{Kind as Thing, Right};
+use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::queues::QueueInfo;
 use kontiki_broker::{Code, Component, Error, Kind, host};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::settings::arguments_of;
-use super::{Arguments, Refusal, VirtualHost};
+use super::{AmqpError, Arguments, VirtualHost};
 
 /// The label that stores the AMQP declaration of a queue, exchange or binding.
-pub(super) const DECLARED: &str = "amqp.declared";
+pub(super) const DECLARATION_LABEL: &str = "amqp.declared";
 /// Page size for listing the catalog.
-pub(super) const PAGE: u32 = 1_000;
+pub(super) const PAGE_SIZE: u32 = 1_000;
 
 /// The value of `x-queue-type`. All types are replicated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,8 +39,8 @@ impl QueueType {
     }
 
     /// Returns the resource kind that access rules use for this type.
-    pub(super) fn thing(self) -> Thing {
-        if self == Self::Stream { Thing::Topic } else { Thing::Queue }
+    pub(super) fn resource_kind(self) -> ResourceKind {
+        if self == Self::Stream { ResourceKind::Topic } else { ResourceKind::Queue }
     }
 }
 
@@ -118,8 +118,8 @@ impl Queue {
         }
     }
 
-    fn of(QueueInfo { name, id, settings, .. }: QueueInfo) -> Self {
-        let label = settings.labels.get(DECLARED);
+    fn from_info(QueueInfo { name, id, settings, .. }: QueueInfo) -> Self {
+        let label = settings.labels.get(DECLARATION_LABEL);
         let declared = label.and_then(|json| serde_json::from_str::<Declaration>(json).ok());
         let declared = declared.filter(|declared| declared.kind != QueueType::Stream);
         let declaration = declared.unwrap_or_else(|| Declaration {
@@ -150,10 +150,10 @@ impl VirtualHost {
     /// # Errors
     /// The queue does not exist, the client has no permission for it, or it is exclusive to another
     /// connection.
-    pub fn queue(&self, name: &str) -> Result<Queue, Refusal> {
+    pub fn queue(&self, name: &str) -> Result<Queue, AmqpError> {
         let queue = self.inspect_queue(name)?;
         if queue.exclusive && !self.owns(&queue) {
-            return Err(self.locked(name));
+            return Err(self.locked_error(name));
         }
         Ok(queue)
     }
@@ -162,29 +162,36 @@ impl VirtualHost {
     ///
     /// # Errors
     /// The queue does not exist, or the client has no permission for it.
-    pub fn inspect_queue(&self, name: &str) -> Result<Queue, Refusal> {
-        let found = self.find(name).map_err(|error| self.queue_refusal(name, error))?;
-        found.ok_or_else(|| self.not_found(Thing::Queue, name))
+    pub fn inspect_queue(&self, name: &str) -> Result<Queue, AmqpError> {
+        let found = self.find(name).map_err(|error| self.queue_error(name, error))?;
+        found.ok_or_else(|| self.not_found(ResourceKind::Queue, name))
     }
 
     /// Checks the permission to read a queue or stream.
-    pub(crate) fn check_read(&self, name: &str) -> Result<(), Refusal> {
+    pub(crate) fn check_read(&self, name: &str) -> Result<(), AmqpError> {
         let is_stream = self.system.stream_id(&self.native(name)).is_some();
-        self.may("receive", Right::Read, if is_stream { Thing::Topic } else { Thing::Queue }, name)
+        self.authorize(
+            "receive",
+            Right::Read,
+            if is_stream { ResourceKind::Topic } else { ResourceKind::Queue },
+            name,
+        )
     }
 
     /// Lists the queues and declared streams visible to the client, sorted by name.
     ///
     /// # Errors
     /// The node is not ready.
-    pub fn queues(&self) -> Result<Vec<Queue>, Refusal> {
+    pub fn queues(&self) -> Result<Vec<Queue>, AmqpError> {
         let mut all = self.streams();
         let mut after = String::new();
         loop {
-            let page = self.session.queue_infos(&self.prefix(), &after, PAGE)?;
+            let page = self.session.queue_infos(&self.prefix(), &after, PAGE_SIZE)?;
             let Some(last) = page.last() else { break };
             after.clone_from(&last.name);
-            all.extend(page.into_iter().filter(|info| self.has(&info.name)).map(Queue::of));
+            all.extend(
+                page.into_iter().filter(|info| self.contains(&info.name)).map(Queue::from_info),
+            );
         }
         all.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Ok(all)
@@ -201,10 +208,15 @@ impl VirtualHost {
         }
         let native = self.native(name);
         match self.session.queue_info(&native) {
-            Ok(info) => Ok(Some(Queue::of(info))),
+            Ok(info) => Ok(Some(Queue::from_info(info))),
             Err(error) if error.kind == Kind::NotFound => Ok(None),
             Err(error) if error.code == Code::NOT_A_QUEUE => {
-                self.session.authorize("describe_topic", Right::Describe, Thing::Topic, &native)?;
+                self.session.authorize(
+                    "describe_topic",
+                    Right::Describe,
+                    ResourceKind::Topic,
+                    &native,
+                )?;
                 Ok(self.stream(name))
             }
             Err(error) => Err(error),
@@ -224,13 +236,13 @@ impl VirtualHost {
         ids.is_some_and(|(owner, (_, id))| owner.id == *id)
     }
 
-    pub(super) fn locked(&self, name: &str) -> Refusal {
+    pub(super) fn locked_error(&self, name: &str) -> AmqpError {
         let reason = format!(
             "cannot obtain exclusive access to locked {}. It could be originally declared on \
              another connection or the exclusive property value does not match that of the \
              original declaration.",
-            self.thing(Thing::Queue, name)
+            self.describe_resource(ResourceKind::Queue, name)
         );
-        Refusal::new(Refusal::RESOURCE_LOCKED, reason)
+        AmqpError::new(AmqpError::RESOURCE_LOCKED, reason)
     }
 }

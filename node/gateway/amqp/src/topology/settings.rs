@@ -6,10 +6,10 @@ use kontiki_broker::host;
 use kontiki_broker::queues::{CONSUMED_LABEL, QueueSettings};
 use serde_json::Value;
 
-use super::known::age_ms;
 use super::policy::stricter;
-use super::queue::{DECLARED, Declaration};
+use super::queue::{DECLARATION_LABEL, Declaration};
 use super::tables::text;
+use super::validation::age_ms;
 use super::{Arguments, QueueType};
 
 /// RabbitMQ's maximum message size, plus headroom for properties.
@@ -24,7 +24,7 @@ const QUORUM_PRIORITIES: (i64, i64) = (5, 31);
 const MESSAGE_ID: (&str, &str) = ("message-id", "kontiki.amqp.message-id");
 
 /// Setting values as strings, by name.
-pub(super) type Texts = BTreeMap<String, String>;
+pub(super) type SettingsMap = BTreeMap<String, String>;
 
 impl Declaration {
     /// Returns the effective value of a key: the lower of two limits; otherwise the argument, then
@@ -40,25 +40,25 @@ impl Declaration {
         self.value(key)?.as_i64()
     }
 
-    fn word(&self, key: &str) -> Option<&str> {
+    fn string(&self, key: &str) -> Option<&str> {
         self.value(key)?.as_str()
     }
 
     /// Returns the native settings that differ from the defaults.
-    pub(super) fn settings(&self, host: &str) -> Texts {
+    pub(super) fn settings(&self, host: &str) -> SettingsMap {
         let mut all = match self.kind {
-            QueueType::Classic | QueueType::Quorum => self.of_queue(host),
+            QueueType::Classic | QueueType::Quorum => self.queue_settings(host),
             QueueType::Stream => vec![
-                ("retention_ms", self.word("max-age").and_then(age_ms).unwrap_or(-1).into()),
+                ("retention_ms", self.string("max-age").and_then(age_ms).unwrap_or(-1).into()),
                 ("retention_bytes", self.number("max-length-bytes").into()),
             ],
         };
         all.push(("message_bytes_max", MESSAGE_BYTES_MAX.into()));
         let given = all.iter().filter(|(_, value)| !value.is_null());
-        let mut texts: Texts =
+        let mut texts: SettingsMap =
             given.map(|(name, value)| ((*name).to_owned(), text(value))).collect();
         if self.kind != QueueType::Stream {
-            texts.insert(format!("label.{DECLARED}"), self.json());
+            texts.insert(format!("label.{DECLARATION_LABEL}"), self.json());
         }
         if self.auto_delete {
             // Track consumers explicitly: a `basic.get` delivers messages but must not trigger
@@ -68,9 +68,9 @@ impl Declaration {
         texts
     }
 
-    fn of_queue(&self, host: &str) -> Vec<(&'static str, Value)> {
-        let exchange = self.word("dead-letter-exchange");
-        let overflow = match (self.word("overflow"), exchange) {
+    fn queue_settings(&self, host: &str) -> Vec<(&'static str, Value)> {
+        let exchange = self.string("dead-letter-exchange");
+        let overflow = match (self.string("overflow"), exchange) {
             (Some("reject-publish-dlx"), Some(_)) => "reject-dead-letter",
             (Some("reject-publish" | "reject-publish-dlx"), _) => "reject",
             (_, Some(_)) => "dead-letter-head",
@@ -80,7 +80,7 @@ impl Declaration {
         // RabbitMQ's limit counts redeliveries, `attempts_max` counts deliveries. Unlimited is -1
         // in RabbitMQ and 0 here.
         let attempts = self.number("delivery-limit").or(default_limit).map(|limit| limit + 1);
-        let retries = self.word("delayed-retry-type").is_some_and(|kind| kind != "disabled");
+        let retries = self.string("delayed-retry-type").is_some_and(|kind| kind != "disabled");
         let retry_ms = |key| self.number(key).filter(|_| retries);
         let lease_ms = self.number("consumer-disconnected-timeout").map(|ms| ms.max(1_000));
         let (lowest, highest) = self.default_priorities.then_some(QUORUM_PRIORITIES).unzip();
@@ -95,8 +95,11 @@ impl Declaration {
             ("backoff_max_ms", retry_ms("delayed-retry-max").into()),
             ("bytes_max", self.number("max-length-bytes").map(|bytes| bytes.max(bytes_min)).into()),
             ("dead_letter_exchange", exchange.map(|name| host::native(host, name)).into()),
-            ("dead_letter_routing_key", exchange.and(self.word("dead-letter-routing-key")).into()),
-            ("deduplication_header", self.word("deduplicate-by").map(stored).into()),
+            (
+                "dead_letter_routing_key",
+                exchange.and(self.string("dead-letter-routing-key")).into(),
+            ),
+            ("deduplication_header", self.string("deduplicate-by").map(stored).into()),
             ("deduplication_window_ms", self.number("deduplication-window").into()),
             ("rejected_may_return", true.into()),
             ("expires_ms", self.number("expires").into()),
@@ -107,7 +110,7 @@ impl Declaration {
             ("overflow", overflow.into()),
             ("priority_max", self.number("max-priority").or(highest).into()),
             ("priority_min", lowest.into()),
-            ("priority_order", self.word("priority-mode").into()),
+            ("priority_order", self.string("priority-mode").into()),
             ("single_active_consumer", self.value("single-active-consumer").cloned().into()),
             ("time_to_live_ms", self.number("message-ttl").into()),
         ]
@@ -118,14 +121,14 @@ impl Declaration {
 pub(super) fn arguments_of(settings: &QueueSettings) -> Arguments {
     let limit = |value: i64| Value::from((value >= 0).then_some(value));
     let header = settings.deduplication_header.as_deref();
-    let shown = |name| if name == MESSAGE_ID.1 { MESSAGE_ID.0 } else { name };
+    let amqp_name = |name| if name == MESSAGE_ID.1 { MESSAGE_ID.0 } else { name };
     let all = [
         (
             "x-dead-letter-exchange",
             settings.dead_letter_exchange.as_deref().map(host::local).into(),
         ),
         ("x-dead-letter-routing-key", settings.dead_letter_routing_key.clone().into()),
-        ("x-deduplicate-by", header.map(shown).into()),
+        ("x-deduplicate-by", header.map(amqp_name).into()),
         ("x-deduplication-window", header.map(|_| settings.deduplication_window_ms).into()),
         ("x-expires", settings.expires_ms.into()),
         ("x-max-length", limit(settings.length_max)),

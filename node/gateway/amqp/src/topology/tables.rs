@@ -61,7 +61,7 @@ fn field(value: &Value) -> AMQPValue {
         Value::Null => AMQPValue::Void,
         Value::Bool(value) => AMQPValue::Boolean(*value),
         Value::Number(number) => match number.as_i64() {
-            Some(whole) => AMQPValue::LongLongInt(whole),
+            Some(integer) => AMQPValue::LongLongInt(integer),
             None => AMQPValue::Double(number.as_f64().unwrap_or_default()),
         },
         Value::String(text) => AMQPValue::LongString(text.as_str().into()),

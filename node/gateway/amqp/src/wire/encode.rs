@@ -5,7 +5,7 @@ use amq_protocol::types::ShortString;
 use bytes::BufMut as _;
 
 use crate::wire::fields::{put_short, put_sized};
-use crate::wire::frame::{END, Kind, OVERHEAD};
+use crate::wire::frame::{END, FrameKind, OVERHEAD};
 use crate::wire::method::BASIC;
 
 /// `method!(Basic, basic::Ack { .. })` wraps a method in the library's two nested enums.
@@ -40,7 +40,7 @@ impl Frames {
         Self { channel, bytes: Vec::new() }
     }
 
-    pub(crate) fn frame(&mut self, kind: Kind, payload: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn frame(&mut self, kind: FrameKind, payload: impl FnOnce(&mut Vec<u8>)) {
         self.bytes.push(kind as u8);
         self.bytes.put_u16(self.channel);
         put_sized(&mut self.bytes, payload);
@@ -48,20 +48,26 @@ impl Frames {
     }
 
     pub(crate) fn method(&mut self, method: &AMQPClass) {
-        self.frame(Kind::Method, |out| {
+        self.frame(FrameKind::Method, |out| {
             let written = gen_class(method)(std::mem::take(out).into());
             *out = written.expect("writing to a Vec cannot fail").write;
         });
     }
 
     /// Appends `basic.deliver`. Encoded by hand to avoid the library's allocations.
-    pub(crate) fn deliver(&mut self, consumer: &str, tag: u64, again: bool, from: (&str, &str)) {
-        self.frame(Kind::Method, |out| {
+    pub(crate) fn deliver(
+        &mut self,
+        consumer: &str,
+        tag: u64,
+        redelivered: bool,
+        from: (&str, &str),
+    ) {
+        self.frame(FrameKind::Method, |out| {
             out.put_u16(BASIC);
             out.put_u16(DELIVER);
             put_short(out, consumer.as_bytes());
             out.put_u64(tag);
-            out.push(again.into());
+            out.push(redelivered.into());
             put_short(out, from.0.as_bytes());
             put_short(out, from.1.as_bytes());
         });
@@ -74,7 +80,7 @@ impl Frames {
         body: &[u8],
         frame_max: usize,
     ) {
-        self.frame(Kind::Header, |out| {
+        self.frame(FrameKind::Header, |out| {
             out.put_u16(BASIC);
             out.put_u16(0);
             out.put_u64(body.len() as u64);
@@ -83,7 +89,7 @@ impl Frames {
         let parts = body.chunks(frame_max - OVERHEAD);
         self.bytes.reserve(body.len() + parts.len() * OVERHEAD);
         for part in parts {
-            self.frame(Kind::Body, |out| out.put_slice(part));
+            self.frame(FrameKind::Body, |out| out.put_slice(part));
         }
     }
 }

@@ -4,12 +4,12 @@ use amq_protocol::types::generation::{gen_field_table, gen_value};
 use amq_protocol::types::{AMQPValue, FieldTable};
 use bytes::BufMut as _;
 
-use crate::topology::Refusal;
+use crate::topology::AmqpError;
 
 /// Maximum nesting depth of tables and arrays.
 const DEPTH_MAX: usize = 32;
 /// Approximate memory used per encoded byte when a table is decoded.
-pub(crate) const DECODED: usize = 16;
+pub(crate) const DECODED_SIZE_FACTOR: usize = 16;
 
 /// A read cursor over the remaining bytes.
 #[derive(Debug, Clone, Copy)]
@@ -19,45 +19,45 @@ pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Value<'a>(pub(crate) &'a [u8]);
 
-pub(crate) fn malformed(what: impl std::fmt::Display) -> Refusal {
-    Refusal::new(Refusal::SYNTAX_ERROR, what)
+pub(crate) fn malformed(reason: impl std::fmt::Display) -> AmqpError {
+    AmqpError::new(AmqpError::SYNTAX_ERROR, reason)
 }
 
 impl<'a> Cursor<'a> {
-    pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], Refusal> {
+    pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], AmqpError> {
         self.0
             .split_off(..count)
             .ok_or_else(|| malformed("field extends past the end of its frame"))
     }
 
-    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Refusal> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], AmqpError> {
         Ok(self.take(N)?.try_into().expect("`take` returned N bytes"))
     }
 
     /// Reads bytes with a 1-byte length prefix.
-    pub(crate) fn short(&mut self) -> Result<&'a [u8], Refusal> {
+    pub(crate) fn short(&mut self) -> Result<&'a [u8], AmqpError> {
         let [length] = self.array()?;
         self.take(length.into())
     }
 
     /// Reads bytes with a 4-byte length prefix.
-    pub(crate) fn long(&mut self) -> Result<&'a [u8], Refusal> {
+    pub(crate) fn long(&mut self) -> Result<&'a [u8], AmqpError> {
         let length = u32::from_be_bytes(self.array()?);
         self.take(length as usize)
     }
 
     /// Reads a table and validates it recursively.
-    pub(crate) fn table(&mut self) -> Result<&'a [u8], Refusal> {
+    pub(crate) fn table(&mut self) -> Result<&'a [u8], AmqpError> {
         let table = self.long()?;
         check(b'F', table, 1)?;
         Ok(table)
     }
 
-    fn name(&mut self) -> Result<&'a str, Refusal> {
+    fn name(&mut self) -> Result<&'a str, AmqpError> {
         str::from_utf8(self.short()?).map_err(|_| malformed("table field name is not valid UTF-8"))
     }
 
-    fn value(&mut self) -> Result<Value<'a>, Refusal> {
+    fn value(&mut self) -> Result<Value<'a>, AmqpError> {
         let all = self.0;
         match self.array()? {
             [b'V'] => self.take(0),
@@ -74,7 +74,7 @@ impl<'a> Cursor<'a> {
 }
 
 /// Validates the content of a table (`F`) or an array (`A`).
-pub(crate) fn check(kind: u8, content: &[u8], depth: usize) -> Result<(), Refusal> {
+pub(crate) fn check(kind: u8, content: &[u8], depth: usize) -> Result<(), AmqpError> {
     if depth > DEPTH_MAX {
         return Err(malformed(format_args!("tables are nested more than {DEPTH_MAX} deep")));
     }
@@ -149,6 +149,7 @@ pub(crate) fn integer(value: &AMQPValue) -> Option<i64> {
 }
 
 /// Estimates the memory used by a decoded table.
-pub(crate) fn weight(table: &FieldTable) -> usize {
-    gen_field_table(table)(Vec::new().into()).map_or(0, |written| written.write.len() * DECODED)
+pub(crate) fn estimated_size(table: &FieldTable) -> usize {
+    gen_field_table(table)(Vec::new().into())
+        .map_or(0, |written| written.write.len() * DECODED_SIZE_FACTOR)
 }

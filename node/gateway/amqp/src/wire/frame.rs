@@ -1,6 +1,6 @@
 //! Frames: type, channel, size, payload, and an end marker.
 
-use crate::topology::Refusal;
+use crate::topology::AmqpError;
 
 /// The first bytes that a client sends.
 pub(crate) const PROTOCOL_HEADER: &[u8; 8] = b"AMQP\0\0\x09\x01";
@@ -9,7 +9,7 @@ pub(crate) const OVERHEAD: usize = 8;
 pub(crate) const END: u8 = 0xce;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum FrameKind {
     Method = 1,
     Header = 2,
     Body = 3,
@@ -18,32 +18,32 @@ pub(crate) enum Kind {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Frame<'a> {
-    pub(crate) kind: Kind,
+    pub(crate) kind: FrameKind,
     pub(crate) channel: u16,
     pub(crate) payload: &'a [u8],
 }
 
 /// Parses the first frame; `None` if it is incomplete. As in RabbitMQ, the payload alone may be
 /// `frame_max` bytes long, because some clients ignore the frame overhead.
-pub(crate) fn parse(bytes: &[u8], frame_max: usize) -> Result<Option<Frame<'_>>, Refusal> {
+pub(crate) fn parse(bytes: &[u8], frame_max: usize) -> Result<Option<Frame<'_>>, AmqpError> {
     let Some((&[kind, high, low, size @ ..], rest)) = bytes.split_first_chunk::<7>() else {
         return Ok(None);
     };
-    let wrong = |text: String| Err(Refusal::new(Refusal::FRAME_ERROR, text));
+    let frame_error = |text: String| Err(AmqpError::new(AmqpError::FRAME_ERROR, text));
     let kind = match kind {
-        1 => Kind::Method,
-        2 => Kind::Header,
-        3 => Kind::Body,
-        8 => Kind::Heartbeat,
-        other => return wrong(format!("unknown frame type {other}")),
+        1 => FrameKind::Method,
+        2 => FrameKind::Header,
+        3 => FrameKind::Body,
+        8 => FrameKind::Heartbeat,
+        other => return frame_error(format!("unknown frame type {other}")),
     };
     let (channel, size) = (u16::from_be_bytes([high, low]), u32::from_be_bytes(size) as usize);
     if size > frame_max {
-        return wrong(format!("frame of {size} bytes exceeds frame_max {frame_max}"));
+        return frame_error(format!("frame of {size} bytes exceeds frame_max {frame_max}"));
     }
     match rest.get(size) {
         None => Ok(None),
         Some(&END) => Ok(Some(Frame { kind, channel, payload: &rest[..size] })),
-        Some(other) => wrong(format!("invalid frame end marker {other:#04x}")),
+        Some(other) => frame_error(format!("invalid frame end marker {other:#04x}")),
     }
 }

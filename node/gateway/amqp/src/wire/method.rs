@@ -2,7 +2,7 @@
 
 use amq_protocol::protocol::{AMQPClass, parse_class};
 
-use crate::topology::Refusal;
+use crate::topology::AmqpError;
 use crate::wire::fields::{Cursor, malformed};
 
 /// Class id and method id.
@@ -15,25 +15,25 @@ const QOS: MethodId = (BASIC, 10);
 /// An error that closes a channel or a connection, with the method that caused it.
 #[derive(Debug, Clone)]
 pub(crate) struct Fault {
-    pub(crate) refusal: Refusal,
+    pub(crate) error: AmqpError,
     /// The method that caused the error; zeros if there is none.
     pub(crate) method: MethodId,
 }
 
 impl Fault {
     pub(crate) fn new(code: u16, text: impl std::fmt::Display) -> Self {
-        Refusal::new(code, text).into()
+        AmqpError::new(code, text).into()
     }
 
     /// Returns a function for `map_err` that attributes an error to `method`.
-    pub(crate) fn of(method: MethodId) -> impl Fn(Refusal) -> Self {
-        move |refusal| Self { refusal, method }
+    pub(crate) fn of(method: MethodId) -> impl Fn(AmqpError) -> Self {
+        move |error| Self { error, method }
     }
 }
 
-impl From<Refusal> for Fault {
-    fn from(refusal: Refusal) -> Self {
-        Self { refusal, method: (0, 0) }
+impl From<AmqpError> for Fault {
+    fn from(error: AmqpError) -> Self {
+        Self { error, method: (0, 0) }
     }
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn decode(payload: &[u8]) -> Result<AMQPClass, Fault> {
 }
 
 /// Validates what the library does not: the nesting depth of tables, and `prefetch_size`.
-fn check(id: MethodId, mut cursor: Cursor<'_>) -> Result<(), Refusal> {
+fn check(id: MethodId, mut cursor: Cursor<'_>) -> Result<(), AmqpError> {
     // Layout before the table: the number of fixed bytes, of short strings, and of further fixed
     // bytes.
     let (before, strings, after) = match id {
@@ -74,8 +74,8 @@ fn check(id: MethodId, mut cursor: Cursor<'_>) -> Result<(), Refusal> {
         QOS => {
             return match u32::from_be_bytes(cursor.array()?) {
                 0 => Ok(()),
-                size => Err(Refusal::new(
-                    Refusal::NOT_IMPLEMENTED,
+                size => Err(AmqpError::new(
+                    AmqpError::NOT_IMPLEMENTED,
                     format!("prefetch_size!=0 ({size})"),
                 )),
             };

@@ -3,7 +3,7 @@
 
 use bytes::BufMut as _;
 
-use crate::topology::Refusal;
+use crate::topology::AmqpError;
 use crate::wire::fields::{Cursor, malformed, put_short, put_sized};
 
 pub(crate) const COUNT: usize = 14;
@@ -23,7 +23,7 @@ fn flag(at: usize) -> u16 {
     0x8000 >> at
 }
 
-pub(crate) fn parse(bytes: &[u8]) -> Result<Properties<'_>, Refusal> {
+pub(crate) fn parse(bytes: &[u8]) -> Result<Properties<'_>, AmqpError> {
     let mut cursor = Cursor(bytes);
     let flags = u16::from_be_bytes(cursor.array()?);
     let mut properties = Properties::default();

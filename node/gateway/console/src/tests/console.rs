@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_broker::access::{Kind, Names, Options as AccessOptions, Right, Rights, Rule, Who};
-use kontiki_broker::queues::{Create, Outgoing, Send};
+use kontiki_broker::access::{
+    Kind, Options as AccessOptions, ResourceNames, Right, Rights, Rule, RuleSubject,
+};
+use kontiki_broker::queues::{Create, NewMessage, Send};
 use kontiki_broker::subscriptions::{self, PatternSyntax, Start};
 use kontiki_broker::{testing, topics};
 use serde_json::Value;
 
 use super::node::{TestNode, eventually, node};
 use super::*;
-use crate::shell::PAGES;
+use crate::assets::PAGES;
 
 /// `ann:correct horse`, `ann:wrong battery` and `root:correct horse`, in Base64.
 const ANN: &str = "Authorization: Basic YW5uOmNvcnJlY3QgaG9yc2U=\r\n";
-const GUESS: &str = "Authorization: Basic YW5uOndyb25nIGJhdHRlcnk=\r\n";
+const WRONG_PASSWORD: &str = "Authorization: Basic YW5uOndyb25nIGJhdHRlcnk=\r\n";
 const ROOT: &str = "Authorization: Basic cm9vdDpjb3JyZWN0IGhvcnNl\r\n";
 
 impl TestNode {
@@ -38,7 +40,7 @@ impl TestNode {
     }
 
     async fn create_topic(&self, topic: &str) {
-        let create = topics::Create {
+        let create = topics::NewTopic {
             topic: topic.to_owned(),
             partitions: 2,
             settings: BTreeMap::new(),
@@ -50,7 +52,7 @@ impl TestNode {
     }
 
     async fn create_subscription(&self, name: &str, pattern: &str) {
-        let create = subscriptions::Create {
+        let create = subscriptions::NewSubscription {
             name: name.to_owned(),
             pattern: pattern.to_owned(),
             syntax: PatternSyntax::Amqp,
@@ -63,20 +65,20 @@ impl TestNode {
 
     async fn send(&self, queue: &str, messages: usize) {
         let messages =
-            vec![Outgoing { body: vec![b'x'; 100].into(), ..Outgoing::default() }; messages];
+            vec![NewMessage { body: vec![b'x'; 100].into(), ..NewMessage::default() }; messages];
         let send = Send { queue: queue.to_owned(), messages, timeout: Duration::from_secs(30) };
         self.session().send(send).await.expect("messages are sent");
     }
 }
 
 /// Starts a node with authentication enabled. The directory contains the administrator file.
-async fn closed() -> (TestNode, tempfile::TempDir) {
-    let folder = tempfile::tempdir().expect("temporary directory is created");
-    (node(testing::root_access(folder.path())).await, folder)
+async fn node_with_auth() -> (TestNode, tempfile::TempDir) {
+    let dir = tempfile::tempdir().expect("temporary directory is created");
+    (node(testing::root_access(dir.path())).await, dir)
 }
 
 #[tokio::test]
-async fn every_page_has_its_view_and_whatever_it_sorts_by() {
+async fn every_page_has_a_view_that_supports_its_sort_columns() {
     let node = node(AccessOptions::default()).await;
     node.create_queue("jobs").await;
     for page in PAGES {
@@ -105,14 +107,14 @@ async fn every_page_has_its_view_and_whatever_it_sorts_by() {
 }
 
 #[tokio::test]
-async fn the_overview_says_where_work_waits() {
+async fn overview_shows_queue_backlog() {
     let node = node(AccessOptions::default()).await;
     node.create_queue("jobs").await;
     node.create_topic("orders").await;
     node.create_subscription("billing", "orders").await;
     node.send("jobs", 3).await;
-    let waiting = async || node.view("/api/overview", "").await["queues"]["available"] == 3;
-    eventually("the messages are counted", waiting).await;
+    let is_counted = async || node.view("/api/overview", "").await["queues"]["available"] == 3;
+    eventually("the messages are counted", is_counted).await;
     let view = node.view("/api/overview", "").await;
     assert_eq!(view["health"]["level"], "good", "{view}");
     assert_eq!((&view["cluster"]["shards"], &view["cluster"]["whole"]), (&3.into(), &3.into()));
@@ -125,7 +127,7 @@ async fn the_overview_says_where_work_waits() {
 }
 
 #[tokio::test]
-async fn lists_are_small_whatever_is_asked() {
+async fn lists_are_paginated_and_invalid_queries_rejected() {
     let node = node(AccessOptions::default()).await;
     for at in 0..7 {
         node.create_queue(&format!("jobs.{at}")).await;
@@ -141,8 +143,8 @@ async fn lists_are_small_whatever_is_asked() {
 }
 
 #[tokio::test]
-async fn the_console_shows_what_its_user_may_see() {
-    let (node, _folder) = closed().await;
+async fn console_shows_only_what_the_user_may_describe() {
+    let (node, _dir) = node_with_auth().await;
     for queue in ["jobs.a", "jobs.b", "payments"] {
         node.create_queue(queue).await;
     }
@@ -150,18 +152,18 @@ async fn the_console_shows_what_its_user_may_see() {
     node.create_subscription("billing", "orders").await;
     node.create_user("ann", "correct horse", &[]).await;
     let rule = Rule {
-        who: Who::User("ann".to_owned()),
+        subject: RuleSubject::User("ann".to_owned()),
         allow: true,
         rights: Rights::of(&[Right::Read]),
         kind: Some(Kind::Queue),
-        names: Names::Prefix("jobs.".to_owned()),
+        names: ResourceNames::Prefix("jobs.".to_owned()),
     };
     node.session().add_rule(rule).await.expect("rule is added");
-    let sees = async || {
+    let is_visible = async || {
         let (head, _) = get(node.address, "/api/queues", ANN).await;
         head.starts_with("HTTP/1.1 200 ") && node.names("/api/queues", ANN).await.len() == 2
     };
-    eventually("the rule takes effect", sees).await;
+    eventually("the rule takes effect", is_visible).await;
 
     assert_eq!(node.names("/api/queues", ANN).await, ["jobs.a", "jobs.b"]);
     assert_eq!(node.view("/api/queues", ANN).await["total"], 2, "the total excludes hidden queues");
@@ -177,8 +179,8 @@ async fn the_console_shows_what_its_user_may_see() {
 }
 
 #[tokio::test]
-async fn nobody_sees_the_console_without_a_login_and_who_guesses_has_to_wait() {
-    let (node, _folder) = closed().await;
+async fn console_requires_login_and_throttles_failed_attempts() {
+    let (node, _dir) = node_with_auth().await;
     for path in ["/", "/queues", "/console.js", "/api/queues", "/nowhere"] {
         let (head, body) = get(node.address, path, "").await;
         assert!(head.starts_with("HTTP/1.1 401 "), "{path}: {head}");
@@ -189,9 +191,9 @@ async fn nobody_sees_the_console_without_a_login_and_who_guesses_has_to_wait() {
         assert!(get(node.address, path, "").await.0.starts_with("HTTP/1.1 200 "), "{path}");
     }
     for _ in 0..5 {
-        assert!(get(node.address, "/", GUESS).await.0.starts_with("HTTP/1.1 401 "));
+        assert!(get(node.address, "/", WRONG_PASSWORD).await.0.starts_with("HTTP/1.1 401 "));
     }
-    let (head, _) = get(node.address, "/", GUESS).await;
+    let (head, _) = get(node.address, "/", WRONG_PASSWORD).await;
     assert!(head.starts_with("HTTP/1.1 429 ") && head.contains("retry-after: 1"), "{head}");
     assert!(
         get(node.address, "/", ROOT).await.0.starts_with("HTTP/1.1 200 "),

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use kontiki_broker::Start;
+use kontiki_broker::BrokerConfig;
 use kontiki_broker::access::Options as AccessOptions;
 pub(super) use kontiki_broker::testing::eventually;
 use kontiki_broker::testing::{self, Disk};
@@ -27,15 +27,15 @@ impl Deref for TestNode {
 /// Starts a node and waits until it is ready.
 pub(super) async fn node(access: AccessOptions) -> TestNode {
     let clock = Arc::new(|| 1_700_000_000_000);
-    let start = Start { access, clock, ..testing::start(&Disk::new(), 0) };
+    let start = BrokerConfig { access, clock, ..testing::start(&Disk::new(), 0) };
     let base = testing::TestNode::start(start).await;
-    let (asked, shown) = (base.broker.clone(), base.broker.clone());
-    let pages = Pages {
+    let (probe_broker, console_broker) = (base.broker.clone(), base.broker.clone());
+    let endpoint = HttpEndpoint {
         node: 1,
         metrics: Arc::new(String::new),
-        ready: Arc::new(move || asked.is_ready().map(|()| asked.warning())),
-        broker: Arc::new(move || Some(shown.clone())),
+        ready: Arc::new(move || probe_broker.is_ready().map(|()| probe_broker.warning())),
+        broker: Arc::new(move || Some(console_broker.clone())),
     };
-    let (address, stop, _) = listen(pages, LIMITS).await;
+    let (address, stop, _) = listen(endpoint, LIMITS).await;
     TestNode { address, base, _stop: stop }
 }

@@ -4,7 +4,7 @@ use kontiki_broker::cluster::ClusterDescription;
 use serde::Serialize;
 
 use super::level;
-use crate::pages::Ready;
+use crate::endpoint::ReadinessCheck;
 
 /// Severity and a short text, such as `Healthy` or `2 problems`.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -14,12 +14,12 @@ pub(super) struct Health {
 }
 
 impl Health {
-    pub(super) fn of(seen: &ClusterDescription, ready: &Ready) -> Self {
+    pub(super) fn of(cluster: &ClusterDescription, ready: &ReadinessCheck) -> Self {
         // The most severe problem determines the level.
-        let worst = seen.problems.iter().map(|problem| problem.kind.severity()).max();
-        match (worst, seen.problems.len()) {
+        let worst = cluster.problems.iter().map(|problem| problem.kind.severity()).max();
+        match (worst, cluster.problems.len()) {
             (Some(worst), 1) => Self { level: level(worst), text: "1 problem".to_owned() },
-            (Some(worst), many) => Self { level: level(worst), text: format!("{many} problems") },
+            (Some(worst), count) => Self { level: level(worst), text: format!("{count} problems") },
             (None, _) if ready().is_err() => {
                 Self { level: "critical", text: "Not ready".to_owned() }
             }

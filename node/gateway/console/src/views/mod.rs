@@ -8,39 +8,39 @@ mod shards;
 mod subscriptions;
 mod topics;
 
-use kontiki_broker::activity::{Flow, SeenActivity};
+use kontiki_broker::activity::{Throughput, VisibleActivity};
 use kontiki_broker::cluster::{ClusterDescription, Severity};
 use kontiki_broker::{Error, Session};
 use serde::Serialize;
 
 use self::health::Health;
-use crate::list::{List, Query};
-use crate::pages::Ready;
+use crate::endpoint::ReadinessCheck;
+use crate::list::{ListPage, ListQuery};
 
 /// A request for a view, with the user's session.
-pub(crate) struct Asked<'a> {
+pub(crate) struct ViewRequest<'a> {
     pub(crate) node: u32,
     pub(crate) session: &'a Session,
     /// The query string.
     pub(crate) query: &'a str,
-    pub(crate) ready: &'a Ready,
+    pub(crate) ready: &'a ReadinessCheck,
 }
 
 /// Renders the view at `path`; `None` if it does not exist.
-pub(crate) async fn view(path: &str, asked: Asked<'_>) -> Option<Result<String, Error>> {
+pub(crate) async fn view(path: &str, request: ViewRequest<'_>) -> Option<Result<String, Error>> {
     Some(match path.strip_prefix("/api/")? {
-        "overview" => overview::view(&asked).await,
-        "queues" => queues::view(&asked).await,
-        "topics" => topics::view(&asked).await,
-        "subscriptions" => subscriptions::view(&asked).await,
-        "shards" => shards::view(&asked),
+        "overview" => overview::view(&request).await,
+        "queues" => queues::view(&request).await,
+        "topics" => topics::view(&request).await,
+        "subscriptions" => subscriptions::view(&request).await,
+        "shards" => shards::view(&request),
         _ => return None,
     })
 }
 
 /// A view with the fields that all responses share.
 #[derive(Serialize)]
-struct Said<T> {
+struct ViewResponse<T> {
     node: u32,
     /// Null if the user may not describe the cluster.
     health: Option<Health>,
@@ -48,45 +48,45 @@ struct Said<T> {
     view: T,
 }
 
-impl Asked<'_> {
-    fn say<T: Serialize>(
+impl ViewRequest<'_> {
+    fn render<T: Serialize>(
         &self,
-        seen: Option<&ClusterDescription>,
+        cluster: Option<&ClusterDescription>,
         view: T,
     ) -> Result<String, Error> {
-        let health = seen.map(|seen| Health::of(seen, self.ready));
-        let said = serde_json::to_string(&Said { node: self.node, health, view });
-        said.map_err(|error| Error::internal(format!("failed to serialize view: {error}")))
+        let health = cluster.map(|cluster| Health::of(cluster, self.ready));
+        let json = serde_json::to_string(&ViewResponse { node: self.node, health, view });
+        json.map_err(|error| Error::internal(format!("failed to serialize view: {error}")))
     }
 
     /// Renders one page of a list built from the cluster's activity statistics.
     async fn list<R: Serialize>(
         &self,
-        select: impl FnOnce(&SeenActivity, &Query) -> Result<List<R>, Error>,
+        select: impl FnOnce(&VisibleActivity, &ListQuery) -> Result<ListPage<R>, Error>,
     ) -> Result<String, Error> {
         #[derive(Serialize)]
-        struct Listed<'a, R> {
+        struct ListResponse<'a, R> {
             #[serde(flatten)]
-            list: List<R>,
+            list: ListPage<R>,
             /// Nodes whose statistics are missing.
             silent: &'a [u32],
         }
-        let query = Query::read(self.query)?;
-        let seen = self.session.overview()?;
+        let query = ListQuery::parse(self.query)?;
+        let cluster = self.session.overview()?;
         let activity = self.session.activity().await?;
         let list = select(&activity, &query)?;
-        self.say(seen.as_deref(), Listed { list, silent: activity.silent() })
+        self.render(cluster.as_deref(), ListResponse { list, silent: activity.unresponsive() })
     }
 }
 
 /// A status badge.
 #[derive(Debug, Clone, Serialize)]
-struct Note {
+struct Badge {
     level: &'static str,
     text: String,
 }
 
-impl Note {
+impl Badge {
     fn new(level: &'static str, text: impl Into<String>) -> Self {
         Self { level, text: text.into() }
     }
@@ -109,21 +109,21 @@ struct Rates {
     bytes_out: f64,
 }
 
-impl From<Flow> for Rates {
-    fn from(flow: Flow) -> Self {
-        let short = |rate: f64| (rate * 10.0).round() / 10.0;
+impl From<Throughput> for Rates {
+    fn from(flow: Throughput) -> Self {
+        let round = |rate: f64| (rate * 10.0).round() / 10.0;
         Self {
-            records_in: short(flow.records_in),
+            records_in: round(flow.records_in),
             bytes_in: flow.bytes_in.round(),
-            records_out: short(flow.records_out),
+            records_out: round(flow.records_out),
             bytes_out: flow.bytes_out.round(),
         }
     }
 }
 
 /// Sums the known rates; `None` if all are unknown.
-fn sum(flows: impl Iterator<Item = Option<Flow>>) -> Option<Rates> {
-    let sum = flows.flatten().reduce(|sum, one| Flow {
+fn sum(flows: impl Iterator<Item = Option<Throughput>>) -> Option<Rates> {
+    let sum = flows.flatten().reduce(|sum, one| Throughput {
         records_in: sum.records_in + one.records_in,
         bytes_in: sum.bytes_in + one.bytes_in,
         records_out: sum.records_out + one.records_out,
@@ -138,6 +138,6 @@ fn seconds(from_ms: i64, to_ms: i64) -> u64 {
 }
 
 /// Returns the sort key of an optional value. Unknown values come last in descending order.
-fn known(value: Option<impl Into<f64>>) -> f64 {
+fn sort_key(value: Option<impl Into<f64>>) -> f64 {
     value.map_or(f64::NEG_INFINITY, Into::into)
 }

@@ -3,17 +3,17 @@
 use std::cmp::Reverse;
 
 use kontiki_broker::Error;
-use kontiki_broker::activity::{QueueActivity, SeenActivity};
+use kontiki_broker::activity::{QueueActivity, VisibleActivity};
 use kontiki_broker::cluster::{ClusterDescription, NodeDescription, Problem};
 use serde::Serialize;
 
-use super::{Asked, Note, Rates, level, queues, seconds, subscriptions, sum};
+use super::{Badge, Rates, ViewRequest, level, queues, seconds, subscriptions, sum};
 
 /// Number of queues, and of subscriptions, listed on the overview.
-const SHOWN: usize = 5;
+const TOP_COUNT: usize = 5;
 
 /// Clock offsets below this are not reported.
-const CLOCK_MS: u64 = 1_000;
+const CLOCK_OFFSET_MS_MIN: u64 = 1_000;
 
 #[derive(Serialize)]
 struct Overview {
@@ -31,7 +31,7 @@ struct Overview {
 
 #[derive(Serialize)]
 struct Cluster {
-    problems: Vec<Trouble>,
+    problems: Vec<ProblemRow>,
     nodes: Vec<Node>,
     shards: usize,
     /// Number of shards that have a leader and all their replicas.
@@ -39,7 +39,7 @@ struct Cluster {
 }
 
 #[derive(Serialize)]
-struct Trouble {
+struct ProblemRow {
     level: &'static str,
     text: String,
     advice: String,
@@ -49,7 +49,7 @@ struct Trouble {
 #[derive(Serialize)]
 struct Node {
     name: u32,
-    notes: Vec<Note>,
+    notes: Vec<Badge>,
     client_address: String,
     version: String,
     leaders: u32,
@@ -81,42 +81,41 @@ struct Queues {
     dead_letters: Option<u64>,
 }
 
-pub(super) async fn view(asked: &Asked<'_>) -> Result<String, Error> {
-    let seen = asked.session.overview()?;
-    let activity = asked.session.activity().await?;
+pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let description = request.session.overview()?;
+    let activity = request.session.activity().await?;
     let now_ms = activity.time_ms();
     let mut longest: Vec<&QueueActivity> =
-        activity.queues().filter(|queue| waiting(queue) > 0).collect();
-    longest.sort_by_key(|queue| Reverse(waiting(queue)));
+        activity.queues().filter(|queue| available_count(queue) > 0).collect();
+    longest.sort_by_key(|queue| Reverse(available_count(queue)));
     let records = |behind: Option<(u64, Option<i64>)>| behind.map_or(0, |behind| behind.0);
-    let mut behind: Vec<_> =
-        activity.subscriptions().filter(|one| records(one.behind) > 0).collect();
-    behind.sort_by_key(|one| Reverse(records(one.behind)));
+    let mut behind: Vec<_> = activity.subscriptions().filter(|one| records(one.lag) > 0).collect();
+    behind.sort_by_key(|one| Reverse(records(one.lag)));
     let overview = Overview {
-        cluster: seen.as_deref().map(|seen| cluster(seen, asked)),
+        cluster: description.as_deref().map(|description| cluster(description, request)),
         topics: Topics {
             count: activity.topics().count(),
             flow: sum(activity.topics().map(|topic| topic.flow)),
         },
-        queues: all_queues(&activity),
+        queues: queue_totals(&activity),
         subscriptions: activity.subscriptions().count(),
-        longest: longest.iter().take(SHOWN).map(|queue| queues::row(queue, now_ms)).collect(),
-        behind: behind.iter().take(SHOWN).map(|one| subscriptions::row(one, now_ms)).collect(),
-        silent: activity.silent().to_vec(),
+        longest: longest.iter().take(TOP_COUNT).map(|queue| queues::row(queue, now_ms)).collect(),
+        behind: behind.iter().take(TOP_COUNT).map(|one| subscriptions::row(one, now_ms)).collect(),
+        silent: activity.unresponsive().to_vec(),
     };
-    asked.say(seen.as_deref(), overview)
+    request.render(description.as_deref(), overview)
 }
 
-fn waiting(queue: &QueueActivity) -> u64 {
-    queue.content.map_or(0, |content| content.available)
+fn available_count(queue: &QueueActivity) -> u64 {
+    queue.stats.map_or(0, |content| content.available)
 }
 
-fn all_queues(activity: &SeenActivity) -> Queues {
+fn queue_totals(activity: &VisibleActivity) -> Queues {
     let mut all = Queues { flow: sum(activity.queues().map(|it| it.flow)), ..Queues::default() };
     for queue in activity.queues() {
         all.count += 1;
-        let Some(content) = &queue.content else { continue };
-        let dead = if queue.has_dead_letters { content.available } else { 0 };
+        let Some(content) = &queue.stats else { continue };
+        let dead = if queue.is_dead_letter { content.available } else { 0 };
         for (sum, more) in [
             (&mut all.available, content.available),
             (&mut all.leased, content.leased),
@@ -129,24 +128,27 @@ fn all_queues(activity: &SeenActivity) -> Queues {
     all
 }
 
-fn cluster(seen: &ClusterDescription, asked: &Asked<'_>) -> Cluster {
-    let mut problems: Vec<Trouble> =
-        seen.problems.iter().map(|problem| trouble(problem, seen.time_ms)).collect();
-    if let (true, Err(advice)) = (problems.is_empty(), (asked.ready)()) {
-        let text = format!("node {} is not ready", asked.node);
-        problems.push(Trouble { level: "critical", text, advice, for_s: 0 });
+fn cluster(description: &ClusterDescription, request: &ViewRequest<'_>) -> Cluster {
+    let mut problems: Vec<ProblemRow> = description
+        .problems
+        .iter()
+        .map(|problem| problem_row(problem, description.time_ms))
+        .collect();
+    if let (true, Err(advice)) = (problems.is_empty(), (request.ready)()) {
+        let text = format!("node {} is not ready", request.node);
+        problems.push(ProblemRow { level: "critical", text, advice, for_s: 0 });
     }
-    let members = seen.nodes.iter().filter(|node| !node.is_removed());
+    let members = description.nodes.iter().filter(|node| !node.is_removed());
     Cluster {
         problems,
-        nodes: members.map(|member| node(member, seen.time_ms)).collect(),
-        shards: seen.shards.len(),
-        whole: seen.shards.iter().filter(|shard| shard.is_whole()).count(),
+        nodes: members.map(|member| node(member, description.time_ms)).collect(),
+        shards: description.shards.len(),
+        whole: description.shards.iter().filter(|shard| shard.is_healthy()).count(),
     }
 }
 
-fn trouble(problem: &Problem, now_ms: i64) -> Trouble {
-    Trouble {
+fn problem_row(problem: &Problem, now_ms: i64) -> ProblemRow {
+    ProblemRow {
         level: level(problem.kind.severity()),
         text: problem.text.clone(),
         advice: problem.advice.clone(),
@@ -158,18 +160,19 @@ fn node(node: &NodeDescription, now_ms: i64) -> Node {
     let mut notes = Vec::new();
     if !node.reachable {
         let since = node.unreachable_since_ms.map(|since| seconds(since, now_ms));
-        notes.push(Note::new("critical", unreachable(since)));
+        notes.push(Badge::new("critical", unreachable(since)));
     }
     if node.is_leaving() {
-        notes.push(Note::new("notice", "being removed"));
+        notes.push(Badge::new("notice", "being removed"));
     }
-    if let Some(offset) = node.clock_offset_ms.filter(|it| it.unsigned_abs() >= CLOCK_MS) {
-        let way = if offset > 0 { "ahead" } else { "behind" };
-        let text = format!("clock {} s {way}", offset.unsigned_abs() / 1_000);
-        notes.push(Note::new("warning", text));
+    if let Some(offset) = node.clock_offset_ms.filter(|it| it.unsigned_abs() >= CLOCK_OFFSET_MS_MIN)
+    {
+        let direction = if offset > 0 { "ahead" } else { "behind" };
+        let text = format!("clock {} s {direction}", offset.unsigned_abs() / 1_000);
+        notes.push(Badge::new("warning", text));
     }
     if notes.is_empty() {
-        notes.push(Note::new("good", "up"));
+        notes.push(Badge::new("good", "up"));
     }
     Node {
         name: node.node.0,

@@ -1,17 +1,17 @@
 //! The queues page: message counts, age of the oldest message, and throughput.
 
 use kontiki_broker::Error;
-use kontiki_broker::activity::{Content, QueueActivity};
+use kontiki_broker::activity::{QueueActivity, QueueStats};
 use kontiki_broker::queues::BreakerState;
 use serde::Serialize;
 
-use super::{Asked, Note, Rates, known, seconds};
+use super::{Badge, Rates, ViewRequest, seconds, sort_key};
 use crate::list::Column;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
     name: String,
-    notes: Vec<Note>,
+    notes: Vec<Badge>,
     available: Option<u64>,
     leased: Option<u64>,
     scheduled: Option<u64>,
@@ -22,34 +22,34 @@ pub(super) struct Row {
 }
 
 const COLUMNS: [Column<QueueActivity>; 10] = [
-    ("available", |queue| known(queue.content.map(|it| it.available as f64))),
-    ("leased", |queue| known(queue.content.map(|it| it.leased as f64))),
-    ("scheduled", |queue| known(queue.content.map(|it| it.scheduled as f64))),
+    ("available", |queue| sort_key(queue.stats.map(|it| it.available as f64))),
+    ("leased", |queue| sort_key(queue.stats.map(|it| it.leased as f64))),
+    ("scheduled", |queue| sort_key(queue.stats.map(|it| it.scheduled as f64))),
     // Negated, so that an earlier timestamp sorts as a greater age.
-    ("oldest", |queue| known(queue.content.and_then(|it| it.oldest_ms).map(|at| -(at as f64)))),
-    ("consumers", |queue| known(queue.content.map(|it| it.consumers))),
-    ("bytes", |queue| known(queue.content.map(|it| it.bytes as f64))),
-    ("records_in", |queue| known(queue.flow.map(|flow| flow.records_in))),
-    ("records_out", |queue| known(queue.flow.map(|flow| flow.records_out))),
-    ("bytes_in", |queue| known(queue.flow.map(|flow| flow.bytes_in))),
-    ("bytes_out", |queue| known(queue.flow.map(|flow| flow.bytes_out))),
+    ("oldest", |queue| sort_key(queue.stats.and_then(|it| it.oldest_ms).map(|at| -(at as f64)))),
+    ("consumers", |queue| sort_key(queue.stats.map(|it| it.consumers))),
+    ("bytes", |queue| sort_key(queue.stats.map(|it| it.bytes as f64))),
+    ("records_in", |queue| sort_key(queue.flow.map(|flow| flow.records_in))),
+    ("records_out", |queue| sort_key(queue.flow.map(|flow| flow.records_out))),
+    ("bytes_in", |queue| sort_key(queue.flow.map(|flow| flow.bytes_in))),
+    ("bytes_out", |queue| sort_key(queue.flow.map(|flow| flow.bytes_out))),
 ];
 
-pub(super) async fn view(asked: &Asked<'_>) -> Result<String, Error> {
-    let list = asked.list(|activity, query| {
-        let show = |queue: &QueueActivity| row(queue, activity.time_ms());
-        query.select(activity.queues(), |queue| &queue.queue, &COLUMNS, show)
+pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let list = request.list(|activity, query| {
+        let to_row = |queue: &QueueActivity| row(queue, activity.time_ms());
+        query.select(activity.queues(), |queue| &queue.queue, &COLUMNS, to_row)
     });
     list.await
 }
 
 /// Builds a queue's row, for this page and the overview.
 pub(super) fn row(queue: &QueueActivity, now_ms: i64) -> Row {
-    let content = queue.content.as_ref();
+    let content = queue.stats.as_ref();
     let oldest_ms = content.and_then(|content| content.oldest_ms);
     Row {
         name: queue.queue.clone(),
-        notes: content.and_then(|content| note(queue, content)).into_iter().collect(),
+        notes: content.and_then(|content| badge(queue, content)).into_iter().collect(),
         available: content.map(|content| content.available),
         leased: content.map(|content| content.leased),
         scheduled: content.map(|content| content.scheduled),
@@ -61,17 +61,17 @@ pub(super) fn row(queue: &QueueActivity, now_ms: i64) -> Row {
 }
 
 /// Returns a badge that explains why the queue's messages are not being consumed.
-fn note(queue: &QueueActivity, content: &Content) -> Option<Note> {
+fn badge(queue: &QueueActivity, content: &QueueStats) -> Option<Badge> {
     match content.breaker {
-        BreakerState::Open => return Some(Note::new("warning", "breaker open")),
-        BreakerState::HalfOpen => return Some(Note::new("warning", "breaker half-open")),
+        BreakerState::Open => return Some(Badge::new("warning", "breaker open")),
+        BreakerState::HalfOpen => return Some(Badge::new("warning", "breaker half-open")),
         BreakerState::Off | BreakerState::Closed => {}
     }
-    let waits = content.available > 0;
-    match (queue.has_dead_letters, content.consumers) {
-        (true, _) if waits => Some(Note::new("warning", "dead letters")),
+    let has_backlog = content.available > 0;
+    match (queue.is_dead_letter, content.consumers) {
+        (true, _) if has_backlog => Some(Badge::new("warning", "dead letters")),
         (true, _) => None,
-        (false, 0) if waits => Some(Note::new("warning", "no consumer")),
+        (false, 0) if has_backlog => Some(Badge::new("warning", "no consumer")),
         (false, _) => None,
     }
 }

@@ -4,15 +4,15 @@ use kontiki_broker::Error;
 use kontiki_broker::cluster::{ReplicaDescription, ReplicaState, ShardDescription};
 use serde::Serialize;
 
-use super::{Asked, Note};
-use crate::list::{Column, Query};
+use super::{Badge, ViewRequest};
+use crate::list::{Column, ListQuery};
 
 #[derive(Debug, Clone, Serialize)]
 struct Row {
     name: String,
-    notes: Vec<Note>,
+    notes: Vec<Badge>,
     leader: Option<u32>,
-    replicas: Vec<Note>,
+    replicas: Vec<Badge>,
     partitions: u32,
     term: u64,
     /// Severity rank for sorting; 0 is healthy.
@@ -27,13 +27,13 @@ const COLUMNS: [Column<Row>; 4] = [
     ("term", |row| row.term as f64),
 ];
 
-pub(super) fn view(asked: &Asked<'_>) -> Result<String, Error> {
-    let query = Query::read(asked.query)?;
-    let seen = asked.session.overview()?;
-    let shards = seen.as_ref().map(|seen| seen.shards.as_slice()).unwrap_or_default();
+pub(super) fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let query = ListQuery::parse(request.query)?;
+    let cluster = request.session.overview()?;
+    let shards = cluster.as_ref().map(|cluster| cluster.shards.as_slice()).unwrap_or_default();
     let rows: Vec<Row> = shards.iter().map(row).collect();
     let list = query.select(rows.iter(), |row| &row.name, &COLUMNS, Row::clone)?;
-    asked.say(seen.as_deref(), list)
+    request.render(cluster.as_deref(), list)
 }
 
 fn row(shard: &ShardDescription) -> Row {
@@ -49,7 +49,7 @@ fn row(shard: &ShardDescription) -> Row {
     let name = shard.shard.0.to_string();
     Row {
         name: if shard.shard.0 == 0 { format!("{name} (catalog)") } else { name },
-        notes: (trouble > 0).then(|| Note::new(level, text)).into_iter().collect(),
+        notes: (trouble > 0).then(|| Badge::new(level, text)).into_iter().collect(),
         leader: shard.leader.map(|node| node.0),
         replicas: shard.replicas.iter().map(replica).collect(),
         partitions: shard.partitions,
@@ -58,13 +58,15 @@ fn row(shard: &ShardDescription) -> Row {
     }
 }
 
-fn replica(replica: &ReplicaDescription) -> Note {
+fn replica(replica: &ReplicaDescription) -> Badge {
     let node = replica.node;
     match replica.state {
-        ReplicaState::CaughtUp => Note::new("plain", node.to_string()),
-        ReplicaState::Behind(u64::MAX) => Note::new("notice", format!("{node} behind")),
-        ReplicaState::Behind(entries) => Note::new("notice", format!("{node} behind by {entries}")),
-        ReplicaState::Rebuilding => Note::new("warning", format!("{node} rebuilding")),
-        ReplicaState::Unreachable => Note::new("critical", format!("{node} unreachable")),
+        ReplicaState::CaughtUp => Badge::new("plain", node.to_string()),
+        ReplicaState::Behind(u64::MAX) => Badge::new("notice", format!("{node} behind")),
+        ReplicaState::Behind(entries) => {
+            Badge::new("notice", format!("{node} behind by {entries}"))
+        }
+        ReplicaState::Rebuilding => Badge::new("warning", format!("{node} rebuilding")),
+        ReplicaState::Unreachable => Badge::new("critical", format!("{node} unreachable")),
     }
 }

@@ -4,13 +4,13 @@ use kontiki_broker::Error;
 use kontiki_broker::activity::SubscriptionActivity;
 use serde::Serialize;
 
-use super::{Asked, Note, known, seconds};
+use super::{Badge, ViewRequest, seconds, sort_key};
 use crate::list::Column;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
     name: String,
-    notes: Vec<Note>,
+    notes: Vec<Badge>,
     pattern: String,
     behind: Option<u64>,
     oldest_s: Option<u64>,
@@ -19,30 +19,30 @@ pub(super) struct Row {
 }
 
 const COLUMNS: [Column<SubscriptionActivity>; 3] = [
-    ("behind", |one| known(one.behind.map(|behind| behind.0 as f64))),
+    ("behind", |one| sort_key(one.lag.map(|behind| behind.0 as f64))),
     // Negated, so that an earlier timestamp sorts as a greater age.
-    ("oldest", |one| known(one.behind.and_then(|behind| behind.1).map(|at| -(at as f64)))),
-    ("attached", |one| known(one.attached)),
+    ("oldest", |one| sort_key(one.lag.and_then(|behind| behind.1).map(|at| -(at as f64)))),
+    ("attached", |one| sort_key(one.attached)),
 ];
 
-pub(super) async fn view(asked: &Asked<'_>) -> Result<String, Error> {
-    let list = asked.list(|activity, query| {
-        let show = |one: &SubscriptionActivity| row(one, activity.time_ms());
-        query.select(activity.subscriptions(), |one| &one.subscription, &COLUMNS, show)
+pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let list = request.list(|activity, query| {
+        let to_row = |one: &SubscriptionActivity| row(one, activity.time_ms());
+        query.select(activity.subscriptions(), |one| &one.subscription, &COLUMNS, to_row)
     });
     list.await
 }
 
 /// Builds a subscription's row, for this page and the overview.
 pub(super) fn row(one: &SubscriptionActivity, now_ms: i64) -> Row {
-    let behind = one.behind.map(|behind| behind.0);
-    let left = one.attached.is_none() && behind.is_some_and(|records| records > 0);
+    let behind = one.lag.map(|behind| behind.0);
+    let is_unconsumed = one.attached.is_none() && behind.is_some_and(|records| records > 0);
     Row {
         name: one.subscription.clone(),
-        notes: left.then(|| Note::new("warning", "no consumer")).into_iter().collect(),
+        notes: is_unconsumed.then(|| Badge::new("warning", "no consumer")).into_iter().collect(),
         pattern: one.pattern.clone(),
         behind,
-        oldest_s: one.behind.and_then(|behind| behind.1).map(|oldest| seconds(oldest, now_ms)),
+        oldest_s: one.lag.and_then(|behind| behind.1).map(|oldest| seconds(oldest, now_ms)),
         attached: one.attached,
     }
 }

@@ -4,7 +4,7 @@ use kontiki_broker::Error;
 use kontiki_broker::activity::TopicActivity;
 use serde::Serialize;
 
-use super::{Asked, Rates, known};
+use super::{Rates, ViewRequest, sort_key};
 use crate::list::Column;
 
 #[derive(Debug, Serialize)]
@@ -18,24 +18,24 @@ struct Row {
 
 const COLUMNS: [Column<TopicActivity>; 7] = [
     ("partitions", |topic| topic.partitions.into()),
-    ("records", |topic| known(topic.stored.map(|stored| stored.0 as f64))),
-    ("bytes", |topic| known(topic.stored.map(|stored| stored.1 as f64))),
-    ("records_in", |topic| known(topic.flow.map(|flow| flow.records_in))),
-    ("records_out", |topic| known(topic.flow.map(|flow| flow.records_out))),
-    ("bytes_in", |topic| known(topic.flow.map(|flow| flow.bytes_in))),
-    ("bytes_out", |topic| known(topic.flow.map(|flow| flow.bytes_out))),
+    ("records", |topic| sort_key(topic.stored.map(|stored| stored.0 as f64))),
+    ("bytes", |topic| sort_key(topic.stored.map(|stored| stored.1 as f64))),
+    ("records_in", |topic| sort_key(topic.flow.map(|flow| flow.records_in))),
+    ("records_out", |topic| sort_key(topic.flow.map(|flow| flow.records_out))),
+    ("bytes_in", |topic| sort_key(topic.flow.map(|flow| flow.bytes_in))),
+    ("bytes_out", |topic| sort_key(topic.flow.map(|flow| flow.bytes_out))),
 ];
 
-pub(super) async fn view(asked: &Asked<'_>) -> Result<String, Error> {
-    let show = |topic: &TopicActivity| Row {
+pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
+    let to_row = |topic: &TopicActivity| Row {
         name: topic.topic.clone(),
         partitions: topic.partitions,
         records: topic.stored.map(|stored| stored.0),
         bytes: topic.stored.map(|stored| stored.1),
         flow: topic.flow.map(Rates::from),
     };
-    let list = asked.list(|activity, query| {
-        query.select(activity.topics(), |topic| &topic.topic, &COLUMNS, show)
+    let list = request.list(|activity, query| {
+        query.select(activity.topics(), |topic| &topic.topic, &COLUMNS, to_row)
     });
     list.await
 }

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use kontiki_broker::Error;
-use kontiki_broker::exchanges::{Publication, Publish, Published};
+use kontiki_broker::exchanges::{Publication, Publish, PublishOutcome};
 use kontiki_broker::options::bounds;
 use kontiki_proto::v1;
 
 use crate::deadline::Deadline;
-use crate::queue::outgoing;
+use crate::queue::message_from_wire;
 use crate::{Service, fields};
 
 /// A response omits message IDs if the request produced more than this many copies in total.
@@ -17,20 +17,23 @@ const IDS_MAX: usize = 1_000;
 type PublishedResult = v1::publish_response::Result;
 
 /// Validates a publish request and converts it for the broker.
-pub(super) fn asked(request: v1::PublishRequest, deadline: Deadline) -> Result<Publish, Error> {
+pub(super) fn parse_request(
+    request: v1::PublishRequest,
+    deadline: Deadline,
+) -> Result<Publish, Error> {
     let v1::PublishRequest { exchange, messages, timeout_ms, correlation_id: _ } = request;
     let timeout_ms = match timeout_ms {
         0 => bounds::TIMEOUT_MS_DEFAULT,
-        timeout_ms => fields::fits("timeout_ms", timeout_ms, bounds::TIMEOUT_MS_MAX)?,
+        timeout_ms => fields::in_range("timeout_ms", timeout_ms, bounds::TIMEOUT_MS_MAX)?,
     };
-    let publications = (0_usize..).zip(messages).map(|(at, publication)| {
+    let publications = (0_usize..).zip(messages).map(|(index, publication)| {
         let v1::Publication { routing_key, mandatory, message, cc, bcc } = publication;
-        let message = outgoing(message.unwrap_or_default())
-            .map_err(|error| error.about(format_args!("messages[{at}]")))?;
+        let message = message_from_wire(message.unwrap_or_default())
+            .map_err(|error| error.about(format_args!("messages[{index}]")))?;
         Ok(Publication { routing_key, cc, bcc, mandatory, message })
     });
     let messages = publications.collect::<Result<_, Error>>()?;
-    let timeout = deadline.bounds(Duration::from_millis(timeout_ms.into()));
+    let timeout = deadline.limit(Duration::from_millis(timeout_ms.into()));
     Ok(Publish { exchange, messages, timeout })
 }
 
@@ -40,25 +43,25 @@ impl Service {
         request: v1::PublishRequest,
         deadline: Deadline,
     ) -> Result<v1::PublishResponse, Error> {
-        let published = self.session.publish(asked(request, deadline)?).await?;
-        Ok(v1::PublishResponse { results: self.published(published) })
+        let published = self.session.publish(parse_request(request, deadline)?).await?;
+        Ok(v1::PublishResponse { results: self.publish_results(published) })
     }
 
     /// Converts the outcomes of one request's messages to protobuf results.
-    pub(super) fn published(
+    pub(super) fn publish_results(
         &self,
-        published: Vec<Result<Published, Error>>,
+        published: Vec<Result<PublishOutcome, Error>>,
     ) -> Vec<PublishedResult> {
         let copies: usize = published.iter().flatten().map(|one| one.copies.len()).sum();
-        let result = |outcome: Result<Published, Error>| match outcome {
-            Ok(Published { copies: sent }) => {
+        let result = |outcome: Result<PublishOutcome, Error>| match outcome {
+            Ok(PublishOutcome { copies: sent }) => {
                 let queues = u32::try_from(sent.len()).unwrap_or(u32::MAX);
                 let ids = sent.into_iter().map(|sent| sent.message_id);
                 let message_ids = if copies > IDS_MAX { Vec::new() } else { ids.collect() };
                 PublishedResult { error: None, queues, message_ids }
             }
             Err(error) => PublishedResult {
-                error: Some(self.error(error)),
+                error: Some(self.wire_error(error)),
                 queues: 0,
                 message_ids: Vec::new(),
             },

@@ -11,21 +11,21 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::publish::asked;
+use super::publish::parse_request;
 use crate::deadline::Deadline;
-use crate::held::Charges;
+use crate::metering::Reservations;
 use crate::{Service, error};
-use kontiki_gateway::answers::{self, Bounds, Order, Serve};
+use kontiki_gateway::pipeline::{self, PipelineHandler, PipelineLimits, ResponseOrder};
 
 /// Publishes until the client half-closes the stream or the node stops.
 pub(super) fn serve(
     service: Service,
     requests: Streaming<v1::PublishRequest>,
     deadline: Deadline,
-    charges: Charges,
+    reservations: Reservations,
 ) -> ReceiverStream<Result<v1::PublishStreamResponse, Status>> {
-    let (sender, receiver) = mpsc::channel(answers::ANSWERS);
-    let bounds = Bounds {
+    let (sender, receiver) = mpsc::channel(pipeline::RESPONSES_MAX);
+    let bounds = PipelineLimits {
         requests: service.options.stream_unanswered_max,
         parts: service.options.stream_unanswered_messages_max,
         bytes: service.options.stream_unanswered_bytes_max,
@@ -33,22 +33,22 @@ pub(super) fn serve(
     tokio::spawn(async move {
         let session = service.session.clone();
         let publisher = session.publisher();
-        let publishes = Publishes { service, publisher, deadline, charges };
-        let order = Order::AsAsked;
-        answers::serve(requests, publishes, error::stopped(&session), bounds, order, sender).await;
+        let handler = PublishHandler { service, publisher, deadline, reservations };
+        let order = ResponseOrder::Arrival;
+        pipeline::serve(requests, handler, error::stopped(&session), bounds, order, sender).await;
     });
     ReceiverStream::new(receiver)
 }
 
 /// The request handler of one publish stream.
-struct Publishes {
+struct PublishHandler {
     service: Service,
     publisher: Publisher,
     deadline: Deadline,
-    charges: Charges,
+    reservations: Reservations,
 }
 
-impl Serve<v1::PublishRequest, v1::PublishStreamResponse> for Publishes {
+impl PipelineHandler<v1::PublishRequest, v1::PublishStreamResponse> for PublishHandler {
     fn parts(&self, request: &v1::PublishRequest) -> usize {
         request.messages.len()
     }
@@ -57,26 +57,26 @@ impl Serve<v1::PublishRequest, v1::PublishStreamResponse> for Publishes {
         request.encoded_len()
     }
 
-    fn charge(&self) -> Option<Share> {
-        self.charges.next()
+    fn take_reservation(&self) -> Option<Share> {
+        self.reservations.next()
     }
 
     fn start(&self, request: v1::PublishRequest) -> BoxFuture<'static, v1::PublishStreamResponse> {
         let correlation_id = request.correlation_id;
         let failed = move |service: &Service, error: Error| v1::PublishStreamResponse {
             correlation_id,
-            error: Some(service.error(error)),
+            error: Some(service.wire_error(error)),
             results: Vec::new(),
         };
         let service = self.service.clone();
-        match asked(request, self.deadline) {
+        match parse_request(request, self.deadline) {
             Err(error) => std::future::ready(failed(&service, error)).boxed(),
             Ok(publish) => {
                 let published = self.publisher.publish(publish);
                 async move {
                     match published.await {
                         Ok(published) => {
-                            let results = service.published(published);
+                            let results = service.publish_results(published);
                             v1::PublishStreamResponse { correlation_id, error: None, results }
                         }
                         Err(error) => failed(&service, error),

@@ -2,17 +2,18 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::exchanges::{
-    Argument, Bound, CreateExchange, Exchange, ExchangeKind, Labels, PatternSyntax, To,
+    Argument, BindingSpec, BindingTarget, CreateExchange, Exchange, ExchangeKind, Labels,
+    PatternSyntax,
 };
 use kontiki_proto::v1;
 use v1::binding::{Destination, PatternSyntax as WireSyntax};
 
 use crate::{fields, filters};
 
-pub(super) fn declared(exchange: Option<v1::Exchange>) -> Result<CreateExchange, Error> {
+pub(super) fn exchange_from_wire(exchange: Option<v1::Exchange>) -> Result<CreateExchange, Error> {
     let exchange = exchange.unwrap_or_default();
-    fields::present("exchange", &exchange.exchange)?;
-    let kind = kind(&exchange)?;
+    fields::non_empty("exchange", &exchange.exchange)?;
+    let kind = kind_from_wire(&exchange)?;
     let v1::Exchange { exchange: name, alternate, internal, auto_delete, delayed, labels, .. } =
         exchange;
     let labels = labels.iter().map(|label| label.split_once('=').unwrap_or((label, "")));
@@ -20,7 +21,7 @@ pub(super) fn declared(exchange: Option<v1::Exchange>) -> Result<CreateExchange,
     Ok(CreateExchange { name, kind, alternate, internal, auto_delete, delayed, labels })
 }
 
-fn kind(exchange: &v1::Exchange) -> Result<ExchangeKind, Error> {
+fn kind_from_wire(exchange: &v1::Exchange) -> Result<ExchangeKind, Error> {
     let header = exchange.hash_header.clone();
     let kind = match exchange.kind() {
         v1::ExchangeKind::Direct => ExchangeKind::Direct,
@@ -43,7 +44,7 @@ fn kind(exchange: &v1::Exchange) -> Result<ExchangeKind, Error> {
     Ok(kind)
 }
 
-pub(super) fn exchange(exchange: &Exchange) -> v1::Exchange {
+pub(super) fn exchange_to_wire(exchange: &Exchange) -> v1::Exchange {
     let Exchange { name, kind, alternate, internal, created_ms, auto_delete, delayed, labels } =
         exchange.clone();
     let labels = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -70,7 +71,7 @@ pub(super) fn exchange(exchange: &Exchange) -> v1::Exchange {
     }
 }
 
-pub(super) fn bound(binding: Option<v1::Binding>) -> Result<Bound, Error> {
+pub(super) fn binding_from_wire(binding: Option<v1::Binding>) -> Result<BindingSpec, Error> {
     let binding = binding.unwrap_or_default();
     let syntax = match WireSyntax::try_from(binding.syntax) {
         Ok(WireSyntax::Unspecified) => PatternSyntax::Amqp,
@@ -85,26 +86,26 @@ pub(super) fn bound(binding: Option<v1::Binding>) -> Result<Bound, Error> {
     };
     let v1::Binding { exchange, destination, key, arguments, filter, to_topic, .. } = binding;
     let to = match destination {
-        Some(Destination::Queue(name)) if to_topic => To::Topic(name),
-        Some(Destination::Queue(name)) => To::Queue(name),
-        Some(Destination::ToExchange(name)) => To::Exchange(name),
+        Some(Destination::Queue(name)) if to_topic => BindingTarget::Topic(name),
+        Some(Destination::Queue(name)) => BindingTarget::Queue(name),
+        Some(Destination::ToExchange(name)) => BindingTarget::Exchange(name),
         None => return Err(Error::invalid("binding.destination", "empty", "a queue or exchange")),
     };
     let arguments = arguments.into_iter().map(|argument| {
         let v1::binding::Argument { name, value } = argument;
         Argument { name, value: value.map(Into::into) }
     });
-    let filter = filters::text("binding.filter", filter)?;
+    let filter = filters::from_wire("binding.filter", filter)?;
     let arguments = arguments.collect();
-    Ok(Bound { source: exchange, to, key, syntax, arguments, filter, labels: Labels::new() })
+    Ok(BindingSpec { source: exchange, to, key, syntax, arguments, filter, labels: Labels::new() })
 }
 
-pub(super) fn binding(bound: Bound) -> v1::Binding {
-    let Bound { source, to, key, syntax, arguments, filter, labels: _ } = bound;
-    let to_topic = matches!(to, To::Topic(_));
+pub(super) fn binding_to_wire(bound: BindingSpec) -> v1::Binding {
+    let BindingSpec { source, to, key, syntax, arguments, filter, labels: _ } = bound;
+    let to_topic = matches!(to, BindingTarget::Topic(_));
     let destination = match to {
-        To::Queue(name) | To::Topic(name) => Destination::Queue(name),
-        To::Exchange(name) => Destination::ToExchange(name),
+        BindingTarget::Queue(name) | BindingTarget::Topic(name) => Destination::Queue(name),
+        BindingTarget::Exchange(name) => Destination::ToExchange(name),
     };
     let syntax = match syntax {
         PatternSyntax::Amqp => WireSyntax::Unspecified,
@@ -114,7 +115,7 @@ pub(super) fn binding(bound: Bound) -> v1::Binding {
         let Argument { name, value } = argument;
         v1::binding::Argument { name, value: value.map(Into::into) }
     });
-    let filter = filters::shown(filter);
+    let filter = filters::to_wire(filter);
     v1::Binding {
         exchange: source,
         destination: Some(destination),
@@ -126,11 +127,13 @@ pub(super) fn binding(bound: Bound) -> v1::Binding {
     }
 }
 
-pub(super) fn ends(destination: v1::list_bindings_request::Destination) -> To {
+pub(super) fn destination_from_wire(
+    destination: v1::list_bindings_request::Destination,
+) -> BindingTarget {
     use v1::list_bindings_request::Destination as Wire;
     match destination {
-        Wire::Queue(name) => To::Queue(name),
-        Wire::ToExchange(name) => To::Exchange(name),
+        Wire::Queue(name) => BindingTarget::Queue(name),
+        Wire::ToExchange(name) => BindingTarget::Exchange(name),
     }
 }
 
@@ -141,12 +144,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_bound_is_shown_as_it_was_asked_for() {
+    fn a_binding_round_trips() {
         let argument = |name: &str, value: Option<&'static str>| v1::binding::Argument {
             name: name.to_owned(),
             value: value.map(Into::into),
         };
-        let asked = v1::Binding {
+        let original = v1::Binding {
             to_topic: true,
             exchange: "x".to_owned(),
             destination: Some(Destination::Queue("q".to_owned())),
@@ -155,17 +158,35 @@ mod tests {
             arguments: vec![argument("a", Some("1")), argument("b", None)],
             filter: Some(v1::ContentFilter { filter: Some(Filter::PolicyOnBody("{}".to_owned())) }),
         };
-        assert_eq!(binding(bound(Some(asked.clone())).expect("valid")), asked);
-        let nowhere = v1::Binding { destination: None, ..asked.clone() };
-        assert!(bound(Some(nowhere)).expect_err("no destination").detail.contains("destination"));
-        let empty = v1::Binding { filter: Some(v1::ContentFilter::default()), ..asked.clone() };
-        assert!(bound(Some(empty)).expect_err("empty filter").detail.contains("binding.filter"));
-        let strange = v1::Binding { syntax: 9, ..asked };
-        assert!(bound(Some(strange)).expect_err("unknown syntax").detail.contains("syntax is 9"));
+        assert_eq!(
+            binding_to_wire(binding_from_wire(Some(original.clone())).expect("valid")),
+            original
+        );
+        let no_destination = v1::Binding { destination: None, ..original.clone() };
+        assert!(
+            binding_from_wire(Some(no_destination))
+                .expect_err("no destination")
+                .detail
+                .contains("destination")
+        );
+        let empty = v1::Binding { filter: Some(v1::ContentFilter::default()), ..original.clone() };
+        assert!(
+            binding_from_wire(Some(empty))
+                .expect_err("empty filter")
+                .detail
+                .contains("binding.filter")
+        );
+        let unknown_syntax = v1::Binding { syntax: 9, ..original };
+        assert!(
+            binding_from_wire(Some(unknown_syntax))
+                .expect_err("unknown syntax")
+                .detail
+                .contains("syntax is 9")
+        );
     }
 
     #[test]
-    fn an_exchange_has_a_kind_and_a_header_only_where_it_counts() {
+    fn an_exchange_needs_a_kind_and_only_consistent_hash_takes_a_header() {
         let exchange = |kind: v1::ExchangeKind| v1::Exchange {
             exchange: "x".to_owned(),
             kind: kind.into(),
@@ -173,7 +194,7 @@ mod tests {
             ..Default::default()
         };
         let header = Some("h".to_owned());
-        let declared = |kind| declared(Some(exchange(kind)));
+        let declared = |kind| exchange_from_wire(Some(exchange(kind)));
         let hash = declared(v1::ExchangeKind::ConsistentHash).expect("valid").kind;
         assert_eq!(hash, ExchangeKind::ConsistentHash { header });
         let wrong = declared(v1::ExchangeKind::Direct).expect_err("header not allowed");

@@ -1,7 +1,9 @@
 //! Consumer group administration: list, describe and reset offsets.
 
-use kontiki_broker::groups::admin::Listed;
-use kontiki_broker::groups::coordinator::{Described, Description, Kind, State};
+use kontiki_broker::groups::admin::GroupPage;
+use kontiki_broker::groups::coordinator::{
+    GroupDescription, GroupKind, GroupState, MemberDescription,
+};
 use kontiki_broker::groups::offsets::Lag;
 use kontiki_broker::{Error, Routing};
 use kontiki_proto::v1;
@@ -12,119 +14,124 @@ use crate::deadline::Deadline;
 use crate::{Service, fields, size};
 
 impl Service {
-    pub(super) async fn reset_group(
+    pub(super) async fn handle_reset_offsets(
         &self,
         request: v1::ResetOffsetsRequest,
         deadline: Deadline,
     ) -> Result<v1::ResetOffsetsResponse, Error> {
         let v1::ResetOffsetsRequest { group, offsets, forget } = request;
-        fields::present("group", &group)?;
+        fields::non_empty("group", &group)?;
         let set: Vec<(String, u32)> =
             offsets.iter().map(|one| (one.topic.clone(), one.partition)).collect();
-        let forgotten: Vec<(String, u32)> = forget.into_iter().map(wire::place).collect();
-        let mut done = Vec::new();
+        let to_delete: Vec<(String, u32)> =
+            forget.into_iter().map(wire::partition_from_wire).collect();
+        let mut results = Vec::new();
         if !set.is_empty() {
-            let offsets = offsets.into_iter().map(wire::offset).collect();
+            let offsets = offsets.into_iter().map(wire::offset_from_wire).collect();
             let reset = self.session.reset_offsets(&group, offsets);
-            done.extend(set.into_iter().zip(deadline.within("ResetOffsets", reset).await?));
+            results.extend(set.into_iter().zip(deadline.within("ResetOffsets", reset).await?));
         }
-        if !forgotten.is_empty() {
-            let places = forgotten.clone();
-            let forget = self.session.forget_offsets(&group, places, Routing::Forward);
-            done.extend(forgotten.into_iter().zip(deadline.within("ResetOffsets", forget).await?));
+        if !to_delete.is_empty() {
+            let partitions = to_delete.clone();
+            let forget = self.session.delete_offsets(&group, partitions, Routing::Forward);
+            results
+                .extend(to_delete.into_iter().zip(deadline.within("ResetOffsets", forget).await?));
         }
-        let failure = |((topic, partition), done): ((String, u32), Result<(), Error>)| {
-            let error = Some(self.error(done.err()?));
+        let failure = |((topic, partition), results): ((String, u32), Result<(), Error>)| {
+            let error = Some(self.wire_error(results.err()?));
             Some(Failure { topic, partition, error })
         };
-        Ok(v1::ResetOffsetsResponse { failures: done.into_iter().filter_map(failure).collect() })
+        Ok(v1::ResetOffsetsResponse { failures: results.into_iter().filter_map(failure).collect() })
     }
 
-    pub(super) async fn look_at_group(
+    pub(super) async fn handle_describe_group(
         &self,
         request: v1::DescribeGroupRequest,
         deadline: Deadline,
     ) -> Result<v1::DescribeGroupResponse, Error> {
         let v1::DescribeGroupRequest { group, after } = request;
-        fields::present("group", &group)?;
+        fields::non_empty("group", &group)?;
         let is_first = after.is_none();
-        let looked = async {
+        let describe = async {
             let described = self.session.describe_group(&group, Routing::Forward).await?;
-            let lag = self.session.group_lag(&group, after.map(wire::place)).await?;
+            let lag = self.session.group_lag(&group, after.map(wire::partition_from_wire)).await?;
             Ok::<_, Error>((described, lag))
         };
-        let (described, (lag, more)) = deadline.within("DescribeGroup", looked).await?;
-        let Description { kind, state, epoch, protocol, members, .. } = described;
+        let (described, (lag, more)) = deadline.within("DescribeGroup", describe).await?;
+        let GroupDescription { kind, state, epoch, protocol, members, .. } = described;
         let bytes_max = self.options.answer_bytes_max;
         let members: Vec<v1::GroupMember> = match is_first {
-            true => members.into_iter().map(|member| self.member(member)).collect(),
+            true => members.into_iter().map(|member| self.member_to_wire(member)).collect(),
             false => Vec::new(),
         };
         let count = members.len();
         let (members, _) = size::page(members, bytes_max / 2);
         let left = bytes_max.saturating_sub(members.iter().map(size::of).sum());
-        let (offsets, cut) = size::page(lag.into_iter().map(shown).collect(), left);
+        let (offsets, truncated) = size::page(lag.into_iter().map(lag_to_wire).collect(), left);
         Ok(v1::DescribeGroupResponse {
-            state: shown_state(state).into(),
-            kind: shown_kind(kind).into(),
+            state: state_to_wire(state).into(),
+            kind: kind_to_wire(kind).into(),
             epoch,
             assignor: protocol,
             members_left_out: u32::try_from(count - members.len()).unwrap_or(u32::MAX),
             members,
             offsets,
-            more: more || cut,
+            more: more || truncated,
         })
     }
 
-    fn member(&self, member: Described) -> v1::GroupMember {
+    fn member_to_wire(&self, member: MemberDescription) -> v1::GroupMember {
         let at = |(topic, partition)| v1::TopicPartition { topic, partition };
         let partitions = self.session.partitions_of(&member).into_iter().map(at).collect();
         v1::GroupMember {
             member_id: member.member,
-            instance: member.about.instance.unwrap_or_default(),
-            client: member.about.client,
-            host: member.about.host,
+            instance: member.info.instance.unwrap_or_default(),
+            client: member.info.client,
+            host: member.info.host,
             partitions,
         }
     }
 
-    pub(super) async fn all_groups(
+    pub(super) async fn handle_list_groups(
         &self,
         request: v1::ListGroupsRequest,
         deadline: Deadline,
     ) -> Result<v1::ListGroupsResponse, Error> {
         let v1::ListGroupsRequest { after, limit } = request;
         let listed = self.session.list_groups(&after, limit);
-        let Listed { groups, more, silent } = deadline.within("ListGroups", listed).await?;
+        let GroupPage { groups, more, unavailable: silent } =
+            deadline.within("ListGroups", listed).await?;
         let groups = groups.into_iter().map(|(group, head)| v1::ListedGroup {
             group,
-            kind: shown_kind(head.kind).into(),
+            kind: kind_to_wire(head.kind).into(),
             members: head.members,
             epoch: head.epoch,
             changed_ms: head.saved_ms,
         });
-        let (groups, cut) = size::page(groups.collect(), self.options.answer_bytes_max);
-        Ok(v1::ListGroupsResponse { groups, more: more || cut, silent_shards: silent })
+        let (groups, truncated) = size::page(groups.collect(), self.options.answer_bytes_max);
+        Ok(v1::ListGroupsResponse { groups, more: more || truncated, silent_shards: silent })
     }
 }
 
-fn shown_kind(kind: Kind) -> v1::GroupKind {
+fn kind_to_wire(kind: GroupKind) -> v1::GroupKind {
     match kind {
-        Kind::Offsets => v1::GroupKind::Offsets,
-        Kind::Classic => v1::GroupKind::Classic,
-        Kind::Consumer => v1::GroupKind::Consumer,
+        GroupKind::Offsets => v1::GroupKind::Offsets,
+        GroupKind::Classic => v1::GroupKind::Classic,
+        GroupKind::Consumer => v1::GroupKind::Consumer,
     }
 }
 
-fn shown_state(state: State) -> v1::GroupState {
+fn state_to_wire(state: GroupState) -> v1::GroupState {
     match state {
-        State::Empty => v1::GroupState::Empty,
-        State::Joining | State::Syncing | State::Reconciling => v1::GroupState::Rebalancing,
-        State::Stable => v1::GroupState::Stable,
+        GroupState::Empty => v1::GroupState::Empty,
+        GroupState::Joining | GroupState::Syncing | GroupState::Reconciling => {
+            v1::GroupState::Rebalancing
+        }
+        GroupState::Stable => v1::GroupState::Stable,
     }
 }
 
-fn shown(lag: Lag) -> v1::GroupLag {
+fn lag_to_wire(lag: Lag) -> v1::GroupLag {
     let records = lag.records();
     let Lag { position, range, oldest_ms } = lag;
     // Without a committed offset, lag counts from the log start offset, and `committed_ms` is 0.

@@ -9,7 +9,7 @@ mod stream;
 mod wire;
 
 use kontiki_broker::Routing;
-use kontiki_gateway::line::Line;
+use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_proto::v1;
 use kontiki_proto::v1::groups_server::Groups;
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::Service;
 use super::deadline::Deadline;
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Groups for Service {
@@ -27,8 +27,8 @@ impl Groups for Service {
     async fn join(
         &self,
         request: Request<Streaming<v1::JoinGroupRequest>>,
-    ) -> Answer<Self::JoinStream> {
-        let from = request.extensions().get::<Line>().and_then(Line::from);
+    ) -> RpcResult<Self::JoinStream> {
+        let from = request.extensions().get::<PeerInfo>().and_then(PeerInfo::remote_address);
         let host = from.map(|from| from.ip().to_string()).unwrap_or_default();
         Ok(Response::new(stream::serve(self.clone(), host, request.into_inner())))
     }
@@ -36,38 +36,38 @@ impl Groups for Service {
     async fn reset_offsets(
         &self,
         request: Request<v1::ResetOffsetsRequest>,
-    ) -> Answer<v1::ResetOffsetsResponse> {
-        let deadline = Deadline::of(request.metadata());
-        let done = self.reset_group(request.into_inner(), deadline).await;
-        done.map(Response::new).map_err(|error| self.status(error))
+    ) -> RpcResult<v1::ResetOffsetsResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        let result = self.handle_reset_offsets(request.into_inner(), deadline).await;
+        result.map(Response::new).map_err(|error| self.status(error))
     }
 
     async fn describe_group(
         &self,
         request: Request<v1::DescribeGroupRequest>,
-    ) -> Answer<v1::DescribeGroupResponse> {
-        let deadline = Deadline::of(request.metadata());
-        let described = self.look_at_group(request.into_inner(), deadline).await;
+    ) -> RpcResult<v1::DescribeGroupResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        let described = self.handle_describe_group(request.into_inner(), deadline).await;
         described.map(Response::new).map_err(|error| self.status(error))
     }
 
     async fn list_groups(
         &self,
         request: Request<v1::ListGroupsRequest>,
-    ) -> Answer<v1::ListGroupsResponse> {
-        let deadline = Deadline::of(request.metadata());
-        let listed = self.all_groups(request.into_inner(), deadline).await;
+    ) -> RpcResult<v1::ListGroupsResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        let listed = self.handle_list_groups(request.into_inner(), deadline).await;
         listed.map(Response::new).map_err(|error| self.status(error))
     }
 
     async fn delete_group(
         &self,
         request: Request<v1::DeleteGroupRequest>,
-    ) -> Answer<v1::DeleteGroupResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::DeleteGroupResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let group = request.into_inner().group;
         let deleted = async {
-            super::fields::present("group", &group)?;
+            super::fields::non_empty("group", &group)?;
             let deleted = self.session.delete_group(&group, Routing::Forward);
             deadline.within("DeleteGroup", deleted).await
         };

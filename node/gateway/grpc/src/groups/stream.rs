@@ -2,7 +2,7 @@
 //! may read a partition as soon as it is released.
 
 use futures_util::{Stream, StreamExt as _};
-use kontiki_broker::groups::membership::{Membership, News};
+use kontiki_broker::groups::membership::{Membership, MembershipEvent};
 use kontiki_broker::groups::offsets::Offset;
 use kontiki_broker::{Code, Error, Routing};
 use kontiki_proto::v1;
@@ -15,16 +15,16 @@ use super::wire;
 use crate::Service;
 
 /// Maximum number of responses buffered for the client.
-const ANSWERS_MAX: usize = 4;
+const RESPONSES_MAX: usize = 4;
 
-type Answers = mpsc::Sender<Result<v1::JoinGroupResponse, Status>>;
+type ResponseSender = mpsc::Sender<Result<v1::JoinGroupResponse, Status>>;
 
 /// The way in which a client ended its stream.
-enum End {
+enum StreamEnd {
     /// The client asked to leave the group.
-    Leaves,
+    Left,
     /// The client disconnected and may reconnect.
-    Gone,
+    Disconnected,
 }
 
 pub(super) fn serve(
@@ -32,11 +32,11 @@ pub(super) fn serve(
     host: String,
     requests: Streaming<v1::JoinGroupRequest>,
 ) -> ReceiverStream<Result<v1::JoinGroupResponse, Status>> {
-    let (answers, receiver) = mpsc::channel(ANSWERS_MAX);
+    let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
     tokio::spawn(async move {
-        if let Err(error) = run(&service, host, requests, &answers).await {
+        if let Err(error) = run(&service, host, requests, &responses).await {
             // The client may have disconnected.
-            let _ = answers.send(Err(service.status(error))).await;
+            let _ = responses.send(Err(service.status(error))).await;
         }
     });
     ReceiverStream::new(receiver)
@@ -46,27 +46,27 @@ async fn run(
     service: &Service,
     host: String,
     mut requests: Streaming<v1::JoinGroupRequest>,
-    answers: &Answers,
+    responses: &ResponseSender,
 ) -> Result<(), Error> {
     let first = tokio::select! {
         first = requests.message() => first,
-        () = answers.closed() => return Ok(()),
+        () = responses.closed() => return Ok(()),
         error = service.session.ended() => return Err(error),
     };
     let Ok(Some(mut first)) = first else { return Ok(()) };
-    let wanted = first.member.take();
-    let wanted = wanted.ok_or_else(|| {
+    let join_request = first.member.take();
+    let join_request = join_request.ok_or_else(|| {
         Error::invalid("member", "absent", "the group to join, in the first message")
     })?;
-    let mut member = service.session.join_group(wire::join(wanted, host)?)?;
+    let mut member = service.session.join_group(wire::join_from_wire(join_request, host)?)?;
     let ended = tokio::select! {
         biased;
         error = service.session.ended() => Err(error),
-        ended = follow(service, &mut member, requests, answers) => ended,
+        ended = serve_member(service, &mut member, requests, responses) => ended,
     };
     match ended {
-        Ok(End::Leaves) => member.leave().await,
-        Ok(End::Gone) => {
+        Ok(StreamEnd::Left) => member.leave().await,
+        Ok(StreamEnd::Disconnected) => {
             member.linger();
             Ok(())
         }
@@ -83,72 +83,72 @@ async fn run(
 }
 
 /// Serves the member until the client leaves or disconnects, or the group removes it.
-async fn follow(
+async fn serve_member(
     service: &Service,
     member: &mut Membership,
     requests: impl Stream<Item = Result<v1::JoinGroupRequest, Status>> + Send,
-    answers: &Answers,
-) -> Result<End, Error> {
+    responses: &ResponseSender,
+) -> Result<StreamEnd, Error> {
     tokio::pin!(requests);
     let bytes_max = service.options.answer_bytes_max;
     loop {
-        let told = async {
+        let next_event = async {
             // The client has disconnected; the `closed` branch handles that.
-            let Ok(permit) = answers.reserve().await else { return std::future::pending().await };
+            let Ok(permit) = responses.reserve().await else { return std::future::pending().await };
             Ok::<_, Error>((permit, member.next().await?))
         };
         tokio::select! {
             request = requests.next() => match request {
                 Some(Ok(request)) => {
                     let leaves = request.leave;
-                    take(service, member, request, answers).await?;
+                    handle_request(service, member, request, responses).await?;
                     if leaves {
-                        return Ok(End::Leaves);
+                        return Ok(StreamEnd::Left);
                     }
                 }
-                Some(Err(_)) | None => return Ok(End::Gone),
+                Some(Err(_)) | None => return Ok(StreamEnd::Disconnected),
             },
-            told = told => {
-                let (permit, news) = told?;
-                let mut said = match news {
-                    News::Still => vec![v1::JoinGroupResponse::default()],
-                    News::Assigned(assignment) => wire::assignment(assignment, bytes_max),
+            next_event = next_event => {
+                let (permit, event) = next_event?;
+                let mut messages = match event {
+                    MembershipEvent::Unchanged => vec![v1::JoinGroupResponse::default()],
+                    MembershipEvent::Assigned(assignment) => wire::assignment_responses(assignment, bytes_max),
                 }.into_iter();
-                if let Some(first) = said.next() {
+                if let Some(first) = messages.next() {
                     permit.send(Ok(first));
                 }
-                for more in said {
-                    if answers.send(Ok(more)).await.is_err() {
-                        return Ok(End::Gone);
+                for more in messages {
+                    if responses.send(Ok(more)).await.is_err() {
+                        return Ok(StreamEnd::Disconnected);
                     }
                 }
             }
-            () = answers.closed() => return Ok(End::Gone),
+            () = responses.closed() => return Ok(StreamEnd::Disconnected),
         }
     }
 }
 
-async fn take(
+async fn handle_request(
     service: &Service,
     member: &mut Membership,
     request: v1::JoinGroupRequest,
-    answers: &Answers,
+    responses: &ResponseSender,
 ) -> Result<(), Error> {
-    let v1::JoinGroupRequest { member: again, commit, commit_id, released, .. } = request;
-    if again.is_some() {
+    let v1::JoinGroupRequest { member: repeated_join, commit, commit_id, released, .. } = request;
+    if repeated_join.is_some() {
         let expected = "no value after the first message (open a new stream to join again)";
         return Err(Error::invalid("member", "set", expected));
     }
     if !commit.is_empty() {
-        let offsets = commit.into_iter().map(wire::offset).collect();
+        let offsets = commit.into_iter().map(wire::offset_from_wire).collect();
         let failures = self::commit(service, member, offsets).await;
         let committed = Some(Committed { commit_id, failures });
         // A disconnect is detected by the caller's loop.
-        let _ = answers.send(Ok(v1::JoinGroupResponse { committed, assignment: None })).await;
+        let _ = responses.send(Ok(v1::JoinGroupResponse { committed, assignment: None })).await;
     }
-    member.release(released.into_iter().map(wire::place));
+    member.release(released.into_iter().map(wire::partition_from_wire));
     // Restart the session timeout, so that the time spent on this request does not count.
-    member.heard();
+    member.renew_session();
     Ok(())
 }
 
@@ -156,28 +156,28 @@ async fn take(
 async fn commit(service: &Service, member: &mut Membership, offsets: Vec<Offset>) -> Vec<Failure> {
     let mut failures = Vec::new();
     let mut fail = |(topic, partition): (String, u32), error: Error| {
-        failures.push(Failure { topic, partition, error: Some(service.error(error)) });
+        failures.push(Failure { topic, partition, error: Some(service.wire_error(error)) });
     };
-    let mut its_own = Vec::with_capacity(offsets.len());
+    let mut owned = Vec::with_capacity(offsets.len());
     for offset in offsets {
-        match member.check(&offset.topic, offset.partition) {
-            Ok(()) => its_own.push(offset),
+        match member.check_owned(&offset.topic, offset.partition) {
+            Ok(()) => owned.push(offset),
             Err(error) => fail((offset.topic, offset.partition), error),
         }
     }
-    if its_own.is_empty() {
+    if owned.is_empty() {
         return failures;
     }
-    let places: Vec<(String, u32)> =
-        its_own.iter().map(|one| (one.topic.clone(), one.partition)).collect();
-    let (group, by) = (member.group().to_owned(), member.committer());
-    match service.session.commit_offsets(&group, by, its_own, Routing::Forward).await {
-        Ok(done) => {
-            for (place, done) in places.into_iter().zip(done) {
-                done.err().into_iter().for_each(|error| fail(place.clone(), error));
+    let partitions: Vec<(String, u32)> =
+        owned.iter().map(|one| (one.topic.clone(), one.partition)).collect();
+    let (group, committer) = (member.group().to_owned(), member.committer());
+    match service.session.commit_offsets(&group, committer, owned, Routing::Forward).await {
+        Ok(outcome) => {
+            for (place, outcome) in partitions.into_iter().zip(outcome) {
+                outcome.err().into_iter().for_each(|error| fail(place.clone(), error));
             }
         }
-        Err(error) => places.into_iter().for_each(|place| fail(place, error.clone())),
+        Err(error) => partitions.into_iter().for_each(|place| fail(place, error.clone())),
     }
     failures
 }

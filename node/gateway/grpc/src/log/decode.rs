@@ -4,7 +4,7 @@
 //! corruption.
 
 use bytes::Bytes;
-use kontiki_broker::fetch::{Allowed, Fetched};
+use kontiki_broker::fetch::{ByteAllowance, FetchedRecords};
 use kontiki_broker::options::bounds;
 use kontiki_broker::{Code, Error, Kind};
 use kontiki_proto::v1;
@@ -13,7 +13,7 @@ use kontiki_records::{Batch, Decompressor, Limits, RecordRef};
 use crate::size;
 
 /// The widest limits for a batch. The topic's own limits were checked when it was produced.
-const STORED: Limits = Limits {
+const STORED_LIMITS: Limits = Limits {
     batch_bytes_max: bounds::BATCH_BYTES_MAX,
     decompressed_bytes_max: i32::MAX.cast_unsigned(),
     records_max: i32::MAX.cast_unsigned(),
@@ -26,13 +26,13 @@ const STORED: Limits = Limits {
 pub(super) struct Decoder {
     decompressor: Decompressor,
     /// Remaining budget for decompressed bytes.
-    left: usize,
-    begun: bool,
+    remaining_bytes: usize,
+    has_decoded: bool,
 }
 
 /// The decoded records of one partition.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Decoded {
+pub(super) struct DecodedRecords {
     pub(super) records: Vec<v1::Record>,
     /// The offset to fetch next: the one after the last record that fit into the response.
     pub(super) next_offset: u64,
@@ -44,7 +44,11 @@ impl Decoder {
     /// Creates a decoder that decompresses at most `bytes_max` bytes, but always at least one
     /// batch.
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { decompressor: Decompressor::default(), left: bytes_max, begun: false }
+        Self {
+            decompressor: Decompressor::default(),
+            remaining_bytes: bytes_max,
+            has_decoded: false,
+        }
     }
 
     /// Decodes the records from offset `from` on, within the size limits of `allowed`.
@@ -53,35 +57,36 @@ impl Decoder {
     /// A batch is corrupt.
     pub(super) fn records(
         &mut self,
-        fetched: Fetched,
+        fetched: FetchedRecords,
         from: u64,
-        allowed: Allowed,
-    ) -> Result<Decoded, Error> {
-        let mut decoded = Decoded { next_offset: from, ..Decoded::default() };
+        allowed: ByteAllowance,
+    ) -> Result<DecodedRecords, Error> {
+        let mut decoded = DecodedRecords { next_offset: from, ..DecodedRecords::default() };
         if allowed.first == 0 && !fetched.batches.is_empty() {
             return Ok(decoded);
         }
         for bytes in fetched.batches {
-            let batch = Batch::from_verified(bytes, &STORED).map_err(|why| damaged(from, &why))?;
+            let batch = Batch::from_verified(bytes, &STORED_LIMITS)
+                .map_err(|cause| corrupt_batch(from, &cause))?;
             if batch.header().control {
                 continue;
             }
             let base = offset(batch.header().base_offset);
-            let decompressed = batch.decompressed(&STORED, &mut self.decompressor);
-            let bytes = decompressed.map_err(|why| damaged(base, &why))?;
-            if self.begun && bytes.len() > self.left {
+            let decompressed = batch.decompressed(&STORED_LIMITS, &mut self.decompressor);
+            let bytes = decompressed.map_err(|cause| corrupt_batch(base, &cause))?;
+            if self.has_decoded && bytes.len() > self.remaining_bytes {
                 decoded.next_offset = base.max(from);
                 return Ok(decoded);
             }
-            self.begun = true;
-            self.left = self.left.saturating_sub(bytes.len());
-            for record in batch.record_refs(&bytes, &STORED) {
-                let record = record.map_err(|why| damaged(base, &why))?;
+            self.has_decoded = true;
+            self.remaining_bytes = self.remaining_bytes.saturating_sub(bytes.len());
+            for record in batch.record_refs(&bytes, &STORED_LIMITS) {
+                let record = record.map_err(|cause| corrupt_batch(base, &cause))?;
                 let at = offset(record.offset);
                 if at < from {
                     continue;
                 }
-                let record = wire(&bytes, record);
+                let record = record_to_wire(&bytes, record);
                 let size = size::of(&record) as u64;
                 if !allowed.fits(decoded.bytes, size) {
                     decoded.next_offset = at;
@@ -97,7 +102,7 @@ impl Decoder {
 }
 
 /// Converts a record to its protobuf message, without copying key, value or header values.
-fn wire(bytes: &Bytes, record: RecordRef<'_>) -> v1::Record {
+fn record_to_wire(bytes: &Bytes, record: RecordRef<'_>) -> v1::Record {
     let share = |part: Option<&[u8]>| part.map(|part| bytes.slice_ref(part));
     let header = |(name, value)| v1::Header {
         name: String::from_utf8_lossy(name).into_owned(),
@@ -116,9 +121,9 @@ fn offset(stored: i64) -> u64 {
     u64::try_from(stored).unwrap_or_default()
 }
 
-fn damaged(offset: u64, why: &kontiki_records::Error) -> Error {
+fn corrupt_batch(offset: u64, cause: &kontiki_records::Error) -> Error {
     let detail = format!(
-        "corrupt record batch at offset {offset} ({why}): transfer leadership to read it from \
+        "corrupt record batch at offset {offset} ({cause}): transfer leadership to read it from \
          another replica, or skip the batch"
     );
     Error::new(Kind::Internal, Code::CORRUPT, detail)

@@ -17,14 +17,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::fetch;
-use super::pieces::pieces;
+use super::split::split_partition;
 use crate::Service;
 
 /// Capacity of the response channel: one slot for fetched records, and one for the rejection of an
 /// `open` request.
-const ANSWERS: usize = 2;
+const RESPONSES_MAX: usize = 2;
 
-type Answers = mpsc::Sender<Result<v1::FetchStreamResponse, Status>>;
+type ResponseSender = mpsc::Sender<Result<v1::FetchStreamResponse, Status>>;
 
 /// The control half of a reader: opens and closes partitions, and adds credit.
 trait Control: Send {
@@ -60,25 +60,25 @@ impl Output for ReaderOutput {
 
 impl Service {
     /// Reads until the client half-closes the stream, its permissions change, or the node stops.
-    pub(super) fn read_stream(
+    pub(super) fn handle_fetch_stream(
         &self,
         requests: Streaming<v1::FetchStreamRequest>,
     ) -> ReceiverStream<Result<v1::FetchStreamResponse, Status>> {
-        let (answers, receiver) = mpsc::channel(ANSWERS);
+        let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
         let (control, output) = self.session.reader();
         let service = self.clone();
         tokio::spawn(async move {
-            let wire = |error| service.error(error);
+            let wire = |error| service.wire_error(error);
             let stopped = service.session.stopped();
             let bytes_max = service.options.answer_bytes_max;
-            let told = answers.clone();
+            let error_sender = responses.clone();
             tokio::select! {
                 biased;
-                error = service.session.rights_ended() => {
+                error = service.session.permissions_changed() => {
                     // The client may have disconnected.
-                    let _ = told.send(Err(service.status(error))).await;
+                    let _ = error_sender.send(Err(service.status(error))).await;
                 }
-                () = serve(requests, (control, output), stopped, wire, (answers, bytes_max)) => {}
+                () = serve(requests, (control, output), stopped, wire, (responses, bytes_max)) => {}
             }
         });
         ReceiverStream::new(receiver)
@@ -89,19 +89,19 @@ impl Service {
 /// Reads do not advance it, because an in-flight read may belong to the position before the client
 /// reopened the partition.
 #[derive(Debug, Default)]
-struct Wanted(Mutex<HashMap<(String, u32), u64>>);
+struct StartOffsets(Mutex<HashMap<(String, u32), u64>>);
 
-impl Wanted {
+impl StartOffsets {
     fn set(&self, partition: &FetchPartition) {
         let key = (partition.topic.clone(), partition.partition);
         self.lock().insert(key, partition.offset);
     }
 
-    fn forget(&self, topic: String, partition: u32) {
+    fn remove(&self, topic: String, partition: u32) {
         self.lock().remove(&(topic, partition));
     }
 
-    fn from(&self, topic: &str, partition: u32) -> u64 {
+    fn start_offset(&self, topic: &str, partition: u32) -> u64 {
         self.lock().get(&(topic.to_owned(), partition)).copied().unwrap_or_default()
     }
 
@@ -111,11 +111,11 @@ impl Wanted {
 }
 
 /// State shared by the request and response halves of a stream.
-struct Reading<W> {
+struct FetchStreamState<W> {
     format: v1::RecordFormat,
-    wanted: Wanted,
+    start_offsets: StartOffsets,
     wire: W,
-    answers: Answers,
+    responses: ResponseSender,
     /// Maximum size of one response.
     bytes_max: usize,
 }
@@ -125,37 +125,43 @@ async fn serve(
     (control, output): (impl Control, impl Output),
     stopped: impl Future<Output = ()>,
     wire: impl Fn(Error) -> v1::Error,
-    (answers, bytes_max): (Answers, usize),
+    (responses, bytes_max): (ResponseSender, usize),
 ) {
     tokio::pin!(requests);
     let first = tokio::select! {
-        () = answers.closed() => return,
-        () = stopped => Err(refused(Error::stopping(), &wire)),
+        () = responses.closed() => return,
+        () = stopped => Err(end_status(Error::stopping(), &wire)),
         first = requests.next() => match first {
             None => return,
             Some(first) => first,
         },
     };
     let format = first.and_then(|first| {
-        let format = fetch::format(first.format).map_err(|error| refused(error, &wire))?;
+        let format = fetch::parse_format(first.format).map_err(|error| end_status(error, &wire))?;
         Ok((format, first.request))
     });
     let (format, first) = match format {
-        Ok(begun) => begun,
+        Ok(parsed) => parsed,
         Err(status) => {
-            let _ = answers.send(Err(status)).await;
+            let _ = responses.send(Err(status)).await;
             return;
         }
     };
-    let reading = Reading { format, wanted: Wanted::default(), wire, answers, bytes_max };
-    let end = reading.run(first, requests, control, output).await;
+    let state = FetchStreamState {
+        format,
+        start_offsets: StartOffsets::default(),
+        wire,
+        responses,
+        bytes_max,
+    };
+    let end = state.run(first, requests, control, output).await;
     if let Err(status) = end {
         // The client may have disconnected.
-        let _ = reading.answers.send(Err(status)).await;
+        let _ = state.responses.send(Err(status)).await;
     }
 }
 
-impl<W: Fn(Error) -> v1::Error> Reading<W> {
+impl<W: Fn(Error) -> v1::Error> FetchStreamState<W> {
     async fn run(
         &self,
         first: Option<Request>,
@@ -163,18 +169,18 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
         control: impl Control,
         output: impl Output,
     ) -> Result<(), Status> {
-        let steered = self.steer(first, requests, control);
+        let applied = self.apply_requests(first, requests, control);
         let sent = self.send(output);
-        tokio::pin!(steered, sent);
+        tokio::pin!(applied, sent);
         tokio::select! {
-            () = self.answers.closed() => Ok(()),
+            () = self.responses.closed() => Ok(()),
             // The reader ended before the client did, so the node is stopping.
-            () = &mut sent => Err(refused(Error::stopping(), &self.wire)),
-            steered = &mut steered => {
-                steered?;
+            () = &mut sent => Err(end_status(Error::stopping(), &self.wire)),
+            applied = &mut applied => {
+                applied?;
                 // The client half-closed the stream: send the records that were already read.
                 tokio::select! {
-                    () = self.answers.closed() => {}
+                    () = self.responses.closed() => {}
                     () = sent => {}
                 }
                 Ok(())
@@ -183,7 +189,7 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
     }
 
     /// Applies the client's requests until it half-closes the stream.
-    async fn steer(
+    async fn apply_requests(
         &self,
         first: Option<Request>,
         requests: impl Stream<Item = Result<v1::FetchStreamRequest, Status>> + Send,
@@ -191,74 +197,74 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
     ) -> Result<(), Status> {
         // The first message may contain only the format.
         if let Some(first) = first {
-            self.follow(first, &control).await?;
+            self.apply_request(first, &control).await?;
         }
         tokio::pin!(requests);
         while let Some(request) = requests.next().await {
             let v1::FetchStreamRequest { format, request } = request?;
             if format != 0 && format != i32::from(self.format) {
                 let expected = "the format of the first message, or no value";
-                return Err(self.refused(Error::invalid("format", format, expected)));
+                return Err(self.end_status(Error::invalid("format", format, expected)));
             }
             let Some(request) = request else {
                 let expected = "open, close or credit";
-                return Err(self.refused(Error::invalid("request", "absent", expected)));
+                return Err(self.end_status(Error::invalid("request", "absent", expected)));
             };
-            self.follow(request, &control).await?;
+            self.apply_request(request, &control).await?;
         }
         Ok(())
     }
 
-    async fn follow(&self, request: Request, control: &impl Control) -> Result<(), Status> {
+    async fn apply_request(&self, request: Request, control: &impl Control) -> Result<(), Status> {
         match request {
             Request::Open(open) => {
-                let Some(asked) = open.partition else {
+                let Some(requested) = open.partition else {
                     let error = Error::invalid("open.partition", "absent", "a partition");
-                    return Err(self.refused(error));
+                    return Err(self.end_status(error));
                 };
-                let wanted = fetch::wanted("open.partition.topic", asked)
-                    .map_err(|error| self.refused(error))?;
-                let named = (wanted.topic.clone(), wanted.partition);
+                let partition = fetch::parse_partition("open.partition.topic", requested)
+                    .map_err(|error| self.end_status(error))?;
+                let key = (partition.topic.clone(), partition.partition);
                 // Store the start offset before the reader can return records.
-                self.wanted.set(&wanted);
-                if let Err(error) = control.open(wanted) {
-                    self.refuse_partition(named, error).await;
+                self.start_offsets.set(&partition);
+                if let Err(error) = control.open(partition) {
+                    self.reject_partition(key, error).await;
                 }
             }
             Request::Close(close) => {
                 control.close(&close.topic, close.partition);
-                self.wanted.forget(close.topic, close.partition);
+                self.start_offsets.remove(close.topic, close.partition);
             }
             Request::Credit(credit) => {
-                control.credit(credit.bytes).map_err(|error| self.refused(error))?;
+                control.credit(credit.bytes).map_err(|error| self.end_status(error))?;
             }
         }
         Ok(())
     }
 
-    async fn refuse_partition(&self, (topic, partition): (String, u32), error: Error) {
-        self.wanted.forget(topic.clone(), partition);
+    async fn reject_partition(&self, (topic, partition): (String, u32), error: Error) {
+        self.start_offsets.remove(topic.clone(), partition);
         let error = Some((self.wire)(error));
-        let refused = v1::FetchedPartition { topic, partition, error, ..Default::default() };
-        let answer = v1::FetchStreamResponse { partition: Some(refused), credit_used: 0 };
+        let rejected = v1::FetchedPartition { topic, partition, error, ..Default::default() };
+        let response = v1::FetchStreamResponse { partition: Some(rejected), credit_used: 0 };
         // If the client has disconnected, `run` ends the stream.
-        let _ = self.answers.send(Ok(answer)).await;
+        let _ = self.responses.send(Ok(response)).await;
     }
 
     /// Sends fetched records until the reader ends.
     async fn send(&self, mut output: impl Output) {
         // Do not read more until the connection has taken the previous response.
-        while let Ok(mut room) = self.answers.reserve_many(ANSWERS).await {
-            let Some(permit) = room.next() else { return };
-            drop(room);
+        while let Ok(mut permits) = self.responses.reserve_many(RESPONSES_MAX).await {
+            let Some(permit) = permits.next() else { return };
+            drop(permits);
             let Some((fetched, credit_used)) = output.next().await else { return };
             // The reader has advanced past these records, so all of them must be sent now.
-            let mut pieces = self.answer(fetched, credit_used).into_iter();
-            if let Some(first) = pieces.next() {
+            let mut parts = self.split_responses(fetched, credit_used).into_iter();
+            if let Some(first) = parts.next() {
                 permit.send(Ok(first));
             }
-            for piece in pieces {
-                if self.answers.send(Ok(piece)).await.is_err() {
+            for part in parts {
+                if self.responses.send(Ok(part)).await.is_err() {
                     return;
                 }
             }
@@ -266,29 +272,34 @@ impl<W: Fn(Error) -> v1::Error> Reading<W> {
     }
 
     /// Splits a fetched partition into responses. The last one reports the credit used.
-    fn answer(&self, fetched: FetchedPartition, credit_used: u32) -> Vec<v1::FetchStreamResponse> {
-        let from = self.wanted.from(&fetched.topic, fetched.partition);
+    fn split_responses(
+        &self,
+        fetched: FetchedPartition,
+        credit_used: u32,
+    ) -> Vec<v1::FetchStreamResponse> {
+        let from = self.start_offsets.start_offset(&fetched.topic, fetched.partition);
         if fetched.outcome.is_err() {
             // The reader closes a partition after an error.
-            self.wanted.forget(fetched.topic.clone(), fetched.partition);
+            self.start_offsets.remove(fetched.topic.clone(), fetched.partition);
         }
-        let partition = fetch::whole(fetched, from, self.format, |error| (self.wire)(error));
-        let answer = |piece| v1::FetchStreamResponse { partition: Some(piece), credit_used: 0 };
-        let mut answers: Vec<_> =
-            pieces(partition, self.bytes_max).into_iter().map(answer).collect();
-        if let Some(last) = answers.last_mut() {
+        let partition =
+            fetch::unlimited_result(fetched, from, self.format, |error| (self.wire)(error));
+        let response = |part| v1::FetchStreamResponse { partition: Some(part), credit_used: 0 };
+        let mut responses: Vec<_> =
+            split_partition(partition, self.bytes_max).into_iter().map(response).collect();
+        if let Some(last) = responses.last_mut() {
             last.credit_used = credit_used;
         }
-        answers
+        responses
     }
 
-    fn refused(&self, error: Error) -> Status {
-        refused(error, &self.wire)
+    fn end_status(&self, error: Error) -> Status {
+        end_status(error, &self.wire)
     }
 }
 
 /// Converts an error to the status that ends the stream.
-fn refused(error: Error, wire: impl Fn(Error) -> v1::Error) -> Status {
+fn end_status(error: Error, wire: impl Fn(Error) -> v1::Error) -> Status {
     let code = crate::error::codes(error.kind).0;
     kontiki_proto::details::status(code, &wire(error))
 }

@@ -1,7 +1,7 @@
 //! Tests of fetch request validation and response building.
 
 use bytes::Bytes;
-use kontiki_broker::fetch::Fetched;
+use kontiki_broker::fetch::FetchedRecords;
 use kontiki_broker::{Code, Kind, Routing};
 use kontiki_records::{BatchBuilder, Compression, Limits};
 use tonic::metadata::MetadataMap;
@@ -9,13 +9,13 @@ use tonic::metadata::MetadataMap;
 use super::*;
 
 /// Maximum response size.
-const MOST: u32 = 4 << 20;
+const RESPONSE_BYTES_MAX: u32 = 4 << 20;
 
 fn no_deadline() -> Deadline {
-    Deadline::of(&MetadataMap::new())
+    Deadline::from_metadata(&MetadataMap::new())
 }
 
-fn plain() -> v1::FetchRequest {
+fn valid_request() -> v1::FetchRequest {
     let partition =
         v1::FetchPartition { topic: "t".to_owned(), partition: 2, offset: 9, max_bytes: 100 };
     v1::FetchRequest {
@@ -28,27 +28,28 @@ fn plain() -> v1::FetchRequest {
     }
 }
 
-fn refused(change: impl FnOnce(&mut v1::FetchRequest)) -> String {
-    let mut wrong = plain();
+fn error_detail(change: impl FnOnce(&mut v1::FetchRequest)) -> String {
+    let mut wrong = valid_request();
     change(&mut wrong);
-    let error = request(wrong, no_deadline(), MOST).expect_err("invalid request");
+    let error =
+        parse_request(wrong, no_deadline(), RESPONSE_BYTES_MAX).expect_err("invalid request");
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
     error.detail
 }
 
 #[test]
-fn every_wrong_field_is_named() {
+fn errors_name_the_invalid_field() {
     let starts = |detail: String, start: &str| assert!(detail.starts_with(start), "{detail}");
-    starts(refused(|r| r.partitions.clear()), "the number of partitions is 0");
+    starts(error_detail(|r| r.partitions.clear()), "the number of partitions is 0");
     starts(
-        refused(|r| r.partitions = vec![r.partitions[0].clone(); 1_025]),
+        error_detail(|r| r.partitions = vec![r.partitions[0].clone(); 1_025]),
         "the number of partitions is 1025",
     );
-    starts(refused(|r| r.max_bytes += 1), "max_bytes is 67108865, expected 0 to 67108864");
-    starts(refused(|r| r.max_wait_ms += 1), "max_wait_ms is 60001, expected 0 to 60000");
-    starts(refused(|r| r.routing = 9), "routing is 9");
-    starts(refused(|r| r.partitions[0].topic.clear()), "partitions[0].topic is empty");
-    let unknown = format(2).expect_err("only 0 and 1 are valid").detail;
+    starts(error_detail(|r| r.max_bytes += 1), "max_bytes is 67108865, expected 0 to 67108864");
+    starts(error_detail(|r| r.max_wait_ms += 1), "max_wait_ms is 60001, expected 0 to 60000");
+    starts(error_detail(|r| r.routing = 9), "routing is 9");
+    starts(error_detail(|r| r.partitions[0].topic.clear()), "partitions[0].topic is empty");
+    let unknown = parse_format(2).expect_err("only 0 and 1 are valid").detail;
     starts(
         unknown,
         "format is 2, expected one of RECORD_FORMAT_RECORDS (0), RECORD_FORMAT_BATCHES (1)",
@@ -56,23 +57,30 @@ fn every_wrong_field_is_named() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_is_passed_on_and_waits_no_longer_than_its_caller() {
-    let got = request(plain(), no_deadline(), MOST).expect("valid");
-    let wanted = FetchPartition { topic: "t".to_owned(), partition: 2, offset: 9, max_bytes: 100 };
-    assert_eq!(got.partitions, [wanted]);
-    assert_eq!((got.min_bytes, got.max_bytes, got.routing), (5, MOST, Routing::LeaderOnly));
+async fn a_request_is_converted_and_its_wait_is_limited_to_the_deadline() {
+    let got = parse_request(valid_request(), no_deadline(), RESPONSE_BYTES_MAX).expect("valid");
+    let expected =
+        FetchPartition { topic: "t".to_owned(), partition: 2, offset: 9, max_bytes: 100 };
+    assert_eq!(got.partitions, [expected]);
+    assert_eq!(
+        (got.min_bytes, got.max_bytes, got.routing),
+        (5, RESPONSE_BYTES_MAX, Routing::LeaderOnly)
+    );
     assert_eq!(got.max_wait, Duration::from_secs(60));
     let mut metadata = MetadataMap::new();
     metadata.insert("grpc-timeout", "2S".parse().expect("a header"));
-    let deadline = Deadline::of(&metadata);
-    let got = request(plain(), deadline, MOST).expect("valid");
+    let deadline = Deadline::from_metadata(&metadata);
+    let got = parse_request(valid_request(), deadline, RESPONSE_BYTES_MAX).expect("valid");
     assert_eq!(got.max_wait, Duration::from_millis(1_950));
-    let less = v1::FetchRequest { max_bytes: 100, ..plain() };
-    assert_eq!(request(less, deadline, MOST).expect("valid").max_bytes, 100);
-    let as_usual = v1::FetchRequest { max_bytes: 0, ..plain() };
-    assert_eq!(request(as_usual, deadline, 64 << 20).expect("valid").max_bytes, 8 << 20);
-    let at_once = v1::FetchRequest { max_wait_ms: 0, ..plain() };
-    assert_eq!(request(at_once, deadline, MOST).expect("valid").max_wait, Duration::ZERO);
+    let less = v1::FetchRequest { max_bytes: 100, ..valid_request() };
+    assert_eq!(parse_request(less, deadline, RESPONSE_BYTES_MAX).expect("valid").max_bytes, 100);
+    let default_size = v1::FetchRequest { max_bytes: 0, ..valid_request() };
+    assert_eq!(parse_request(default_size, deadline, 64 << 20).expect("valid").max_bytes, 8 << 20);
+    let no_wait = v1::FetchRequest { max_wait_ms: 0, ..valid_request() };
+    assert_eq!(
+        parse_request(no_wait, deadline, RESPONSE_BYTES_MAX).expect("valid").max_wait,
+        Duration::ZERO
+    );
 }
 
 fn fetched() -> FetchedPartition {
@@ -81,7 +89,7 @@ fn fetched() -> FetchedPartition {
         builder.push(1, None, Some(value.as_bytes()), &[]).expect("within limits");
     }
     let batch = builder.finish(Compression::Lz4, None).expect("not empty").at(7, 1).into_bytes();
-    let outcome = Ok(Fetched {
+    let outcome = Ok(FetchedRecords {
         high_watermark: 20,
         log_start_offset: 1,
         leader_epoch: 4,
@@ -91,14 +99,14 @@ fn fetched() -> FetchedPartition {
     FetchedPartition { topic: "t".to_owned(), partition: 2, outcome }
 }
 
-fn one(fetched: FetchedPartition, format: v1::RecordFormat) -> v1::FetchedPartition {
-    whole(fetched, 8, format, |error| crate::error::wire(error, |_| None))
+fn single_result(fetched: FetchedPartition, format: v1::RecordFormat) -> v1::FetchedPartition {
+    unlimited_result(fetched, 8, format, |error| crate::error::to_wire(error, |_| None))
 }
 
 #[test]
-fn batches_are_passed_on_as_they_are() {
+fn batches_are_returned_unchanged() {
     let stored = fetched().outcome.expect("valid").batches;
-    let got = one(fetched(), v1::RecordFormat::Batches);
+    let got = single_result(fetched(), v1::RecordFormat::Batches);
     assert_eq!(got.batches, stored);
     assert!(got.records.is_empty() && got.error.is_none());
     assert_eq!((got.high_watermark, got.log_start_offset, got.leader_epoch), (20, 1, 4));
@@ -106,23 +114,24 @@ fn batches_are_passed_on_as_they_are() {
 }
 
 #[test]
-fn records_are_decoded_from_the_offset_asked_for() {
-    let got = one(fetched(), v1::RecordFormat::Records);
+fn records_are_decoded_from_the_requested_offset() {
+    let got = single_result(fetched(), v1::RecordFormat::Records);
     assert!(got.batches.is_empty() && got.error.is_none());
     assert_eq!(got.records.iter().map(|r| r.offset).collect::<Vec<_>>(), [8]);
     assert_eq!((got.topic.as_str(), got.partition, got.next_offset), ("t", 2, 9));
 }
 
 #[test]
-fn one_partition_fails_without_the_others() {
+fn errors_are_reported_per_partition() {
     let missing =
         FetchedPartition { outcome: Err(Error::unknown_partition("t", 2, 1)), ..fetched() };
-    let got = one(missing, v1::RecordFormat::Records);
+    let got = single_result(missing, v1::RecordFormat::Records);
     assert_eq!(got.error.expect("an error").kind(), v1::ErrorKind::NotFound);
     assert_eq!((got.topic.as_str(), got.partition), ("t", 2));
-    let mut damaged = fetched();
-    damaged.outcome.as_mut().expect("valid").batches[0] = Bytes::from_static(b"nonsense");
-    let error = one(damaged, v1::RecordFormat::Records).error.expect("the batch is corrupt");
+    let mut corrupt = fetched();
+    corrupt.outcome.as_mut().expect("valid").batches[0] = Bytes::from_static(b"nonsense");
+    let error =
+        single_result(corrupt, v1::RecordFormat::Records).error.expect("the batch is corrupt");
     assert_eq!((error.kind(), error.code), (v1::ErrorKind::Internal, Code::CORRUPT.0));
     assert!(error.message.starts_with("t/2: "), "{}", error.message);
 }
@@ -134,7 +143,8 @@ fn partitions(count: u32) -> Vec<FetchedPartition> {
         builder.push(1, None, Some(&[b'x'; 1_000]), &[]).expect("within limits");
     }
     let batch = builder.finish(Compression::Zstd, None).expect("not empty").at(0, 1).into_bytes();
-    let found = Fetched { batches: vec![batch], next_offset: 50, ..Fetched::default() };
+    let found =
+        FetchedRecords { batches: vec![batch], next_offset: 50, ..FetchedRecords::default() };
     let one = |partition| FetchedPartition {
         topic: "t".to_owned(),
         partition,
@@ -144,19 +154,21 @@ fn partitions(count: u32) -> Vec<FetchedPartition> {
 }
 
 #[test]
-fn no_answer_is_larger_than_it_may_be_and_all_partitions_have_their_share() {
-    let error = |error| crate::error::wire(error, |_| None);
-    let room = |turn| Room { answer_bytes: 30_000, decoded_bytes: 1 << 20, turn };
-    let read = |count, turn| {
+fn responses_respect_the_size_limit_and_partitions_share_it() {
+    let error = |error| crate::error::to_wire(error, |_| None);
+    let limits =
+        |rotation| ResponseLimits { response_bytes: 30_000, decoded_bytes: 1 << 20, rotation };
+    let read = |count, rotation| {
         let from = vec![0; count as usize];
         let found = partitions(count);
-        let partitions = answer(found, &from, v1::RecordFormat::Records, room(turn), error);
-        let answer = v1::FetchResponse { partitions };
-        assert!(prost::Message::encoded_len(&answer) <= 30_000);
-        for one in &answer.partitions {
+        let partitions =
+            partition_results(found, &from, v1::RecordFormat::Records, limits(rotation), error);
+        let response = v1::FetchResponse { partitions };
+        assert!(prost::Message::encoded_len(&response) <= 30_000);
+        for one in &response.partitions {
             assert_eq!(one.next_offset, one.records.len() as u64, "no record is skipped");
         }
-        answer.partitions.iter().map(|one| one.records.len()).collect::<Vec<_>>()
+        response.partitions.iter().map(|one| one.records.len()).collect::<Vec<_>>()
     };
     assert_eq!(read(1, 0), [29]);
     assert_eq!(read(3, 0), [9, 10, 10]);
@@ -167,11 +179,11 @@ fn no_answer_is_larger_than_it_may_be_and_all_partitions_have_their_share() {
 }
 
 #[test]
-fn a_record_that_is_larger_than_answers_comes_alone() {
-    let error = |error| crate::error::wire(error, |_| None);
+fn an_oversized_record_is_returned_alone() {
+    let error = |error| crate::error::to_wire(error, |_| None);
     for format in [v1::RecordFormat::Records, v1::RecordFormat::Batches] {
-        let room = Room { answer_bytes: 300, decoded_bytes: 1 << 20, turn: 1 };
-        let got = answer(partitions(2), &[3, 3], format, room, error);
+        let limits = ResponseLimits { response_bytes: 300, decoded_bytes: 1 << 20, rotation: 1 };
+        let got = partition_results(partitions(2), &[3, 3], format, limits, error);
         let counts: Vec<_> =
             got.iter().map(|one| (one.records.len(), one.batches.len(), one.next_offset)).collect();
         match format {

@@ -1,7 +1,7 @@
 //! `Metadata`: nodes, topics, partitions and their leaders.
 
 use kontiki_broker::Error;
-use kontiki_broker::metadata::{Metadata, PartitionInfo, TopicInfo, Which};
+use kontiki_broker::metadata::{Metadata, PartitionInfo, TopicInfo, TopicSelector};
 use kontiki_proto::v1;
 use tonic::Status;
 
@@ -12,33 +12,34 @@ use crate::{Service, size};
 const PARTITION_BYTES: usize = 16;
 
 impl Service {
-    pub(super) fn look_up(
+    pub(super) fn handle_metadata(
         &self,
         request: v1::MetadataRequest,
     ) -> Result<v1::MetadataResponse, Status> {
         let (pages, bytes_max) = (request.pages, self.options.answer_bytes_max);
-        let which = which(request, bytes_max / PARTITION_BYTES);
-        let found = self.session.metadata(which).map_err(|error| self.status(error))?;
-        let whole = response(found, |error| self.error(error));
-        Ok(if pages { page(whole, bytes_max) } else { whole })
+        let selection = select_topics(request, bytes_max / PARTITION_BYTES);
+        let found = self.session.metadata(selection).map_err(|error| self.status(error))?;
+        let full = response(found, |error| self.wire_error(error));
+        Ok(if pages { page(full, bytes_max) } else { full })
     }
 }
 
-fn which(request: v1::MetadataRequest, partitions_max: usize) -> Which {
+fn select_topics(request: v1::MetadataRequest, partitions_max: usize) -> TopicSelector {
     let v1::MetadataRequest { topics, all_topics, pages, after } = request;
     match (all_topics, pages) {
-        (false, _) => Which::Named(topics),
-        (true, false) => Which::All,
-        (true, true) => Which::After { name: after, partitions_max },
+        (false, _) => TopicSelector::ByName(topics),
+        (true, false) => TopicSelector::All,
+        (true, true) => TopicSelector::After { name: after, partitions_max },
     }
 }
 
 /// Truncates the topic list so that the response fits into `bytes_max`.
-fn page(whole: v1::MetadataResponse, bytes_max: usize) -> v1::MetadataResponse {
-    let v1::MetadataResponse { topics, more, .. } = whole;
-    let others = v1::MetadataResponse { topics: Vec::new(), ..whole };
-    let (topics, cut) = size::page(topics, bytes_max.saturating_sub(size::whole(&others)));
-    v1::MetadataResponse { topics, more: more || cut, ..others }
+fn page(full: v1::MetadataResponse, bytes_max: usize) -> v1::MetadataResponse {
+    let v1::MetadataResponse { topics, more, .. } = full;
+    let others = v1::MetadataResponse { topics: Vec::new(), ..full };
+    let (topics, truncated) =
+        size::page(topics, bytes_max.saturating_sub(size::with_envelope(&others)));
+    v1::MetadataResponse { topics, more: more || truncated, ..others }
 }
 
 /// Converts a partition to its protobuf message. Leader 0 means no leader.
@@ -60,7 +61,9 @@ fn response(found: Metadata, error: impl Fn(Error) -> v1::Error) -> v1::Metadata
                 let partitions = partitions.into_iter().map(partition_info).collect();
                 v1::TopicMetadata { topic, error: None, topic_id, partitions }
             }
-            Err(why) => v1::TopicMetadata { topic, error: Some(error(why)), ..Default::default() },
+            Err(cause) => {
+                v1::TopicMetadata { topic, error: Some(error(cause)), ..Default::default() }
+            }
         }
     };
     let nodes = found
@@ -83,15 +86,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_topics_wins_over_names() {
-        let asked = |all_topics, pages| {
+    fn all_topics_overrides_the_topic_list() {
+        let select = |all_topics, pages| {
             let (topics, after) = (vec!["t".to_owned()], "s".to_owned());
-            which(v1::MetadataRequest { topics, all_topics, pages, after }, 9)
+            select_topics(v1::MetadataRequest { topics, all_topics, pages, after }, 9)
         };
-        assert_eq!(asked(true, false), Which::All);
-        assert_eq!(asked(true, true), Which::After { name: "s".to_owned(), partitions_max: 9 });
+        assert_eq!(select(true, false), TopicSelector::All);
+        assert_eq!(
+            select(true, true),
+            TopicSelector::After { name: "s".to_owned(), partitions_max: 9 }
+        );
         for pages in [false, true] {
-            assert_eq!(asked(false, pages), Which::Named(vec!["t".to_owned()]));
+            assert_eq!(select(false, pages), TopicSelector::ByName(vec!["t".to_owned()]));
         }
     }
 
@@ -105,16 +111,16 @@ mod tests {
         };
         let nodes = vec![v1::NodeInfo { node_id: 1, address: "a:1".to_owned() }];
         let topics = ["a", "b", "c"].map(topic).to_vec();
-        let whole = v1::MetadataResponse { nodes, topics, version: 7, ..Default::default() };
-        let got = page(whole.clone(), 1_500);
+        let full = v1::MetadataResponse { nodes, topics, version: 7, ..Default::default() };
+        let got = page(full.clone(), 1_500);
         assert_eq!((got.topics.len(), got.more, got.version), (2, true, 7));
-        assert_eq!(got.nodes, whole.nodes);
+        assert_eq!(got.nodes, full.nodes);
         assert!(prost::Message::encoded_len(&got) <= 1_500);
-        assert_eq!(page(whole.clone(), 10_000), whole);
+        assert_eq!(page(full.clone(), 10_000), full);
     }
 
     #[test]
-    fn what_is_not_known_is_0_and_what_is_not_there_is_an_error() {
+    fn an_unknown_leader_is_0_and_a_missing_topic_is_an_error() {
         let partition = |partition, leader| PartitionInfo {
             partition,
             shard: 2,
@@ -141,7 +147,7 @@ mod tests {
             version: 12,
             more: false,
         };
-        let got = response(found, |error| crate::error::wire(error, |_| None));
+        let got = response(found, |error| crate::error::to_wire(error, |_| None));
         assert_eq!((got.cluster_id.as_str(), got.version), ("c", 12));
         assert_eq!(got.nodes, [v1::NodeInfo { node_id: 1, address: "a:1".to_owned() }]);
         let leaders: Vec<u32> = got.topics[0].partitions.iter().map(|p| p.leader).collect();

@@ -9,9 +9,9 @@ mod fetch_stream;
 mod init_producer;
 mod list_offsets;
 mod metadata;
-mod pieces;
 mod produce;
 mod produce_stream;
+mod split;
 
 use kontiki_proto::v1;
 use kontiki_proto::v1::log_server::Log;
@@ -21,22 +21,25 @@ use tonic::{Request, Response, Status, Streaming};
 pub(super) use self::metadata::partition_info;
 use super::Service;
 use super::deadline::Deadline;
-use super::held::Charges;
+use super::metering::Reservations;
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Log for Service {
     async fn metadata(
         &self,
         request: Request<v1::MetadataRequest>,
-    ) -> Answer<v1::MetadataResponse> {
-        self.look_up(request.into_inner()).map(Response::new)
+    ) -> RpcResult<v1::MetadataResponse> {
+        self.handle_metadata(request.into_inner()).map(Response::new)
     }
 
-    async fn produce(&self, request: Request<v1::ProduceRequest>) -> Answer<v1::ProduceResponse> {
-        let deadline = Deadline::of(request.metadata());
-        self.write(request.into_inner(), deadline).await.map(Response::new)
+    async fn produce(
+        &self,
+        request: Request<v1::ProduceRequest>,
+    ) -> RpcResult<v1::ProduceResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        self.handle_produce(request.into_inner(), deadline).await.map(Response::new)
     }
 
     type ProduceStreamStream = ReceiverStream<Result<v1::ProduceResponse, Status>>;
@@ -44,15 +47,15 @@ impl Log for Service {
     async fn produce_stream(
         &self,
         request: Request<Streaming<v1::ProduceRequest>>,
-    ) -> Answer<Self::ProduceStreamStream> {
-        let deadline = Deadline::of(request.metadata());
-        let charges = Charges::of(request.extensions());
-        Ok(Response::new(self.write_stream(request.into_inner(), deadline, charges)))
+    ) -> RpcResult<Self::ProduceStreamStream> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        let reservations = Reservations::from_extensions(request.extensions());
+        Ok(Response::new(self.handle_produce_stream(request.into_inner(), deadline, reservations)))
     }
 
-    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Answer<v1::FetchResponse> {
-        let deadline = Deadline::of(request.metadata());
-        self.read(request.into_inner(), deadline).await.map(Response::new)
+    async fn fetch(&self, request: Request<v1::FetchRequest>) -> RpcResult<v1::FetchResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        self.handle_fetch(request.into_inner(), deadline).await.map(Response::new)
     }
 
     type FetchStreamStream = ReceiverStream<Result<v1::FetchStreamResponse, Status>>;
@@ -60,31 +63,31 @@ impl Log for Service {
     async fn fetch_stream(
         &self,
         request: Request<Streaming<v1::FetchStreamRequest>>,
-    ) -> Answer<Self::FetchStreamStream> {
-        Ok(Response::new(self.read_stream(request.into_inner())))
+    ) -> RpcResult<Self::FetchStreamStream> {
+        Ok(Response::new(self.handle_fetch_stream(request.into_inner())))
     }
 
     async fn list_offsets(
         &self,
         request: Request<v1::ListOffsetsRequest>,
-    ) -> Answer<v1::ListOffsetsResponse> {
-        let deadline = Deadline::of(request.metadata());
-        self.find_offsets(request.into_inner(), deadline).await.map(Response::new)
+    ) -> RpcResult<v1::ListOffsetsResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        self.handle_list_offsets(request.into_inner(), deadline).await.map(Response::new)
     }
 
     async fn init_producer(
         &self,
         request: Request<v1::InitProducerRequest>,
-    ) -> Answer<v1::InitProducerResponse> {
-        let deadline = Deadline::of(request.metadata());
-        self.give_producer(request.into_inner(), deadline).await.map(Response::new)
+    ) -> RpcResult<v1::InitProducerResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        self.handle_init_producer(request.into_inner(), deadline).await.map(Response::new)
     }
 
     async fn delete_records(
         &self,
         request: Request<v1::DeleteRecordsRequest>,
-    ) -> Answer<v1::DeleteRecordsResponse> {
-        let deadline = Deadline::of(request.metadata());
-        self.shorten(request.into_inner(), deadline).await.map(Response::new)
+    ) -> RpcResult<v1::DeleteRecordsResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        self.handle_delete_records(request.into_inner(), deadline).await.map(Response::new)
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kontiki_broker::Error;
 use kontiki_broker::options::bounds;
 use kontiki_broker::produce::{
-    Acks, Data, Durability, PartitionRecords, Produced, Record, RecordSet, Request,
+    Acks, Data, Durability, PartitionRecords, ProduceAck, Record, RecordSet, Request,
 };
 use kontiki_proto::v1;
 use kontiki_proto::v1::partition_records::Data as WireData;
@@ -17,24 +17,25 @@ use crate::deadline::Deadline;
 use crate::{Service, fields};
 
 /// The topic and partition of each entry in a request, used to label the results.
-pub(super) type Names = Vec<(String, u32)>;
+pub(super) type PartitionKeys = Vec<(String, u32)>;
 
 impl Service {
-    pub(super) async fn write(
+    pub(super) async fn handle_produce(
         &self,
         request: v1::ProduceRequest,
         deadline: Deadline,
     ) -> Result<v1::ProduceResponse, Status> {
         let correlation_id = request.correlation_id;
-        let names = names(&request);
-        let begun = self::request(request, deadline).and_then(|it| self.session.produce(it));
-        let outcomes = begun.map_err(|error| self.status(error))?.await;
-        Ok(response(correlation_id, names, outcomes, |error| self.error(error)))
+        let keys = partition_keys(&request);
+        let started =
+            self::parse_request(request, deadline).and_then(|it| self.session.produce(it));
+        let outcomes = started.map_err(|error| self.status(error))?.await;
+        Ok(response(correlation_id, keys, outcomes, |error| self.wire_error(error)))
     }
 }
 
 /// Returns the topic and partition of each entry in a request, up to the maximum number allowed.
-pub(super) fn names(request: &v1::ProduceRequest) -> Names {
+pub(super) fn partition_keys(request: &v1::ProduceRequest) -> PartitionKeys {
     let named = request.partitions.iter().take(bounds::PARTITIONS_MAX);
     named.map(|records| (records.topic.clone(), records.partition)).collect()
 }
@@ -43,17 +44,20 @@ pub(super) fn names(request: &v1::ProduceRequest) -> Names {
 ///
 /// # Errors
 /// Names the first invalid field.
-pub(super) fn request(request: v1::ProduceRequest, deadline: Deadline) -> Result<Request, Error> {
+pub(super) fn parse_request(
+    request: v1::ProduceRequest,
+    deadline: Deadline,
+) -> Result<Request, Error> {
     let v1::ProduceRequest { correlation_id: _, acks, timeout_ms, routing, partitions } = request;
-    fields::count("partitions", partitions.len())?;
-    let acks = match fields::known("acks", acks, v1::Acks::as_str_name)? {
+    fields::check_count("partitions", partitions.len())?;
+    let acks = match fields::parse_enum("acks", acks, v1::Acks::as_str_name)? {
         v1::Acks::None => Acks::None,
         v1::Acks::Leader => Acks::Leader,
         v1::Acks::Unspecified | v1::Acks::Quorum => Acks::Quorum,
     };
-    let timeout_ms = fields::fits("timeout_ms", timeout_ms, bounds::TIMEOUT_MS_MAX)?;
+    let timeout_ms = fields::in_range("timeout_ms", timeout_ms, bounds::TIMEOUT_MS_MAX)?;
     let timeout_ms = if timeout_ms == 0 { bounds::TIMEOUT_MS_DEFAULT } else { timeout_ms };
-    let timeout = deadline.bounds(Duration::from_millis(timeout_ms.into()));
+    let timeout = deadline.limit(Duration::from_millis(timeout_ms.into()));
     let routing = fields::routing(routing)?;
     let partitions = partitions.into_iter().enumerate().map(|(i, records)| partition(i, records));
     Ok(Request { acks, timeout, routing, partitions: partitions.collect::<Result<_, _>>()? })
@@ -61,7 +65,7 @@ pub(super) fn request(request: v1::ProduceRequest, deadline: Deadline) -> Result
 
 fn partition(index: usize, records: v1::PartitionRecords) -> Result<PartitionRecords, Error> {
     let v1::PartitionRecords { topic, partition, data } = records;
-    fields::present(format_args!("partitions[{index}].topic"), &topic)?;
+    fields::non_empty(format_args!("partitions[{index}].topic"), &topic)?;
     let data = match data {
         Some(WireData::Batch(batch)) => Data::Batch(batch),
         Some(WireData::Records(set)) => Data::Records(record_set(index, set)?),
@@ -76,7 +80,7 @@ fn partition(index: usize, records: v1::PartitionRecords) -> Result<PartitionRec
 fn record_set(index: usize, set: v1::RecordSet) -> Result<RecordSet, Error> {
     let v1::RecordSet { records, compression, producer } = set;
     let field = format_args!("partitions[{index}].records.compression");
-    let compression = match fields::known(field, compression, v1::Compression::as_str_name)? {
+    let compression = match fields::parse_enum(field, compression, v1::Compression::as_str_name)? {
         v1::Compression::None => Compression::None,
         v1::Compression::Gzip => Compression::Gzip,
         v1::Compression::Snappy => Compression::Snappy,
@@ -90,9 +94,9 @@ fn record_set(index: usize, set: v1::RecordSet) -> Result<RecordSet, Error> {
 fn producer(index: usize, producer: &v1::ProducerSequence) -> Result<Producer, Error> {
     let name = |field: &str| format!("partitions[{index}].records.producer.{field}");
     Ok(Producer {
-        id: fields::fits(name("producer_id"), producer.producer_id, i64::MAX)?,
-        epoch: fields::fits(name("producer_epoch"), producer.producer_epoch, i16::MAX)?,
-        base_sequence: fields::fits(name("base_sequence"), producer.base_sequence, i32::MAX)?,
+        id: fields::in_range(name("producer_id"), producer.producer_id, i64::MAX)?,
+        epoch: fields::in_range(name("producer_epoch"), producer.producer_epoch, i16::MAX)?,
+        base_sequence: fields::in_range(name("base_sequence"), producer.base_sequence, i32::MAX)?,
     })
 }
 
@@ -108,16 +112,16 @@ fn record(record: v1::Record) -> Record {
 /// Builds the response, with one result per partition.
 pub(super) fn response(
     correlation_id: u64,
-    names: Names,
-    outcomes: Vec<Result<Produced, Error>>,
+    keys: PartitionKeys,
+    outcomes: Vec<Result<ProduceAck, Error>>,
     error: impl Fn(Error) -> v1::Error,
 ) -> v1::ProduceResponse {
-    let results = names
+    let results = keys
         .into_iter()
         .zip(outcomes)
         .map(|((topic, partition), outcome)| match outcome {
-            Ok(produced) => done(topic, partition, &produced),
-            Err(why) => failed(topic, partition, error(why)),
+            Ok(produced) => success_result(topic, partition, &produced),
+            Err(cause) => error_result(topic, partition, error(cause)),
         })
         .collect();
     v1::ProduceResponse { correlation_id, results }
@@ -125,16 +129,20 @@ pub(super) fn response(
 
 /// Builds the response to a request that was rejected as a whole: the same error for each
 /// partition, and at least one result.
-pub(super) fn refusal(correlation_id: u64, names: Names, error: &v1::Error) -> v1::ProduceResponse {
-    let names = if names.is_empty() { vec![(String::new(), 0)] } else { names };
-    let results = names
+pub(super) fn rejection_response(
+    correlation_id: u64,
+    keys: PartitionKeys,
+    error: &v1::Error,
+) -> v1::ProduceResponse {
+    let keys = if keys.is_empty() { vec![(String::new(), 0)] } else { keys };
+    let results = keys
         .into_iter()
-        .map(|(topic, partition)| failed(topic, partition, error.clone()))
+        .map(|(topic, partition)| error_result(topic, partition, error.clone()))
         .collect();
     v1::ProduceResponse { correlation_id, results }
 }
 
-fn done(topic: String, partition: u32, produced: &Produced) -> v1::ProduceResult {
+fn success_result(topic: String, partition: u32, produced: &ProduceAck) -> v1::ProduceResult {
     let durability = match produced.durability {
         Durability::None => v1::Durability::None,
         Durability::Leader => v1::Durability::Leader,
@@ -153,7 +161,7 @@ fn done(topic: String, partition: u32, produced: &Produced) -> v1::ProduceResult
     }
 }
 
-fn failed(topic: String, partition: u32, error: v1::Error) -> v1::ProduceResult {
+fn error_result(topic: String, partition: u32, error: v1::Error) -> v1::ProduceResult {
     v1::ProduceResult { topic, partition, error: Some(error), ..Default::default() }
 }
 

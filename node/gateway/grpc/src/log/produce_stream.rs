@@ -8,65 +8,68 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::produce::{names, refusal, request, response};
+use super::produce::{parse_request, partition_keys, rejection_response, response};
 use crate::deadline::Deadline;
-use crate::held::Charges;
+use crate::metering::Reservations;
 use crate::{Service, error};
-use kontiki_gateway::answers::{self, Bounds, Order, Serve};
+use kontiki_gateway::pipeline::{self, PipelineHandler, PipelineLimits, ResponseOrder};
 
 impl Service {
     /// Serves produce requests until the client half-closes the stream or the node stops.
-    pub(super) fn write_stream(
+    pub(super) fn handle_produce_stream(
         &self,
         requests: Streaming<v1::ProduceRequest>,
         deadline: Deadline,
-        charges: Charges,
+        reservations: Reservations,
     ) -> ReceiverStream<Result<v1::ProduceResponse, Status>> {
-        let (sender, receiver) = mpsc::channel(answers::ANSWERS);
-        let bounds = Bounds {
+        let (sender, receiver) = mpsc::channel(pipeline::RESPONSES_MAX);
+        let bounds = PipelineLimits {
             requests: self.options.stream_unanswered_max,
             parts: self.options.stream_unanswered_partitions_max,
             bytes: usize::MAX,
         };
-        let writes = Writes { service: self.clone(), deadline, charges };
+        let handler = ProduceHandler { service: self.clone(), deadline, reservations };
         let session = self.session.clone();
         tokio::spawn(async move {
-            let order = Order::AsFinished;
-            answers::serve(requests, writes, error::stopped(&session), bounds, order, sender).await;
+            let order = ResponseOrder::Completion;
+            pipeline::serve(requests, handler, error::stopped(&session), bounds, order, sender)
+                .await;
         });
         ReceiverStream::new(receiver)
     }
 }
 
 /// The request handler of one produce stream.
-struct Writes {
+struct ProduceHandler {
     service: Service,
     deadline: Deadline,
-    charges: Charges,
+    reservations: Reservations,
 }
 
-impl Serve<v1::ProduceRequest, v1::ProduceResponse> for Writes {
+impl PipelineHandler<v1::ProduceRequest, v1::ProduceResponse> for ProduceHandler {
     fn parts(&self, request: &v1::ProduceRequest) -> usize {
         request.partitions.len()
     }
 
-    fn charge(&self) -> Option<Share> {
-        self.charges.next()
+    fn take_reservation(&self) -> Option<Share> {
+        self.reservations.next()
     }
 
     fn start(&self, write: v1::ProduceRequest) -> BoxFuture<'static, v1::ProduceResponse> {
         let correlation_id = write.correlation_id;
-        let names = names(&write);
+        let keys = partition_keys(&write);
         let service = self.service.clone();
-        let begun = request(write, self.deadline).and_then(|it| service.session.produce(it));
-        match begun {
+        let started =
+            parse_request(write, self.deadline).and_then(|it| service.session.produce(it));
+        match started {
             Err(error) => {
-                let refusal = refusal(correlation_id, names, &service.error(error));
-                std::future::ready(refusal).boxed()
+                let rejection =
+                    rejection_response(correlation_id, keys, &service.wire_error(error));
+                std::future::ready(rejection).boxed()
             }
             Ok(outcomes) => async move {
                 let outcomes = outcomes.await;
-                response(correlation_id, names, outcomes, |error| service.error(error))
+                response(correlation_id, keys, outcomes, |error| service.wire_error(error))
             }
             .boxed(),
         }

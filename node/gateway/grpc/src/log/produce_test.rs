@@ -6,10 +6,10 @@ use tonic::metadata::MetadataMap;
 use super::*;
 
 fn no_deadline() -> Deadline {
-    Deadline::of(&MetadataMap::new())
+    Deadline::from_metadata(&MetadataMap::new())
 }
 
-fn plain() -> v1::ProduceRequest {
+fn valid_request() -> v1::ProduceRequest {
     let set = v1::RecordSet {
         records: vec![v1::Record { value: Some(Bytes::from_static(b"v")), ..Default::default() }],
         compression: 0,
@@ -28,7 +28,7 @@ fn plain() -> v1::ProduceRequest {
     }
 }
 
-fn set_of(request: &mut v1::ProduceRequest) -> &mut v1::RecordSet {
+fn record_set_mut(request: &mut v1::ProduceRequest) -> &mut v1::RecordSet {
     match &mut request.partitions[0].data {
         Some(WireData::Records(set)) => set,
         Some(WireData::Batch(_)) | None => panic!("the fixture request has records"),
@@ -36,60 +36,60 @@ fn set_of(request: &mut v1::ProduceRequest) -> &mut v1::RecordSet {
 }
 
 /// Returns the error message for a valid request that `change` has made invalid.
-fn refused(change: impl FnOnce(&mut v1::ProduceRequest)) -> String {
-    let mut wrong = plain();
+fn error_detail(change: impl FnOnce(&mut v1::ProduceRequest)) -> String {
+    let mut wrong = valid_request();
     change(&mut wrong);
-    let error = request(wrong, no_deadline()).expect_err("invalid request");
+    let error = parse_request(wrong, no_deadline()).expect_err("invalid request");
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
     error.detail
 }
 
-fn sequence(change: impl FnOnce(&mut v1::ProducerSequence)) -> String {
-    refused(|request| {
+fn sequence_error(change: impl FnOnce(&mut v1::ProducerSequence)) -> String {
+    error_detail(|request| {
         let mut producer = v1::ProducerSequence::default();
         change(&mut producer);
-        set_of(request).producer = Some(producer);
+        record_set_mut(request).producer = Some(producer);
     })
 }
 
 #[test]
-fn every_wrong_field_is_named() {
+fn errors_name_the_invalid_field() {
     let starts = |detail: String, start: &str| assert!(detail.starts_with(start), "{detail}");
-    starts(refused(|r| r.partitions.clear()), "the number of partitions is 0");
+    starts(error_detail(|r| r.partitions.clear()), "the number of partitions is 0");
     starts(
-        refused(|r| r.partitions = vec![r.partitions[0].clone(); 1_025]),
+        error_detail(|r| r.partitions = vec![r.partitions[0].clone(); 1_025]),
         "the number of partitions is 1025, expected 1 to 1024",
     );
-    starts(refused(|r| r.timeout_ms = 300_001), "timeout_ms is 300001, expected 0 to 300000");
+    starts(error_detail(|r| r.timeout_ms = 300_001), "timeout_ms is 300001, expected 0 to 300000");
     starts(
-        refused(|r| r.acks = 4),
+        error_detail(|r| r.acks = 4),
         "acks is 4, expected one of ACKS_UNSPECIFIED (0), ACKS_NONE (1), ACKS_LEADER (2), \
          ACKS_QUORUM (3)",
     );
-    starts(refused(|r| r.routing = 2), "routing is 2, expected one of ROUTING_FORWARD (0)");
-    starts(refused(|r| r.partitions[0].topic.clear()), "partitions[0].topic is empty");
-    starts(refused(|r| r.partitions[0].data = None), "partitions[0].data is absent");
+    starts(error_detail(|r| r.routing = 2), "routing is 2, expected one of ROUTING_FORWARD (0)");
+    starts(error_detail(|r| r.partitions[0].topic.clear()), "partitions[0].topic is empty");
+    starts(error_detail(|r| r.partitions[0].data = None), "partitions[0].data is absent");
     starts(
-        refused(|r| set_of(r).compression = 5),
+        error_detail(|r| record_set_mut(r).compression = 5),
         "partitions[0].records.compression is 5, expected one of COMPRESSION_NONE (0)",
     );
     starts(
-        sequence(|producer| producer.producer_epoch = 32_768),
+        sequence_error(|producer| producer.producer_epoch = 32_768),
         "partitions[0].records.producer.producer_epoch is 32768, expected 0 to 32767",
     );
     starts(
-        sequence(|producer| producer.base_sequence = 1 << 31),
+        sequence_error(|producer| producer.base_sequence = 1 << 31),
         "partitions[0].records.producer.base_sequence is 2147483648",
     );
     starts(
-        sequence(|producer| producer.producer_id = 1 << 63),
+        sequence_error(|producer| producer.producer_id = 1 << 63),
         "partitions[0].records.producer.producer_id is 9223372036854775808",
     );
 }
 
 #[test]
-fn the_second_partition_is_told_from_the_first() {
-    let detail = refused(|r| {
+fn errors_name_the_index_of_the_partition() {
+    let detail = error_detail(|r| {
         let mut second = r.partitions[0].clone();
         second.topic.clear();
         r.partitions.push(second);
@@ -98,8 +98,8 @@ fn the_second_partition_is_told_from_the_first() {
 }
 
 #[test]
-fn what_is_left_out_has_its_default() {
-    let got = request(plain(), no_deadline()).expect("valid");
+fn omitted_fields_get_defaults() {
+    let got = parse_request(valid_request(), no_deadline()).expect("valid");
     assert_eq!((got.acks, got.routing), (Acks::Quorum, Routing::Forward));
     assert_eq!(got.timeout, Duration::from_secs(30));
 }
@@ -108,19 +108,19 @@ fn what_is_left_out_has_its_default() {
 async fn the_callers_deadline_bounds_the_timeout() {
     let mut metadata = MetadataMap::new();
     metadata.insert("grpc-timeout", "10S".parse().expect("a header"));
-    let got = request(plain(), Deadline::of(&metadata)).expect("valid");
+    let got = parse_request(valid_request(), Deadline::from_metadata(&metadata)).expect("valid");
     assert_eq!(got.timeout, Duration::from_millis(9_950));
-    let short = v1::ProduceRequest { timeout_ms: 200, ..plain() };
-    let got = request(short, Deadline::of(&metadata)).expect("valid");
+    let short = v1::ProduceRequest { timeout_ms: 200, ..valid_request() };
+    let got = parse_request(short, Deadline::from_metadata(&metadata)).expect("valid");
     assert_eq!(got.timeout, Duration::from_millis(200));
 }
 
 #[test]
-fn records_keep_everything_and_share_their_bytes() {
+fn records_keep_all_fields_and_are_not_copied() {
     let value = Bytes::from(vec![7; 100]);
-    let mut wire = plain();
+    let mut wire = valid_request();
     wire.acks = v1::Acks::Leader.into();
-    *set_of(&mut wire) = v1::RecordSet {
+    *record_set_mut(&mut wire) = v1::RecordSet {
         records: vec![v1::Record {
             key: Some(Bytes::new()),
             value: Some(value.clone()),
@@ -138,7 +138,7 @@ fn records_keep_everything_and_share_their_bytes() {
             base_sequence: i32::MAX.cast_unsigned(),
         }),
     };
-    let got = request(wire, no_deadline()).expect("valid");
+    let got = parse_request(wire, no_deadline()).expect("valid");
     assert_eq!(got.acks, Acks::Leader);
     let Data::Records(set) = &got.partitions[0].data else { panic!("records") };
     assert_eq!(set.compression, Compression::Zstd);
@@ -154,21 +154,21 @@ fn records_keep_everything_and_share_their_bytes() {
 }
 
 #[test]
-fn results_stand_in_the_order_of_the_request() {
+fn results_are_in_request_order() {
     let names = vec![("t".to_owned(), 1), ("t".to_owned(), 2), ("u".to_owned(), 0)];
-    let stored = Produced {
+    let stored = ProduceAck {
         base_offset: Some(0),
         append_time_ms: 11,
         log_start_offset: 0,
         duplicate: true,
-        restamped: false,
+        uses_append_time: false,
         durability: Durability::QuorumFsync,
     };
-    let taken = Produced { base_offset: None, durability: Durability::Leader, ..stored };
-    let outcomes = vec![Ok(stored), Err(Error::unknown_partition("t", 2, 2)), Ok(taken)];
-    let answer = response(4, names, outcomes, |error| crate::error::wire(error, |_| None));
-    assert_eq!(answer.correlation_id, 4);
-    let [first, second, third] = &answer.results[..] else { panic!("three") };
+    let accepted = ProduceAck { base_offset: None, durability: Durability::Leader, ..stored };
+    let outcomes = vec![Ok(stored), Err(Error::unknown_partition("t", 2, 2)), Ok(accepted)];
+    let produced = response(4, names, outcomes, |error| crate::error::to_wire(error, |_| None));
+    assert_eq!(produced.correlation_id, 4);
+    let [first, second, third] = &produced.results[..] else { panic!("three") };
     assert_eq!((first.topic.as_str(), first.partition), ("t", 1));
     assert!(first.error.is_none() && first.offset_known && first.duplicate);
     assert_eq!(first.durability(), v1::Durability::QuorumFsync);
@@ -179,14 +179,14 @@ fn results_stand_in_the_order_of_the_request() {
 }
 
 #[test]
-fn a_refusal_has_a_result_for_each_partition_and_one_at_least() {
-    let error = crate::error::wire(Error::throttled("x", 1, 5), |_| None);
-    let some = refusal(1, vec![("t".to_owned(), 1), ("t".to_owned(), 2)], &error);
+fn a_rejection_has_one_result_per_partition_and_at_least_one() {
+    let error = crate::error::to_wire(Error::throttled("x", 1, 5), |_| None);
+    let some = rejection_response(1, vec![("t".to_owned(), 1), ("t".to_owned(), 2)], &error);
     assert_eq!(some.results.iter().map(|r| r.partition).collect::<Vec<_>>(), [1, 2]);
     assert!(some.results.iter().all(|result| result.error.as_ref() == Some(&error)));
-    let none = refusal(1, vec![], &error);
+    let none = rejection_response(1, vec![], &error);
     assert_eq!(none.results.len(), 1);
-    let mut many = plain();
+    let mut many = valid_request();
     many.partitions = vec![many.partitions[0].clone(); 2_000];
-    assert_eq!(names(&many).len(), 1_024);
+    assert_eq!(partition_keys(&many).len(), 1_024);
 }

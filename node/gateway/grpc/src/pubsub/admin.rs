@@ -1,34 +1,36 @@
 //! Durable subscriptions: create and list.
 
 use kontiki_broker::Error;
-use kontiki_broker::subscriptions::{Create, Description, Lag, Listed, Open};
+use kontiki_broker::subscriptions::{
+    Lag, NewSubscription, OpenSubscription, SubscriptionDescription, SubscriptionPage,
+};
 use kontiki_proto::v1;
 use kontiki_proto::v1::list_subscriptions_response as wire;
 
-use super::texts;
+use super::convert;
 use crate::deadline::Deadline;
 use crate::{Service, fields, filters, size};
 
 impl Service {
-    pub(super) async fn make_subscription(
+    pub(super) async fn handle_create_subscription(
         &self,
         request: v1::CreateSubscriptionRequest,
         deadline: Deadline,
     ) -> Result<v1::CreateSubscriptionResponse, Error> {
-        fields::present("subscription", &request.subscription)?;
-        let create = Create {
+        fields::non_empty("subscription", &request.subscription)?;
+        let create = NewSubscription {
             name: request.subscription,
             pattern: request.pattern,
-            syntax: texts::syntax(request.syntax)?,
-            filter: filters::text("filter", request.filter)?,
-            start: texts::start(request.from)?.unwrap_or_default(),
+            syntax: convert::syntax_from_wire(request.syntax)?,
+            filter: filters::from_wire("filter", request.filter)?,
+            start: convert::start_from_wire(request.from)?.unwrap_or_default(),
             if_not_exists: request.if_not_exists,
         };
         deadline.within("CreateSubscription", self.session.create_subscription(create)).await?;
         Ok(v1::CreateSubscriptionResponse {})
     }
 
-    pub(super) async fn all_subscriptions(
+    pub(super) async fn handle_list_subscriptions(
         &self,
         request: v1::ListSubscriptionsRequest,
         deadline: Deadline,
@@ -36,38 +38,39 @@ impl Service {
         let v1::ListSubscriptionsRequest { prefix, after, limit, lag } = request;
         let listed = self.session.list_subscriptions(&prefix, &after, limit, lag);
         let listed = deadline.within("ListSubscriptions", listed).await?;
-        let Listed { durable, more, ephemeral, silent } = listed;
+        let SubscriptionPage { durable, more, ephemeral, unavailable: silent } = listed;
         let bytes_max = self.options.answer_bytes_max;
-        let durable = durable.into_iter().map(|one| self.durable(one)).collect();
-        let (durable, cut) = size::page(durable, bytes_max / 2);
+        let durable = durable.into_iter().map(|one| self.durable_to_wire(one)).collect();
+        let (durable, truncated) = size::page(durable, bytes_max / 2);
         let left = bytes_max.saturating_sub(durable.iter().map(size::of).sum());
         let count = ephemeral.len();
-        let (ephemeral, _) = size::page(ephemeral.into_iter().map(open).collect(), left);
+        let (ephemeral, _) = size::page(ephemeral.into_iter().map(open_to_wire).collect(), left);
         Ok(v1::ListSubscriptionsResponse {
             durable,
-            more: more || cut,
+            more: more || truncated,
             ephemeral_left_out: u32::try_from(count - ephemeral.len()).unwrap_or(u32::MAX),
             ephemeral,
             silent_nodes: silent,
         })
     }
 
-    fn durable(&self, one: Description) -> wire::Durable {
-        let partitions: Vec<wire::Lag> = one.lag.into_iter().map(|lag| self.lag(lag)).collect();
+    fn durable_to_wire(&self, one: SubscriptionDescription) -> wire::Durable {
+        let partitions: Vec<wire::Lag> =
+            one.lag.into_iter().map(|lag| self.lag_to_wire(lag)).collect();
         wire::Durable {
             subscription: one.name,
             pattern: one.pattern,
-            syntax: texts::shown_syntax(one.syntax),
-            filter: filters::shown(one.filter),
-            from: Some(texts::shown_start(one.start)),
+            syntax: convert::syntax_to_wire(one.syntax),
+            filter: filters::to_wire(one.filter),
+            from: Some(convert::start_to_wire(one.start)),
             created_ms: one.created_ms,
-            attached: one.attached.map(open),
-            lag: partitions.iter().map(|its| its.lag).sum(),
+            attached: one.attached.map(open_to_wire),
+            lag: partitions.iter().map(|partition| partition.lag).sum(),
             partitions,
         }
     }
 
-    fn lag(&self, Lag { topic, partition, outcome }: Lag) -> wire::Lag {
+    fn lag_to_wire(&self, Lag { topic, partition, outcome }: Lag) -> wire::Lag {
         let topic = topic.to_string();
         match outcome {
             Ok((position, high_watermark)) => {
@@ -75,19 +78,19 @@ impl Service {
                 wire::Lag { topic, partition, position, high_watermark, lag, error: None }
             }
             Err(error) => {
-                let error = Some(self.error(error));
+                let error = Some(self.wire_error(error));
                 wire::Lag { topic, partition, error, ..Default::default() }
             }
         }
     }
 }
 
-fn open(open: Open) -> wire::Open {
+fn open_to_wire(open: OpenSubscription) -> wire::Open {
     wire::Open {
         node_id: open.node,
         pattern: open.pattern,
-        syntax: texts::shown_syntax(open.syntax),
-        filter: filters::shown(open.filter),
+        syntax: convert::syntax_to_wire(open.syntax),
+        filter: filters::to_wire(open.filter),
         since_ms: open.since_ms,
         matched: open.counts.matched,
         unmatched: open.counts.unmatched,

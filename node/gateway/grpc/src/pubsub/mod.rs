@@ -1,12 +1,12 @@
 //! `kontiki.v1.PubSub`.
 //!
-//! * `stream`: the `Subscribe` stream
+//! * `stream`: the `SubscribeParams` stream
 //! * `admin`: creating durable subscriptions, and listing subscriptions
 //! * `convert`: protobuf conversions for pattern syntax, start points and positions
 
 mod admin;
+mod convert;
 mod stream;
-mod texts;
 
 use kontiki_proto::v1;
 use kontiki_proto::v1::pub_sub_server::PubSub;
@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::Service;
 use super::deadline::Deadline;
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl PubSub for Service {
@@ -25,27 +25,27 @@ impl PubSub for Service {
     async fn subscribe(
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
-    ) -> Answer<Self::SubscribeStream> {
+    ) -> RpcResult<Self::SubscribeStream> {
         Ok(Response::new(stream::serve(self.clone(), request.into_inner())))
     }
 
     async fn create_subscription(
         &self,
         request: Request<v1::CreateSubscriptionRequest>,
-    ) -> Answer<v1::CreateSubscriptionResponse> {
-        let deadline = Deadline::of(request.metadata());
-        let made = self.make_subscription(request.into_inner(), deadline).await;
-        made.map(Response::new).map_err(|error| self.status(error))
+    ) -> RpcResult<v1::CreateSubscriptionResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        let created = self.handle_create_subscription(request.into_inner(), deadline).await;
+        created.map(Response::new).map_err(|error| self.status(error))
     }
 
     async fn delete_subscription(
         &self,
         request: Request<v1::DeleteSubscriptionRequest>,
-    ) -> Answer<v1::DeleteSubscriptionResponse> {
-        let deadline = Deadline::of(request.metadata());
+    ) -> RpcResult<v1::DeleteSubscriptionResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
         let name = request.into_inner().subscription;
         let deleted = async {
-            super::fields::present("subscription", &name)?;
+            super::fields::non_empty("subscription", &name)?;
             let deleted = self.session.delete_subscription(&name);
             deadline.within("DeleteSubscription", deleted).await
         };
@@ -56,9 +56,9 @@ impl PubSub for Service {
     async fn list_subscriptions(
         &self,
         request: Request<v1::ListSubscriptionsRequest>,
-    ) -> Answer<v1::ListSubscriptionsResponse> {
-        let deadline = Deadline::of(request.metadata());
-        let listed = self.all_subscriptions(request.into_inner(), deadline).await;
+    ) -> RpcResult<v1::ListSubscriptionsResponse> {
+        let deadline = Deadline::from_metadata(request.metadata());
+        let listed = self.handle_list_subscriptions(request.into_inner(), deadline).await;
         listed.map(Response::new).map_err(|error| self.status(error))
     }
 }

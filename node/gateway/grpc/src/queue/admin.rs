@@ -2,7 +2,7 @@
 //! the broker parses.
 
 use kontiki_broker::Error;
-use kontiki_broker::queues::{BreakerState, Counts, Create, Description, List, Listed};
+use kontiki_broker::queues::{BreakerState, Counts, Create, Description, List, QueueListing};
 use kontiki_proto::v1;
 use kontiki_proto::v1::list_queues_response as wire;
 
@@ -10,7 +10,7 @@ use crate::deadline::Deadline;
 use crate::{Service, fields, size};
 
 impl Service {
-    pub(super) async fn make_queue(
+    pub(super) async fn handle_create_queue(
         &self,
         request: v1::CreateQueueRequest,
         deadline: Deadline,
@@ -18,25 +18,25 @@ impl Service {
         let v1::CreateQueueRequest { queue, settings, validate_only, if_not_exists } = request;
         let settings = settings.into_iter().collect();
         let create = Create { queue, settings, validate_only, if_not_exists };
-        let made = self.session.create_queue(create);
-        let (queue_id, queue) = deadline.within("CreateQueue", made).await?;
+        let created = self.session.create_queue(create);
+        let (queue_id, queue) = deadline.within("CreateQueue", created).await?;
         Ok(v1::CreateQueueResponse { queue_id, queue })
     }
 
-    pub(super) async fn change_queue(
+    pub(super) async fn handle_alter_queue(
         &self,
         request: v1::AlterQueueRequest,
         deadline: Deadline,
     ) -> Result<v1::AlterQueueResponse, Error> {
         let v1::AlterQueueRequest { queue, set, reset, validate_only } = request;
-        fields::present("queue", &queue)?;
+        fields::non_empty("queue", &queue)?;
         let set = set.into_iter().collect();
         let altered = self.session.alter_queue(&queue, set, reset, validate_only);
         let settings = deadline.within("AlterQueue", altered).await?;
         Ok(v1::AlterQueueResponse { settings: settings.into_iter().collect() })
     }
 
-    pub(super) async fn list(
+    pub(super) async fn handle_list_queues(
         &self,
         request: v1::ListQueuesRequest,
         deadline: Deadline,
@@ -49,20 +49,20 @@ impl Service {
             wire::Counts { available, leased, scheduled, moving, consumers }
         };
         let queues = queues.into_iter().map(|listed| {
-            let Listed { queue, queue_id, counts: known } = listed;
+            let QueueListing { queue, queue_id, counts: known } = listed;
             wire::Queue { queue, queue_id, counts: known.map(counts) }
         });
-        let (queues, cut) = size::page(queues.collect(), self.options.answer_bytes_max);
-        Ok(v1::ListQueuesResponse { queues, more: more || cut })
+        let (queues, truncated) = size::page(queues.collect(), self.options.answer_bytes_max);
+        Ok(v1::ListQueuesResponse { queues, more: more || truncated })
     }
 
-    pub(super) async fn look_at_queue(
+    pub(super) async fn handle_describe_queue(
         &self,
         request: v1::DescribeQueueRequest,
         deadline: Deadline,
     ) -> Result<v1::DescribeQueueResponse, Error> {
         let queue = request.queue;
-        fields::present("queue", &queue)?;
+        fields::non_empty("queue", &queue)?;
         let described = self.session.describe_queue(&queue);
         let Description {
             queue_id,

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use kontiki_broker::Error;
 use kontiki_broker::options::bounds;
 use kontiki_broker::queues::{
-    Action, Message, Outgoing, Receive, Said, Send, Sent, Settle, Settled, Standing,
+    Action, DeliveryState, FailureReason, Message, NewMessage, Receive, Send, SendOutcome, Settle,
+    SettlementResult,
 };
 use kontiki_proto::v1;
 use kontiki_records::Header;
@@ -18,7 +19,7 @@ use crate::{Service, fields};
 type SentResult = v1::send_response::Result;
 
 /// Number of messages that a peek returns if the client sets no limit.
-const PEEKED_DEFAULT: u32 = 10;
+const PEEK_COUNT_DEFAULT: u32 = 10;
 
 impl Service {
     /// Starts sending messages. Their order in the queue is fixed when this function returns.
@@ -28,19 +29,22 @@ impl Service {
         deadline: Deadline,
     ) -> Result<impl Future<Output = Result<Vec<SentResult>, Error>> + use<>, Error> {
         let v1::SendRequest { queue, messages, timeout_ms, correlation_id: _ } = request;
-        fields::present("queue", &queue)?;
+        fields::non_empty("queue", &queue)?;
         let timeout_ms = match timeout_ms {
             0 => bounds::TIMEOUT_MS_DEFAULT,
-            timeout_ms => fields::fits("timeout_ms", timeout_ms, bounds::TIMEOUT_MS_MAX)?,
+            timeout_ms => fields::in_range("timeout_ms", timeout_ms, bounds::TIMEOUT_MS_MAX)?,
         };
-        let outgoing = (0_usize..).zip(messages).map(|(at, message)| {
-            outgoing(message).map_err(|error| error.about(format_args!("messages[{at}]")))
+        let outgoing = (0_usize..).zip(messages).map(|(index, message)| {
+            message_from_wire(message)
+                .map_err(|error| error.about(format_args!("messages[{index}]")))
         });
         let messages = outgoing.collect::<Result<_, _>>()?;
-        let timeout = deadline.bounds(Duration::from_millis(timeout_ms.into()));
+        let timeout = deadline.limit(Duration::from_millis(timeout_ms.into()));
         let sent = self.session.send(Send { queue, messages, timeout });
-        let result =
-            |Sent { message_id, duplicate }| v1::send_response::Result { message_id, duplicate };
+        let result = |SendOutcome { message_id, duplicate }| v1::send_response::Result {
+            message_id,
+            duplicate,
+        };
         Ok(async move { Ok(sent.await?.into_iter().map(result).collect()) })
     }
 
@@ -52,11 +56,11 @@ impl Service {
     ) -> Result<v1::ReceiveResponse, Error> {
         let v1::ReceiveRequest { queue, max_messages, lease_ms, wait_ms, consumer, priority } =
             request;
-        fields::present("queue", &queue)?;
-        let lease_ms = lease(lease_ms)?;
+        fields::non_empty("queue", &queue)?;
+        let lease_ms = parse_lease(lease_ms)?;
         // Stop waiting at the deadline, so that no message is leased to a client that has timed
         // out.
-        let wait = deadline.bounds(Duration::from_millis(wait_ms.into()));
+        let wait = deadline.limit(Duration::from_millis(wait_ms.into()));
         let wait_ms = if wait_ms == 0 { 0 } else { u32::try_from(wait.as_millis()).unwrap_or(0) };
         let max = max_messages.max(1);
         let receive = Receive {
@@ -71,7 +75,8 @@ impl Service {
         };
         let received = deadline.within("Receive", self.session.receive(receive)).await?;
         let skew_ms = self.session.clock_skew_ms();
-        let messages = received.into_iter().map(|message| incoming(message, skew_ms)).collect();
+        let messages =
+            received.into_iter().map(|message| message_to_wire(message, skew_ms)).collect();
         Ok(v1::ReceiveResponse { messages })
     }
 
@@ -81,12 +86,12 @@ impl Service {
         queue: String,
         receipts: Vec<String>,
         action: Result<Action, Error>,
-        said: Option<Arc<Said>>,
+        failure: Option<Arc<FailureReason>>,
         deadline: Deadline,
     ) -> Result<v1::SettleResponse, Error> {
-        fields::present("queue", &queue)?;
+        fields::non_empty("queue", &queue)?;
         let action = action?;
-        let settle = |receipt| Settle { receipt, action, said: said.clone() };
+        let settle = |receipt| Settle { receipt, action, cause: failure.clone() };
         let settlements = receipts.into_iter().map(settle).collect();
         let results = deadline.within(verb, self.settle_each(&queue, settlements)).await?;
         Ok(v1::SettleResponse { results })
@@ -101,8 +106,9 @@ impl Service {
         let settled = self.session.settle(queue, settlements).await?;
         let outcomes = receipts.into_iter().zip(settled);
         let skew_ms = self.session.clock_skew_ms();
-        let result =
-            |(receipt, outcome)| settled_one(receipt, outcome, skew_ms, |error| self.error(error));
+        let result = |(receipt, outcome)| {
+            settle_result(receipt, outcome, skew_ms, |error| self.wire_error(error))
+        };
         Ok(outcomes.map(result).collect())
     }
 
@@ -112,18 +118,18 @@ impl Service {
         deadline: Deadline,
     ) -> Result<v1::PeekResponse, Error> {
         let v1::PeekRequest { queue, from, max_messages } = request;
-        fields::present("queue", &queue)?;
-        let max = if max_messages == 0 { PEEKED_DEFAULT } else { max_messages };
+        fields::non_empty("queue", &queue)?;
+        let max = if max_messages == 0 { PEEK_COUNT_DEFAULT } else { max_messages };
         let peeked = deadline.within("Peek", self.session.peek(&queue, from, max)).await?;
         let messages = peeked.messages.into_iter().map(|(message, standing)| {
             let standing = match standing {
-                Standing::Available => v1::peek_response::Standing::Available,
-                Standing::Leased => v1::peek_response::Standing::Leased,
-                Standing::Scheduled => v1::peek_response::Standing::Scheduled,
-                Standing::Moving => v1::peek_response::Standing::Moving,
+                DeliveryState::Available => v1::peek_response::Standing::Available,
+                DeliveryState::Leased => v1::peek_response::Standing::Leased,
+                DeliveryState::Scheduled => v1::peek_response::Standing::Scheduled,
+                DeliveryState::Moving => v1::peek_response::Standing::Moving,
             };
             v1::peek_response::Peeked {
-                message: Some(incoming(message, self.session.clock_skew_ms())),
+                message: Some(message_to_wire(message, self.session.clock_skew_ms())),
                 standing: standing.into(),
             }
         });
@@ -136,36 +142,38 @@ impl Service {
 }
 
 /// Converts the outcome of one settlement to its protobuf result.
-pub(super) fn settled_one(
+pub(super) fn settle_result(
     receipt: String,
-    outcome: Result<Settled, Error>,
+    outcome: Result<SettlementResult, Error>,
     skew_ms: i64,
     wire: impl FnOnce(Error) -> v1::Error,
 ) -> v1::settle_response::Result {
     let (error, lease_until_ms) = match outcome {
-        Ok(Settled { lease_until_ms }) => (None, wall_ms(lease_until_ms.unwrap_or(0), skew_ms)),
+        Ok(SettlementResult { lease_until_ms }) => {
+            (None, wall_ms(lease_until_ms.unwrap_or(0), skew_ms))
+        }
         Err(error) => (Some(wire(error)), 0),
     };
     v1::settle_response::Result { receipt, error, lease_until_ms }
 }
 
 /// Parses a lease duration. 0 selects the queue's default and returns `None`.
-pub(super) fn lease(lease_ms: u64) -> Result<Option<i64>, Error> {
-    let lease_ms: i64 = fields::fits("lease_ms", lease_ms, i64::MAX)?;
+pub(super) fn parse_lease(lease_ms: u64) -> Result<Option<i64>, Error> {
+    let lease_ms: i64 = fields::in_range("lease_ms", lease_ms, i64::MAX)?;
     Ok((lease_ms > 0).then_some(lease_ms))
 }
 
 /// Returns the consumer's failure details, or `None` if both strings are empty.
-pub(super) fn said(class: String, error: String) -> Option<Arc<Said>> {
-    let something = !class.is_empty() || !error.is_empty();
-    something.then(|| Arc::new(Said { class, error }))
+pub(super) fn failure_details(class: String, error: String) -> Option<Arc<FailureReason>> {
+    let is_set = !class.is_empty() || !error.is_empty();
+    is_set.then(|| Arc::new(FailureReason { class, error }))
 }
 
-pub(super) fn acknowledged(even_if_ended: bool) -> Action {
+pub(super) fn acknowledge_action(even_if_ended: bool) -> Action {
     if even_if_ended { Action::Delete } else { Action::Acknowledge }
 }
 
-pub(super) fn released(
+pub(super) fn release_action(
     delay_ms: Option<u64>,
     failed: bool,
     unattempted: bool,
@@ -177,41 +185,42 @@ pub(super) fn released(
         }
         return Ok(Action::Return);
     }
-    let delay_ms = delay_ms.map(|delay| fields::fits("delay_ms", delay, i64::MAX)).transpose()?;
+    let delay_ms =
+        delay_ms.map(|delay| fields::in_range("delay_ms", delay, i64::MAX)).transpose()?;
     Ok(Action::Release { delay_ms, failed })
 }
 
-pub(super) fn extended(lease_ms: u64) -> Result<Action, Error> {
-    Ok(Action::Extend { lease_ms: fields::fits("lease_ms", lease_ms, i64::MAX)? })
+pub(super) fn extend_action(lease_ms: u64) -> Result<Action, Error> {
+    Ok(Action::Extend { lease_ms: fields::in_range("lease_ms", lease_ms, i64::MAX)? })
 }
 
 /// Converts headers from their protobuf messages.
-pub(crate) fn headers_of(headers: Vec<v1::Header>) -> Vec<Header> {
+pub(crate) fn headers_from_wire(headers: Vec<v1::Header>) -> Vec<Header> {
     let header = |v1::Header { name, value }| Header { name: Bytes::from(name), value };
     headers.into_iter().map(header).collect()
 }
 
 /// Converts headers to their protobuf messages.
-pub(crate) fn shown_headers(headers: Vec<Header>) -> Vec<v1::Header> {
+pub(crate) fn headers_to_wire(headers: Vec<Header>) -> Vec<v1::Header> {
     let header =
         |header: Header| v1::Header { name: header.name_lossy().into_owned(), value: header.value };
     headers.into_iter().map(header).collect()
 }
 
-pub(crate) fn outgoing(message: v1::OutgoingMessage) -> Result<Outgoing, Error> {
+pub(crate) fn message_from_wire(message: v1::OutgoingMessage) -> Result<NewMessage, Error> {
     let v1::OutgoingMessage { key, body, headers, delay_ms, deliver_at_ms, .. } = message;
     let v1::OutgoingMessage { time_to_live_ms, priority, group, deduplication_id, .. } = message;
-    let span = |field: &str, value: Option<u64>| {
-        value.map(|value| fields::fits(field, value, i64::MAX)).transpose()
+    let duration = |field: &str, value: Option<u64>| {
+        value.map(|value| fields::in_range(field, value, i64::MAX)).transpose()
     };
-    Ok(Outgoing {
+    Ok(NewMessage {
         key,
         body,
-        headers: headers_of(headers),
-        delay_ms: span("delay_ms", delay_ms)?,
+        headers: headers_from_wire(headers),
+        delay_ms: duration("delay_ms", delay_ms)?,
         deliver_at_ms,
-        time_to_live_ms: span("time_to_live_ms", time_to_live_ms)?,
-        priority: fields::fits("priority", priority, u8::MAX)?,
+        time_to_live_ms: duration("time_to_live_ms", time_to_live_ms)?,
+        priority: fields::in_range("priority", priority, u8::MAX)?,
         group,
         deduplication_id,
         deduplication_namespace: None,
@@ -224,13 +233,13 @@ fn wall_ms(until_ms: i64, skew_ms: i64) -> i64 {
     if until_ms == 0 { 0 } else { until_ms.saturating_add(skew_ms) }
 }
 
-pub(super) fn incoming(message: Message, skew_ms: i64) -> v1::IncomingMessage {
+pub(super) fn message_to_wire(message: Message, skew_ms: i64) -> v1::IncomingMessage {
     v1::IncomingMessage {
         message_id: message.message_id,
         receipt: message.receipt,
         key: message.key,
         body: message.body,
-        headers: shown_headers(message.headers),
+        headers: headers_to_wire(message.headers),
         sent_ms: message.sent_ms,
         deliveries: message.acquired,
         failures: message.failed,
@@ -245,15 +254,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_out_of_bounds_are_named() {
+    fn errors_name_the_out_of_range_field() {
         let wrong = v1::OutgoingMessage { priority: 256, ..Default::default() };
-        assert!(outgoing(wrong).expect_err("256").detail.starts_with("priority is 256"));
+        assert!(message_from_wire(wrong).expect_err("256").detail.starts_with("priority is 256"));
         let wrong = v1::OutgoingMessage { delay_ms: Some(u64::MAX), ..Default::default() };
-        assert!(outgoing(wrong).expect_err("too long").detail.starts_with("delay_ms is"));
-        assert_eq!(lease(0), Ok(None));
-        assert_eq!(released(None, false, true), Ok(Action::Return));
+        assert!(message_from_wire(wrong).expect_err("too long").detail.starts_with("delay_ms is"));
+        assert_eq!(parse_lease(0), Ok(None));
+        assert_eq!(release_action(None, false, true), Ok(Action::Return));
         for (delay_ms, failed) in [(Some(1), false), (None, true)] {
-            let error = released(delay_ms, failed, true).expect_err("conflicting fields");
+            let error = release_action(delay_ms, failed, true).expect_err("conflicting fields");
             assert!(error.detail.starts_with("unattempted is true"), "{error}");
         }
     }

@@ -10,53 +10,53 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::deadline::Deadline;
-use crate::held::Charges;
+use crate::metering::Reservations;
 use crate::{Service, error};
-use kontiki_gateway::answers::{self, Bounds, Order, Serve};
+use kontiki_gateway::pipeline::{self, PipelineHandler, PipelineLimits, ResponseOrder};
 
 /// Serves send requests until the client half-closes the stream or the node stops.
 pub(super) fn serve(
     service: Service,
     requests: Streaming<v1::SendRequest>,
     deadline: Deadline,
-    charges: Charges,
+    reservations: Reservations,
 ) -> ReceiverStream<Result<v1::SendStreamResponse, Status>> {
-    let (sender, receiver) = mpsc::channel(answers::ANSWERS);
-    let bounds = Bounds {
+    let (sender, receiver) = mpsc::channel(pipeline::RESPONSES_MAX);
+    let bounds = PipelineLimits {
         requests: service.options.stream_unanswered_max,
         parts: service.options.stream_unanswered_messages_max,
         bytes: usize::MAX,
     };
     tokio::spawn(async move {
         let session = service.session.clone();
-        let sends = Sends { service, deadline, charges };
-        let order = Order::AsFinished;
-        answers::serve(requests, sends, error::stopped(&session), bounds, order, sender).await;
+        let handler = SendHandler { service, deadline, reservations };
+        let order = ResponseOrder::Completion;
+        pipeline::serve(requests, handler, error::stopped(&session), bounds, order, sender).await;
     });
     ReceiverStream::new(receiver)
 }
 
 /// The request handler of one send stream.
-struct Sends {
+struct SendHandler {
     service: Service,
     deadline: Deadline,
-    charges: Charges,
+    reservations: Reservations,
 }
 
-impl Serve<v1::SendRequest, v1::SendStreamResponse> for Sends {
+impl PipelineHandler<v1::SendRequest, v1::SendStreamResponse> for SendHandler {
     fn parts(&self, request: &v1::SendRequest) -> usize {
         request.messages.len()
     }
 
-    fn charge(&self) -> Option<Share> {
-        self.charges.next()
+    fn take_reservation(&self) -> Option<Share> {
+        self.reservations.next()
     }
 
     fn start(&self, request: v1::SendRequest) -> BoxFuture<'static, v1::SendStreamResponse> {
         let correlation_id = request.correlation_id;
         let failed = move |service: &Service, error: Error| v1::SendStreamResponse {
             correlation_id,
-            error: Some(service.error(error)),
+            error: Some(service.wire_error(error)),
             results: Vec::new(),
         };
         let service = self.service.clone();

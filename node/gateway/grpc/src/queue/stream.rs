@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use futures_util::future;
 use futures_util::stream::{Stream, StreamExt as _};
-use kontiki_broker::queues::{Action, Message, Said, Settle};
+use kontiki_broker::queues::{Action, FailureReason, Message, Settle};
 use kontiki_broker::{Error, Kind};
-use kontiki_gateway::consumer::{Consume, Consumer, Event, Outcome, Queues};
+use kontiki_gateway::consumer::{
+    Consumer, ConsumerConfig, ConsumerEvent, QueueOperations, SettleOutcome,
+};
 use kontiki_proto::v1;
 use kontiki_storage::id::NodeId;
 use prost::Message as _;
@@ -18,81 +20,84 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::messages::{acknowledged, extended, incoming, lease, released, said, settled_one};
+use super::messages::{
+    acknowledge_action, extend_action, failure_details, message_to_wire, parse_lease,
+    release_action, settle_result,
+};
 use crate::{Service, error, fields};
 
 /// Maximum size of the messages in one response, unless it has only one. gRPC clients accept 4 MiB
 /// by default.
-const ANSWER_BYTES: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of responses buffered for the client.
-const ANSWERS_MAX: usize = 4;
+const RESPONSES_MAX: usize = 4;
 
 type Request = v1::StreamingReceiveRequest;
-type Answers = mpsc::Sender<Result<v1::StreamingReceiveResponse, Status>>;
+type ResponseSender = mpsc::Sender<Result<v1::StreamingReceiveResponse, Status>>;
 /// Returns the client address of a node.
-type Addresses = Box<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
+type AddressLookup = Box<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
 
 pub(super) fn serve(
     service: Service,
     requests: Streaming<Request>,
 ) -> ReceiverStream<Result<v1::StreamingReceiveResponse, Status>> {
-    let (answers, receiver) = mpsc::channel(ANSWERS_MAX);
+    let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
     tokio::spawn(async move {
         let session = service.session.clone();
         // This guard delays shutdown until the stream's leased messages are released.
-        let in_order = session.open();
-        let addresses: Addresses = Box::new(move |node| service.session.client_address(node));
+        let shutdown_guard = session.shutdown_guard();
+        let addresses: AddressLookup = Box::new(move |node| service.session.client_address(node));
         let clock = session.clone();
         let skew_ms = Box::new(move || clock.clock_skew_ms());
-        let client = Client { answers, addresses, skew_ms };
-        client.run(session.clone(), requests, session.ended(), in_order).await;
+        let stream = ReceiveStream { responses, addresses, skew_ms };
+        stream.run(session.clone(), requests, session.ended(), shutdown_guard).await;
     });
     ReceiverStream::new(receiver)
 }
 
 /// The client side of one receive stream.
-struct Client {
-    answers: Answers,
-    addresses: Addresses,
+struct ReceiveStream {
+    responses: ResponseSender,
+    addresses: AddressLookup,
     /// Returns how far the wall clock is ahead of cluster time, in milliseconds.
     skew_ms: Box<dyn Fn() -> i64 + Send + Sync>,
 }
 
-impl Client {
+impl ReceiveStream {
     /// Serves the stream until the client half-closes or disconnects, or the session ends. Drops
-    /// `in_order` after releasing the unsettled messages.
+    /// `shutdown_guard` after releasing the unsettled messages.
     async fn run(
         self,
-        queues: impl Queues,
+        queues: impl QueueOperations,
         requests: impl Stream<Item = Result<Request, Status>> + Send,
         ended: impl Future<Output = Error> + Send,
-        in_order: impl Send,
+        shutdown_guard: impl Send,
     ) {
         let mut consumer = None;
-        let done = tokio::select! {
-            done = self.serve(queues, requests, &mut consumer) => done,
+        let result = tokio::select! {
+            result = self.serve(queues, requests, &mut consumer) => result,
             error = ended => Err(error),
         };
         // Unsettled messages count as failed attempts only if the client caused the stream to end.
-        let failed = done.as_ref().map_or_else(|error| error.kind == Kind::Invalid, |()| true);
-        let tell = async {
-            if let Err(error) = done {
+        let failed = result.as_ref().map_or_else(|error| error.kind == Kind::Invalid, |()| true);
+        let report_error = async {
+            if let Err(error) = result {
                 // The client may have disconnected or stopped reading.
-                let _ = self.answers.send(Err(error::status(error, &self.addresses))).await;
+                let _ = self.responses.send(Err(error::status(error, &self.addresses))).await;
             }
         };
         let leave = async {
             // Before the first request there is no consumer, and so nothing to release.
             if let Some(mut consumer) = consumer {
-                consumer.give_back(failed).await;
-                drop(in_order);
+                consumer.release_unsettled(failed).await;
+                drop(shutdown_guard);
                 consumer.leave().await;
             }
         };
-        future::join(tell, leave).await;
+        future::join(report_error, leave).await;
     }
 
-    async fn serve<Q: Queues>(
+    async fn serve<Q: QueueOperations>(
         &self,
         queues: Q,
         requests: impl Stream<Item = Result<Request, Status>> + Send,
@@ -100,46 +105,46 @@ impl Client {
     ) -> Result<(), Error> {
         tokio::pin!(requests);
         let Some(Ok(first)) = requests.next().await else { return Ok(()) };
-        fields::present("queue", &first.queue)?;
-        let consume = Consume {
+        fields::non_empty("queue", &first.queue)?;
+        let config = ConsumerConfig {
             queue: first.queue.clone(),
-            lease_ms: lease(first.lease_ms)?,
+            lease_ms: parse_lease(first.lease_ms)?,
             consumer: first.consumer.clone(),
             priority: first.priority,
         };
-        let consumer = consumer.insert(Consumer::new(queues, consume));
-        take(consumer, first)?;
+        let consumer = consumer.insert(Consumer::new(queues, config));
+        handle_request(consumer, first)?;
         loop {
-            let has_read = self.answers.capacity() == ANSWERS_MAX;
+            let is_drained = self.responses.capacity() == RESPONSES_MAX;
             tokio::select! {
                 request = requests.next(), if consumer.may_settle() => match request {
-                    Some(Ok(request)) => take(consumer, request)?,
+                    Some(Ok(request)) => handle_request(consumer, request)?,
                     Some(Err(_)) | None => break,
                 },
-                event = consumer.next(has_read) => {
-                    let is_there = match event? {
-                        Event::Received(messages) => self.deliver(messages).await,
-                        Event::Settled(outcomes) => self.settled(outcomes).await,
+                event = consumer.next(is_drained) => {
+                    let is_connected = match event? {
+                        ConsumerEvent::Received(messages) => self.deliver(messages).await,
+                        ConsumerEvent::Settled(outcomes) => self.send_results(outcomes).await,
                     };
-                    if !is_there {
+                    if !is_connected {
                         break;
                     }
                 }
-                () = self.read(), if !has_read => {}
-                () = self.answers.closed() => break,
+                () = self.drained(), if !is_drained => {}
+                () = self.responses.closed() => break,
             }
         }
         // Finish pending settlements before releasing the other messages, even after a disconnect.
-        while let Some(outcomes) = consumer.rest().await {
-            self.settled(outcomes).await;
+        while let Some(outcomes) = consumer.drain_settlement().await {
+            self.send_results(outcomes).await;
         }
         Ok(())
     }
 
     /// Waits until the connection has taken all buffered responses.
-    async fn read(&self) {
+    async fn drained(&self) {
         // After a disconnect, the caller's `closed` branch ends the stream.
-        if self.answers.reserve_many(ANSWERS_MAX).await.is_err() {
+        if self.responses.reserve_many(RESPONSES_MAX).await.is_err() {
             future::pending().await
         }
     }
@@ -149,10 +154,10 @@ impl Client {
         let (mut messages, mut bytes) = (Vec::new(), 0);
         let skew_ms = (self.skew_ms)();
         for message in received {
-            let message = incoming(message, skew_ms);
+            let message = message_to_wire(message, skew_ms);
             let more = message.encoded_len();
-            if !messages.is_empty() && bytes + more > ANSWER_BYTES {
-                if !self.answer(std::mem::take(&mut messages), Vec::new()).await {
+            if !messages.is_empty() && bytes + more > RESPONSE_BYTES_MAX {
+                if !self.send_response(std::mem::take(&mut messages), Vec::new()).await {
                     return false;
                 }
                 bytes = 0;
@@ -160,57 +165,60 @@ impl Client {
             bytes += more;
             messages.push(message);
         }
-        messages.is_empty() || self.answer(messages, Vec::new()).await
+        messages.is_empty() || self.send_response(messages, Vec::new()).await
     }
 
     /// Sends settlement results to the client. Returns whether it is still connected.
-    async fn settled(&self, outcomes: Vec<Outcome>) -> bool {
+    async fn send_results(&self, outcomes: Vec<SettleOutcome>) -> bool {
         let skew_ms = (self.skew_ms)();
         let result = |(receipt, outcome)| {
-            settled_one(receipt, outcome, skew_ms, |error| error::wire(error, &self.addresses))
+            settle_result(receipt, outcome, skew_ms, |error| error::to_wire(error, &self.addresses))
         };
-        self.answer(Vec::new(), outcomes.into_iter().map(result).collect()).await
+        self.send_response(Vec::new(), outcomes.into_iter().map(result).collect()).await
     }
 
     /// Sends one response. Returns whether the client is still connected.
-    async fn answer(
+    async fn send_response(
         &self,
         messages: Vec<v1::IncomingMessage>,
         results: Vec<v1::settle_response::Result>,
     ) -> bool {
-        let answer = v1::StreamingReceiveResponse { messages, results };
-        self.answers.send(Ok(answer)).await.is_ok()
+        let response = v1::StreamingReceiveResponse { messages, results };
+        self.responses.send(Ok(response)).await.is_ok()
     }
 }
 
 /// Applies the credit and the settlements of a request.
-fn take<Q: Queues>(consumer: &mut Consumer<Q>, request: Request) -> Result<(), Error> {
-    consumer.credit(request.credit)?;
+fn handle_request<Q: QueueOperations>(
+    consumer: &mut Consumer<Q>,
+    request: Request,
+) -> Result<(), Error> {
+    consumer.add_credit(request.credit)?;
     let settlements = request.settlements.into_iter().map(|settlement| {
         let v1::Settlement { receipt, action } = settlement;
-        let (action, said) = self::action(action)?;
-        Ok(Settle { receipt, action, said })
+        let (action, failure) = self::parse_action(action)?;
+        Ok(Settle { receipt, action, cause: failure })
     });
     consumer.settle(settlements.collect::<Result<_, Error>>()?);
     Ok(())
 }
 
-type Saying = (Action, Option<Arc<Said>>);
+type ParsedAction = (Action, Option<Arc<FailureReason>>);
 
-fn action(action: Option<v1::settlement::Action>) -> Result<Saying, Error> {
+fn parse_action(action: Option<v1::settlement::Action>) -> Result<ParsedAction, Error> {
     use v1::settlement::Action as Wire;
     use v1::settlement::{Acknowledged, Extended, Rejected, Released};
     match action {
         Some(Wire::Acknowledge(Acknowledged { even_if_ended })) => {
-            Ok((acknowledged(even_if_ended), None))
+            Ok((acknowledge_action(even_if_ended), None))
         }
-        Some(Wire::Release(Released { delay_ms, failed, error_class, error, unattempted })) => {
-            Ok((released(delay_ms, failed, unattempted)?, said(error_class, error)))
-        }
+        Some(Wire::Release(Released { delay_ms, failed, error_class, error, unattempted })) => Ok(
+            (release_action(delay_ms, failed, unattempted)?, failure_details(error_class, error)),
+        ),
         Some(Wire::Reject(Rejected { error, error_class })) => {
-            Ok((Action::Reject, said(error_class, error)))
+            Ok((Action::Reject, failure_details(error_class, error)))
         }
-        Some(Wire::Extend(Extended { lease_ms })) => Ok((extended(lease_ms)?, None)),
+        Some(Wire::Extend(Extended { lease_ms })) => Ok((extend_action(lease_ms)?, None)),
         None => {
             let expected = "one of acknowledge, release, reject, extend";
             Err(Error::invalid("settlements.action", "empty", expected))

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_broker::Code;
-use kontiki_broker::queues::{Receive, Settled};
-use kontiki_gateway::consumer::{AT_ONCE, CREDIT_MAX, LOST_MAX, Receiving, Settling, Telling};
+use kontiki_broker::queues::{Receive, SettlementResult};
+use kontiki_gateway::consumer::{
+    CREDIT_MAX, LOST_RECEIVES_MAX, NotifyFuture, RECEIVE_MESSAGES_MAX, ReceiveFuture, SettleFuture,
+};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -18,54 +20,54 @@ const BEGIN_MS: i64 = 1_000_000;
 
 /// The fake queue's recorded calls and scripted results.
 #[derive(Default)]
-struct Told {
-    says: VecDeque<Result<Vec<Message>, Error>>,
-    wanted: Vec<u32>,
+struct FakeQueueState {
+    results: VecDeque<Result<Vec<Message>, Error>>,
+    requested: Vec<u32>,
     /// For each settle call: the number of receipts and the last action.
     settled: Vec<(usize, Action)>,
-    settling_fails: Option<Error>,
-    attended: Vec<Instant>,
-    attending_fails: Option<Error>,
+    settle_error: Option<Error>,
+    heartbeats: Vec<Instant>,
+    heartbeat_error: Option<Error>,
     detached: u32,
     time_ms: i64,
 }
 
 #[derive(Clone, Default)]
-struct Script {
-    told: Arc<Mutex<Told>>,
-    said: Arc<Notify>,
+struct FakeQueue {
+    state: Arc<Mutex<FakeQueueState>>,
+    ready: Arc<Notify>,
 }
 
-impl Script {
-    fn look<T>(&self, look: impl FnOnce(&mut Told) -> T) -> T {
-        look(&mut self.told.lock().expect("not poisoned"))
+impl FakeQueue {
+    fn with_state<T>(&self, with_state: impl FnOnce(&mut FakeQueueState) -> T) -> T {
+        with_state(&mut self.state.lock().expect("not poisoned"))
     }
 
-    fn say(&self, says: Result<Vec<Message>, Error>) {
-        self.look(|told| told.says.push_back(says));
-        self.said.notify_one();
+    fn push_result(&self, results: Result<Vec<Message>, Error>) {
+        self.with_state(|state| state.results.push_back(results));
+        self.ready.notify_one();
     }
 }
 
-impl Queues for Script {
-    fn receive(&self, receive: Receive) -> Receiving {
-        let own = self.clone();
+impl QueueOperations for FakeQueue {
+    fn receive(&self, receive: Receive) -> ReceiveFuture {
+        let this = self.clone();
         Box::pin(async move {
-            own.look(|told| told.wanted.push(receive.max));
+            this.with_state(|state| state.requested.push(receive.max));
             loop {
-                if let Some(said) = own.look(|told| told.says.pop_front()) {
-                    return said;
+                if let Some(result) = this.with_state(|state| state.results.pop_front()) {
+                    return result;
                 }
-                own.said.notified().await;
+                this.ready.notified().await;
             }
         })
     }
 
-    fn settle(&self, _: &str, settlements: Vec<Settle>) -> Settling {
+    fn settle(&self, _: &str, settlements: Vec<Settle>) -> SettleFuture {
         let last = settlements.last().expect("not empty").action;
-        let failure = self.look(|told| {
-            told.settled.push((settlements.len(), last));
-            told.settling_fails.clone()
+        let failure = self.with_state(|state| {
+            state.settled.push((settlements.len(), last));
+            state.settle_error.clone()
         });
         let lease_until_ms = match last {
             Action::Extend { lease_ms } => Some(BEGIN_MS + lease_ms),
@@ -75,24 +77,24 @@ impl Queues for Script {
             | Action::Return
             | Action::Reject => None,
         };
-        let outcomes = vec![Ok(Settled { lease_until_ms }); settlements.len()];
+        let outcomes = vec![Ok(SettlementResult { lease_until_ms }); settlements.len()];
         Box::pin(future::ready(failure.map_or(Ok(outcomes), Err)))
     }
 
-    fn attend(&self, _: &str, _: &str) -> Telling {
-        let failure = self.look(|told| {
-            told.attended.push(Instant::now());
-            told.attending_fails.clone()
+    fn heartbeat(&self, _: &str, _: &str) -> NotifyFuture {
+        let failure = self.with_state(|state| {
+            state.heartbeats.push(Instant::now());
+            state.heartbeat_error.clone()
         });
         Box::pin(future::ready(failure.map_or(Ok(()), Err)))
     }
 
-    fn attend_every(&self, _: &str) -> Duration {
+    fn heartbeat_interval(&self, _: &str) -> Duration {
         Duration::from_millis(666)
     }
 
-    fn detach(&self, _: &str, _: &str) -> Telling {
-        self.look(|told| told.detached += 1);
+    fn detach(&self, _: &str, _: &str) -> NotifyFuture {
+        self.with_state(|state| state.detached += 1);
         Box::pin(future::ready(Ok(())))
     }
 
@@ -101,26 +103,27 @@ impl Queues for Script {
     }
 
     fn time_ms(&self) -> i64 {
-        self.look(|told| told.time_ms)
+        self.with_state(|state| state.time_ms)
     }
 }
 
-struct Stage {
+struct Fixture {
     requests: mpsc::Sender<Result<v1::StreamingReceiveRequest, Status>>,
-    answers: mpsc::Receiver<Result<v1::StreamingReceiveResponse, Status>>,
-    script: Script,
+    responses: mpsc::Receiver<Result<v1::StreamingReceiveResponse, Status>>,
+    fake: FakeQueue,
     stop: oneshot::Sender<()>,
     /// Closed once the stream has released its unsettled messages.
-    in_order: oneshot::Receiver<()>,
+    shutdown_guard: oneshot::Receiver<()>,
     task: JoinHandle<()>,
 }
 
-async fn stage(credit: u32) -> Stage {
+async fn fixture(credit: u32) -> Fixture {
     let (requests, received) = mpsc::channel(8);
-    let (sender, answers) = mpsc::channel(ANSWERS_MAX);
-    let script = Script::default();
-    script.look(|told| told.time_ms = BEGIN_MS);
-    let client = Client { answers: sender, addresses: Box::new(|_| None), skew_ms: Box::new(|| 0) };
+    let (sender, responses) = mpsc::channel(RESPONSES_MAX);
+    let fake = FakeQueue::default();
+    fake.with_state(|state| state.time_ms = BEGIN_MS);
+    let client =
+        ReceiveStream { responses: sender, addresses: Box::new(|_| None), skew_ms: Box::new(|| 0) };
     let (stop, stopped) = oneshot::channel::<()>();
     let stopped = async move {
         if stopped.await.is_err() {
@@ -128,17 +131,17 @@ async fn stage(credit: u32) -> Stage {
         }
         Error::stopping()
     };
-    let (guard, in_order) = oneshot::channel::<()>();
+    let (guard, shutdown_guard) = oneshot::channel::<()>();
     let task =
-        tokio::spawn(client.run(script.clone(), ReceiverStream::new(received), stopped, guard));
+        tokio::spawn(client.run(fake.clone(), ReceiverStream::new(received), stopped, guard));
     let queue = "q".to_owned();
     let first = v1::StreamingReceiveRequest { queue, credit, ..Default::default() };
     requests.send(Ok(first)).await.expect("the stream is open");
-    Stage { requests, answers, script, stop, in_order, task }
+    Fixture { requests, responses, fake, stop, shutdown_guard, task }
 }
 
-impl Stage {
-    async fn ask(&self, request: v1::StreamingReceiveRequest) {
+impl Fixture {
+    async fn send_request(&self, request: v1::StreamingReceiveRequest) {
         self.requests.send(Ok(request)).await.expect("the stream is open");
     }
 
@@ -146,26 +149,26 @@ impl Stage {
         let settlement =
             |number| v1::Settlement { receipt: receipt(number), action: Some(action.clone()) };
         let settlements = receipts.map(settlement).collect();
-        self.ask(v1::StreamingReceiveRequest { settlements, ..Default::default() }).await;
+        self.send_request(v1::StreamingReceiveRequest { settlements, ..Default::default() }).await;
     }
 
     async fn next(&mut self) -> v1::StreamingReceiveResponse {
-        self.answers.recv().await.expect("a response").expect("not an error")
+        self.responses.recv().await.expect("a response").expect("not an error")
     }
 
     /// Waits for the stream to end, and returns the fake queue and the error status, if any.
-    async fn ended(mut self) -> (Script, Option<Status>) {
+    async fn ended(mut self) -> (FakeQueue, Option<Status>) {
         let mut status = None;
-        while let Some(answer) = self.answers.recv().await {
-            status = answer.err();
+        while let Some(response) = self.responses.recv().await {
+            status = response.err();
         }
-        self.in_order.await.expect_err("the guard is dropped");
+        self.shutdown_guard.await.expect_err("the guard is dropped");
         self.task.await.expect("no panic");
-        (self.script, status)
+        (self.fake, status)
     }
 
     /// Waits until all tasks are idle: paused time advances only then.
-    async fn rest(&self) {
+    async fn wait_idle(&self) {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
@@ -201,164 +204,164 @@ fn messages(numbers: std::ops::Range<usize>) -> Vec<Message> {
     numbers.map(|number| message(number, 1)).collect()
 }
 
-fn given_back(failed: bool) -> Action {
+fn release_action(failed: bool) -> Action {
     if failed { Action::Release { delay_ms: None, failed } } else { Action::Return }
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_are_no_larger_than_clients_take() {
-    let mut stage = stage(100).await;
+async fn responses_respect_the_size_limit() {
+    let mut fixture = fixture(100).await;
     let large: Vec<Message> =
         [400, 400, 400, 3_000, 10].map(|kib| message(kib, kib << 10)).to_vec();
-    stage.script.say(Ok(large));
+    fixture.fake.push_result(Ok(large));
     let mut counts = Vec::new();
     while counts.iter().sum::<usize>() < 5 {
-        counts.push(stage.next().await.messages.len());
+        counts.push(fixture.next().await.messages.len());
     }
     assert_eq!(counts, [2, 1, 1, 1]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_settlement_that_fails_is_a_result_and_the_stream_goes_on() {
-    let mut stage = stage(3_000).await;
-    stage.script.say(Ok(messages(0..2)));
-    stage.next().await;
+async fn a_failed_settlement_does_not_end_the_stream() {
+    let mut fixture = fixture(3_000).await;
+    fixture.fake.push_result(Ok(messages(0..2)));
+    fixture.next().await;
     let failure = Error::throttled("broker.queues.waiting_max", 1, 100);
-    stage.script.look(|told| told.settling_fails = Some(failure));
-    stage.settle(0..1_500, acknowledge()).await;
+    fixture.fake.with_state(|state| state.settle_error = Some(failure));
+    fixture.settle(0..1_500, acknowledge()).await;
     for count in [1_000, 500] {
-        let results = stage.next().await.results;
+        let results = fixture.next().await.results;
         assert_eq!(results.len(), count);
         let failed = |one: &v1::settle_response::Result| {
             one.error.as_ref().is_some_and(|error| error.kind() == v1::ErrorKind::Throttled)
         };
         assert!(results.iter().all(failed));
     }
-    stage.script.look(|told| told.settling_fails = None);
-    stage.settle(0..1, acknowledge()).await;
-    assert_eq!(stage.next().await.results[0].error, None);
-    stage.script.say(Ok(messages(2..3)));
-    assert_eq!(stage.next().await.messages.len(), 1);
+    fixture.fake.with_state(|state| state.settle_error = None);
+    fixture.settle(0..1, acknowledge()).await;
+    assert_eq!(fixture.next().await.results[0].error, None);
+    fixture.fake.push_result(Ok(messages(2..3)));
+    assert_eq!(fixture.next().await.messages.len(), 1);
     let (closed, _) = mpsc::channel(1);
-    stage.requests = closed;
-    let (script, status) = stage.ended().await;
+    fixture.requests = closed;
+    let (fake, status) = fixture.ended().await;
     assert!(status.is_none());
-    let settled = script.look(|told| told.settled.clone());
+    let settled = fake.with_state(|state| state.settled.clone());
     let expected = [(1_000, Action::Acknowledge), (500, Action::Acknowledge)];
     assert_eq!(settled[..2], expected);
     // The failed settlements had no effect, so two messages were still unsettled at the end.
-    assert_eq!(settled[2..], [(1, Action::Acknowledge), (2, given_back(true))]);
+    assert_eq!(settled[2..], [(1, Action::Acknowledge), (2, release_action(true))]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_node_that_stops_takes_back_has_not_failed() {
-    let mut stage = stage(10).await;
-    stage.script.say(Ok(messages(0..3)));
-    stage.next().await;
-    stage.settle(0..1, acknowledge()).await;
-    stage.next().await;
+async fn messages_released_at_shutdown_do_not_count_as_failed() {
+    let mut fixture = fixture(10).await;
+    fixture.fake.push_result(Ok(messages(0..3)));
+    fixture.next().await;
+    fixture.settle(0..1, acknowledge()).await;
+    fixture.next().await;
     let (other, _) = oneshot::channel();
-    std::mem::replace(&mut stage.stop, other).send(()).expect("the receiver is alive");
-    let (script, status) = stage.ended().await;
+    std::mem::replace(&mut fixture.stop, other).send(()).expect("the receiver is alive");
+    let (fake, status) = fixture.ended().await;
     let status = status.expect("an error status");
     assert_eq!(status.code(), tonic::Code::Unavailable);
     assert!(status.message().contains("stopping"), "{status}");
-    let (settled, detached) = script.look(|told| (told.settled.clone(), told.detached));
-    assert_eq!(settled, [(1, Action::Acknowledge), (2, given_back(false))]);
+    let (settled, detached) = fake.with_state(|state| (state.settled.clone(), state.detached));
+    assert_eq!(settled, [(1, Action::Acknowledge), (2, release_action(false))]);
     assert_eq!(detached, 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_stops_does_not_wait_for_a_client_that_does_not_read() {
-    let mut stage = stage(1_000).await;
+    let mut fixture = fixture(1_000).await;
     for number in 0..20 {
-        stage.script.say(Ok(messages(number..number + 1)));
+        fixture.fake.push_result(Ok(messages(number..number + 1)));
     }
-    stage.rest().await;
+    fixture.wait_idle().await;
     let (other, _) = oneshot::channel();
-    std::mem::replace(&mut stage.stop, other).send(()).expect("the receiver is alive");
-    (&mut stage.in_order).await.expect_err("the guard is dropped");
-    let settled = stage.script.look(|told| told.settled.clone());
+    std::mem::replace(&mut fixture.stop, other).send(()).expect("the receiver is alive");
+    (&mut fixture.shutdown_guard).await.expect_err("the guard is dropped");
+    let settled = fixture.fake.with_state(|state| state.settled.clone());
     // Only the one message that the client has not read was received.
-    assert_eq!(settled, [(1, given_back(false))]);
+    assert_eq!(settled, [(1, release_action(false))]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_its_node_can_not_serve_gives_back_what_has_not_failed() {
-    let mut stage = stage(10).await;
-    stage.script.say(Ok(messages(0..3)));
-    stage.next().await;
-    stage.script.say(Err(Error::not_done_in_time("shard 1")));
-    let (script, status) = stage.ended().await;
+async fn messages_released_after_a_server_error_do_not_count_as_failed() {
+    let mut fixture = fixture(10).await;
+    fixture.fake.push_result(Ok(messages(0..3)));
+    fixture.next().await;
+    fixture.fake.push_result(Err(Error::leader_timeout("shard 1")));
+    let (fake, status) = fixture.ended().await;
     assert_eq!(status.expect("an error status").code(), tonic::Code::Unavailable);
-    assert_eq!(script.look(|told| told.settled.clone()), [(3, given_back(false))]);
+    assert_eq!(fake.with_state(|state| state.settled.clone()), [(3, release_action(false))]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_that_is_lost_is_not_the_end() {
-    let mut stage = stage(10).await;
+async fn a_lost_receive_response_is_retried() {
+    let mut fixture = fixture(10).await;
     let lost = || Err(Error::outcome_unknown("the leader"));
-    for _ in 0..LOST_MAX {
-        stage.script.say(lost());
+    for _ in 0..LOST_RECEIVES_MAX {
+        fixture.fake.push_result(lost());
     }
-    stage.script.say(Ok(messages(0..1)));
-    assert_eq!(stage.next().await.messages.len(), 1);
-    for _ in 0..=LOST_MAX {
-        stage.script.say(lost());
+    fixture.fake.push_result(Ok(messages(0..1)));
+    assert_eq!(fixture.next().await.messages.len(), 1);
+    for _ in 0..=LOST_RECEIVES_MAX {
+        fixture.fake.push_result(lost());
     }
-    let (_, status) = stage.ended().await;
+    let (_, status) = fixture.ended().await;
     assert_eq!(status.expect("an error status").code(), tonic::Code::DeadlineExceeded);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_without_credit_is_there_whatever_else_happens() {
-    let mut stage = stage(0).await;
-    let passing = Error::not_done_in_time("shard 1");
-    stage.script.look(|told| told.attending_fails = Some(passing));
+async fn a_stream_without_credit_keeps_sending_heartbeats() {
+    let mut fixture = fixture(0).await;
+    let transient = Error::leader_timeout("shard 1");
+    fixture.fake.with_state(|state| state.heartbeat_error = Some(transient));
     for number in 0..10 {
-        stage.settle(number..number + 1, acknowledge()).await;
-        stage.next().await;
+        fixture.settle(number..number + 1, acknowledge()).await;
+        fixture.next().await;
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
-    let attended = stage.script.look(|told| told.attended.clone());
-    assert!(attended.len() >= 7, "{attended:?}");
-    let pauses = attended.windows(2).map(|two| two[1] - two[0]);
+    let heartbeats = fixture.fake.with_state(|state| state.heartbeats.clone());
+    assert!(heartbeats.len() >= 7, "{heartbeats:?}");
+    let pauses = heartbeats.windows(2).map(|two| two[1] - two[0]);
     assert!(pauses.max().expect("not empty") < Duration::from_secs(1));
     // Another consumer has taken the exclusive queue.
     let detail = "the queue is exclusive to another consumer";
     let conflict = Error::new(Kind::Conflict, Code::QUEUE_EXCLUSIVE, detail);
-    stage.script.look(|told| told.attending_fails = Some(conflict));
-    let (_, status) = stage.ended().await;
+    fixture.fake.with_state(|state| state.heartbeat_error = Some(conflict));
+    let (_, status) = fixture.ended().await;
     assert_eq!(status.expect("an error status").code(), tonic::Code::FailedPrecondition);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_settled_elsewhere_makes_room_when_its_lease_is_over() {
-    let mut stage = stage(CREDIT_MAX).await;
+async fn expired_leases_free_capacity() {
+    let mut fixture = fixture(CREDIT_MAX).await;
     let full = CREDIT_MAX as usize;
     let mut got = 0;
     while got < full {
-        let some = (full - got).min(AT_ONCE as usize);
-        stage.script.say(Ok(messages(got..got + some)));
-        got += stage.next().await.messages.len();
+        let some = (full - got).min(RECEIVE_MESSAGES_MAX as usize);
+        fixture.fake.push_result(Ok(messages(got..got + some)));
+        got += fixture.next().await.messages.len();
     }
     // Extend one lease.
-    stage.settle(5..6, Wire::Extend(Extended { lease_ms: 100_000 })).await;
-    stage.next().await;
-    stage.ask(v1::StreamingReceiveRequest { credit: 3, ..Default::default() }).await;
-    let asked = stage.script.look(|told| told.wanted.len());
-    stage.rest().await;
+    fixture.settle(5..6, Wire::Extend(Extended { lease_ms: 100_000 })).await;
+    fixture.next().await;
+    fixture.send_request(v1::StreamingReceiveRequest { credit: 3, ..Default::default() }).await;
+    let receives = fixture.fake.with_state(|state| state.requested.len());
+    fixture.wait_idle().await;
     assert_eq!(
-        stage.script.look(|told| told.wanted.len()),
-        asked,
+        fixture.fake.with_state(|state| state.requested.len()),
+        receives,
         "at the limit of unsettled messages"
     );
-    stage.script.look(|told| told.time_ms += 30_001);
-    stage.rest().await;
-    assert_eq!(stage.script.look(|told| told.wanted[asked..].to_vec()), [3]);
+    fixture.fake.with_state(|state| state.time_ms += 30_001);
+    fixture.wait_idle().await;
+    assert_eq!(fixture.fake.with_state(|state| state.requested[receives..].to_vec()), [3]);
     let (closed, _) = mpsc::channel(1);
-    stage.requests = closed;
-    let (script, _) = stage.ended().await;
-    let settled = script.look(|told| told.settled.clone());
-    assert_eq!(settled.last(), Some(&(1, given_back(true))));
+    fixture.requests = closed;
+    let (fake, _) = fixture.ended().await;
+    let settled = fake.with_state(|state| state.settled.clone());
+    assert_eq!(settled.last(), Some(&(1, release_action(true))));
 }

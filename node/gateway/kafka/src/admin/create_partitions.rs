@@ -6,9 +6,9 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{ApiKey, CreatePartitionsRequest, CreatePartitionsResponse};
 use kontiki_broker::Code;
 
-use super::placing::Placing;
-use super::{Refusal, told};
-use crate::api::{Api, Call};
+use super::placement::Placement;
+use super::{AdminError, error_fields};
+use crate::api::{Api, RequestContext};
 
 pub(crate) struct CreatePartitions;
 
@@ -16,14 +16,17 @@ impl Api for CreatePartitions {
     const KEY: ApiKey = ApiKey::CreatePartitions;
     const VERSIONS: (i16, i16) = (0, 3);
     type Request = CreatePartitionsRequest;
-    type Answer = CreatePartitionsResponse;
+    type Response = CreatePartitionsResponse;
 
-    async fn call(call: Call, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+    async fn handle(
+        call: RequestContext,
+        request: CreatePartitionsRequest,
+    ) -> CreatePartitionsResponse {
         let mut results = Vec::with_capacity(request.topics.len());
         for topic in request.topics {
-            let (code, why) = told(&add(&call, &topic, request.validate_only).await);
+            let (code, reason) = error_fields(&add(&call, &topic, request.validate_only).await);
             let result = CreatePartitionsTopicResult::default().with_name(topic.name);
-            results.push(result.with_error_code(code).with_error_message(why));
+            results.push(result.with_error_code(code).with_error_message(reason));
         }
         CreatePartitionsResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
@@ -31,16 +34,20 @@ impl Api for CreatePartitions {
     }
 }
 
-async fn add(call: &Call, topic: &CreatePartitionsTopic, only: bool) -> Result<u32, Refusal> {
+async fn add(
+    call: &RequestContext,
+    topic: &CreatePartitionsTopic,
+    validate_only: bool,
+) -> Result<u32, AdminError> {
     if let Some(assignments) = &topic.assignments {
-        let placing = Placing::of(&call.session)?;
-        assignments.iter().try_for_each(|one| placing.check_nodes(&one.broker_ids))?;
+        let placement = Placement::of(&call.session)?;
+        assignments.iter().try_for_each(|one| placement.check_nodes(&one.broker_ids))?;
     }
     let total = u32::try_from(topic.count).unwrap_or(0);
-    let added = call.session.add_partitions(&topic.name, total, only).await;
+    let added = call.session.add_partitions(&topic.name, total, validate_only).await;
     added.map_err(|error| match error.code {
         // The requested count does not add any partitions.
-        Code::INVALID_FIELD => Refusal::new(ResponseError::InvalidPartitions, error.to_string()),
-        _ => Refusal::of_topic(error),
+        Code::INVALID_FIELD => AdminError::new(ResponseError::InvalidPartitions, error.to_string()),
+        _ => AdminError::of_topic(error),
     })
 }

@@ -9,75 +9,76 @@ use kafka_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
 };
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
-use kontiki_broker::topics::{Create, settings};
+use kontiki_broker::topics::{NewTopic, settings};
 
-use super::configs::changes::{Change, Changes};
-use super::configs::shown::{self, Shown};
-use super::placing::Placing;
-use super::{Refusal, told};
-use crate::api::{Api, Call};
+use super::configs::changes::{ConfigChange, SettingChanges};
+use super::configs::entry::{self, ConfigEntry};
+use super::placement::Placement;
+use super::{AdminError, error_fields};
+use crate::api::{Api, RequestContext};
 use crate::groups::text;
 
 /// Maximum number of topics that one request creates concurrently.
-const AT_A_TIME: usize = 8;
+const CONCURRENCY_MAX: usize = 8;
 
 pub(crate) struct CreateTopics;
 
 /// A newly created topic.
-struct Created {
+struct CreatedTopic {
     id: u64,
     partitions: u32,
-    settings: Vec<Shown>,
+    settings: Vec<ConfigEntry>,
 }
 
 impl Api for CreateTopics {
     const KEY: ApiKey = ApiKey::CreateTopics;
     const VERSIONS: (i16, i16) = (2, 7);
     type Request = CreateTopicsRequest;
-    type Answer = CreateTopicsResponse;
+    type Response = CreateTopicsResponse;
 
-    async fn call(call: Call, request: CreateTopicsRequest) -> CreateTopicsResponse {
-        let placing = &Placing::of(&call.session);
-        let mut named = BTreeMap::new();
+    async fn handle(call: RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
+        let placement = &Placement::of(&call.session);
+        let mut name_counts = BTreeMap::new();
         for topic in &request.topics {
-            *named.entry(topic.name.clone()).or_insert(0) += 1;
+            *name_counts.entry(topic.name.clone()).or_insert(0) += 1;
         }
-        let (call, only, named) = (&call, request.validate_only, &named);
+        let (call, validate_only, name_counts) = (&call, request.validate_only, &name_counts);
         let topics = stream::iter(request.topics).map(|topic| async move {
-            let created = match placing {
-                Ok(_) if named[&topic.name] > 1 => {
-                    let why = format!("duplicate topic {} in the request", topic.name.0);
-                    Err(Refusal::new(ResponseError::InvalidRequest, why))
+            let created = match placement {
+                Ok(_) if name_counts[&topic.name] > 1 => {
+                    let reason = format!("duplicate topic {} in the request", topic.name.0);
+                    Err(AdminError::new(ResponseError::InvalidRequest, reason))
                 }
-                Ok(placing) => create(call, placing, &topic, only).await,
-                Err(refusal) => Err(refusal.clone()),
+                Ok(placement) => create(call, placement, &topic, validate_only).await,
+                Err(rejection) => Err(rejection.clone()),
             };
-            answer(call.version, placing.as_ref().ok(), topic, created)
+            topic_result(call.version, placement.as_ref().ok(), topic, created)
         });
         CreateTopicsResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
-            .with_topics(topics.buffered(AT_A_TIME).collect().await)
+            .with_topics(topics.buffered(CONCURRENCY_MAX).collect().await)
     }
 }
 
 async fn create(
-    call: &Call,
-    placing: &Placing,
+    call: &RequestContext,
+    placement: &Placement,
     topic: &CreatableTopic,
     validate_only: bool,
-) -> Result<Created, Refusal> {
-    let partitions = partitions(topic, placing, call.options.partitions)?;
-    let mut asked = Vec::with_capacity(topic.configs.len());
+) -> Result<CreatedTopic, AdminError> {
+    let partitions = partition_count(topic, placement, call.options.partitions)?;
+    let mut requested = Vec::with_capacity(topic.configs.len());
     for config in &topic.configs {
         let value = config.value.as_ref().ok_or_else(|| {
-            let why = format!("config {} has no value", config.name);
-            Refusal::new(ResponseError::InvalidConfig, why)
+            let reason = format!("config {} has no value", config.name);
+            AdminError::new(ResponseError::InvalidConfig, reason)
         })?;
-        asked.push((config.name.as_str(), Change::Set(value)));
+        requested.push((config.name.as_str(), ConfigChange::Set(value)));
     }
-    let changes = Changes::of_topic(asked, placing.quorum())?;
-    let settings = settings::with(&changes.set).map_err(|error| changes.refused(&error))?;
-    let create = Create {
+    let changes = SettingChanges::of_topic(requested, placement.quorum())?;
+    let settings =
+        settings::resolve(&changes.set).map_err(|error| changes.to_admin_error(&error))?;
+    let create = NewTopic {
         topic: topic.name.to_string(),
         partitions,
         settings: changes.set,
@@ -85,65 +86,70 @@ async fn create(
         if_not_exists: false,
         queue: None,
     };
-    let (id, partitions) = call.session.create_topic(create).await.map_err(Refusal::of_topic)?;
-    Ok(Created { id, partitions, settings: shown::of_topic(&settings, placing.quorum()) })
+    let (id, partitions) = call.session.create_topic(create).await.map_err(AdminError::of_topic)?;
+    Ok(CreatedTopic { id, partitions, settings: entry::of_topic(&settings, placement.quorum()) })
 }
 
 /// Validates and returns the requested partition count.
-fn partitions(topic: &CreatableTopic, placing: &Placing, default: u32) -> Result<u32, Refusal> {
-    let wrong = |why: String| Err(Refusal::new(ResponseError::InvalidPartitions, why));
+fn partition_count(
+    topic: &CreatableTopic,
+    placement: &Placement,
+    default: u32,
+) -> Result<u32, AdminError> {
+    let invalid = |reason: String| Err(AdminError::new(ResponseError::InvalidPartitions, reason));
     if !topic.assignments.is_empty() {
         for assignment in &topic.assignments {
-            placing.check_nodes(&assignment.broker_ids)?;
+            placement.check_nodes(&assignment.broker_ids)?;
         }
         let numbers: std::collections::BTreeSet<i32> =
             topic.assignments.iter().map(|assignment| assignment.partition_index).collect();
         let count = i32::try_from(numbers.len()).unwrap_or(i32::MAX);
         if topic.assignments.len() != numbers.len() || !numbers.iter().copied().eq(0..count) {
-            return wrong(
+            return invalid(
                 "partitions must be numbered consecutively from 0, with one assignment each"
                     .to_owned(),
             );
         }
         return Ok(count.cast_unsigned());
     }
-    placing.check_replicas(topic.replication_factor)?;
+    placement.check_replicas(topic.replication_factor)?;
     match topic.num_partitions {
         -1 => Ok(default),
         count @ 1.. => Ok(count.cast_unsigned()),
-        count => wrong(format!(
+        count => invalid(format!(
             "invalid partition count {count}: must be at least 1, or -1 for the default"
         )),
     }
 }
 
-fn answer(
+fn topic_result(
     version: i16,
-    placing: Option<&Placing>,
+    placement: Option<&Placement>,
     topic: CreatableTopic,
-    created: Result<Created, Refusal>,
+    created: Result<CreatedTopic, AdminError>,
 ) -> CreatableTopicResult {
-    let (code, why) = told(&created);
-    let answer = CreatableTopicResult::default()
+    let (code, reason) = error_fields(&created);
+    let result = CreatableTopicResult::default()
         .with_name(topic.name)
         .with_error_code(code)
-        .with_error_message(why)
+        .with_error_message(reason)
         .with_configs(None);
-    let (Ok(created), Some(placing)) = (created, placing) else { return answer };
+    let (Ok(created), Some(placement)) = (created, placement) else { return result };
     if version < 5 {
-        return answer;
+        return result;
     }
-    let config = |one: Shown| {
+    let config = |one: ConfigEntry| {
         CreatableTopicConfigs::default()
             .with_name(text(one.name))
             .with_value(Some(text(one.value)))
             .with_config_source(one.source as i8)
     };
     // A validate-only request creates no topic, so there is no ID.
-    let id = if created.id == 0 { uuid::Uuid::nil() } else { placing.cluster.topic(created.id) };
-    answer
+    let id =
+        if created.id == 0 { uuid::Uuid::nil() } else { placement.cluster.topic_id(created.id) };
+    result
         .with_topic_id(id)
         .with_num_partitions(created.partitions.cast_signed())
-        .with_replication_factor(i16::try_from(placing.replicas).unwrap_or(i16::MAX))
+        .with_replication_factor(i16::try_from(placement.replicas).unwrap_or(i16::MAX))
         .with_configs(Some(created.settings.into_iter().map(config).collect()))
 }

@@ -6,12 +6,12 @@ use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use kafka_protocol::messages::{ApiKey, DeleteRecordsRequest, DeleteRecordsResponse};
-use kontiki_broker::access::Kind as Thing;
+use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::options::bounds;
-use kontiki_broker::records::Target;
+use kontiki_broker::records::DeleteTarget;
 use kontiki_broker::{Error, Session};
 
-use crate::api::{Api, Call};
+use crate::api::{Api, RequestContext};
 use crate::error::code;
 
 pub(crate) struct DeleteRecords;
@@ -20,25 +20,25 @@ impl Api for DeleteRecords {
     const KEY: ApiKey = ApiKey::DeleteRecords;
     const VERSIONS: (i16, i16) = (0, 2);
     type Request = DeleteRecordsRequest;
-    type Answer = DeleteRecordsResponse;
+    type Response = DeleteRecordsResponse;
 
-    async fn call(call: Call, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-        let targets: Vec<Target> = request.topics.iter().flat_map(targets).collect();
+    async fn handle(call: RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+        let targets: Vec<DeleteTarget> = request.topics.iter().flat_map(targets).collect();
         let mut outcomes = Vec::with_capacity(targets.len());
-        for some in targets.chunks(bounds::PARTITIONS_MAX) {
-            outcomes.extend(delete(&call.session, some).await);
+        for chunk in targets.chunks(bounds::PARTITIONS_MAX) {
+            outcomes.extend(delete(&call.session, chunk).await);
         }
         let mut outcomes = outcomes.into_iter();
         let topics = request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
-                let shown = DeleteRecordsPartitionResult::default()
+                let result = DeleteRecordsPartitionResult::default()
                     .with_partition_index(partition.partition_index);
                 match outcomes.next().expect("each partition has an outcome") {
                     _ if partition.offset < -1 => {
-                        shown.with_error_code(ResponseError::OffsetOutOfRange.code())
+                        result.with_error_code(ResponseError::OffsetOutOfRange.code())
                     }
-                    Ok(start) => shown.with_low_watermark(start.cast_signed()),
-                    Err(error) => shown.with_error_code(code(&error, Thing::Topic).code()),
+                    Ok(start) => result.with_low_watermark(start.cast_signed()),
+                    Err(error) => result.with_error_code(code(&error, ResourceKind::Topic).code()),
                 }
             });
             let partitions = partitions.collect();
@@ -49,8 +49,8 @@ impl Api for DeleteRecords {
     }
 }
 
-fn targets(topic: &DeleteRecordsTopic) -> impl Iterator<Item = Target> {
-    topic.partitions.iter().map(|partition| Target {
+fn targets(topic: &DeleteRecordsTopic) -> impl Iterator<Item = DeleteTarget> {
+    topic.partitions.iter().map(|partition| DeleteTarget {
         topic: topic.name.to_string(),
         partition: partition.partition_index.cast_unsigned(),
         before: match partition.offset {
@@ -62,7 +62,7 @@ fn targets(topic: &DeleteRecordsTopic) -> impl Iterator<Item = Target> {
     })
 }
 
-async fn delete(session: &Session, targets: &[Target]) -> Vec<Result<u64, Error>> {
+async fn delete(session: &Session, targets: &[DeleteTarget]) -> Vec<Result<u64, Error>> {
     match session.delete_records(targets.to_vec()).await {
         Ok(outcomes) => outcomes,
         Err(error) => vec![Err(error); targets.len()],

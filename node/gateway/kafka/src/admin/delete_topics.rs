@@ -4,11 +4,11 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{ApiKey, DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
-use kontiki_broker::metadata::Which;
+use kontiki_broker::metadata::TopicSelector;
 
-use super::placing::Placing;
-use super::{Refusal, told};
-use crate::api::{Api, Call};
+use super::placement::Placement;
+use super::{AdminError, error_fields};
+use crate::api::{Api, RequestContext};
 use crate::groups::text;
 
 pub(crate) struct DeleteTopics;
@@ -17,27 +17,27 @@ impl Api for DeleteTopics {
     const KEY: ApiKey = ApiKey::DeleteTopics;
     const VERSIONS: (i16, i16) = (1, 6);
     type Request = DeleteTopicsRequest;
-    type Answer = DeleteTopicsResponse;
+    type Response = DeleteTopicsResponse;
 
-    async fn call(call: Call, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    async fn handle(call: RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
         let named = request.topic_names.into_iter();
         let named = named.map(|name| DeleteTopicState::default().with_name(Some(name)));
         let mut responses = Vec::new();
         for topic in named.chain(request.topics) {
             let found = match &topic.name {
                 Some(name) => Ok(name.clone()),
-                None => find(&call, topic.topic_id),
+                None => resolve_topic_id(&call, topic.topic_id),
             };
             let deleted = match &found {
-                Ok(name) => call.session.delete_topic(name).await.map_err(Refusal::of_topic),
-                Err(refusal) => Err(refusal.clone()),
+                Ok(name) => call.session.delete_topic(name).await.map_err(AdminError::of_topic),
+                Err(rejection) => Err(rejection.clone()),
             };
-            let (code, why) = told(&deleted);
-            let answer = DeletableTopicResult::default()
+            let (code, reason) = error_fields(&deleted);
+            let result = DeletableTopicResult::default()
                 .with_name(found.ok())
                 .with_topic_id(topic.topic_id)
                 .with_error_code(code);
-            responses.push(answer.with_error_message(why));
+            responses.push(result.with_error_message(reason));
         }
         DeleteTopicsResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
@@ -46,13 +46,13 @@ impl Api for DeleteTopics {
 }
 
 /// Resolves a topic ID to the topic's name.
-fn find(call: &Call, id: uuid::Uuid) -> Result<TopicName, Refusal> {
-    let number = Placing::of(&call.session)?.cluster.number(id).unwrap_or(0);
-    let found = call.session.metadata(Which::Identified(vec![number]));
-    let found = found.map_err(Refusal::of_topic)?.topics.into_iter().next();
+fn resolve_topic_id(call: &RequestContext, id: uuid::Uuid) -> Result<TopicName, AdminError> {
+    let number = Placement::of(&call.session)?.cluster.topic_number(id).unwrap_or(0);
+    let found = call.session.metadata(TopicSelector::ById(vec![number]));
+    let found = found.map_err(AdminError::of_topic)?.topics.into_iter().next();
     let found = found.filter(|topic| topic.outcome.is_ok());
     found.map(|topic| text(topic.topic).into()).ok_or_else(|| {
-        let why = format!("topic with ID {id} does not exist");
-        Refusal::new(ResponseError::UnknownTopicId, why)
+        let reason = format!("topic with ID {id} does not exist");
+        AdminError::new(ResponseError::UnknownTopicId, reason)
     })
 }

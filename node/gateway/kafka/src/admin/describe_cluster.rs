@@ -3,13 +3,13 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{ApiKey, DescribeClusterRequest, DescribeClusterResponse};
-use kontiki_broker::access::Kind as Thing;
-use kontiki_broker::metadata::{NodeInfo, Which};
+use kontiki_broker::access::Kind as ResourceKind;
+use kontiki_broker::metadata::{NodeInfo, TopicSelector};
 
-use super::{Refusal, told};
-use crate::api::{Api, Call, Order};
+use super::{AdminError, error_fields};
+use crate::api::{Api, RequestContext, Scheduling};
 use crate::brokers::Brokers;
-use crate::data::metadata::{broker, host_and_port};
+use crate::data::metadata::{broker_id, host_and_port};
 use crate::groups::text;
 use crate::operations;
 use crate::topic_id::ClusterId;
@@ -22,37 +22,43 @@ pub(crate) struct DescribeCluster;
 impl Api for DescribeCluster {
     const KEY: ApiKey = ApiKey::DescribeCluster;
     const VERSIONS: (i16, i16) = (0, 2);
-    const ORDER: Order = Order::AtOnce;
+    const SCHEDULING: Scheduling = Scheduling::Concurrent;
     type Request = DescribeClusterRequest;
-    type Answer = DescribeClusterResponse;
+    type Response = DescribeClusterResponse;
 
-    async fn call(call: Call, request: DescribeClusterRequest) -> DescribeClusterResponse {
-        let answer = DescribeClusterResponse::default().with_throttle_time_ms(call.throttle_ms);
+    async fn handle(
+        call: RequestContext,
+        request: DescribeClusterRequest,
+    ) -> DescribeClusterResponse {
+        let response = DescribeClusterResponse::default().with_throttle_time_ms(call.throttle_ms);
         let found = match request.endpoint_type {
-            BROKERS => call.session.metadata(Which::Named(Vec::new())).map_err(Refusal::of_cluster),
+            BROKERS => call
+                .session
+                .metadata(TopicSelector::ByName(Vec::new()))
+                .map_err(AdminError::of_cluster),
             _ => {
-                let why = "controller endpoints are not supported: connect to a broker instead";
-                Err(Refusal::new(ResponseError::MismatchedEndpointType, why))
+                let reason = "controller endpoints are not supported: connect to a broker instead";
+                Err(AdminError::new(ResponseError::MismatchedEndpointType, reason))
             }
         };
-        let (code, why) = told(&found);
-        let answer = answer.with_error_code(code).with_error_message(why);
-        let Ok(found) = found else { return answer };
-        let answer = if request.include_cluster_authorized_operations {
+        let (code, reason) = error_fields(&found);
+        let response = response.with_error_code(code).with_error_message(reason);
+        let Ok(found) = found else { return response };
+        let response = if request.include_cluster_authorized_operations {
             let client = call.session.client();
-            let allowed = operations::allowed(client, Thing::Cluster, "");
-            answer.with_cluster_authorized_operations(allowed)
+            let allowed = operations::allowed(client, ResourceKind::Cluster, "");
+            response.with_cluster_authorized_operations(allowed)
         } else {
-            answer
+            response
         };
         let brokers = Brokers::of(&call.session, &found);
         let nodes =
-            found.nodes.iter().map(|one| node(one).with_is_fenced(!brokers.lists(one.node)));
+            found.nodes.iter().map(|one| node(one).with_is_fenced(!brokers.is_listed(one.node)));
         let nodes = nodes.filter(|one| request.include_fenced_brokers || !one.is_fenced);
-        answer
+        response
             .with_cluster_id(text(ClusterId::new(&found.cluster_id).text()))
             // Any node can handle controller requests.
-            .with_controller_id(broker(call.session.node().0))
+            .with_controller_id(broker_id(call.session.node().0))
             .with_brokers(nodes.collect())
     }
 }
@@ -60,7 +66,7 @@ impl Api for DescribeCluster {
 fn node(node: &NodeInfo) -> DescribeClusterBroker {
     let (host, port) = host_and_port(&node.client_address);
     DescribeClusterBroker::default()
-        .with_broker_id(broker(node.node))
+        .with_broker_id(broker_id(node.node))
         .with_host(host)
         .with_port(port)
         .with_rack(node.rack.clone().map(text))

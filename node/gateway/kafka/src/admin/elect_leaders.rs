@@ -7,11 +7,11 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ApiKey, ElectLeadersRequest, ElectLeadersResponse};
 use kontiki_broker::Session;
-use kontiki_broker::metadata::{PartitionInfo, Which};
+use kontiki_broker::metadata::{PartitionInfo, TopicSelector};
 use kontiki_storage::id::{NodeId, ShardId};
 
-use super::{Refusal, told};
-use crate::api::{Api, Call};
+use super::{AdminError, error_fields};
+use crate::api::{Api, RequestContext};
 use crate::groups::text;
 
 /// The unclean election type, which may elect a replica that lacks acknowledged records.
@@ -23,38 +23,40 @@ impl Api for ElectLeaders {
     const KEY: ApiKey = ApiKey::ElectLeaders;
     const VERSIONS: (i16, i16) = (0, 2);
     type Request = ElectLeadersRequest;
-    type Answer = ElectLeadersResponse;
+    type Response = ElectLeadersResponse;
 
-    async fn call(call: Call, request: ElectLeadersRequest) -> ElectLeadersResponse {
-        let answer = ElectLeadersResponse::default().with_throttle_time_ms(call.throttle_ms);
+    async fn handle(call: RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
+        let response = ElectLeadersResponse::default().with_throttle_time_ms(call.throttle_ms);
         let is_unclean = call.version >= 1 && request.election_type == UNCLEAN;
         let (partitions, preferred) = match find(&call.session, &request).await {
             Ok(found) => found,
             // Version 0 has no top-level error code.
-            Err(refusal) if call.version >= 1 => {
-                return answer.with_error_code(refusal.code.code());
+            Err(rejection) if call.version >= 1 => {
+                return response.with_error_code(rejection.code.code());
             }
-            Err(_) => return answer,
+            Err(_) => return response,
         };
-        let mut elections = Elections { session: &call.session, preferred, held: BTreeMap::new() };
+        let mut elections =
+            Elections { session: &call.session, preferred, outcomes: BTreeMap::new() };
         let mut results: Vec<ReplicaElectionResult> = Vec::new();
         for (topic, number, partition) in partitions {
             let outcome = match partition {
                 Some(partition) => elections.elect(&partition, is_unclean).await,
                 None => {
                     let code = ResponseError::UnknownTopicOrPartition;
-                    Err(Refusal::new(code, "partition does not exist"))
+                    Err(AdminError::new(code, "partition does not exist"))
                 }
             };
-            let needless = |refusal: &Refusal| refusal.code == ResponseError::ElectionNotNeeded;
-            if request.topic_partitions.is_none() && outcome.as_ref().is_err_and(needless) {
+            let not_needed =
+                |rejection: &AdminError| rejection.code == ResponseError::ElectionNotNeeded;
+            if request.topic_partitions.is_none() && outcome.as_ref().is_err_and(not_needed) {
                 continue;
             }
-            let (code, why) = told(&outcome);
+            let (code, reason) = error_fields(&outcome);
             let result = PartitionResult::default()
                 .with_partition_id(number)
                 .with_error_code(code)
-                .with_error_message(why);
+                .with_error_message(reason);
             match results.last_mut() {
                 Some(last) if *last.topic.0 == topic => last.partition_result.push(result),
                 _ => results.push(
@@ -64,23 +66,23 @@ impl Api for ElectLeaders {
                 ),
             }
         }
-        answer.with_replica_election_results(results)
+        response.with_replica_election_results(results)
     }
 }
 
 /// A requested partition: topic, partition number, and its metadata if it exists.
-type Asked = (String, i32, Option<PartitionInfo>);
+type RequestedPartition = (String, i32, Option<PartitionInfo>);
 
 /// Returns the requested partitions, and the preferred leader of each shard that is currently led
 /// by another node.
 async fn find(
     session: &Session,
     request: &ElectLeadersRequest,
-) -> Result<(Vec<Asked>, BTreeMap<u32, NodeId>), Refusal> {
-    let plan = session.rebalance(true).await.map_err(Refusal::of_cluster)?;
+) -> Result<(Vec<RequestedPartition>, BTreeMap<u32, NodeId>), AdminError> {
+    let plan = session.rebalance(true).await.map_err(AdminError::of_cluster)?;
     let preferred = plan.transfers.iter().map(|one| (one.shard.0, one.to)).collect();
     let Some(topics) = &request.topic_partitions else {
-        let all = session.metadata(Which::All).map_err(Refusal::of_cluster)?.topics;
+        let all = session.metadata(TopicSelector::All).map_err(AdminError::of_cluster)?.topics;
         let all = all.into_iter().filter(|topic| !topic.is_queue).flat_map(|topic| {
             let (_, partitions) = topic.outcome.unwrap_or_default();
             let name = topic.topic;
@@ -91,46 +93,51 @@ async fn find(
         return Ok((all.collect(), preferred));
     };
     let names = topics.iter().map(|topic| topic.topic.to_string()).collect();
-    let found = session.metadata(Which::Named(names)).map_err(Refusal::of_cluster)?.topics;
-    let asked = topics.iter().zip(found).flat_map(|(topic, found)| {
+    let found =
+        session.metadata(TopicSelector::ByName(names)).map_err(AdminError::of_cluster)?.topics;
+    let requested = topics.iter().zip(found).flat_map(|(topic, found)| {
         let (_, known) = found.outcome.unwrap_or_default();
         topic.partitions.iter().map(move |number| {
             let partition = usize::try_from(*number).ok().and_then(|number| known.get(number));
             (found.topic.clone(), *number, partition.cloned())
         })
     });
-    Ok((asked.collect(), preferred))
+    Ok((requested.collect(), preferred))
 }
 
 /// The elections of one request: at most one per shard.
 struct Elections<'a> {
     session: &'a Session,
     preferred: BTreeMap<u32, NodeId>,
-    held: BTreeMap<u32, Result<(), Refusal>>,
+    outcomes: BTreeMap<u32, Result<(), AdminError>>,
 }
 
 impl Elections<'_> {
-    async fn elect(&mut self, partition: &PartitionInfo, is_unclean: bool) -> Result<(), Refusal> {
-        let needless = || {
-            let why = "leader election is not needed for this partition";
-            Err(Refusal::new(ResponseError::ElectionNotNeeded, why))
+    async fn elect(
+        &mut self,
+        partition: &PartitionInfo,
+        is_unclean: bool,
+    ) -> Result<(), AdminError> {
+        let not_needed = || {
+            let reason = "leader election is not needed for this partition";
+            Err(AdminError::new(ResponseError::ElectionNotNeeded, reason))
         };
         if is_unclean {
             if partition.leader.is_some() {
-                return needless();
+                return not_needed();
             }
-            let why = "unclean leader election is not supported: start the nodes that are down";
-            return Err(Refusal::new(ResponseError::EligibleLeadersNotAvailable, why));
+            let reason = "unclean leader election is not supported: start the nodes that are down";
+            return Err(AdminError::new(ResponseError::EligibleLeadersNotAvailable, reason));
         }
         let shard = partition.shard;
-        let Some(to) = self.preferred.get(&shard) else { return needless() };
-        if !self.held.contains_key(&shard) {
+        let Some(to) = self.preferred.get(&shard) else { return not_needed() };
+        if !self.outcomes.contains_key(&shard) {
             let done = self.session.transfer_leadership(ShardId(shard), *to).await;
             let done = done.map_err(|error| {
-                Refusal::new(ResponseError::PreferredLeaderNotAvailable, error.to_string())
+                AdminError::new(ResponseError::PreferredLeaderNotAvailable, error.to_string())
             });
-            self.held.insert(shard, done);
+            self.outcomes.insert(shard, done);
         }
-        self.held[&shard].clone()
+        self.outcomes[&shard].clone()
     }
 }

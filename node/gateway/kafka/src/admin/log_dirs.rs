@@ -7,15 +7,15 @@ use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use kafka_protocol::messages::{ApiKey, DescribeLogDirsRequest, DescribeLogDirsResponse};
-use kontiki_broker::access::Kind as Thing;
-use kontiki_broker::topics::Stored;
+use kontiki_broker::access::Kind as ResourceKind;
+use kontiki_broker::topics::LocalTopicSize;
 
-use crate::api::{Api, Call};
+use crate::api::{Api, RequestContext};
 use crate::error::code;
 use crate::groups::text;
 
 /// Placeholder name of the node's only log directory; the real path is not exposed.
-const FOLDER: &str = "data";
+const LOG_DIR: &str = "data";
 
 pub(crate) struct DescribeLogDirs;
 
@@ -23,45 +23,54 @@ impl Api for DescribeLogDirs {
     const KEY: ApiKey = ApiKey::DescribeLogDirs;
     const VERSIONS: (i16, i16) = (1, 4);
     type Request = DescribeLogDirsRequest;
-    type Answer = DescribeLogDirsResponse;
+    type Response = DescribeLogDirsResponse;
 
-    async fn call(call: Call, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
-        let answer = DescribeLogDirsResponse::default().with_throttle_time_ms(call.throttle_ms);
+    async fn handle(
+        call: RequestContext,
+        request: DescribeLogDirsRequest,
+    ) -> DescribeLogDirsResponse {
+        let response = DescribeLogDirsResponse::default().with_throttle_time_ms(call.throttle_ms);
         let (stored, space) = match call.session.describe_storage().await {
             Ok(found) => found,
-            Err(error) => return answer.with_error_code(code(&error, Thing::Cluster).code()),
+            Err(error) => {
+                return response.with_error_code(code(&error, ResourceKind::Cluster).code());
+            }
         };
-        let wanted = request.topics.map(Wanted::of);
-        let topics = stored.into_iter().filter_map(|topic| shown(topic, wanted.as_ref()));
-        let folder = DescribeLogDirsResult::default()
-            .with_log_dir(text(FOLDER))
+        let requested = request.topics.map(PartitionFilter::of);
+        let topics =
+            stored.into_iter().filter_map(|topic| describe_topic(topic, requested.as_ref()));
+        let log_dir = DescribeLogDirsResult::default()
+            .with_log_dir(text(LOG_DIR))
             .with_topics(topics.collect());
-        let folder = match space.filter(|space| space.total_bytes > 0) {
-            Some(space) => folder
+        let log_dir = match space.filter(|space| space.total_bytes > 0) {
+            Some(space) => log_dir
                 .with_total_bytes(space.total_bytes.cast_signed())
                 .with_usable_bytes(space.free_bytes.cast_signed()),
-            None => folder,
+            None => log_dir,
         };
-        answer.with_results(vec![folder])
+        response.with_results(vec![log_dir])
     }
 }
 
 /// The requested partitions, by topic.
-struct Wanted(BTreeMap<String, BTreeSet<i32>>);
+struct PartitionFilter(BTreeMap<String, BTreeSet<i32>>);
 
-impl Wanted {
+impl PartitionFilter {
     fn of(topics: Vec<DescribableLogDirTopic>) -> Self {
-        let mut wanted: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
+        let mut requested: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
         for topic in topics {
-            wanted.entry(topic.topic.to_string()).or_default().extend(topic.partitions);
+            requested.entry(topic.topic.to_string()).or_default().extend(topic.partitions);
         }
-        Self(wanted)
+        Self(requested)
     }
 }
 
-fn shown(topic: Stored, wanted: Option<&Wanted>) -> Option<DescribeLogDirsTopic> {
-    let wanted = match wanted {
-        Some(wanted) => Some(wanted.0.get(&topic.topic)?),
+fn describe_topic(
+    topic: LocalTopicSize,
+    requested: Option<&PartitionFilter>,
+) -> Option<DescribeLogDirsTopic> {
+    let requested = match requested {
+        Some(requested) => Some(requested.0.get(&topic.topic)?),
         None => None,
     };
     let partitions = topic.partitions.into_iter().map(|(number, bytes)| {
@@ -69,10 +78,10 @@ fn shown(topic: Stored, wanted: Option<&Wanted>) -> Option<DescribeLogDirsTopic>
             .with_partition_index(number.cast_signed())
             .with_partition_size(bytes.cast_signed())
     });
-    let is_wanted = |one: &DescribeLogDirsPartition| {
-        wanted.is_none_or(|numbers| numbers.contains(&one.partition_index))
+    let is_requested = |one: &DescribeLogDirsPartition| {
+        requested.is_none_or(|numbers| numbers.contains(&one.partition_index))
     };
-    let partitions = partitions.filter(is_wanted).collect();
+    let partitions = partitions.filter(is_requested).collect();
     let name = text(topic.topic).into();
     Some(DescribeLogDirsTopic::default().with_name(name).with_partitions(partitions))
 }

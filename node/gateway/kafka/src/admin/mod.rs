@@ -15,7 +15,7 @@ mod describe_cluster;
 mod elect_leaders;
 mod list_reassignments;
 mod log_dirs;
-mod placing;
+mod placement;
 mod producers;
 mod reassign;
 mod topic_partitions;
@@ -23,80 +23,80 @@ mod transactions;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::protocol::StrBytes;
-use kontiki_broker::access::Kind as Thing;
+use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::{Error, Kind};
 
-use crate::api::Row;
+use crate::api::ApiEntry;
 use crate::error;
 use crate::groups::text;
 
 /// The admin APIs.
-pub(crate) const APIS: &[Row] = &[
-    Row::of::<create_topics::CreateTopics>(),
-    Row::of::<delete_topics::DeleteTopics>(),
-    Row::of::<create_partitions::CreatePartitions>(),
-    Row::of::<delete_records::DeleteRecords>(),
-    Row::of::<configs::describe::DescribeConfigs>(),
-    Row::of::<configs::alter::AlterConfigs>(),
-    Row::of::<configs::alter_some::IncrementalAlterConfigs>(),
-    Row::of::<configs::list::ListConfigResources>(),
-    Row::of::<describe_cluster::DescribeCluster>(),
-    Row::of::<topic_partitions::DescribeTopicPartitions>(),
-    Row::of::<log_dirs::DescribeLogDirs>(),
-    Row::of::<elect_leaders::ElectLeaders>(),
-    Row::of::<reassign::AlterPartitionReassignments>(),
-    Row::of::<list_reassignments::ListPartitionReassignments>(),
-    Row::of::<producers::DescribeProducers>(),
-    Row::of::<transactions::list::ListTransactions>(),
-    Row::of::<transactions::describe::DescribeTransactions>(),
-    Row::of::<transactions::add_partitions::AddPartitionsToTxn>(),
-    Row::of::<transactions::add_offsets::AddOffsetsToTxn>(),
-    Row::of::<transactions::end::EndTxn>(),
-    Row::of::<transactions::commit_offsets::TxnOffsetCommit>(),
+pub(crate) const APIS: &[ApiEntry] = &[
+    ApiEntry::of::<create_topics::CreateTopics>(),
+    ApiEntry::of::<delete_topics::DeleteTopics>(),
+    ApiEntry::of::<create_partitions::CreatePartitions>(),
+    ApiEntry::of::<delete_records::DeleteRecords>(),
+    ApiEntry::of::<configs::describe::DescribeConfigs>(),
+    ApiEntry::of::<configs::alter::AlterConfigs>(),
+    ApiEntry::of::<configs::incremental_alter::IncrementalAlterConfigs>(),
+    ApiEntry::of::<configs::list::ListConfigResources>(),
+    ApiEntry::of::<describe_cluster::DescribeCluster>(),
+    ApiEntry::of::<topic_partitions::DescribeTopicPartitions>(),
+    ApiEntry::of::<log_dirs::DescribeLogDirs>(),
+    ApiEntry::of::<elect_leaders::ElectLeaders>(),
+    ApiEntry::of::<reassign::AlterPartitionReassignments>(),
+    ApiEntry::of::<list_reassignments::ListPartitionReassignments>(),
+    ApiEntry::of::<producers::DescribeProducers>(),
+    ApiEntry::of::<transactions::list::ListTransactions>(),
+    ApiEntry::of::<transactions::describe::DescribeTransactions>(),
+    ApiEntry::of::<transactions::add_partitions::AddPartitionsToTxn>(),
+    ApiEntry::of::<transactions::add_offsets::AddOffsetsToTxn>(),
+    ApiEntry::of::<transactions::end::EndTxn>(),
+    ApiEntry::of::<transactions::commit_offsets::TxnOffsetCommit>(),
 ];
 
 /// The error of a failed admin operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Refusal {
+struct AdminError {
     /// The Kafka error code.
     code: ResponseError,
     /// The error message.
-    why: String,
+    message: String,
 }
 
-impl Refusal {
-    fn new(code: ResponseError, why: impl Into<String>) -> Self {
-        Self { code, why: why.into() }
+impl AdminError {
+    fn new(code: ResponseError, message: impl Into<String>) -> Self {
+        Self { code, message: message.into() }
     }
 
-    /// Converts a broker error. `thing` is the kind of resource that the error concerns.
-    fn of(error: &Error, thing: Thing) -> Self {
-        let code = if error.kind == Kind::Throttled && error.code.is_of_a_state_machine() {
+    /// Converts a broker error. `resource` is the kind of resource that the error concerns.
+    fn of(error: &Error, resource: ResourceKind) -> Self {
+        let code = if error.kind == Kind::Throttled && error.code.is_state_machine_code() {
             // A limit that retrying cannot overcome.
             ResponseError::PolicyViolation
         } else if error.kind == Kind::Conflict {
             ResponseError::InvalidRequest
         } else {
-            error::code(error, thing)
+            error::code(error, resource)
         };
         Self::new(code, error.to_string())
     }
 
     /// Converts a broker error that concerns a topic.
     fn of_topic(error: Error) -> Self {
-        Self::of(&error, Thing::Topic)
+        Self::of(&error, ResourceKind::Topic)
     }
 
     /// Converts a broker error that concerns the cluster.
     fn of_cluster(error: Error) -> Self {
-        Self::of(&error, Thing::Cluster)
+        Self::of(&error, ResourceKind::Cluster)
     }
 }
 
 /// Returns the error code and error message fields of a response.
-fn told<T>(outcome: &Result<T, Refusal>) -> (i16, Option<StrBytes>) {
+fn error_fields<T>(outcome: &Result<T, AdminError>) -> (i16, Option<StrBytes>) {
     match outcome {
         Ok(_) => (0, None),
-        Err(refusal) => (refusal.code.code(), Some(text(refusal.why.clone()))),
+        Err(error) => (error.code.code(), Some(text(error.message.clone()))),
     }
 }

@@ -6,10 +6,10 @@ use kafka_protocol::messages::describe_producers_response::{
 use kafka_protocol::messages::{
     ApiKey, DescribeProducersRequest, DescribeProducersResponse, ProducerId,
 };
-use kontiki_broker::RememberedProducer;
+use kontiki_broker::ProducerInfo;
 
-use super::{Refusal, told};
-use crate::api::{Api, Call};
+use super::{AdminError, error_fields};
+use crate::api::{Api, RequestContext};
 
 pub(crate) struct DescribeProducers;
 
@@ -17,21 +17,24 @@ impl Api for DescribeProducers {
     const KEY: ApiKey = ApiKey::DescribeProducers;
     const VERSIONS: (i16, i16) = (0, 0);
     type Request = DescribeProducersRequest;
-    type Answer = DescribeProducersResponse;
+    type Response = DescribeProducersResponse;
 
-    async fn call(call: Call, request: DescribeProducersRequest) -> DescribeProducersResponse {
+    async fn handle(
+        call: RequestContext,
+        request: DescribeProducersRequest,
+    ) -> DescribeProducersResponse {
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in request.topics {
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for number in topic.partition_indexes {
                 let found = call.session.describe_producers(&topic.name, number.cast_unsigned());
-                let found = found.await.map_err(Refusal::of_topic);
-                let (code, why) = told(&found);
+                let found = found.await.map_err(AdminError::of_topic);
+                let (code, reason) = error_fields(&found);
                 let producers = found.unwrap_or_default().into_iter().map(producer);
                 let partition = PartitionResponse::default()
                     .with_partition_index(number)
                     .with_error_code(code)
-                    .with_error_message(why);
+                    .with_error_message(reason);
                 partitions.push(partition.with_active_producers(producers.collect()));
             }
             topics.push(TopicResponse::default().with_name(topic.name).with_partitions(partitions));
@@ -43,7 +46,7 @@ impl Api for DescribeProducers {
 }
 
 /// Converts a producer's state; no producer has an open transaction.
-fn producer(producer: RememberedProducer) -> ProducerState {
+fn producer(producer: ProducerInfo) -> ProducerState {
     ProducerState::default()
         .with_producer_id(ProducerId(producer.id.cast_signed()))
         .with_producer_epoch(producer.epoch.into())

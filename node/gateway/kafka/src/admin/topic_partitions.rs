@@ -9,35 +9,35 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 use kafka_protocol::messages::{
     ApiKey, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
 };
-use kontiki_broker::access::Kind as Thing;
-use kontiki_broker::metadata::{Metadata, PartitionInfo, TopicInfo, Which};
+use kontiki_broker::access::Kind as ResourceKind;
+use kontiki_broker::metadata::{Metadata, PartitionInfo, TopicInfo, TopicSelector};
 use kontiki_broker::{Error, Session};
 
-use crate::api::{Api, Call, Order};
+use crate::api::{Api, RequestContext, Scheduling};
 use crate::brokers::Brokers;
-use crate::data::metadata::epoch;
+use crate::data::metadata::epoch_of_leader;
 use crate::error::code;
 use crate::groups::text;
 use crate::operations;
 use crate::topic_id::ClusterId;
 
 /// Maximum number of partitions per page.
-const PAGE: i32 = 2_000;
+const PAGE_PARTITIONS_MAX: i32 = 2_000;
 
 pub(crate) struct DescribeTopicPartitions;
 
 impl Api for DescribeTopicPartitions {
     const KEY: ApiKey = ApiKey::DescribeTopicPartitions;
     const VERSIONS: (i16, i16) = (0, 0);
-    const ORDER: Order = Order::AtOnce;
+    const SCHEDULING: Scheduling = Scheduling::Concurrent;
     type Request = DescribeTopicPartitionsRequest;
-    type Answer = DescribeTopicPartitionsResponse;
+    type Response = DescribeTopicPartitionsResponse;
 
-    async fn call(
-        call: Call,
+    async fn handle(
+        call: RequestContext,
         request: DescribeTopicPartitionsRequest,
     ) -> DescribeTopicPartitionsResponse {
-        let answer =
+        let response =
             DescribeTopicPartitionsResponse::default().with_throttle_time_ms(call.throttle_ms);
         let from = request.cursor.map(|cursor| {
             (cursor.topic_name.to_string(), usize::try_from(cursor.partition_index).unwrap_or(0))
@@ -45,31 +45,32 @@ impl Api for DescribeTopicPartitions {
         let (from, mut skip) = from.unwrap_or_default();
         let names: BTreeSet<String> =
             request.topics.iter().map(|topic| topic.name.to_string()).collect();
-        let mut left = usize::try_from(request.response_partition_limit.clamp(1, PAGE))
-            .expect("the limit is at least 1");
-        let found = match find(&call.session, names, &from, left) {
+        let mut remaining =
+            usize::try_from(request.response_partition_limit.clamp(1, PAGE_PARTITIONS_MAX))
+                .expect("the limit is at least 1");
+        let found = match find(&call.session, names, &from, remaining) {
             Ok(found) => found,
             Err(error) => {
                 // The response has error codes only per topic.
-                let told = code(&error, Thing::Topic).code();
+                let error_code = code(&error, ResourceKind::Topic).code();
                 let topics = request.topics.into_iter().map(|topic| {
                     let shown = DescribeTopicPartitionsResponseTopic::default();
-                    shown.with_name(Some(topic.name)).with_error_code(told)
+                    shown.with_name(Some(topic.name)).with_error_code(error_code)
                 });
-                return answer.with_topics(topics.collect());
+                return response.with_topics(topics.collect());
             }
         };
-        let shown = Shown::of(&call.session, &found);
+        let shown = TopicDescriber::of(&call.session, &found);
         let (mut topics, mut next) = (Vec::new(), None);
         for topic in found.topics {
             let first = if topic.topic == from { std::mem::take(&mut skip) } else { 0 };
             let partitions = topic.outcome.as_ref().map_or(0, |(_, partitions)| partitions.len());
-            let last = partitions.min(first.saturating_add(left));
-            if left == 0 || last < partitions {
+            let last = partitions.min(first.saturating_add(remaining));
+            if remaining == 0 || last < partitions {
                 next = Some((topic.topic.clone(), last));
             }
-            if left > 0 {
-                left -= last.saturating_sub(first);
+            if remaining > 0 {
+                remaining -= last.saturating_sub(first);
                 topics.push(shown.topic(topic, first, last));
             }
             if next.is_some() {
@@ -80,7 +81,7 @@ impl Api for DescribeTopicPartitions {
             let partition = i32::try_from(partition).unwrap_or(i32::MAX);
             Cursor::default().with_topic_name(text(name).into()).with_partition_index(partition)
         });
-        answer.with_topics(topics).with_next_cursor(cursor)
+        response.with_topics(topics).with_next_cursor(cursor)
     }
 }
 
@@ -94,38 +95,38 @@ fn find(
 ) -> Result<Metadata, Error> {
     if !names.is_empty() {
         let names = names.into_iter().filter(|name| name.as_str() >= from).collect();
-        return session.metadata(Which::Named(names));
+        return session.metadata(TopicSelector::ByName(names));
     }
     let first = if from.is_empty() { Vec::new() } else { vec![from.to_owned()] };
-    let mut found = session.metadata(Which::Named(first))?;
+    let mut found = session.metadata(TopicSelector::ByName(first))?;
     // The cursor's topic may have been deleted since the previous page.
     found.topics.retain(|topic| topic.outcome.is_ok());
     let (mut name, partitions_max) = (from.to_owned(), partitions + 1);
-    let mut left = partitions_max;
+    let mut remaining = partitions_max;
     loop {
-        let page = session.metadata(Which::After { name, partitions_max: left })?;
+        let page = session.metadata(TopicSelector::After { name, partitions_max: remaining })?;
         let topics = page.topics.into_iter();
         let last = topics.as_slice().last().map(|topic| topic.topic.clone());
         found.topics.extend(topics.filter(|topic| !topic.is_queue));
         let of = |topic: &TopicInfo| topic.outcome.as_ref().map_or(0, |(_, all)| all.len());
         // The previous page may already have covered part of the first topic.
-        let so_many: usize = found.topics.iter().skip(1).map(of).sum();
-        left = partitions_max.saturating_sub(so_many);
+        let collected: usize = found.topics.iter().skip(1).map(of).sum();
+        remaining = partitions_max.saturating_sub(collected);
         match last {
-            Some(last) if page.more && left > 0 => name = last,
+            Some(last) if page.more && remaining > 0 => name = last,
             Some(_) | None => return Ok(found),
         }
     }
 }
 
 /// Builds the topic entries of the response.
-struct Shown<'a> {
+struct TopicDescriber<'a> {
     session: &'a Session,
     cluster: ClusterId,
     brokers: Brokers,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> TopicDescriber<'a> {
     fn of(session: &'a Session, found: &Metadata) -> Self {
         let brokers = Brokers::of(session, found);
         Self { session, cluster: ClusterId::new(&found.cluster_id), brokers }
@@ -139,7 +140,7 @@ impl<'a> Shown<'a> {
         last: usize,
     ) -> DescribeTopicPartitionsResponseTopic {
         let client = self.session.client();
-        let operations = operations::allowed(client, Thing::Topic, &topic.topic);
+        let operations = operations::allowed(client, ResourceKind::Topic, &topic.topic);
         let shown = DescribeTopicPartitionsResponseTopic::default()
             .with_name(Some(text(topic.topic).into()));
         match topic.outcome {
@@ -149,24 +150,24 @@ impl<'a> Shown<'a> {
             Ok((number, partitions)) => {
                 let partitions = partitions.get(first..last).unwrap_or_default();
                 shown
-                    .with_topic_id(self.cluster.topic(number))
+                    .with_topic_id(self.cluster.topic_id(number))
                     .with_topic_authorized_operations(operations)
                     .with_partitions(partitions.iter().map(|one| self.partition(one)).collect())
             }
-            Err(error) => shown.with_error_code(code(&error, Thing::Topic).code()),
+            Err(error) => shown.with_error_code(code(&error, ResourceKind::Topic).code()),
         }
     }
 
     fn partition(&self, partition: &PartitionInfo) -> DescribeTopicPartitionsResponsePartition {
-        let placed = self.brokers.place(partition);
+        let replicas = self.brokers.replicas_of(partition);
         DescribeTopicPartitionsResponsePartition::default()
-            .with_error_code(placed.error)
+            .with_error_code(replicas.error)
             .with_partition_index(partition.partition.cast_signed())
-            .with_leader_id(placed.leader)
-            .with_leader_epoch(epoch(partition.leader_epoch))
-            .with_isr_nodes(placed.in_sync)
-            .with_offline_replicas(placed.offline)
-            .with_replica_nodes(placed.replicas)
+            .with_leader_id(replicas.leader)
+            .with_leader_epoch(epoch_of_leader(partition.leader_epoch))
+            .with_isr_nodes(replicas.in_sync)
+            .with_offline_replicas(replicas.offline)
+            .with_replica_nodes(replicas.replicas)
             // The Java client requires empty lists instead of null.
             .with_eligible_leader_replicas(Some(Vec::new()))
             .with_last_known_elr(Some(Vec::new()))

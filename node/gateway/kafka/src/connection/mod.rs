@@ -12,15 +12,17 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream;
-use kontiki_gateway::answers::{self, ANSWERS, Bounds, Order, Serve};
 use kontiki_gateway::connection::Connection;
+use kontiki_gateway::pipeline::{
+    self, PipelineHandler, PipelineLimits, RESPONSES_MAX, ResponseOrder,
+};
 use tokio::io;
 use tokio::sync::{Notify, mpsc};
 
-use self::read::Requests;
+use self::read::RequestReader;
 use crate::Gateway;
-use crate::api::Answering;
-use crate::frame::Outgoing;
+use crate::api::ResponseFuture;
+use crate::frame::EncodedResponse;
 use crate::login::Caller;
 
 /// Grace period for in-flight requests after the client has closed its side.
@@ -29,73 +31,85 @@ const LINGER: Duration = Duration::from_secs(5);
 /// The reason why the node closes a connection.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct Ended(pub(crate) String);
+pub(crate) struct CloseReason(pub(crate) String);
 
 /// A request whose handler has been started.
-struct Begun {
+struct InFlightRequest {
     bytes: usize,
-    answer: Answering,
+    response: ResponseFuture,
 }
 
 /// Only awaits the responses: the reader has already started the requests.
-struct Await;
+struct AwaitResponse;
 
-impl Serve<Begun, Result<Option<Outgoing>, Ended>> for Await {
-    fn parts(&self, _: &Begun) -> usize {
+impl PipelineHandler<InFlightRequest, Result<Option<EncodedResponse>, CloseReason>>
+    for AwaitResponse
+{
+    fn parts(&self, _: &InFlightRequest) -> usize {
         1
     }
 
-    fn bytes(&self, request: &Begun) -> usize {
+    fn bytes(&self, request: &InFlightRequest) -> usize {
         request.bytes
     }
 
-    fn start(&self, request: Begun) -> BoxFuture<'static, Result<Option<Outgoing>, Ended>> {
-        request.answer
+    fn start(
+        &self,
+        request: InFlightRequest,
+    ) -> BoxFuture<'static, Result<Option<EncodedResponse>, CloseReason>> {
+        request.response
     }
 }
 
 /// Serves a connection until either side closes it.
 pub(crate) async fn serve(gateway: Arc<Gateway>, connection: Connection) {
-    let line = connection.line().clone();
+    let line = connection.peer_info().clone();
     let caller = match Caller::new(&gateway, line.clone()).await {
         Ok(caller) => caller,
         Err(error) => {
-            tracing::debug!(from = ?line.from(), %error, "Kafka connection rejected");
+            tracing::debug!(from = ?line.remote_address(), %error, "Kafka connection rejected");
             return;
         }
     };
     let (reader, writer) = io::split(connection);
-    let (answers, answered) = mpsc::channel(ANSWERS);
-    let left = Arc::new(Notify::new());
+    let (response_sender, response_receiver) = mpsc::channel(RESPONSES_MAX);
+    let client_closed = Arc::new(Notify::new());
     let options = &gateway.options;
-    let bounds = Bounds {
+    let bounds = PipelineLimits {
         requests: options.unanswered_max,
         parts: usize::MAX,
         bytes: options.unanswered_bytes_max,
     };
     let revoked = caller.revoked();
-    let requests = Requests::new(&gateway, reader, caller, Arc::clone(&left));
+    let requests = RequestReader::new(&gateway, reader, caller, Arc::clone(&client_closed));
     let requests = stream::unfold(requests, async |mut requests| {
         let next = requests.next().await?;
         Some((next, requests))
     });
     let stopped = async {
         gateway.broker.stopped().await;
-        Ended("node is shutting down".to_owned())
+        CloseReason("node is shutting down".to_owned())
     };
-    let served = answers::serve(requests, Await, stopped, bounds, Order::AsAsked, answers);
-    let written = write::answers(writer, answered, gateway.broker.memory());
+    let served = pipeline::serve(
+        requests,
+        AwaitResponse,
+        stopped,
+        bounds,
+        ResponseOrder::Arrival,
+        response_sender,
+    );
+    let written = write::write_responses(writer, response_receiver, gateway.broker.memory());
     let both = async { tokio::join!(served, written).1 };
     let ended = tokio::select! {
         biased;
         why = revoked => Err(why),
         ended = pin!(both) => ended,
         () = async {
-            left.notified().await;
+            client_closed.notified().await;
             tokio::time::sleep(LINGER).await;
         } => Ok(()),
     };
     if let Err(why) = ended {
-        tracing::info!(from = ?line.from(), %why, "Kafka connection closed");
+        tracing::info!(from = ?line.remote_address(), %why, "Kafka connection closed");
     }
 }

@@ -3,92 +3,92 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Buf as _;
-use kontiki_broker::memory::{Memory, Unread};
+use kontiki_broker::memory::{Memory, UnreadResponse};
 use kontiki_gateway::connection::Connection;
 use tokio::io::{AsyncWriteExt as _, WriteHalf};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
-use super::Ended;
-use crate::frame::Outgoing;
+use super::CloseReason;
+use crate::frame::EncodedResponse;
 
 /// Ready responses are coalesced into one write until it reaches this size.
-const TOGETHER_BYTES: usize = 64 << 10;
+const COALESCE_BYTES: usize = 64 << 10;
 
 /// A response, or the reason for closing the connection.
-type Answered = Result<Result<Option<Outgoing>, Ended>, Ended>;
+type ResponseResult = Result<Result<Option<EncodedResponse>, CloseReason>, CloseReason>;
 
 /// Response bytes that the client has not read. Under memory pressure, a connection whose client
 /// does not read is closed.
 #[derive(Debug, Default)]
-struct Waiting {
+struct UnsentBytes {
     bytes: Mutex<Option<(usize, Instant)>>,
-    given_up: Notify,
+    evicted: Notify,
 }
 
-impl Waiting {
+impl UnsentBytes {
     fn state(&self) -> MutexGuard<'_, Option<(usize, Instant)>> {
         self.bytes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Unread for Waiting {
-    fn waits(&self) -> Option<(usize, Instant)> {
+impl UnreadResponse for UnsentBytes {
+    fn pending(&self) -> Option<(usize, Instant)> {
         *self.state()
     }
 
-    fn give_up(&self) {
-        self.given_up.notify_one();
+    fn abort(&self) {
+        self.evicted.notify_one();
     }
 }
 
 /// Writes responses until there are no more, or the client disconnects.
-pub(super) async fn answers(
+pub(super) async fn write_responses(
     writer: WriteHalf<Connection>,
-    answers: mpsc::Receiver<Answered>,
+    responses: mpsc::Receiver<ResponseResult>,
     memory: Arc<Memory>,
-) -> Result<(), Ended> {
-    let waiting = Arc::new(Waiting::default());
-    memory.watch(Arc::downgrade(&waiting) as Weak<dyn Unread>);
+) -> Result<(), CloseReason> {
+    let unsent = Arc::new(UnsentBytes::default());
+    memory.watch(Arc::downgrade(&unsent) as Weak<dyn UnreadResponse>);
     tokio::select! {
-        ended = send(writer, answers, &waiting) => ended,
-        () = waiting.given_up.notified() => {
-            let why = "memory is low and the client is not reading its responses";
-            Err(Ended(why.to_owned()))
+        closed = send(writer, responses, &unsent) => closed,
+        () = unsent.evicted.notified() => {
+            let reason = "memory is low and the client is not reading its responses";
+            Err(CloseReason(reason.to_owned()))
         }
     }
 }
 
 async fn send(
     mut writer: WriteHalf<Connection>,
-    mut answers: mpsc::Receiver<Answered>,
-    waiting: &Waiting,
-) -> Result<(), Ended> {
-    while let Some(answer) = answers.recv().await {
-        let mut outgoing = answer??.unwrap_or_default();
+    mut responses: mpsc::Receiver<ResponseResult>,
+    unsent: &UnsentBytes,
+) -> Result<(), CloseReason> {
+    while let Some(response) = responses.recv().await {
+        let mut outgoing = response??.unwrap_or_default();
         let mut after = Ok(());
-        while outgoing.remaining() < TOGETHER_BYTES
-            && let Ok(next) = answers.try_recv()
+        while outgoing.remaining() < COALESCE_BYTES
+            && let Ok(next) = responses.try_recv()
         {
             match next.flatten() {
                 Ok(next) => outgoing.append(next.unwrap_or_default()),
-                Err(ended) => {
-                    after = Err(ended);
+                Err(closed) => {
+                    after = Err(closed);
                     break;
                 }
             }
         }
         while outgoing.has_remaining() {
-            *waiting.state() = Some((outgoing.remaining(), Instant::now()));
+            *unsent.state() = Some((outgoing.remaining(), Instant::now()));
             let written = writer.write_buf(&mut outgoing).await;
-            if written.map_err(|error| Ended(error.to_string()))? == 0 {
-                return Err(Ended("the socket accepts no more data".to_owned()));
+            if written.map_err(|error| CloseReason(error.to_string()))? == 0 {
+                return Err(CloseReason("the socket accepts no more data".to_owned()));
             }
         }
-        *waiting.state() = None;
-        writer.flush().await.map_err(|error| Ended(error.to_string()))?;
+        *unsent.state() = None;
+        writer.flush().await.map_err(|error| CloseReason(error.to_string()))?;
         after?;
     }
     // Shutting down sends the TLS `close_notify` alert.
-    writer.shutdown().await.map_err(|error| Ended(error.to_string()))
+    writer.shutdown().await.map_err(|error| CloseReason(error.to_string()))
 }

@@ -2,9 +2,9 @@
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResponse, ProducerId};
-use kontiki_broker::access::Kind as Thing;
+use kontiki_broker::access::Kind as ResourceKind;
 
-use crate::api::{Api, Call};
+use crate::api::{Api, RequestContext};
 use crate::error::code;
 
 pub(crate) struct InitProducerId;
@@ -14,24 +14,29 @@ impl Api for InitProducerId {
     /// Version 6 adds two-phase commit, which is not yet stable in Kafka.
     const VERSIONS: (i16, i16) = (0, 5);
     type Request = InitProducerIdRequest;
-    type Answer = InitProducerIdResponse;
+    type Response = InitProducerIdResponse;
 
-    async fn call(call: Call, request: InitProducerIdRequest) -> InitProducerIdResponse {
-        let answer = InitProducerIdResponse::default().with_throttle_time_ms(call.throttle_ms);
-        let refused = |error: ResponseError| {
-            answer.clone().with_error_code(error.code()).with_producer_id(ProducerId(-1))
+    async fn handle(
+        call: RequestContext,
+        request: InitProducerIdRequest,
+    ) -> InitProducerIdResponse {
+        let response = InitProducerIdResponse::default().with_throttle_time_ms(call.throttle_ms);
+        let error_response = |error: ResponseError| {
+            response.clone().with_error_code(error.code()).with_producer_id(ProducerId(-1))
         };
         if request.transactional_id.is_some() {
-            return refused(ResponseError::TransactionalIdAuthorizationFailed);
+            return error_response(ResponseError::TransactionalIdAuthorizationFailed);
         }
         // As in Kafka, a non-transactional producer always gets a new ID.
         match call.session.init_producer(None).await {
-            Ok((id, epoch)) => answer
+            Ok((id, epoch)) => response
                 .with_producer_id(ProducerId(id.cast_signed()))
                 .with_producer_epoch(i16::try_from(epoch).unwrap_or(i16::MAX)),
             // Producers retry on this error code.
-            Err(error) if error.is_retryable() => refused(ResponseError::CoordinatorNotAvailable),
-            Err(error) => refused(code(&error, Thing::Cluster)),
+            Err(error) if error.is_retryable() => {
+                error_response(ResponseError::CoordinatorNotAvailable)
+            }
+            Err(error) => error_response(code(&error, ResourceKind::Cluster)),
         }
     }
 }

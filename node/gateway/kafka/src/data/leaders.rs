@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::Session;
-use kontiki_broker::metadata::{NodeInfo, Which};
+use kontiki_broker::metadata::{NodeInfo, TopicSelector};
 
-use super::metadata::{broker, epoch, host_and_port};
+use super::metadata::{broker_id, epoch_of_leader, host_and_port};
 
 /// The current leaders of a set of partitions.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
-    known: BTreeMap<(String, u32), (BrokerId, i32)>,
+    by_partition: BTreeMap<(String, u32), (BrokerId, i32)>,
     nodes: Vec<NodeInfo>,
 }
 
@@ -32,10 +32,11 @@ impl Leaders {
         if topics.is_empty() {
             return Self::default();
         }
-        let Ok(found) = session.metadata(Which::Named(topics.into_iter().collect())) else {
+        let Ok(found) = session.metadata(TopicSelector::ByName(topics.into_iter().collect()))
+        else {
             return Self::default();
         };
-        let mut known = BTreeMap::new();
+        let mut by_partition = BTreeMap::new();
         for topic in found.topics {
             for partition in topic.outcome.map(|(_, partitions)| partitions).unwrap_or_default() {
                 let Some(leader) = partition.leader else { continue };
@@ -43,26 +44,26 @@ impl Leaders {
                 if partition.leader_epoch == 0 || !found.nodes.iter().any(|it| it.node == leader) {
                     continue;
                 }
-                let told = (broker(leader), epoch(partition.leader_epoch));
-                known.insert((topic.topic.clone(), partition.partition), told);
+                let hint = (broker_id(leader), epoch_of_leader(partition.leader_epoch));
+                by_partition.insert((topic.topic.clone(), partition.partition), hint);
             }
         }
-        Self { known, nodes: found.nodes }
+        Self { by_partition, nodes: found.nodes }
     }
 
     /// Returns the leader and leader epoch of a partition.
     pub(super) fn get(&self, topic: &str, partition: u32) -> Option<(BrokerId, i32)> {
-        self.known.get(&(topic.to_owned(), partition)).copied()
+        self.by_partition.get(&(topic.to_owned(), partition)).copied()
     }
 
     /// Returns the addresses of `nodes`.
     pub(super) fn endpoints(&self, nodes: &BTreeSet<BrokerId>) -> Vec<Endpoint> {
-        let wanted = self.nodes.iter().filter(|node| nodes.contains(&broker(node.node)));
+        let requested = self.nodes.iter().filter(|node| nodes.contains(&broker_id(node.node)));
         let endpoint = |node: &NodeInfo| {
             let (host, port) = host_and_port(&node.client_address);
             let rack = node.rack.clone().map(StrBytes::from_string);
-            Endpoint { node: broker(node.node), host, port, rack }
+            Endpoint { node: broker_id(node.node), host, port, rack }
         };
-        wanted.map(endpoint).collect()
+        requested.map(endpoint).collect()
     }
 }

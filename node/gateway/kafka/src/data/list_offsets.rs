@@ -6,14 +6,14 @@ use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use kafka_protocol::messages::{ApiKey, ListOffsetsRequest, ListOffsetsResponse};
-use kontiki_broker::access::Kind as Thing;
-use kontiki_broker::offsets::{At, Found, Query};
+use kontiki_broker::access::Kind as ResourceKind;
+use kontiki_broker::offsets::{FoundOffset, OffsetSpec, Query};
 use kontiki_broker::options::bounds;
 use kontiki_broker::{Error, Routing, Session};
 
 use super::check_epoch;
-use super::metadata::epoch;
-use crate::api::{Api, Call, Order};
+use super::metadata::epoch_of_leader;
+use crate::api::{Api, RequestContext, Scheduling};
 use crate::error::code;
 
 pub(crate) struct ListOffsets;
@@ -21,25 +21,30 @@ pub(crate) struct ListOffsets;
 impl Api for ListOffsets {
     const KEY: ApiKey = ApiKey::ListOffsets;
     const VERSIONS: (i16, i16) = (1, 10);
-    const ORDER: Order = Order::AtOnce;
+    const SCHEDULING: Scheduling = Scheduling::Concurrent;
     type Request = ListOffsetsRequest;
-    type Answer = ListOffsetsResponse;
+    type Response = ListOffsetsResponse;
 
-    async fn call(call: Call, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    async fn handle(call: RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
         let mut queries = Vec::new();
         for topic in &request.topics {
             queries.extend(topic.partitions.iter().filter_map(|it| query(&topic.name, it)));
         }
-        let mut outcomes = find(&call.session, queries).await.into_iter();
+        let mut outcomes = query_offsets(&call.session, queries).await.into_iter();
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in request.topics {
-            let answer = |asked: &ListOffsetsPartition| match at(asked.timestamp) {
-                Some(_) => response(call.version, asked, outcomes.next().unwrap_or_else(missing)),
-                // There is no tiered storage, so there is no such offset.
-                None => ListOffsetsPartitionResponse::default()
-                    .with_partition_index(asked.partition_index),
-            };
-            let partitions = topic.partitions.iter().map(answer).collect();
+            let partition_response =
+                |requested: &ListOffsetsPartition| match parse_timestamp(requested.timestamp) {
+                    Some(_) => response(
+                        call.version,
+                        requested,
+                        outcomes.next().unwrap_or_else(missing_outcome),
+                    ),
+                    // There is no tiered storage, so there is no such offset.
+                    None => ListOffsetsPartitionResponse::default()
+                        .with_partition_index(requested.partition_index),
+                };
+            let partitions = topic.partitions.iter().map(partition_response).collect();
             let response = ListOffsetsTopicResponse::default().with_name(topic.name);
             topics.push(response.with_partitions(partitions));
         }
@@ -49,7 +54,10 @@ impl Api for ListOffsets {
 }
 
 /// Runs the queries, in chunks of the broker's partition limit.
-pub(super) async fn find(session: &Session, queries: Vec<Query>) -> Vec<Result<Found, Error>> {
+pub(super) async fn query_offsets(
+    session: &Session,
+    queries: Vec<Query>,
+) -> Vec<Result<FoundOffset, Error>> {
     let mut outcomes = Vec::with_capacity(queries.len());
     for part in queries.chunks(bounds::PARTITIONS_MAX) {
         // This request is rare, so forward it instead of redirecting the client.
@@ -62,38 +70,38 @@ pub(super) async fn find(session: &Session, queries: Vec<Query>) -> Vec<Result<F
 }
 
 /// The fallback for a missing outcome. The broker returns one outcome per query.
-pub(super) fn missing() -> Result<Found, Error> {
+pub(super) fn missing_outcome() -> Result<FoundOffset, Error> {
     Err(Error::internal("no result for a requested partition"))
 }
 
 /// Converts a timestamp or negative sentinel into a query; `None` if it is not supported.
-fn at(timestamp: i64) -> Option<At> {
+fn parse_timestamp(timestamp: i64) -> Option<OffsetSpec> {
     match timestamp {
         // Without transactions or tiered storage, the stable and local variants are the same.
-        -1 => Some(At::Latest),
-        -2 | -4 => Some(At::Earliest),
-        -3 => Some(At::Newest),
-        time if time >= 0 => Some(At::Timestamp(time)),
+        -1 => Some(OffsetSpec::Latest),
+        -2 | -4 => Some(OffsetSpec::Earliest),
+        -3 => Some(OffsetSpec::Newest),
+        time if time >= 0 => Some(OffsetSpec::Timestamp(time)),
         _ => None,
     }
 }
 
-fn query(topic: &str, asked: &ListOffsetsPartition) -> Option<Query> {
+fn query(topic: &str, requested: &ListOffsetsPartition) -> Option<Query> {
     // A negative index wraps to a partition number that does not exist.
-    let partition = asked.partition_index.cast_unsigned();
-    Some(Query { topic: topic.to_owned(), partition, at: at(asked.timestamp)? })
+    let partition = requested.partition_index.cast_unsigned();
+    Some(Query { topic: topic.to_owned(), partition, at: parse_timestamp(requested.timestamp)? })
 }
 
 fn response(
     version: i16,
-    asked: &ListOffsetsPartition,
-    outcome: Result<Found, Error>,
+    requested: &ListOffsetsPartition,
+    outcome: Result<FoundOffset, Error>,
 ) -> ListOffsetsPartitionResponse {
     let response =
-        ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
-    let found = outcome.map_err(|error| retried(code(&error, Thing::Topic)));
+        ListOffsetsPartitionResponse::default().with_partition_index(requested.partition_index);
+    let found = outcome.map_err(|error| retryable_code(code(&error, ResourceKind::Topic)));
     let found = found.and_then(|found| {
-        check_epoch(asked.current_leader_epoch, found.leader_epoch).map(|()| found)
+        check_epoch(requested.current_leader_epoch, found.leader_epoch).map(|()| found)
     });
     let found = match found {
         Ok(found) => found,
@@ -101,8 +109,8 @@ fn response(
     };
     // Only the latest offset gets the current epoch: records may be from earlier epochs, and
     // clients compare positions by epoch first.
-    let is_end = at(asked.timestamp) == Some(At::Latest);
-    let epoch = if version >= 4 && is_end { epoch(found.leader_epoch) } else { -1 };
+    let is_end = parse_timestamp(requested.timestamp) == Some(OffsetSpec::Latest);
+    let epoch = if version >= 4 && is_end { epoch_of_leader(found.leader_epoch) } else { -1 };
     let Some((offset, timestamp_ms)) = found.offset else { return response };
     response
         .with_offset(i64::try_from(offset).unwrap_or(i64::MAX))
@@ -111,13 +119,13 @@ fn response(
 }
 
 /// Replaces transient error codes that clients do not expect here with one that they retry.
-pub(super) fn retried(error: ResponseError) -> ResponseError {
-    const UNKNOWN_HERE: [ResponseError; 3] = [
+pub(super) fn retryable_code(error: ResponseError) -> ResponseError {
+    const UNEXPECTED: [ResponseError; 3] = [
         ResponseError::ThrottlingQuotaExceeded,
         ResponseError::NotEnoughReplicas,
         ResponseError::RequestTimedOut,
     ];
-    if UNKNOWN_HERE.contains(&error) { ResponseError::NotLeaderOrFollower } else { error }
+    if UNEXPECTED.contains(&error) { ResponseError::NotLeaderOrFollower } else { error }
 }
 
 #[cfg(test)]
@@ -125,10 +133,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn negative_times_are_places() {
-        let places = [-1, -2, -3, -4, -5, 0].map(at);
-        let [latest, earliest, newest, local, tiered, time] = places;
-        assert_eq!((latest, earliest, local), (Some(At::Latest), Some(At::Earliest), earliest));
-        assert_eq!((newest, tiered, time), (Some(At::Newest), None, Some(At::Timestamp(0))));
+    fn negative_timestamps_select_special_offsets() {
+        let positions = [-1, -2, -3, -4, -5, 0].map(parse_timestamp);
+        let [latest, earliest, newest, local, tiered, time] = positions;
+        assert_eq!(
+            (latest, earliest, local),
+            (Some(OffsetSpec::Latest), Some(OffsetSpec::Earliest), earliest)
+        );
+        assert_eq!(
+            (newest, tiered, time),
+            (Some(OffsetSpec::Newest), None, Some(OffsetSpec::Timestamp(0)))
+        );
     }
 }

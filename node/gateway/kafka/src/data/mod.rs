@@ -12,26 +12,26 @@ mod produce;
 
 use kafka_protocol::ResponseError;
 
-use crate::api::Row;
+use crate::api::ApiEntry;
 
 /// The data APIs.
-pub(crate) const APIS: &[Row] = &[
-    Row::of::<produce::Produce>(),
-    Row::of::<fetch::Fetch>(),
-    Row::of::<list_offsets::ListOffsets>(),
-    Row::of::<metadata::Metadata>(),
-    Row::of::<init_producer_id::InitProducerId>(),
-    Row::of::<offset_for_leader_epoch::OffsetForLeaderEpoch>(),
+pub(crate) const APIS: &[ApiEntry] = &[
+    ApiEntry::of::<produce::Produce>(),
+    ApiEntry::of::<fetch::Fetch>(),
+    ApiEntry::of::<list_offsets::ListOffsets>(),
+    ApiEntry::of::<metadata::Metadata>(),
+    ApiEntry::of::<init_producer_id::InitProducerId>(),
+    ApiEntry::of::<offset_for_leader_epoch::OffsetForLeaderEpoch>(),
 ];
 
 /// Checks the client's leader epoch against the current Raft term. A negative epoch skips the
 /// check.
-fn check_epoch(told: i32, term: u64) -> Result<(), ResponseError> {
-    let now = i32::try_from(term).unwrap_or(i32::MAX);
-    match told {
+fn check_epoch(client_epoch: i32, term: u64) -> Result<(), ResponseError> {
+    let current = i32::try_from(term).unwrap_or(i32::MAX);
+    match client_epoch {
         ..0 => Ok(()),
-        told if told < now => Err(ResponseError::FencedLeaderEpoch),
-        told if told > now => Err(ResponseError::UnknownLeaderEpoch),
+        client_epoch if client_epoch < current => Err(ResponseError::FencedLeaderEpoch),
+        client_epoch if client_epoch > current => Err(ResponseError::UnknownLeaderEpoch),
         _ => Ok(()),
     }
 }
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_that_knows_another_leader_is_told_so() {
+    fn a_mismatched_leader_epoch_is_rejected() {
         assert_eq!(check_epoch(-1, 5), Ok(()));
         assert_eq!(check_epoch(5, 5), Ok(()));
         assert_eq!(check_epoch(4, 5), Err(ResponseError::FencedLeaderEpoch));

@@ -7,13 +7,13 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 };
 use kafka_protocol::messages::{ApiKey, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use kontiki_broker::Error;
-use kontiki_broker::access::Kind as Thing;
-use kontiki_broker::offsets::{At, Found, Query};
+use kontiki_broker::access::Kind as ResourceKind;
+use kontiki_broker::offsets::{FoundOffset, OffsetSpec, Query};
 
 use super::check_epoch;
-use super::list_offsets::{find, missing, retried};
-use super::metadata::epoch;
-use crate::api::{Api, Call, Order};
+use super::list_offsets::{missing_outcome, query_offsets, retryable_code};
+use super::metadata::epoch_of_leader;
+use crate::api::{Api, RequestContext, Scheduling};
 use crate::error::code;
 
 pub(crate) struct OffsetForLeaderEpoch;
@@ -21,33 +21,34 @@ pub(crate) struct OffsetForLeaderEpoch;
 impl Api for OffsetForLeaderEpoch {
     const KEY: ApiKey = ApiKey::OffsetForLeaderEpoch;
     const VERSIONS: (i16, i16) = (2, 4);
-    const ORDER: Order = Order::AtOnce;
+    const SCHEDULING: Scheduling = Scheduling::Concurrent;
     type Request = OffsetForLeaderEpochRequest;
-    type Answer = OffsetForLeaderEpochResponse;
+    type Response = OffsetForLeaderEpochResponse;
 
-    async fn call(
-        call: Call,
+    async fn handle(
+        call: RequestContext,
         request: OffsetForLeaderEpochRequest,
     ) -> OffsetForLeaderEpochResponse {
         let mut queries = Vec::new();
         for topic in &request.topics {
-            for asked in &topic.partitions {
+            for requested in &topic.partitions {
                 let of = |at| Query {
                     topic: topic.topic.to_string(),
-                    partition: asked.partition.cast_unsigned(),
+                    partition: requested.partition.cast_unsigned(),
                     at,
                 };
                 // The first query provides the current leader epoch.
-                let wanted = u64::try_from(asked.leader_epoch).unwrap_or(0);
-                queries.extend([of(At::Latest), of(At::EpochEnd(wanted))]);
+                let requested_epoch = u64::try_from(requested.leader_epoch).unwrap_or(0);
+                queries.extend([of(OffsetSpec::Latest), of(OffsetSpec::EpochEnd(requested_epoch))]);
             }
         }
-        let mut outcomes = find(&call.session, queries).await.into_iter();
-        let mut next = || outcomes.next().unwrap_or_else(missing);
+        let mut outcomes = query_offsets(&call.session, queries).await.into_iter();
+        let mut next = || outcomes.next().unwrap_or_else(missing_outcome);
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in request.topics {
-            let answer = |asked: &OffsetForLeaderPartition| response(asked, next(), next());
-            let partitions = topic.partitions.iter().map(answer).collect();
+            let partition_response =
+                |requested: &OffsetForLeaderPartition| response(requested, next(), next());
+            let partitions = topic.partitions.iter().map(partition_response).collect();
             let response = OffsetForLeaderTopicResult::default().with_topic(topic.topic);
             topics.push(response.with_partitions(partitions));
         }
@@ -58,22 +59,22 @@ impl Api for OffsetForLeaderEpoch {
 }
 
 fn response(
-    asked: &OffsetForLeaderPartition,
-    latest: Result<Found, Error>,
-    end: Result<Found, Error>,
+    requested: &OffsetForLeaderPartition,
+    latest: Result<FoundOffset, Error>,
+    end: Result<FoundOffset, Error>,
 ) -> EpochEndOffset {
-    let response = EpochEndOffset::default().with_partition(asked.partition);
+    let response = EpochEndOffset::default().with_partition(requested.partition);
     let found = latest.and_then(|latest| Ok((latest, end?)));
-    let found = found.map_err(|error| retried(code(&error, Thing::Topic)));
+    let found = found.map_err(|error| retryable_code(code(&error, ResourceKind::Topic)));
     let found = found.and_then(|(latest, end)| {
         // An empty partition has no epochs. Clients would treat a missing end offset as log
         // truncation and reset their position.
-        let end = Found { offset: end.offset.or(latest.offset), ..end };
-        check_epoch(asked.current_leader_epoch, latest.leader_epoch).map(|()| end)
+        let end = FoundOffset { offset: end.offset.or(latest.offset), ..end };
+        check_epoch(requested.current_leader_epoch, latest.leader_epoch).map(|()| end)
     });
     match found {
-        Ok(Found { offset: Some((end, _)), leader_epoch }) => response
-            .with_leader_epoch(epoch(leader_epoch))
+        Ok(FoundOffset { offset: Some((end, _)), leader_epoch }) => response
+            .with_leader_epoch(epoch_of_leader(leader_epoch))
             .with_end_offset(i64::try_from(end).unwrap_or(i64::MAX)),
         Ok(_) => response,
         Err(error) => response.with_error_code(error.code()),

@@ -11,14 +11,14 @@ use kafka_protocol::messages::produce_response::{
 };
 use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use kontiki_broker::access::Kind as Thing;
+use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::options::bounds;
-use kontiki_broker::produce::{self, Acks, Data, PartitionRecords, Produced};
+use kontiki_broker::produce::{self, Acks, Data, PartitionRecords, ProduceAck};
 use kontiki_broker::{Error, Kind, Routing, Session};
 use uuid::Uuid;
 
 use super::leaders::{Endpoint, Leaders};
-use crate::api::{Answer, Api, Call, Order};
+use crate::api::{Api, RequestContext, Scheduling, WriteResponse};
 use crate::error::code;
 use crate::frame::Frame;
 
@@ -29,7 +29,7 @@ const VERSIONS: (i16, i16) = (0, 13);
 /// metadata refresh to find the leader, and some give up instead.
 const LEADERS_SINCE: i16 = 10;
 /// The first version with an error message.
-const TEXT_SINCE: i16 = 8;
+const ERROR_MESSAGE_SINCE: i16 = 8;
 /// The first version that identifies topics by ID instead of name.
 const IDS_SINCE: i16 = 13;
 
@@ -38,37 +38,42 @@ pub(crate) struct Produce;
 impl Api for Produce {
     const KEY: ApiKey = ApiKey::Produce;
     const VERSIONS: (i16, i16) = VERSIONS;
-    const ORDER: Order = Order::AtOnce;
+    const SCHEDULING: Scheduling = Scheduling::Concurrent;
     type Request = ProduceRequest;
-    type Answer = Written;
+    type Response = ProduceOutcome;
 
-    fn call(call: Call, request: ProduceRequest) -> impl Future<Output = Written> + Send + 'static {
+    fn handle(
+        call: RequestContext,
+        request: ProduceRequest,
+    ) -> impl Future<Output = ProduceOutcome> + Send + 'static {
         let ProduceRequest { acks, timeout_ms, topic_data, .. } = request;
-        let mut asked = Asked::default();
+        let mut plan = ProducePlan::default();
         for topic in topic_data {
-            asked.add(&call, acks, topic.name, topic.topic_id, topic.partition_data);
+            plan.add(&call, acks, topic.name, topic.topic_id, topic.partition_data);
         }
         // Submit the batches before returning the future, so that they keep the request order.
-        let wanted = std::mem::take(&mut asked.records);
-        let begun: Vec<_> = split(wanted, bounds::PARTITIONS_MAX)
+        let records = std::mem::take(&mut plan.records);
+        let submitted: Vec<_> = split(records, bounds::PARTITIONS_MAX)
             .into_iter()
-            .map(|part| (part.len(), call.session.produce(write(&call, acks, timeout_ms, part))))
+            .map(|chunk| {
+                (chunk.len(), call.session.produce(broker_request(&call, acks, timeout_ms, chunk)))
+            })
             .collect();
         async move {
             let mut outcomes = Vec::new();
-            for (count, begun) in begun {
-                match begun {
+            for (count, submitted) in submitted {
+                match submitted {
                     Ok(writing) => outcomes.extend(writing.await),
                     Err(error) => outcomes.extend(vec![Err(error); count]),
                 }
             }
-            asked.answer(&call, acks, outcomes)
+            plan.into_outcome(&call, acks, outcomes)
         }
     }
 }
 
-fn write(
-    call: &Call,
+fn broker_request(
+    call: &RequestContext,
     acks: i16,
     timeout_ms: i32,
     partitions: Vec<PartitionRecords>,
@@ -77,46 +82,49 @@ fn write(
         Ok(0) | Err(_) => bounds::TIMEOUT_MS_DEFAULT,
         Ok(timeout) => timeout.min(bounds::TIMEOUT_MS_MAX),
     };
-    let told = call.version >= LEADERS_SINCE;
+    let has_leader_hints = call.version >= LEADERS_SINCE;
     produce::Request {
         // `acks=1` also needs the offsets, so it is handled like `acks=all`.
         acks: if acks == 0 { Acks::None } else { Acks::Quorum },
         timeout: Duration::from_millis(timeout_ms.into()),
-        routing: if told { call.session.routing() } else { Routing::Forward },
+        routing: if has_leader_hints { call.session.routing() } else { Routing::Forward },
         partitions,
     }
 }
 
-/// Splits `all` into chunks of at most `most` items.
-fn split<T>(mut all: Vec<T>, most: usize) -> Vec<Vec<T>> {
-    let mut parts = Vec::with_capacity(1);
+/// Splits `all` into chunks of at most `max` items.
+fn split<T>(mut all: Vec<T>, max: usize) -> Vec<Vec<T>> {
+    let mut chunks = Vec::with_capacity(1);
     while !all.is_empty() {
-        let rest = all.split_off(most.min(all.len()));
-        parts.push(std::mem::replace(&mut all, rest));
+        let rest = all.split_off(max.min(all.len()));
+        chunks.push(std::mem::replace(&mut all, rest));
     }
-    parts
+    chunks
 }
 
 /// The error of a failed write to one partition.
 #[derive(Debug, Clone)]
-struct Refusal {
+struct PartitionError {
     code: ResponseError,
-    text: String,
+    message: String,
 }
 
-impl Refusal {
+impl PartitionError {
     fn new(code: ResponseError, text: &str) -> Self {
-        Self { code, text: text.to_owned() }
+        Self { code, message: text.to_owned() }
     }
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for PartitionError {
     fn from(error: Error) -> Self {
         // Nothing was written, and every client treats this code as safe to retry.
         let throttled = error.kind == Kind::Throttled;
-        let code =
-            if throttled { ResponseError::NotEnoughReplicas } else { code(&error, Thing::Topic) };
-        Self { code, text: error.detail }
+        let code = if throttled {
+            ResponseError::NotEnoughReplicas
+        } else {
+            code(&error, ResourceKind::Topic)
+        };
+        Self { code, message: error.detail }
     }
 }
 
@@ -125,79 +133,88 @@ struct Topic {
     name: TopicName,
     id: Uuid,
     /// The topic name, resolved from the ID if necessary.
-    known_as: String,
+    resolved_name: String,
     /// Partition numbers, each with its error if it was rejected before reaching the broker.
-    partitions: Vec<(i32, Option<Refusal>)>,
+    partitions: Vec<(i32, Option<PartitionError>)>,
 }
 
 /// A validated produce request.
 #[derive(Default)]
-struct Asked {
+struct ProducePlan {
     topics: Vec<Topic>,
     records: Vec<PartitionRecords>,
 }
 
-impl Asked {
+impl ProducePlan {
     fn add(
         &mut self,
-        call: &Call,
+        call: &RequestContext,
         acks: i16,
         name: TopicName,
         id: Uuid,
         partitions: Vec<PartitionProduceData>,
     ) {
-        let known_as =
+        let resolved_name =
             if call.version < IDS_SINCE { Some(name.to_string()) } else { call.topic_name(id) };
-        let topic = known_as.clone().unwrap_or_default();
+        let topic = resolved_name.clone().unwrap_or_default();
         let mut begin = |data: PartitionProduceData| {
             if !(-1..=1).contains(&acks) {
                 let text = "acks must be 0, 1 or -1 (all)";
-                return Some(Refusal::new(ResponseError::InvalidRequiredAcks, text));
+                return Some(PartitionError::new(ResponseError::InvalidRequiredAcks, text));
             }
-            if known_as.is_none() {
+            if resolved_name.is_none() {
                 let text = "topic with this ID does not exist: it may have been deleted";
-                return Some(Refusal::new(ResponseError::UnknownTopicId, text));
+                return Some(PartitionError::new(ResponseError::UnknownTopicId, text));
             }
             let (Ok(partition), Some(batch)) = (u32::try_from(data.index), data.records) else {
                 let text = "records are missing or the partition index is negative";
-                return Some(Refusal::new(ResponseError::InvalidRecord, text));
+                return Some(PartitionError::new(ResponseError::InvalidRecord, text));
             };
             let data = Data::Batch(batch);
             self.records.push(PartitionRecords { topic: topic.clone(), partition, data });
             None
         };
         let partitions = partitions.into_iter().map(|data| (data.index, begin(data))).collect();
-        self.topics.push(Topic { name, id, known_as: topic, partitions });
+        self.topics.push(Topic { name, id, resolved_name: topic, partitions });
     }
 
-    fn answer(self, call: &Call, acks: i16, outcomes: Vec<Result<Produced, Error>>) -> Written {
-        let mut outcomes = outcomes.into_iter().map(|outcome| outcome.map_err(Refusal::from));
-        let mut topics: Vec<(Topic, Vec<Result<Produced, Refusal>>)> = Vec::new();
+    fn into_outcome(
+        self,
+        call: &RequestContext,
+        acks: i16,
+        outcomes: Vec<Result<ProduceAck, Error>>,
+    ) -> ProduceOutcome {
+        let mut outcomes =
+            outcomes.into_iter().map(|outcome| outcome.map_err(PartitionError::from));
+        let mut topics: Vec<(Topic, Vec<Result<ProduceAck, PartitionError>>)> = Vec::new();
         for mut topic in self.topics {
-            let outcome = |(_, refusal): &mut (i32, Option<Refusal>)| match refusal.take() {
-                Some(refusal) => Err(refusal),
-                None => outcomes.next().expect("each submitted partition has an outcome"),
-            };
+            let outcome =
+                |(_, rejection): &mut (i32, Option<PartitionError>)| match rejection.take() {
+                    Some(rejection) => Err(rejection),
+                    None => outcomes.next().expect("each submitted partition has an outcome"),
+                };
             let outcomes = topic.partitions.iter_mut().map(outcome).collect();
             topics.push((topic, outcomes));
         }
         if acks == 0 {
             let failed =
                 topics.into_iter().flat_map(|(_, outcomes)| outcomes).find_map(Result::err);
-            return failed.map_or(Written::Silently, |refusal| Written::Failed(refusal.text));
+            return failed.map_or(ProduceOutcome::NoResponse, |rejection| {
+                ProduceOutcome::Failed(rejection.message)
+            });
         }
         let leaders = leaders(&call.session, call.version, &topics);
-        let mut named = BTreeSet::new();
+        let mut leader_nodes = BTreeSet::new();
         let mut responses = Vec::with_capacity(topics.len());
         for (topic, outcomes) in topics {
             let mut partitions = Vec::with_capacity(outcomes.len());
             for ((index, _), outcome) in topic.partitions.iter().zip(outcomes) {
                 let mut response = response(call.version, *index, outcome);
-                let leader = leaders.get(&topic.known_as, index.cast_unsigned());
+                let leader = leaders.get(&topic.resolved_name, index.cast_unsigned());
                 if response.error_code == ResponseError::NotLeaderOrFollower.code()
                     && let Some((node, epoch)) = leader
                 {
-                    named.insert(node);
+                    leader_nodes.insert(node);
                     let leader = LeaderIdAndEpoch::default().with_leader_id(node);
                     response.current_leader = leader.with_leader_epoch(epoch);
                 }
@@ -206,9 +223,9 @@ impl Asked {
             let response = TopicProduceResponse::default().with_name(topic.name);
             responses.push(response.with_topic_id(topic.id).with_partition_responses(partitions));
         }
-        let endpoints = leaders.endpoints(&named).into_iter().map(endpoint).collect();
+        let endpoints = leaders.endpoints(&leader_nodes).into_iter().map(endpoint).collect();
         let response = ProduceResponse::default().with_responses(responses);
-        Written::Told(
+        ProduceOutcome::Response(
             response.with_throttle_time_ms(call.throttle_ms).with_node_endpoints(endpoints),
         )
     }
@@ -218,14 +235,15 @@ impl Asked {
 fn leaders(
     session: &Session,
     version: i16,
-    topics: &[(Topic, Vec<Result<Produced, Refusal>>)],
+    topics: &[(Topic, Vec<Result<ProduceAck, PartitionError>>)],
 ) -> Leaders {
-    let elsewhere = |outcome: &Result<Produced, Refusal>| match outcome {
+    let is_redirected = |outcome: &Result<ProduceAck, PartitionError>| match outcome {
         Ok(_) => false,
-        Err(refusal) => refusal.code == ResponseError::NotLeaderOrFollower,
+        Err(rejection) => rejection.code == ResponseError::NotLeaderOrFollower,
     };
-    let asked = topics.iter().filter(|(_, outcomes)| outcomes.iter().any(elsewhere));
-    let names = asked.filter(|_| version >= LEADERS_SINCE).map(|(topic, _)| topic.known_as.clone());
+    let plan = topics.iter().filter(|(_, outcomes)| outcomes.iter().any(is_redirected));
+    let names =
+        plan.filter(|_| version >= LEADERS_SINCE).map(|(topic, _)| topic.resolved_name.clone());
     Leaders::of(session, names.collect())
 }
 
@@ -240,44 +258,48 @@ fn endpoint(endpoint: Endpoint) -> NodeEndpoint {
 fn response(
     version: i16,
     index: i32,
-    outcome: Result<Produced, Refusal>,
+    outcome: Result<ProduceAck, PartitionError>,
 ) -> PartitionProduceResponse {
     let response = PartitionProduceResponse::default().with_index(index);
     let offset = |offset: u64| i64::try_from(offset).unwrap_or(i64::MAX);
     match outcome {
         Ok(produced) => response
             .with_base_offset(produced.base_offset.map_or(-1, offset))
-            .with_log_append_time_ms(if produced.restamped { produced.append_time_ms } else { -1 })
+            .with_log_append_time_ms(if produced.uses_append_time {
+                produced.append_time_ms
+            } else {
+                -1
+            })
             .with_log_start_offset(if version >= 5 {
                 offset(produced.log_start_offset)
             } else {
                 -1
             }),
-        Err(refusal) => {
-            let text = StrBytes::from_string(refusal.text);
+        Err(rejection) => {
+            let text = StrBytes::from_string(rejection.message);
             response
-                .with_error_code(refusal.code.code())
+                .with_error_code(rejection.code.code())
                 .with_base_offset(-1)
-                .with_error_message((version >= TEXT_SINCE).then_some(text))
+                .with_error_message((version >= ERROR_MESSAGE_SINCE).then_some(text))
         }
     }
 }
 
 /// The outcome of a produce request.
-pub(crate) enum Written {
+pub(crate) enum ProduceOutcome {
     /// `acks=0` succeeded: no response is sent.
-    Silently,
+    NoResponse,
     /// `acks=0` failed: closing the connection is the only way to report the error.
     Failed(String),
-    Told(ProduceResponse),
+    Response(ProduceResponse),
 }
 
-impl Answer for Written {
+impl WriteResponse for ProduceOutcome {
     fn write(self, version: i16, frame: &mut Frame) -> Result<bool, String> {
         match self {
-            Self::Silently => Ok(false),
+            Self::NoResponse => Ok(false),
             Self::Failed(why) => Err(why),
-            Self::Told(response) => response.write(version, frame),
+            Self::Response(response) => response.write(version, frame),
         }
     }
 }

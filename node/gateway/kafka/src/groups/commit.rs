@@ -5,14 +5,14 @@ use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{ApiKey, OffsetCommitRequest, OffsetCommitResponse};
-use kontiki_broker::access::Kind as Thing;
+use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::groups::coordinator::Committer;
 use kontiki_broker::groups::offsets::Offset;
 use kontiki_broker::{Error, Kind};
 
 use super::error::code;
-use super::owned;
-use crate::api::{Api, Call};
+use super::optional_string;
+use crate::api::{Api, RequestContext};
 use crate::error;
 
 pub(crate) struct OffsetCommit;
@@ -21,20 +21,23 @@ impl Api for OffsetCommit {
     const KEY: ApiKey = ApiKey::OffsetCommit;
     const VERSIONS: (i16, i16) = (2, 9);
     type Request = OffsetCommitRequest;
-    type Answer = OffsetCommitResponse;
+    type Response = OffsetCommitResponse;
 
-    async fn call(call: Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
-        let by = Committer {
+    async fn handle(call: RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
+        let committer = Committer {
             member: request.member_id.to_string(),
-            instance: owned(&request.group_instance_id),
+            instance: optional_string(&request.group_instance_id),
             epoch: u32::try_from(request.generation_id_or_member_epoch).ok(),
             ..Committer::default()
         };
         let offsets = request.topics.iter().flat_map(offsets).collect();
         let group = &request.group_id.0;
-        let done = call.session.commit_offsets(group, by, offsets, call.session.routing()).await;
-        let mut outcomes = match done {
-            Ok(outcomes) => outcomes.into_iter().map(told).collect::<Vec<i16>>().into_iter(),
+        let result =
+            call.session.commit_offsets(group, committer, offsets, call.session.routing()).await;
+        let mut outcomes = match result {
+            Ok(outcomes) => {
+                outcomes.into_iter().map(partition_error_code).collect::<Vec<i16>>().into_iter()
+            }
             Err(error) => {
                 let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
                 vec![code(&error).code(); count].into_iter()
@@ -61,16 +64,16 @@ fn offsets(topic: &OffsetCommitRequestTopic) -> impl Iterator<Item = Offset> {
         partition: partition.partition_index.cast_unsigned(),
         offset: u64::try_from(partition.committed_offset).unwrap_or(Offset::NONE),
         leader_epoch: u32::try_from(partition.committed_leader_epoch).ok(),
-        metadata: owned(&partition.committed_metadata).unwrap_or_default(),
+        metadata: optional_string(&partition.committed_metadata).unwrap_or_default(),
     })
 }
 
 /// Returns the error code for one partition. Errors concern its topic or its offset metadata.
-fn told(outcome: Result<(), Error>) -> i16 {
+fn partition_error_code(outcome: Result<(), Error>) -> i16 {
     match outcome {
         Ok(()) => 0,
         Err(error) if matches!(error.kind, Kind::NotFound | Kind::Denied) => {
-            error::code(&error, Thing::Topic).code()
+            error::code(&error, ResourceKind::Topic).code()
         }
         Err(error) => code(&error).code(),
     }

@@ -10,13 +10,15 @@ use kafka_protocol::messages::consumer_protocol_subscription::ConsumerProtocolSu
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{ApiKey, DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 use kafka_protocol::protocol::Encodable;
-use kontiki_broker::access::Kind as Thing;
-use kontiki_broker::groups::coordinator::{Described, Description, Kind, Partitions, State};
+use kontiki_broker::access::Kind as ResourceKind;
+use kontiki_broker::groups::coordinator::{
+    GroupDescription, GroupKind, GroupState, MemberDescription, Partitions,
+};
 use kontiki_broker::{Code, Session};
 
 use super::error::code;
 use super::text;
-use crate::api::{Api, Call};
+use crate::api::{Api, RequestContext};
 use crate::operations;
 
 pub(crate) struct DescribeGroups;
@@ -25,19 +27,23 @@ impl Api for DescribeGroups {
     const KEY: ApiKey = ApiKey::DescribeGroups;
     const VERSIONS: (i16, i16) = (0, 6);
     type Request = DescribeGroupsRequest;
-    type Answer = DescribeGroupsResponse;
+    type Response = DescribeGroupsResponse;
 
-    async fn call(call: Call, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+    async fn handle(
+        call: RequestContext,
+        request: DescribeGroupsRequest,
+    ) -> DescribeGroupsResponse {
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in request.groups {
-            let shown = describe(&call, group).await;
+            let entry = describe(&call, group).await;
             let client = call.session.client();
             groups.push(match request.include_authorized_operations && call.version >= 3 {
                 true => {
-                    let allowed = operations::allowed(client, Thing::Group, &shown.group_id.0);
-                    shown.with_authorized_operations(allowed)
+                    let allowed =
+                        operations::allowed(client, ResourceKind::Group, &entry.group_id.0);
+                    entry.with_authorized_operations(allowed)
                 }
-                false => shown,
+                false => entry,
             });
         }
         DescribeGroupsResponse::default()
@@ -47,73 +53,81 @@ impl Api for DescribeGroups {
 }
 
 /// Returns the classic protocol's name for a group state.
-pub(super) fn state(state: State) -> &'static str {
+pub(super) fn state_name(state: GroupState) -> &'static str {
     match state {
-        State::Empty => "Empty",
-        State::Joining => "PreparingRebalance",
-        State::Syncing => "CompletingRebalance",
+        GroupState::Empty => "Empty",
+        GroupState::Joining => "PreparingRebalance",
+        GroupState::Syncing => "CompletingRebalance",
         // Members keep consuming during reconciliation.
-        State::Reconciling | State::Stable => "Stable",
+        GroupState::Reconciling | GroupState::Stable => "Stable",
     }
 }
 
-async fn describe(call: &Call, group: GroupId) -> DescribedGroup {
-    let shown = DescribedGroup::default();
+async fn describe(call: &RequestContext, group: GroupId) -> DescribedGroup {
+    let entry = DescribedGroup::default();
     let description = match call.session.describe_group(&group.0, call.session.routing()).await {
         Ok(description) => description,
         Err(error) if error.code == Code::UNKNOWN_GROUP => {
-            let shown = shown.with_group_id(group).with_group_state(text("Dead"));
+            let entry = entry.with_group_id(group).with_group_state(text("Dead"));
             return match call.version {
-                ..=5 => shown,
-                6.. => shown
+                ..=5 => entry,
+                6.. => entry
                     .with_error_code(ResponseError::GroupIdNotFound.code())
                     .with_error_message(Some(text(error.to_string()))),
             };
         }
-        Err(error) => return shown.with_group_id(group).with_error_code(code(&error).code()),
+        Err(error) => return entry.with_group_id(group).with_error_code(code(&error).code()),
     };
-    let Description { kind, protocol_type, protocol, members, .. } = description;
-    let members = members.into_iter().map(|member| shown_member(&call.session, kind, member));
-    shown
+    let GroupDescription { kind, protocol_type, protocol, members, .. } = description;
+    let members = members.into_iter().map(|member| describe_member(&call.session, kind, member));
+    entry
         .with_group_id(group)
-        .with_group_state(text(state(description.state)))
+        .with_group_state(text(state_name(description.state)))
         .with_protocol_type(text(protocol_type))
         .with_protocol_data(text(protocol))
         .with_members(members.collect())
 }
 
-fn shown_member(session: &Session, kind: Kind, member: Described) -> DescribedGroupMember {
+fn describe_member(
+    session: &Session,
+    kind: GroupKind,
+    member: MemberDescription,
+) -> DescribedGroupMember {
     let (metadata, assignment) = match kind {
-        Kind::Offsets | Kind::Classic => (member.metadata.into(), member.assigned.into()),
-        Kind::Consumer => {
+        GroupKind::Offsets | GroupKind::Classic => {
+            (member.metadata.into(), member.encoded_assignment.into())
+        }
+        GroupKind::Consumer => {
             let topics = member.subscription.topics.into_iter().map(text).collect();
             let subscription = ConsumerProtocolSubscription::default().with_topics(topics);
-            (bytes(&subscription), assigned(session, &member.assignment))
+            (encode_versioned(&subscription), encode_assignment(session, &member.assignment))
         }
     };
     DescribedGroupMember::default()
         .with_member_id(text(member.member))
-        .with_group_instance_id(member.about.instance.map(text))
-        .with_client_id(text(member.about.client))
-        .with_client_host(text(format!("/{}", member.about.host)))
+        .with_group_instance_id(member.info.instance.map(text))
+        .with_client_id(text(member.info.client))
+        .with_client_host(text(format!("/{}", member.info.host)))
         .with_member_metadata(metadata)
         .with_member_assignment(assignment)
 }
 
-fn assigned(session: &Session, partitions: &Partitions) -> Bytes {
+fn encode_assignment(session: &Session, partitions: &Partitions) -> Bytes {
     let topics = partitions.by_topic().into_iter().filter_map(|(topic, numbers)| {
         let name = text(session.topic_name(topic.0)?);
         let numbers = numbers.into_iter().map(u32::cast_signed).collect();
         let partitions = consumer_protocol_assignment::TopicPartition::default();
         Some(partitions.with_topic(name.into()).with_partitions(numbers))
     });
-    bytes(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))
+    encode_versioned(
+        &ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()),
+    )
 }
 
 /// Encodes a consumer protocol message, prefixed with its version.
-fn bytes(said: &impl Encodable) -> Bytes {
+fn encode_versioned(message: &impl Encodable) -> Bytes {
     const VERSION: i16 = 0;
     let mut bytes = BytesMut::from(&VERSION.to_be_bytes()[..]);
-    said.encode(&mut bytes, VERSION).expect("version 0 supports these fields");
+    message.encode(&mut bytes, VERSION).expect("version 0 supports these fields");
     bytes.freeze()
 }

@@ -1,7 +1,7 @@
 //! Maps group errors to Kafka error codes.
 
 use kafka_protocol::ResponseError;
-use kontiki_broker::access::Kind as Thing;
+use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::{Code, Error, Kind};
 
 use crate::error;
@@ -27,7 +27,7 @@ pub(super) fn code(failure: &Error) -> ResponseError {
         (Code::INVALID_FIELD, _) => ResponseError::InvalidGroupId,
         (_, Kind::NotLeader) => ResponseError::NotCoordinator,
         (_, Kind::Unavailable) => ResponseError::CoordinatorNotAvailable,
-        (_, _) => error::code(failure, Thing::Group),
+        (_, _) => error::code(failure, ResourceKind::Group),
     }
 }
 
@@ -36,10 +36,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_asks_the_wrong_node_looks_for_the_coordinator_again() {
-        let told = |kind| code(&Error::new(kind, Code::NOT_LEADER, "")).code();
+    fn leadership_errors_map_to_coordinator_error_codes() {
+        let kafka_code = |kind| code(&Error::new(kind, Code::NOT_LEADER, "")).code();
         assert_eq!(
-            (told(Kind::NotLeader), told(Kind::Unavailable), told(Kind::Unknown)),
+            (kafka_code(Kind::NotLeader), kafka_code(Kind::Unavailable), kafka_code(Kind::Unknown)),
             (16, 15, 7)
         );
     }

@@ -10,100 +10,107 @@ use kafka_protocol::messages::offset_fetch_response::{
 use kafka_protocol::messages::{ApiKey, OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::Error;
-use kontiki_broker::groups::coordinator::{Ask, Committer, Partitions};
+use kontiki_broker::groups::coordinator::{Committer, CoordinatorRequest, Partitions};
 use kontiki_broker::groups::offsets::Position;
 
 use super::error::code;
-use super::{owned, text};
-use crate::api::{Api, Call};
+use super::{optional_string, text};
+use crate::api::{Api, RequestContext};
 
 pub(crate) struct OffsetFetch;
 
 /// Requested topics with their partition numbers; `None`: all committed offsets.
-type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
+type RequestedPartitions = Option<Vec<(TopicName, Vec<i32>)>>;
 
 impl Api for OffsetFetch {
     const KEY: ApiKey = ApiKey::OffsetFetch;
     const VERSIONS: (i16, i16) = (1, 9);
     type Request = OffsetFetchRequest;
-    type Answer = OffsetFetchResponse;
+    type Response = OffsetFetchResponse;
 
-    async fn call(call: Call, request: OffsetFetchRequest) -> OffsetFetchResponse {
-        let answer = OffsetFetchResponse::default().with_throttle_time_ms(call.throttle_ms);
+    async fn handle(call: RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+        let response = OffsetFetchResponse::default().with_throttle_time_ms(call.throttle_ms);
         if call.version >= 8 {
             let mut groups = Vec::with_capacity(request.groups.len());
             for group in request.groups {
-                groups.push(of_group(&call, group).await);
+                groups.push(fetch_group(&call, group).await);
             }
-            return answer.with_groups(groups);
+            return response.with_groups(groups);
         }
-        let wanted = request.topics.map(|topics| {
+        let requested = request.topics.map(|topics| {
             topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect()
         });
-        match read(&call, &request.group_id.0, &wanted).await {
+        match read(&call, &request.group_id.0, &requested).await {
             Ok(found) => {
                 let topics = found.into_iter().map(|(name, positions)| {
-                    let partitions = positions.into_iter().map(old_partition).collect();
+                    let partitions = positions.into_iter().map(legacy_partition).collect();
                     OffsetFetchResponseTopic::default().with_name(name).with_partitions(partitions)
                 });
-                answer.with_topics(topics.collect())
+                response.with_topics(topics.collect())
             }
             Err(error) => {
-                let told = code(&error).code();
+                let error_code = code(&error).code();
                 // Version 1 has error codes only per partition.
-                let topics = wanted.into_iter().flatten().map(|(name, numbers)| {
+                let topics = requested.into_iter().flatten().map(|(name, numbers)| {
                     let failed = |number: i32| {
                         OffsetFetchResponsePartition::default()
                             .with_partition_index(number)
                             .with_committed_offset(-1)
                             .with_metadata(Some(text("")))
-                            .with_error_code(told)
+                            .with_error_code(error_code)
                     };
                     let partitions = numbers.into_iter().map(failed).collect();
                     OffsetFetchResponseTopic::default().with_name(name).with_partitions(partitions)
                 });
                 let topics = topics.collect();
-                answer.with_topics(topics).with_error_code(if call.version >= 2 { told } else { 0 })
+                response.with_topics(topics).with_error_code(if call.version >= 2 {
+                    error_code
+                } else {
+                    0
+                })
             }
         }
     }
 }
 
-async fn of_group(call: &Call, group: OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
-    let answer = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
-    let wanted = group.topics.map(|topics| {
+async fn fetch_group(
+    call: &RequestContext,
+    group: OffsetFetchRequestGroup,
+) -> OffsetFetchResponseGroup {
+    let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
+    let requested = group.topics.map(|topics| {
         topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect()
     });
     if let Ok(epoch) = u32::try_from(group.member_epoch) {
         // Validate the member epoch with an empty commit, so that a stale member gets no offsets.
-        let member = owned(&group.member_id).unwrap_or_default();
+        let member = optional_string(&group.member_id).unwrap_or_default();
         let by = Committer { member, epoch: Some(epoch), ..Committer::default() };
-        let ask = Ask::Commit { by, partitions: Partitions::default() };
+        let request = CoordinatorRequest::Commit { by, partitions: Partitions::default() };
         if let Err(error) =
-            call.session.ask_group(&group.group_id.0, ask, call.session.routing()).await
+            call.session.group_request(&group.group_id.0, request, call.session.routing()).await
         {
-            return answer.with_error_code(code(&error).code());
+            return response.with_error_code(code(&error).code());
         }
     }
-    match read(call, &group.group_id.0, &wanted).await {
+    match read(call, &group.group_id.0, &requested).await {
         Ok(found) => {
             let topics = found.into_iter().map(|(name, positions)| {
                 let partitions = positions.into_iter().map(partition).collect();
                 OffsetFetchResponseTopics::default().with_name(name).with_partitions(partitions)
             });
-            answer.with_topics(topics.collect())
+            response.with_topics(topics.collect())
         }
-        Err(error) => answer.with_error_code(code(&error).code()),
+        Err(error) => response.with_error_code(code(&error).code()),
     }
 }
 
 /// Returns the committed offsets by topic, in request order.
 async fn read(
-    call: &Call,
+    call: &RequestContext,
     group: &StrBytes,
-    wanted: &Wanted,
+    requested: &RequestedPartitions,
 ) -> Result<Vec<(TopicName, Vec<Position>)>, Error> {
-    let named = wanted.as_ref().map(|topics| {
+    let named = requested.as_ref().map(|topics| {
         let each = topics.iter().flat_map(|(name, numbers)| {
             numbers.iter().map(|number| (name.to_string(), number.cast_unsigned()))
         });
@@ -111,7 +118,7 @@ async fn read(
     });
     let mut found =
         call.session.committed_offsets(group, named, call.session.routing()).await?.into_iter();
-    if let Some(topics) = wanted {
+    if let Some(topics) = requested {
         let each = topics
             .iter()
             .map(|(name, numbers)| (name.clone(), found.by_ref().take(numbers.len()).collect()));
@@ -125,7 +132,7 @@ async fn read(
 }
 
 /// Returns partition, offset, leader epoch and metadata; -1 if nothing is committed.
-fn parts(position: Position) -> (i32, i64, i32, Option<StrBytes>) {
+fn position_fields(position: Position) -> (i32, i64, i32, Option<StrBytes>) {
     let number = position.partition.cast_signed();
     let Some(committed) = position.committed else { return (number, -1, -1, Some(text(""))) };
     let offset = i64::try_from(committed.offset).unwrap_or(i64::MAX);
@@ -134,7 +141,7 @@ fn parts(position: Position) -> (i32, i64, i32, Option<StrBytes>) {
 }
 
 fn partition(position: Position) -> OffsetFetchResponsePartitions {
-    let (number, offset, epoch, metadata) = parts(position);
+    let (number, offset, epoch, metadata) = position_fields(position);
     OffsetFetchResponsePartitions::default()
         .with_partition_index(number)
         .with_committed_offset(offset)
@@ -142,8 +149,8 @@ fn partition(position: Position) -> OffsetFetchResponsePartitions {
         .with_metadata(metadata)
 }
 
-fn old_partition(position: Position) -> OffsetFetchResponsePartition {
-    let (number, offset, epoch, metadata) = parts(position);
+fn legacy_partition(position: Position) -> OffsetFetchResponsePartition {
+    let (number, offset, epoch, metadata) = position_fields(position);
     OffsetFetchResponsePartition::default()
         .with_partition_index(number)
         .with_committed_offset(offset)

@@ -7,11 +7,11 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::error::code;
 use super::text;
-use crate::api::{Api, Call, Order};
-use crate::data::metadata::{broker, host_and_port};
+use crate::api::{Api, RequestContext, Scheduling};
+use crate::data::metadata::{broker_id, host_and_port};
 use crate::error::NO_TRANSACTIONS;
 
-const NO_TRANSACTIONS_WHY: &str = "transactions are not supported: remove transactional.id; an \
+const NO_TRANSACTIONS_MESSAGE: &str = "transactions are not supported: remove transactional.id; an \
                                    idempotent producer avoids duplicates without it";
 
 /// Coordinator key types.
@@ -23,19 +23,22 @@ pub(crate) struct FindCoordinator;
 impl Api for FindCoordinator {
     const KEY: ApiKey = ApiKey::FindCoordinator;
     const VERSIONS: (i16, i16) = (0, 6);
-    const ORDER: Order = Order::AtOnce;
+    const SCHEDULING: Scheduling = Scheduling::Concurrent;
     type Request = FindCoordinatorRequest;
-    type Answer = FindCoordinatorResponse;
+    type Response = FindCoordinatorResponse;
 
-    async fn call(call: Call, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
-        let answer = FindCoordinatorResponse::default().with_throttle_time_ms(call.throttle_ms);
+    async fn handle(
+        call: RequestContext,
+        request: FindCoordinatorRequest,
+    ) -> FindCoordinatorResponse {
+        let response = FindCoordinatorResponse::default().with_throttle_time_ms(call.throttle_ms);
         if call.version >= 4 {
             let keys = request.coordinator_keys.into_iter();
             let found = keys.map(|key| find(&call, request.key_type, key));
-            return answer.with_coordinators(found.collect());
+            return response.with_coordinators(found.collect());
         }
         let found = find(&call, request.key_type, request.key);
-        answer
+        response
             .with_error_code(found.error_code)
             .with_error_message(found.error_message)
             .with_node_id(found.node_id)
@@ -44,7 +47,7 @@ impl Api for FindCoordinator {
     }
 }
 
-fn find(call: &Call, key_type: i8, key: StrBytes) -> Coordinator {
+fn find(call: &RequestContext, key_type: i8, key: StrBytes) -> Coordinator {
     let session = &call.session;
     let found = match key_type {
         GROUP => match session.group_coordinator(&key) {
@@ -53,9 +56,9 @@ fn find(call: &Call, key_type: i8, key: StrBytes) -> Coordinator {
                 ResponseError::CoordinatorNotAvailable,
                 "the group's shard currently has no leader",
             )),
-            Err(error) => return refused(key, code(&error), &error.to_string()),
+            Err(error) => return coordinator_error(key, code(&error), &error.to_string()),
         },
-        TRANSACTION => Err((no_transactions(call.version), NO_TRANSACTIONS_WHY)),
+        TRANSACTION => Err((no_transactions(call.version), NO_TRANSACTIONS_MESSAGE)),
         _ => Err((ResponseError::InvalidRequest, "only group coordinators are supported")),
     };
     match found {
@@ -64,15 +67,15 @@ fn find(call: &Call, key_type: i8, key: StrBytes) -> Coordinator {
             let (node, address) = match session.client_address(node) {
                 Some(address) => (node, address),
                 None => {
-                    let here = session.node();
-                    (here, session.client_address(here).unwrap_or_default())
+                    let local_node = session.node();
+                    (local_node, session.client_address(local_node).unwrap_or_default())
                 }
             };
             let (host, port) = host_and_port(&address);
-            let found = Coordinator::default().with_key(key).with_node_id(broker(node.0));
+            let found = Coordinator::default().with_key(key).with_node_id(broker_id(node.0));
             found.with_host(host).with_port(port)
         }
-        Err((code, why)) => refused(key, code, why),
+        Err((code, reason)) => coordinator_error(key, code, reason),
     }
 }
 
@@ -83,11 +86,11 @@ fn no_transactions(version: i16) -> ResponseError {
     if version <= 2 { NO_TRANSACTIONS } else { ResponseError::UnsupportedVersion }
 }
 
-fn refused(key: StrBytes, code: ResponseError, why: &str) -> Coordinator {
+fn coordinator_error(key: StrBytes, code: ResponseError, reason: &str) -> Coordinator {
     Coordinator::default()
         .with_key(key)
         .with_node_id(BrokerId(-1))
         .with_port(-1)
         .with_error_code(code.code())
-        .with_error_message(Some(text(why)))
+        .with_error_message(Some(text(reason)))
 }

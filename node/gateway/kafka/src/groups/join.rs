@@ -3,11 +3,13 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{ApiKey, JoinGroupRequest, JoinGroupResponse};
-use kontiki_broker::groups::coordinator::{Answer, Ask, Join, Joined, Peer, Protocol};
+use kontiki_broker::groups::coordinator::{
+    CoordinatorRequest, CoordinatorResponse, JoinRequest, JoinResponse, JoinedMember, Protocol,
+};
 
 use super::error::code;
-use super::{about, text};
-use crate::api::{Api, Call, Order};
+use super::{member_info, text};
+use crate::api::{Api, RequestContext, Scheduling};
 
 pub(crate) struct JoinGroup;
 
@@ -15,32 +17,32 @@ impl Api for JoinGroup {
     const KEY: ApiKey = ApiKey::JoinGroup;
     const VERSIONS: (i16, i16) = (0, 9);
     // A join waits for the other members, possibly for minutes.
-    const ORDER: Order = Order::AtOnce;
+    const SCHEDULING: Scheduling = Scheduling::Concurrent;
     type Request = JoinGroupRequest;
-    type Answer = JoinGroupResponse;
+    type Response = JoinGroupResponse;
 
-    async fn call(call: Call, request: JoinGroupRequest) -> JoinGroupResponse {
+    async fn handle(call: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
         let (version, member) = (call.version, request.member_id.clone());
-        let answer = JoinGroupResponse::default()
+        let response = JoinGroupResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
             .with_generation_id(-1)
             // The protocol name is not nullable before version 7.
             .with_protocol_name((version < 7).then(|| text("")))
             .with_member_id(member);
         let group = request.group_id.0.clone();
-        let ask = Ask::Join(join(&call, request));
-        match call.session.ask_group(&group, ask, call.session.routing()).await {
-            Ok(Answer::Joined(joined)) => filled(answer, joined),
-            Ok(Answer::TakeId(id)) => answer
+        let join_request = CoordinatorRequest::Join(join(&call, request));
+        match call.session.group_request(&group, join_request, call.session.routing()).await {
+            Ok(CoordinatorResponse::Joined(joined)) => build_response(response, joined),
+            Ok(CoordinatorResponse::MemberIdRequired(id)) => response
                 .with_member_id(text(id))
                 .with_error_code(ResponseError::MemberIdRequired.code()),
-            Ok(_) => answer.with_error_code(ResponseError::UnknownServerError.code()),
-            Err(error) => answer.with_error_code(code(&error).code()),
+            Ok(_) => response.with_error_code(ResponseError::UnknownServerError.code()),
+            Err(error) => response.with_error_code(code(&error).code()),
         }
     }
 }
 
-fn join(call: &Call, request: JoinGroupRequest) -> Join {
+fn join(call: &RequestContext, request: JoinGroupRequest) -> JoinRequest {
     let ms = |ms: i32| u32::try_from(ms).unwrap_or(0);
     // Version 0 has no rebalance timeout, so the session timeout applies.
     let rebalance = if call.version == 0 { -1 } else { request.rebalance_timeout_ms };
@@ -49,9 +51,9 @@ fn join(call: &Call, request: JoinGroupRequest) -> Join {
         name: protocol.name.to_string(),
         metadata: protocol.metadata.into(),
     });
-    Join {
-        about: about(call, &request.group_instance_id),
-        id_first: call.version >= 4,
+    JoinRequest {
+        info: member_info(call, &request.group_instance_id),
+        require_member_id: call.version >= 4,
         member: request.member_id.to_string(),
         session_ms: ms(request.session_timeout_ms),
         rebalance_ms: ms(rebalance),
@@ -60,14 +62,14 @@ fn join(call: &Call, request: JoinGroupRequest) -> Join {
     }
 }
 
-fn filled(answer: JoinGroupResponse, joined: Joined) -> JoinGroupResponse {
-    let member = |peer: Peer| {
+fn build_response(response: JoinGroupResponse, joined: JoinResponse) -> JoinGroupResponse {
+    let member = |peer: JoinedMember| {
         JoinGroupResponseMember::default()
             .with_member_id(text(peer.member))
             .with_group_instance_id(peer.instance.map(text))
             .with_metadata(peer.metadata.into())
     };
-    answer
+    response
         .with_generation_id(joined.generation.cast_signed())
         .with_protocol_type(Some(text(joined.protocol_type)))
         .with_protocol_name(Some(text(joined.protocol)))

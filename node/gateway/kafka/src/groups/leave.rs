@@ -4,11 +4,13 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{ApiKey, LeaveGroupRequest, LeaveGroupResponse};
-use kontiki_broker::groups::coordinator::{Answer, Ask, Leaver, Refusal};
+use kontiki_broker::groups::coordinator::{
+    CoordinatorRequest, CoordinatorResponse, GroupRejection, LeavingMember,
+};
 
 use super::error::code;
-use super::owned;
-use crate::api::{Api, Call};
+use super::optional_string;
+use crate::api::{Api, RequestContext};
 
 pub(crate) struct LeaveGroup;
 
@@ -16,40 +18,43 @@ impl Api for LeaveGroup {
     const KEY: ApiKey = ApiKey::LeaveGroup;
     const VERSIONS: (i16, i16) = (0, 5);
     type Request = LeaveGroupRequest;
-    type Answer = LeaveGroupResponse;
+    type Response = LeaveGroupResponse;
 
-    async fn call(call: Call, request: LeaveGroupRequest) -> LeaveGroupResponse {
-        let answer = LeaveGroupResponse::default().with_throttle_time_ms(call.throttle_ms);
+    async fn handle(call: RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
+        let response = LeaveGroupResponse::default().with_throttle_time_ms(call.throttle_ms);
         let members = match call.version {
             // Up to version 2, the request names only the client itself.
             ..=2 => vec![MemberIdentity::default().with_member_id(request.member_id)],
             3.. => request.members,
         };
-        let leaver = |member: &MemberIdentity| Leaver {
+        let leaver = |member: &MemberIdentity| LeavingMember {
             member: member.member_id.to_string(),
-            instance: owned(&member.group_instance_id),
+            instance: optional_string(&member.group_instance_id),
         };
-        let ask = Ask::Leave(members.iter().map(leaver).collect());
-        let left =
-            match call.session.ask_group(&request.group_id.0, ask, call.session.routing()).await {
-                Ok(Answer::Left(left)) => left,
-                Ok(_) => return answer.with_error_code(ResponseError::UnknownServerError.code()),
-                Err(error) => return answer.with_error_code(code(&error).code()),
-            };
-        let told = |refusal: Option<Refusal>| match refusal {
+        let leave_request = CoordinatorRequest::Leave(members.iter().map(leaver).collect());
+        let outcomes = match call
+            .session
+            .group_request(&request.group_id.0, leave_request, call.session.routing())
+            .await
+        {
+            Ok(CoordinatorResponse::Left(outcomes)) => outcomes,
+            Ok(_) => return response.with_error_code(ResponseError::UnknownServerError.code()),
+            Err(error) => return response.with_error_code(code(&error).code()),
+        };
+        let error_code = |rejection: Option<GroupRejection>| match rejection {
             None => 0,
-            Some(Refusal::InstanceFenced) => ResponseError::FencedInstanceId.code(),
+            Some(GroupRejection::InstanceFenced) => ResponseError::FencedInstanceId.code(),
             Some(_) => ResponseError::UnknownMemberId.code(),
         };
         if call.version <= 2 {
-            return answer.with_error_code(left.into_iter().next().map_or(0, told));
+            return response.with_error_code(outcomes.into_iter().next().map_or(0, error_code));
         }
-        let members = members.into_iter().zip(left).map(|(member, refusal)| {
+        let members = members.into_iter().zip(outcomes).map(|(member, rejection)| {
             MemberResponse::default()
                 .with_member_id(member.member_id)
                 .with_group_instance_id(member.group_instance_id)
-                .with_error_code(told(refusal))
+                .with_error_code(error_code(rejection))
         });
-        answer.with_members(members.collect())
+        response.with_members(members.collect())
     }
 }

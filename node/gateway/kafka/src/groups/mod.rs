@@ -20,23 +20,23 @@ mod sync;
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::{Call, Row};
+use crate::api::{ApiEntry, RequestContext};
 
 /// The consumer group APIs.
-pub(crate) const APIS: &[Row] = &[
-    Row::of::<find_coordinator::FindCoordinator>(),
-    Row::of::<join::JoinGroup>(),
-    Row::of::<sync::SyncGroup>(),
-    Row::of::<heartbeat::Heartbeat>(),
-    Row::of::<leave::LeaveGroup>(),
-    Row::of::<commit::OffsetCommit>(),
-    Row::of::<fetch_offsets::OffsetFetch>(),
-    Row::of::<describe::DescribeGroups>(),
-    Row::of::<list::ListGroups>(),
-    Row::of::<delete::DeleteGroups>(),
-    Row::of::<delete_offsets::OffsetDelete>(),
-    Row::of::<consumer_heartbeat::ConsumerGroupHeartbeat>(),
-    Row::of::<consumer_describe::ConsumerGroupDescribe>(),
+pub(crate) const APIS: &[ApiEntry] = &[
+    ApiEntry::of::<find_coordinator::FindCoordinator>(),
+    ApiEntry::of::<join::JoinGroup>(),
+    ApiEntry::of::<sync::SyncGroup>(),
+    ApiEntry::of::<heartbeat::Heartbeat>(),
+    ApiEntry::of::<leave::LeaveGroup>(),
+    ApiEntry::of::<commit::OffsetCommit>(),
+    ApiEntry::of::<fetch_offsets::OffsetFetch>(),
+    ApiEntry::of::<describe::DescribeGroups>(),
+    ApiEntry::of::<list::ListGroups>(),
+    ApiEntry::of::<delete::DeleteGroups>(),
+    ApiEntry::of::<delete_offsets::OffsetDelete>(),
+    ApiEntry::of::<consumer_heartbeat::ConsumerGroupHeartbeat>(),
+    ApiEntry::of::<consumer_describe::ConsumerGroupDescribe>(),
 ];
 
 /// Converts text to the codec's string type.
@@ -44,15 +44,18 @@ pub(crate) fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())
 }
 
-fn owned(text: &Option<StrBytes>) -> Option<String> {
+fn optional_string(text: &Option<StrBytes>) -> Option<String> {
     text.as_ref().map(|text| text.to_string())
 }
 
 /// Returns a member's instance ID, client ID and host, for group descriptions.
-fn about(call: &Call, instance: &Option<StrBytes>) -> kontiki_broker::groups::coordinator::About {
-    kontiki_broker::groups::coordinator::About {
-        instance: owned(instance),
-        client: owned(&call.client_id).unwrap_or_default(),
-        host: call.from.map(|from| from.ip().to_string()).unwrap_or_default(),
+fn member_info(
+    call: &RequestContext,
+    instance: &Option<StrBytes>,
+) -> kontiki_broker::groups::coordinator::MemberInfo {
+    kontiki_broker::groups::coordinator::MemberInfo {
+        instance: optional_string(instance),
+        client: optional_string(&call.client_id).unwrap_or_default(),
+        host: call.peer_address.map(|from| from.ip().to_string()).unwrap_or_default(),
     }
 }

@@ -9,21 +9,21 @@ use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::Encodable as _;
 
-use crate::api::{self, Api, Call, Order, Row};
-use crate::frame::{Frame, Outgoing};
+use crate::api::{self, Api, ApiEntry, RequestContext, Scheduling};
+use crate::frame::{EncodedResponse, Frame};
 
 pub(crate) struct ApiVersions;
 
 impl Api for ApiVersions {
     const KEY: ApiKey = ApiKey::ApiVersions;
     const VERSIONS: (i16, i16) = (0, 4);
-    const ORDER: Order = Order::AtOnce;
+    const SCHEDULING: Scheduling = Scheduling::Concurrent;
     type Request = ApiVersionsRequest;
-    type Answer = ApiVersionsResponse;
+    type Response = ApiVersionsResponse;
 
-    async fn call(call: Call, request: ApiVersionsRequest) -> ApiVersionsResponse {
+    async fn handle(call: RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
         tracing::debug!(
-            from = ?call.from,
+            from = ?call.peer_address,
             client_id = call.client_id.as_deref().unwrap_or_default(),
             client = %request.client_software_name,
             version = %request.client_software_version,
@@ -35,7 +35,7 @@ impl Api for ApiVersions {
     }
 }
 
-fn version(row: &Row) -> ApiVersion {
+fn version(row: &ApiEntry) -> ApiVersion {
     ApiVersion::default()
         .with_api_key(row.key as i16)
         .with_min_version(row.versions.0)
@@ -47,10 +47,10 @@ fn version(row: &Row) -> ApiVersion {
 ///
 /// # Errors
 /// The response cannot be encoded.
-pub(crate) fn unsupported(correlation_id: i32) -> Result<Outgoing, String> {
+pub(crate) fn unsupported(correlation_id: i32) -> Result<EncodedResponse, String> {
     let response = ApiVersionsResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())
-        .with_api_keys(vec![version(&Row::of::<ApiVersions>())]);
+        .with_api_keys(vec![version(&ApiEntry::of::<ApiVersions>())]);
     let mut frame = Frame::new(correlation_id, 0);
     let fields: &mut BytesMut = frame.fields();
     response.encode(fields, 0).map_err(|error| error.to_string())?;

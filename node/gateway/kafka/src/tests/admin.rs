@@ -33,7 +33,7 @@ pub(super) fn topic(name: &str) -> TopicName {
 }
 
 /// Returns a topic definition with default partition count and replication factor.
-pub(super) fn new(name: &str) -> CreatableTopic {
+pub(super) fn new_topic(name: &str) -> CreatableTopic {
     CreatableTopic::default()
         .with_name(topic(name))
         .with_num_partitions(-1)
@@ -46,7 +46,7 @@ pub(super) async fn create(
     topics: Vec<CreatableTopic>,
 ) -> Vec<CreatableTopicResult> {
     let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(1_000);
-    client.ask(version, &request).await.topics
+    client.call(version, &request).await.topics
 }
 
 fn config(name: &str, value: &str) -> CreatableTopicConfig {
@@ -58,12 +58,16 @@ async fn topics_are_created_and_deleted_in_every_version() {
     let node = TestNode::start(Options { partitions: 3, ..Options::default() }).await;
     let mut client = node.connect().await;
     for version in 2..=7 {
-        let wanted = new("orders").with_configs(vec![config("retention.ms", "5000")]);
-        let only = CreateTopicsRequest::default()
-            .with_topics(vec![wanted.clone()])
+        let requested = new_topic("orders").with_configs(vec![config("retention.ms", "5000")]);
+        let validate_only = CreateTopicsRequest::default()
+            .with_topics(vec![requested.clone()])
             .with_validate_only(true);
-        assert_eq!(client.ask(version, &only).await.topics[0].error_code, 0, "version {version}");
-        let created = &create(&mut client, version, vec![wanted.clone()]).await[0];
+        assert_eq!(
+            client.call(version, &validate_only).await.topics[0].error_code,
+            0,
+            "version {version}"
+        );
+        let created = &create(&mut client, version, vec![requested.clone()]).await[0];
         assert_eq!((created.error_code, &created.error_message), (0, &None), "{created:?}");
         if version >= 5 {
             assert_eq!((created.num_partitions, created.replication_factor), (3, 1));
@@ -72,9 +76,9 @@ async fn topics_are_created_and_deleted_in_every_version() {
             let retention = retention.expect("retention.ms is listed");
             assert_eq!((retention.value.as_deref(), retention.config_source), (Some("5000"), 1));
         }
-        let again = &create(&mut client, version, vec![wanted]).await[0];
+        let again = &create(&mut client, version, vec![requested]).await[0];
         assert_eq!(again.error_code, 36);
-        assert!(again.error_message.as_ref().is_some_and(|why| why.contains("orders")));
+        assert!(again.error_message.as_ref().is_some_and(|reason| reason.contains("orders")));
 
         let deleting = version - 1;
         let request = match deleting {
@@ -83,60 +87,60 @@ async fn topics_are_created_and_deleted_in_every_version() {
                 DeleteTopicState::default().with_name(None).with_topic_id(created.topic_id),
             ]),
         };
-        let deleted = &client.ask(deleting, &request).await.responses[0];
+        let deleted = &client.call(deleting, &request).await.responses[0];
         assert_eq!((deleted.error_code, &deleted.name), (0, &Some(topic("orders"))));
-        let gone = client.ask(deleting, &request).await.responses[0].error_code;
-        assert_eq!(gone, if deleting == 6 { 100 } else { 3 });
+        let repeated_code = client.call(deleting, &request).await.responses[0].error_code;
+        assert_eq!(repeated_code, if deleting == 6 { 100 } else { 3 });
     }
 }
 
 #[tokio::test]
-async fn a_topic_that_cannot_be_is_refused_for_its_reason() {
+async fn invalid_topics_are_rejected_with_specific_codes() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
     let assigned = |node: i32| {
         let assignment = CreatableReplicaAssignment::default().with_partition_index(0);
-        new("a").with_assignments(vec![assignment.with_broker_ids(vec![BrokerId(node)])])
+        new_topic("a").with_assignments(vec![assignment.with_broker_ids(vec![BrokerId(node)])])
     };
     let rows = [
-        (new("a b"), 17),
-        (new("a").with_num_partitions(0), 37),
-        (new("a").with_replication_factor(2), 38),
+        (new_topic("a b"), 17),
+        (new_topic("a").with_num_partitions(0), 37),
+        (new_topic("a").with_replication_factor(2), 38),
         (assigned(2), 39),
-        (new("a").with_configs(vec![config("cleanup.policy", "compact")]), 40),
-        (new("a").with_configs(vec![config("retention.ms", "-5")]), 40),
-        (new("a").with_configs(vec![config("nothing", "1")]), 40),
+        (new_topic("a").with_configs(vec![config("cleanup.policy", "compact")]), 40),
+        (new_topic("a").with_configs(vec![config("retention.ms", "-5")]), 40),
+        (new_topic("a").with_configs(vec![config("nothing", "1")]), 40),
         (assigned(1), 0),
     ];
-    for (wanted, code) in rows {
-        let created = &create(&mut client, 7, vec![wanted.clone()]).await[0];
+    for (requested, code) in rows {
+        let created = &create(&mut client, 7, vec![requested.clone()]).await[0];
         assert_eq!(created.error_code, code, "{created:?}");
         assert_eq!(created.error_message.is_some(), code != 0);
     }
-    let twice = create(&mut client, 7, vec![new("b"), new("c"), new("b")]).await;
+    let twice = create(&mut client, 7, vec![new_topic("b"), new_topic("c"), new_topic("b")]).await;
     let codes: Vec<i16> = twice.iter().map(|one| one.error_code).collect();
     assert_eq!(codes, [42, 0, 42]);
 }
 
 #[tokio::test]
-async fn a_topic_gets_more_partitions() {
+async fn partitions_are_added_to_a_topic() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
-    create(&mut client, 7, vec![new("orders")]).await;
+    create(&mut client, 7, vec![new_topic("orders")]).await;
     for version in 0..=3 {
-        let mut ask = async |name: &str, count: i32, validate_only: bool| {
+        let mut add_partitions = async |name: &str, count: i32, validate_only: bool| {
             let topic = CreatePartitionsTopic::default().with_name(topic(name)).with_count(count);
             let request = CreatePartitionsRequest::default()
                 .with_topics(vec![topic.with_assignments(None)])
                 .with_validate_only(validate_only);
-            client.ask(version, &request).await.results[0].error_code
+            client.call(version, &request).await.results[0].error_code
         };
         let before = i32::from(version) + 1;
-        assert_eq!(ask("orders", before + 1, true).await, 0);
-        assert_eq!(ask("orders", before + 1, false).await, 0, "version {version}");
-        assert_eq!(ask("orders", before + 1, false).await, 37);
-        assert_eq!(ask("orders", before, false).await, 37);
-        assert_eq!(ask("nothing", 2, false).await, 3);
+        assert_eq!(add_partitions("orders", before + 1, true).await, 0);
+        assert_eq!(add_partitions("orders", before + 1, false).await, 0, "version {version}");
+        assert_eq!(add_partitions("orders", before + 1, false).await, 37);
+        assert_eq!(add_partitions("orders", before, false).await, 37);
+        assert_eq!(add_partitions("nothing", 2, false).await, 3);
     }
 }
 
@@ -144,17 +148,17 @@ async fn a_topic_gets_more_partitions() {
 async fn records_are_deleted_up_to_an_offset() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
-    create(&mut client, 7, vec![new("orders")]).await;
+    create(&mut client, 7, vec![new_topic("orders")]).await;
     for version in 0..=2 {
         let partition = |number: i32, offset: i64| {
             DeleteRecordsPartition::default().with_partition_index(number).with_offset(offset)
         };
         let partitions = vec![partition(0, -1), partition(0, 1), partition(0, -2), partition(1, 0)];
-        let wanted = DeleteRecordsTopic::default().with_name(topic("orders"));
+        let requested = DeleteRecordsTopic::default().with_name(topic("orders"));
         let request = DeleteRecordsRequest::default()
-            .with_topics(vec![wanted.with_partitions(partitions)])
+            .with_topics(vec![requested.with_partitions(partitions)])
             .with_timeout_ms(1_000);
-        let partitions = &client.ask(version, &request).await.topics[0].partitions;
+        let partitions = &client.call(version, &request).await.topics[0].partitions;
         let codes: Vec<i16> = partitions.iter().map(|one| one.error_code).collect();
         assert_eq!((codes, partitions[0].low_watermark), (vec![0, 1, 1, 3], 0));
     }
@@ -164,47 +168,48 @@ async fn records_are_deleted_up_to_an_offset() {
 async fn the_cluster_is_described() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
-    create(&mut client, 7, vec![new("orders").with_num_partitions(2), new("letters")]).await;
+    create(&mut client, 7, vec![new_topic("orders").with_num_partitions(2), new_topic("letters")])
+        .await;
     for version in 0..=2 {
         let request =
             DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-        let found = client.ask(version, &request).await;
+        let found = client.call(version, &request).await;
         assert_eq!((found.error_code, *found.controller_id, found.cluster_id.len()), (0, 1, 22));
         assert_eq!(
             (&*found.brokers[0].host, found.cluster_authorized_operations != 0),
             ("127.0.0.1", true)
         );
         if version >= 1 {
-            let controllers = client.ask(version, &request.with_endpoint_type(2)).await;
+            let controllers = client.call(version, &request.with_endpoint_type(2)).await;
             assert_eq!(controllers.error_code, 114);
         }
     }
     for version in 1..=4 {
         let all = DescribeLogDirsRequest::default().with_topics(None);
-        let found = client.ask(version, &all).await;
+        let found = client.call(version, &all).await;
         let sizes = found.results[0].topics.iter();
         let sizes: BTreeMap<&str, usize> =
             sizes.map(|topic| (topic.name.as_str(), topic.partitions.len())).collect();
         assert_eq!(sizes, BTreeMap::from([("letters", 1), ("orders", 2)]), "version {version}");
         let some = DescribableLogDirTopic::default().with_topic(topic("orders"));
         let some = all.with_topics(Some(vec![some.with_partitions(vec![1])]));
-        let topics = &client.ask(version, &some).await.results[0].topics;
+        let topics = &client.call(version, &some).await.results[0].topics;
         assert_eq!((topics.len(), topics[0].partitions.len()), (1, 1));
     }
-    let wanted = TopicRequest::default().with_name(topic("orders"));
+    let requested = TopicRequest::default().with_name(topic("orders"));
     let request = DescribeProducersRequest::default()
-        .with_topics(vec![wanted.with_partition_indexes(vec![0, 7])]);
-    let partitions = &client.ask(0, &request).await.topics[0].partitions;
+        .with_topics(vec![requested.with_partition_indexes(vec![0, 7])]);
+    let partitions = &client.call(0, &request).await.topics[0].partitions;
     let codes: Vec<i16> = partitions.iter().map(|one| one.error_code).collect();
     assert_eq!((codes, partitions[0].active_producers.len()), (vec![0, 3], 0));
 }
 
 #[tokio::test]
-async fn topics_come_in_pages() {
+async fn topic_partitions_are_paginated() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
     let topics = [("a", 3), ("b", 1), ("c", 2)];
-    let topics = topics.map(|(name, count)| new(name).with_num_partitions(count));
+    let topics = topics.map(|(name, count)| new_topic(name).with_num_partitions(count));
     create(&mut client, 7, topics.to_vec()).await;
     let queue = kontiki_broker::queues::Create {
         queue: "bb".to_owned(),
@@ -215,24 +220,24 @@ async fn topics_come_in_pages() {
     node.session().create_queue(queue).await.expect("the queue is created");
     for names in [vec![], vec!["c", "a", "b"]] {
         for limit in 1..=7 {
-            let wanted = names.iter().map(|name| {
+            let requested = names.iter().map(|name| {
                 kafka_protocol::messages::describe_topic_partitions_request::TopicRequest::default()
                     .with_name(topic(name))
             });
             let mut request = DescribeTopicPartitionsRequest::default()
-                .with_topics(wanted.collect())
+                .with_topics(requested.collect())
                 .with_response_partition_limit(limit);
             let mut seen = Vec::new();
             loop {
-                let page = client.ask(0, &request).await;
-                let of_page = page.topics.iter().flat_map(|topic| {
+                let page = client.call(0, &request).await;
+                let entries = page.topics.iter().flat_map(|topic| {
                     let name = topic.name.as_ref().expect("the topic has a name").to_string();
                     assert_eq!(topic.error_code, 0);
                     topic.partitions.iter().map(move |one| (name.clone(), one.partition_index))
                 });
-                let of_page: Vec<_> = of_page.collect();
-                assert!(of_page.len() <= usize::try_from(limit).expect("the limit is positive"));
-                seen.extend(of_page);
+                let entries: Vec<_> = entries.collect();
+                assert!(entries.len() <= usize::try_from(limit).expect("the limit is positive"));
+                seen.extend(entries);
                 let Some(next) = page.next_cursor else { break };
                 let cursor =
                     kafka_protocol::messages::describe_topic_partitions_request::Cursor::default();
@@ -251,18 +256,18 @@ async fn topics_come_in_pages() {
 }
 
 #[tokio::test]
-async fn leaders_and_places_are_as_they_should_be_on_one_node() {
+async fn elections_and_reassignments_are_validated_on_a_single_node() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
-    create(&mut client, 7, vec![new("orders")]).await;
+    create(&mut client, 7, vec![new_topic("orders")]).await;
     for version in 0..=2 {
         let some = TopicPartitions::default().with_topic(topic("orders"));
         let some = vec![some.with_partitions(vec![0, 5])];
         let request = ElectLeadersRequest::default().with_topic_partitions(Some(some));
-        let found = &client.ask(version, &request).await.replica_election_results[0];
+        let found = &client.call(version, &request).await.replica_election_results[0];
         let codes: Vec<i16> = found.partition_result.iter().map(|one| one.error_code).collect();
         assert_eq!(codes, [84, 3], "version {version}");
-        let all = client.ask(version, &request.with_topic_partitions(None)).await;
+        let all = client.call(version, &request.with_topic_partitions(None)).await;
         assert!(all.replica_election_results.is_empty(), "no election is needed");
     }
     for version in 0..=1 {
@@ -277,14 +282,14 @@ async fn leaders_and_places_are_as_they_should_be_on_one_node() {
             (to(0, None), 85),
             (to(9, Some(vec![1])), 3),
         ] {
-            let wanted = ReassignableTopic::default().with_name(topic("orders"));
+            let requested = ReassignableTopic::default().with_name(topic("orders"));
             let request = AlterPartitionReassignmentsRequest::default()
-                .with_topics(vec![wanted.with_partitions(vec![partition])]);
-            let answer = client.ask(version, &request).await;
-            let outcome = &answer.responses[0].partitions[0];
-            assert_eq!((answer.error_code, outcome.error_code), (0, code), "{outcome:?}");
+                .with_topics(vec![requested.with_partitions(vec![partition])]);
+            let response = client.call(version, &request).await;
+            let outcome = &response.responses[0].partitions[0];
+            assert_eq!((response.error_code, outcome.error_code), (0, code), "{outcome:?}");
         }
     }
     let request = ListPartitionReassignmentsRequest::default().with_topics(None);
-    assert!(client.ask(0, &request).await.topics.is_empty());
+    assert!(client.call(0, &request).await.topics.is_empty());
 }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_request, txn_offset_commit_request,
 };
 
-use super::admin::{create, new, topic};
+use super::admin::{create, new_topic, topic};
 use super::node::{Client, TestNode};
 use crate::Options;
 use crate::groups::text;
@@ -32,7 +32,7 @@ async fn describe(
         .with_resources(vec![resource])
         .with_include_synonyms(true);
     let request = if version >= 3 { request.with_include_documentation(true) } else { request };
-    let result = client.ask(version, &request).await.results.remove(0);
+    let result = client.call(version, &request).await.results.remove(0);
     assert_eq!((result.error_code, &result.error_message), (0, &None));
     result.configs
 }
@@ -58,19 +58,19 @@ async fn set(client: &mut Client, version: i16, name: &str, operation: i8, value
         .with_resource_name(text("orders"))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let result = client.ask(version, &request).await.responses.remove(0);
+    let result = client.call(version, &request).await.responses.remove(0);
     assert_eq!(result.error_message.is_some(), result.error_code != 0);
     result.error_code
 }
 
 #[tokio::test]
-async fn settings_of_topics_are_shown_and_changed_in_every_version() {
+async fn topic_configs_are_described_and_altered_in_every_version() {
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
-    create(&mut client, 7, vec![new("orders")]).await;
+    create(&mut client, 7, vec![new_topic("orders")]).await;
     for version in 1..=4 {
-        let shown = describe(&mut client, version, TOPIC, "orders").await;
-        for (name, is) in [
+        let configs = describe(&mut client, version, TOPIC, "orders").await;
+        for (name, expected) in [
             ("cleanup.policy", "delete"),
             ("retention.ms", "604800000"),
             ("min.insync.replicas", "1"),
@@ -79,21 +79,21 @@ async fn settings_of_topics_are_shown_and_changed_in_every_version() {
             ("compression.type", "producer"),
             ("message.timestamp.type", "CreateTime"),
         ] {
-            assert_eq!(value(&shown, name).0, is, "{name}");
+            assert_eq!(value(&configs, name).0, expected, "{name}");
         }
-        assert_eq!(value(&shown, "retention.ms").2, [("log.retention.ms", 5)]);
-        assert!(shown.iter().all(|one| !one.read_only && !one.is_sensitive));
-        let typed = shown.iter().all(|one| one.config_type != 0 && one.documentation.is_some());
+        assert_eq!(value(&configs, "retention.ms").2, [("log.retention.ms", 5)]);
+        assert!(configs.iter().all(|one| !one.read_only && !one.is_sensitive));
+        let typed = configs.iter().all(|one| one.config_type != 0 && one.documentation.is_some());
         assert_eq!(typed, version >= 3);
 
-        let altering = version.min(2) - 1;
-        assert_eq!(set(&mut client, altering, "retention.ms", 0, "9000").await, 0);
-        assert_eq!(set(&mut client, altering, "retention.ms", 0, "soon").await, 40);
-        assert_eq!(set(&mut client, altering, "cleanup.policy", 2, "compact").await, 40);
-        assert_eq!(set(&mut client, altering, "segment.bytes", 0, "1000000").await, 0);
-        let shown = describe(&mut client, version, TOPIC, "orders").await;
+        let alter_version = version.min(2) - 1;
+        assert_eq!(set(&mut client, alter_version, "retention.ms", 0, "9000").await, 0);
+        assert_eq!(set(&mut client, alter_version, "retention.ms", 0, "soon").await, 40);
+        assert_eq!(set(&mut client, alter_version, "cleanup.policy", 2, "compact").await, 40);
+        assert_eq!(set(&mut client, alter_version, "segment.bytes", 0, "1000000").await, 0);
+        let configs = describe(&mut client, version, TOPIC, "orders").await;
         let sources = vec![("retention.ms", 1), ("log.retention.ms", 5)];
-        assert_eq!(value(&shown, "retention.ms"), ("9000", 1, sources));
+        assert_eq!(value(&configs, "retention.ms"), ("9000", 1, sources));
 
         // `AlterConfigs` resets the configs that it does not list.
         let config = alter_configs_request::AlterableConfig::default()
@@ -104,26 +104,26 @@ async fn settings_of_topics_are_shown_and_changed_in_every_version() {
             .with_resource_name(text("orders"));
         let request = AlterConfigsRequest::default();
         let all = request.with_resources(vec![resource.clone().with_configs(vec![config])]);
-        let only = all.clone().with_validate_only(true);
-        assert_eq!(client.ask(version.min(2), &only).await.responses[0].error_code, 0);
-        let shown = describe(&mut client, version, TOPIC, "orders").await;
-        assert_eq!(value(&shown, "compression.type").1, 5, "validate_only changes nothing");
-        assert_eq!(client.ask(version.min(2), &all).await.responses[0].error_code, 0);
-        let shown = describe(&mut client, version, TOPIC, "orders").await;
-        assert_eq!(value(&shown, "compression.type").0, "zstd");
-        assert_eq!(value(&shown, "retention.ms").1, 5);
-        assert_eq!(set(&mut client, altering, "compression.type", 1, "").await, 0);
+        let validate_only = all.clone().with_validate_only(true);
+        assert_eq!(client.call(version.min(2), &validate_only).await.responses[0].error_code, 0);
+        let configs = describe(&mut client, version, TOPIC, "orders").await;
+        assert_eq!(value(&configs, "compression.type").1, 5, "validate_only changes nothing");
+        assert_eq!(client.call(version.min(2), &all).await.responses[0].error_code, 0);
+        let configs = describe(&mut client, version, TOPIC, "orders").await;
+        assert_eq!(value(&configs, "compression.type").0, "zstd");
+        assert_eq!(value(&configs, "retention.ms").1, 5);
+        assert_eq!(set(&mut client, alter_version, "compression.type", 1, "").await, 0);
         let nothing = all.with_resources(vec![resource.with_resource_name(text("nothing"))]);
-        assert_eq!(client.ask(0, &nothing).await.responses[0].error_code, 3);
+        assert_eq!(client.call(0, &nothing).await.responses[0].error_code, 3);
     }
 }
 
 #[tokio::test]
-async fn settings_of_nodes_are_shown_and_stay() {
+async fn broker_configs_are_read_only() {
     let node = TestNode::start(Options { partitions: 6, ..Options::default() }).await;
     let mut client = node.connect().await;
-    let shown = describe(&mut client, 4, NODE, "1").await;
-    for (name, is, source) in [
+    let configs = describe(&mut client, 4, NODE, "1").await;
+    for (name, expected, source) in [
         ("broker.id", "1", 4),
         ("broker.rack", "a", 4),
         ("num.partitions", "6", 4),
@@ -135,10 +135,10 @@ async fn settings_of_nodes_are_shown_and_stay() {
         ("offsets.retention.minutes", "10080", 5),
         ("delete.topic.enable", "true", 5),
     ] {
-        let (value, from, _) = value(&shown, name);
-        assert_eq!((value, from), (is, source), "{name}");
+        let (value, from, _) = value(&configs, name);
+        assert_eq!((value, from), (expected, source), "{name}");
     }
-    assert!(shown.iter().all(|one| one.read_only));
+    assert!(configs.iter().all(|one| one.read_only));
     assert!(describe(&mut client, 4, NODE, "").await.is_empty());
     for (value, code) in [("6", 0), ("7", 40)] {
         let config = incremental_alter_configs_request::AlterableConfig::default()
@@ -149,20 +149,20 @@ async fn settings_of_nodes_are_shown_and_stay() {
             .with_resource_name(text("1"))
             .with_configs(vec![config]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        assert_eq!(client.ask(1, &request).await.responses[0].error_code, code);
+        assert_eq!(client.call(1, &request).await.responses[0].error_code, code);
     }
-    create(&mut client, 7, vec![new("orders")]).await;
-    let all = client.ask(1, &ListConfigResourcesRequest::default()).await.config_resources;
+    create(&mut client, 7, vec![new_topic("orders")]).await;
+    let all = client.call(1, &ListConfigResourcesRequest::default()).await.config_resources;
     let all: Vec<_> = all.iter().map(|one| (one.resource_type, &*one.resource_name)).collect();
     assert_eq!(all, [(TOPIC, "orders"), (NODE, "1")]);
     assert!(
-        client.ask(0, &ListConfigResourcesRequest::default()).await.config_resources.is_empty()
+        client.call(0, &ListConfigResourcesRequest::default()).await.config_resources.is_empty()
     );
 }
 
 #[tokio::test]
-async fn who_begins_a_transaction_is_told_that_there_are_none() {
-    const REFUSED: i16 = 53;
+async fn transactions_are_rejected() {
+    const REJECTED: i16 = 53;
     let node = TestNode::start(Options::default()).await;
     let mut client = node.connect().await;
     for version in 1..=6 {
@@ -171,13 +171,13 @@ async fn who_begins_a_transaction_is_told_that_there_are_none() {
             ..=3 => request.with_key(text("t")),
             4.. => request.with_coordinator_keys(vec![text("t")]),
         };
-        let found = client.ask(version, &request).await;
-        let (code, why) = match found.coordinators.into_iter().next() {
+        let found = client.call(version, &request).await;
+        let (code, message) = match found.coordinators.into_iter().next() {
             Some(one) => (one.error_code, one.error_message),
             None => (found.error_code, found.error_message),
         };
-        assert_eq!(code, if version <= 2 { REFUSED } else { 35 }, "version {version}");
-        assert!(why.expect("the error has a message").contains("transactional.id"));
+        assert_eq!(code, if version <= 2 { REJECTED } else { 35 }, "version {version}");
+        assert!(message.expect("the error has a message").contains("transactional.id"));
     }
     for version in 0..=5 {
         let topics = vec![
@@ -191,31 +191,31 @@ async fn who_begins_a_transaction_is_told_that_there_are_none() {
             ..=3 => request.with_v3_and_below_topics(topics),
             4.. => request.with_transactions(vec![transaction.with_topics(topics)]),
         };
-        let answer = client.ask(version, &request).await;
+        let response = client.call(version, &request).await;
         let topics = match version {
-            ..=3 => &answer.results_by_topic_v3_and_below,
-            4.. => &answer.results_by_transaction[0].topic_results,
+            ..=3 => &response.results_by_topic_v3_and_below,
+            4.. => &response.results_by_transaction[0].topic_results,
         };
-        assert_eq!(topics[0].results_by_partition[0].partition_error_code, REFUSED);
-        assert_eq!(client.ask(version, &EndTxnRequest::default()).await.error_code, REFUSED);
+        assert_eq!(topics[0].results_by_partition[0].partition_error_code, REJECTED);
+        assert_eq!(client.call(version, &EndTxnRequest::default()).await.error_code, REJECTED);
         let partition = txn_offset_commit_request::TxnOffsetCommitRequestPartition::default();
         let topic = txn_offset_commit_request::TxnOffsetCommitRequestTopic::default()
             .with_name(topic("orders"))
             .with_partitions(vec![partition]);
         let request = TxnOffsetCommitRequest::default().with_topics(vec![topic]);
-        let answer = client.ask(version, &request).await;
-        assert_eq!(answer.topics[0].partitions[0].error_code, REFUSED);
+        let response = client.call(version, &request).await;
+        assert_eq!(response.topics[0].partitions[0].error_code, REJECTED);
         let request = AddOffsetsToTxnRequest::default();
-        assert_eq!(client.ask(version.min(4), &request).await.error_code, REFUSED);
+        assert_eq!(client.call(version.min(4), &request).await.error_code, REJECTED);
     }
     for version in 0..=2 {
         let request = ListTransactionsRequest::default()
             .with_state_filters(vec![text("Ongoing"), text("Sleeping")]);
-        let listed = client.ask(version, &request).await;
+        let listed = client.call(version, &request).await;
         assert_eq!((listed.error_code, listed.transaction_states.len()), (0, 0));
         assert_eq!(listed.unknown_state_filters, [text("Sleeping")]);
     }
     let request =
         DescribeTransactionsRequest::default().with_transactional_ids(vec![text("t").into()]);
-    assert_eq!(client.ask(0, &request).await.transaction_states[0].error_code, 105);
+    assert_eq!(client.call(0, &request).await.transaction_states[0].error_code, 105);
 }

@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::basics::named;
+use super::basics::metadata_request;
 use super::node::{Client, TestNode};
 use crate::Options;
 
@@ -36,10 +36,10 @@ fn orders() -> TopicName {
 }
 
 /// Starts a node with one topic, and connects a client.
-async fn begin() -> (TestNode, Client) {
+async fn setup() -> (TestNode, Client) {
     let node = TestNode::start(Options { partitions: 3, ..Options::default() }).await;
     let mut client = node.connect().await;
-    assert_eq!(client.ask(12, &named("orders")).await.topics[0].error_code, 0);
+    assert_eq!(client.call(12, &metadata_request("orders")).await.topics[0].error_code, 0);
     (node, client)
 }
 
@@ -54,7 +54,7 @@ async fn join(client: &mut Client, version: i16, name: &str, member: &str) -> Jo
         .with_member_id(text(member))
         .with_protocol_type(text("consumer"))
         .with_protocols(vec![protocol]);
-    client.ask(version, &request).await
+    client.call(version, &request).await
 }
 
 fn commit(name: &str, generation: i32, member: &str) -> OffsetCommitRequest {
@@ -74,25 +74,25 @@ async fn committed(client: &mut Client, version: i16, name: &str) -> Vec<i64> {
     let (request, numbers) = (OffsetFetchRequest::default(), vec![1, 2]);
     if version >= 8 {
         let topic = OffsetFetchRequestTopics::default().with_name(orders());
-        let wanted = OffsetFetchRequestGroup::default()
+        let requested = OffsetFetchRequestGroup::default()
             .with_group_id(group(name))
             .with_topics(Some(vec![topic.with_partition_indexes(numbers)]));
-        let answer = client.ask(version, &request.with_groups(vec![wanted])).await;
-        assert_eq!(answer.groups[0].error_code, 0, "version {version}");
-        let partitions = answer.groups[0].topics[0].partitions.iter();
+        let response = client.call(version, &request.with_groups(vec![requested])).await;
+        assert_eq!(response.groups[0].error_code, 0, "version {version}");
+        let partitions = response.groups[0].topics[0].partitions.iter();
         return partitions.map(|partition| partition.committed_offset).collect();
     }
     let topic = OffsetFetchRequestTopic::default().with_name(orders());
     let topics = Some(vec![topic.with_partition_indexes(numbers)]);
     let request = request.with_group_id(group(name)).with_topics(topics);
-    let answer = client.ask(version, &request).await;
-    let partitions = answer.topics[0].partitions.iter();
+    let response = client.call(version, &request).await;
+    let partitions = response.topics[0].partitions.iter();
     partitions.map(|partition| partition.committed_offset).collect()
 }
 
 #[tokio::test]
 async fn a_member_joins_commits_and_leaves_in_every_version() {
-    let (_node, mut client) = begin().await;
+    let (_node, mut client) = setup().await;
     for version in 0..=9 {
         let name = format!("group-{version}");
         let first = join(&mut client, version, &name, "").await;
@@ -125,21 +125,21 @@ async fn a_member_joins_commits_and_leaves_in_every_version() {
                 .with_protocol_type(Some(text("consumer")))
                 .with_protocol_name(Some(text("range"))),
         };
-        let synced = client.ask(version.min(5), &sync).await;
+        let synced = client.call(version.min(5), &sync).await;
         assert_eq!((synced.error_code, &synced.assignment[..]), (0, &b"all"[..]));
 
-        let beat = HeartbeatRequest::default()
+        let heartbeat = HeartbeatRequest::default()
             .with_group_id(group(&name))
             .with_generation_id(1)
             .with_member_id(member.clone());
-        assert_eq!(client.ask(version.min(4), &beat).await.error_code, 0);
-        let old = beat.with_generation_id(0);
-        assert_eq!(client.ask(version.min(4), &old).await.error_code, 22);
+        assert_eq!(client.call(version.min(4), &heartbeat).await.error_code, 0);
+        let old = heartbeat.with_generation_id(0);
+        assert_eq!(client.call(version.min(4), &old).await.error_code, 22);
 
-        let committing = version.clamp(2, 9);
-        let done = client.ask(committing, &commit(&name, 1, &member)).await;
+        let commit_version = version.clamp(2, 9);
+        let done = client.call(commit_version, &commit(&name, 1, &member)).await;
         assert_eq!(done.topics[0].partitions[0].error_code, 0, "version {version}");
-        let stale = client.ask(committing, &commit(&name, 7, &member)).await;
+        let stale = client.call(commit_version, &commit(&name, 7, &member)).await;
         assert_eq!(stale.topics[0].partitions[0].error_code, 22);
         assert_eq!(committed(&mut client, version.max(1), &name).await, [-1, 0]);
 
@@ -148,18 +148,18 @@ async fn a_member_joins_commits_and_leaves_in_every_version() {
             ..=2 => leave.with_member_id(member),
             3.. => leave.with_members(vec![MemberIdentity::default().with_member_id(member)]),
         };
-        let left = client.ask(version.min(5), &leave).await;
+        let left = client.call(version.min(5), &leave).await;
         assert_eq!(left.error_code, 0);
         assert!(left.members.iter().all(|one| one.error_code == 0));
     }
 }
 
 #[tokio::test]
-async fn tools_see_groups_and_delete_them() {
-    let (_node, mut client) = begin().await;
+async fn groups_are_listed_described_and_deleted() {
+    let (_node, mut client) = setup().await;
     let find = FindCoordinatorRequest::default();
-    let old = client.ask(3, &find.clone().with_key(text("tools"))).await;
-    let new = client.ask(6, &find.with_coordinator_keys(vec![text("tools")])).await;
+    let old = client.call(3, &find.clone().with_key(text("tools"))).await;
+    let new = client.call(6, &find.with_coordinator_keys(vec![text("tools")])).await;
     let address = (old.node_id, old.host.clone(), old.port);
     let found = &new.coordinators[0];
     assert_eq!((found.node_id, found.host.clone(), found.port), address);
@@ -167,33 +167,33 @@ async fn tools_see_groups_and_delete_them() {
 
     let joined = join(&mut client, 3, "tools", "").await;
     // A group with committed offsets but no members.
-    let done = client.ask(9, &commit("plain", -1, "")).await;
+    let done = client.call(9, &commit("plain", -1, "")).await;
     assert_eq!(done.topics[0].partitions[0].error_code, 0);
     for version in 0..=5 {
-        let listed = client.ask(version, &ListGroupsRequest::default()).await;
+        let listed = client.call(version, &ListGroupsRequest::default()).await;
         let names: Vec<&str> = listed.groups.iter().map(|one| one.group_id.0.as_str()).collect();
         assert_eq!(names, ["plain", "tools"], "version {version}");
     }
     let empty = ListGroupsRequest::default().with_states_filter(vec![text("empty")]);
-    assert_eq!(client.ask(4, &empty).await.groups.len(), 1);
+    assert_eq!(client.call(4, &empty).await.groups.len(), 1);
     for version in 0..=6 {
         let names = vec![group("tools"), group("nobody")];
         let request = DescribeGroupsRequest::default().with_groups(names);
-        let described = client.ask(version, &request).await.groups;
+        let described = client.call(version, &request).await.groups;
         assert_eq!(described[0].members[0].member_id, joined.member_id);
         assert_eq!(&*described[0].group_state, "CompletingRebalance");
         let expected = if version == 6 { 69 } else { 0 };
         assert_eq!((&*described[1].group_state, described[1].error_code), ("Dead", expected));
     }
     let names = ["plain", "tools", "nobody"].map(group).to_vec();
-    let deleted = client.ask(2, &DeleteGroupsRequest::default().with_groups_names(names)).await;
-    let told: Vec<i16> = deleted.results.iter().map(|one| one.error_code).collect();
-    assert_eq!(told, [0, 68, 69]);
+    let deleted = client.call(2, &DeleteGroupsRequest::default().with_groups_names(names)).await;
+    let codes: Vec<i16> = deleted.results.iter().map(|one| one.error_code).collect();
+    assert_eq!(codes, [0, 68, 69]);
 }
 
 #[tokio::test]
-async fn the_cluster_shares_partitions_out_if_it_is_asked_to() {
-    let (_node, mut client) = begin().await;
+async fn the_consumer_protocol_assigns_partitions_on_the_server() {
+    let (_node, mut client) = setup().await;
     for version in 0..=1 {
         let name = format!("group-{version}");
         let joins = ConsumerGroupHeartbeatRequest::default()
@@ -203,7 +203,7 @@ async fn the_cluster_shares_partitions_out_if_it_is_asked_to() {
             .with_rebalance_timeout_ms(10_000)
             .with_subscribed_topic_names(Some(vec![orders()]))
             .with_topic_partitions(Some(Vec::new()));
-        let joined = client.ask(version, &joins).await;
+        let joined = client.call(version, &joins).await;
         assert_eq!((joined.error_code, joined.member_epoch), (0, 1));
         let assigned = joined.assignment.expect("the member has an assignment").topic_partitions;
         assert_eq!(assigned[0].partitions, [0, 1, 2]);
@@ -211,43 +211,47 @@ async fn the_cluster_shares_partitions_out_if_it_is_asked_to() {
         let owned = TopicPartitions::default()
             .with_topic_id(assigned[0].topic_id)
             .with_partitions(assigned[0].partitions.clone());
-        let beat = ConsumerGroupHeartbeatRequest::default()
+        let heartbeat = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(group(&name))
             .with_member_id(text("me"))
             .with_member_epoch(1);
-        let beaten =
-            client.ask(version, &beat.clone().with_topic_partitions(Some(vec![owned]))).await;
-        assert_eq!((beaten.error_code, beaten.assignment), (0, None), "assignment unchanged");
+        let heartbeat_response =
+            client.call(version, &heartbeat.clone().with_topic_partitions(Some(vec![owned]))).await;
+        assert_eq!(
+            (heartbeat_response.error_code, heartbeat_response.assignment),
+            (0, None),
+            "assignment unchanged"
+        );
 
-        let done = client.ask(9, &commit(&name, 1, "me")).await;
+        let done = client.call(9, &commit(&name, 1, "me")).await;
         assert_eq!(done.topics[0].partitions[0].error_code, 0);
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group(&name)]);
-        let described = &client.ask(version, &request).await.groups[0];
+        let described = &client.call(version, &request).await.groups[0];
         assert_eq!((&*described.group_state, described.members.len()), ("Stable", 1));
         let request = DescribeGroupsRequest::default().with_groups(vec![group(&name)]);
-        let described = &client.ask(5, &request).await.groups[0];
+        let described = &client.call(5, &request).await.groups[0];
         assert!(!described.members[0].member_assignment.is_empty(), "DescribeGroups shows it too");
 
-        let leaves = client.ask(version, &beat.with_member_epoch(-1)).await;
+        let leaves = client.call(version, &heartbeat.with_member_epoch(-1)).await;
         assert_eq!((leaves.error_code, leaves.member_epoch), (0, -1));
     }
 }
 
 #[tokio::test]
 async fn a_negative_offset_removes_the_committed_one() {
-    let (_node, mut client) = begin().await;
+    let (_node, mut client) = setup().await;
     for (offset, expected) in [(5, 5), (-1, -1), (6, 6), (-2, -1)] {
         let mut request = commit("reset", -1, "");
         request.topics[0].partitions[0].committed_offset = offset;
-        assert_eq!(client.ask(5, &request).await.topics[0].partitions[0].error_code, 0);
+        assert_eq!(client.call(5, &request).await.topics[0].partitions[0].error_code, 0);
         assert_eq!(committed(&mut client, 5, "reset").await, [-1, expected]);
     }
 }
 
 #[tokio::test]
 async fn names_and_pattern_of_a_subscription_change_independently() {
-    let (_node, mut client) = begin().await;
-    client.ask(12, &named("bills")).await;
+    let (_node, mut client) = setup().await;
+    client.call(12, &metadata_request("bills")).await;
     let mut epoch = 0;
     for (names, pattern, topics) in [
         (None, Some("bil.*"), 1),
@@ -255,7 +259,7 @@ async fn names_and_pattern_of_a_subscription_change_independently() {
         (None, Some("b.*"), 2),
         (None, Some(""), 1),
     ] {
-        let beat = ConsumerGroupHeartbeatRequest::default()
+        let heartbeat = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(group("both"))
             .with_member_id(text("me"))
             .with_member_epoch(epoch)
@@ -263,28 +267,35 @@ async fn names_and_pattern_of_a_subscription_change_independently() {
             .with_subscribed_topic_names(names)
             .with_subscribed_topic_regex(pattern.map(text))
             .with_topic_partitions(Some(Vec::new()));
-        let beaten = client.ask(1, &beat).await;
-        epoch = beaten.member_epoch;
-        assert_eq!(beaten.assignment.expect("an assignment").topic_partitions.len(), topics);
+        let heartbeat_response = client.call(1, &heartbeat).await;
+        epoch = heartbeat_response.member_epoch;
+        assert_eq!(
+            heartbeat_response.assignment.expect("an assignment").topic_partitions.len(),
+            topics
+        );
     }
 }
 
 #[tokio::test]
-async fn members_of_yesterday_are_refused_and_the_group_goes_on() {
-    let (_node, mut client) = begin().await;
+async fn stale_members_are_rejected_without_disturbing_the_group() {
+    let (_node, mut client) = setup().await;
     let member = join(&mut client, 3, "classic", "").await.member_id;
     assert_eq!(join(&mut client, 3, "classic", "gone").await.error_code, 25);
-    let refused = client.ask(8, &commit("classic", 1, "gone")).await;
-    assert_eq!(refused.topics[0].partitions[0].error_code, 25);
-    let beat = HeartbeatRequest::default().with_group_id(group("classic")).with_generation_id(1);
-    assert_eq!(client.ask(4, &beat.clone().with_member_id(text("gone"))).await.error_code, 25);
-    assert_eq!(client.ask(4, &beat.with_member_id(member)).await.error_code, 0);
+    let rejected = client.call(8, &commit("classic", 1, "gone")).await;
+    assert_eq!(rejected.topics[0].partitions[0].error_code, 25);
+    let heartbeat =
+        HeartbeatRequest::default().with_group_id(group("classic")).with_generation_id(1);
+    assert_eq!(
+        client.call(4, &heartbeat.clone().with_member_id(text("gone"))).await.error_code,
+        25
+    );
+    assert_eq!(client.call(4, &heartbeat.with_member_id(member)).await.error_code, 0);
     for (member, epoch, code) in [("me", 0, 0), ("gone", 1, 25), ("me", 7, 110), ("me", 1, 0)] {
-        let beat = ConsumerGroupHeartbeatRequest::default()
+        let heartbeat = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(group("assigned"))
             .with_member_id(text(member))
             .with_member_epoch(epoch)
             .with_subscribed_topic_names(Some(vec![orders()]));
-        assert_eq!(client.ask(1, &beat).await.error_code, code, "{member} in epoch {epoch}");
+        assert_eq!(client.call(1, &heartbeat).await.error_code, code, "{member} in epoch {epoch}");
     }
 }

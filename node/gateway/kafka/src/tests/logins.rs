@@ -16,27 +16,27 @@ use super::node::{Client, TestNode};
 use crate::Options;
 
 /// Starts a node with access control and one administrator, `root`.
-async fn closed() -> (TestNode, TempDir) {
-    let folder = tempfile::tempdir().expect("temp directory is created");
-    let access = testing::root_access(folder.path());
-    (TestNode::start_with(Options::default(), access).await, folder)
+async fn start_with_auth() -> (TestNode, TempDir) {
+    let directory = tempfile::tempdir().expect("temp directory is created");
+    let access = testing::root_access(directory.path());
+    (TestNode::start_with(Options::default(), access).await, directory)
 }
 
 async fn handshake(client: &mut Client, mechanism: &'static str) -> i16 {
     let request =
         SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
-    client.ask(1, &request).await.error_code
+    client.call(1, &request).await.error_code
 }
 
 async fn step(client: &mut Client, bytes: impl Into<Bytes>) -> SaslAuthenticateResponse {
-    client.ask(2, &SaslAuthenticateRequest::default().with_auth_bytes(bytes.into())).await
+    client.call(2, &SaslAuthenticateRequest::default().with_auth_bytes(bytes.into())).await
 }
 
 #[tokio::test]
-async fn whoever_does_not_log_in_gets_no_further_than_versions() {
-    let (node, _folder) = closed().await;
+async fn only_api_versions_is_allowed_before_authentication() {
+    let (node, _directory) = start_with_auth().await;
     let mut client = node.connect().await;
-    assert_eq!(client.ask(4, &ApiVersionsRequest::default()).await.error_code, 0);
+    assert_eq!(client.call(4, &ApiVersionsRequest::default()).await.error_code, 0);
     client.send(12, &MetadataRequest::default()).await;
     assert!(client.read().await.is_none());
     // Exceeds the size limit for unauthenticated requests.
@@ -49,31 +49,31 @@ async fn whoever_does_not_log_in_gets_no_further_than_versions() {
 }
 
 #[tokio::test]
-async fn a_password_lets_its_user_in() {
-    let (node, _folder) = closed().await;
+async fn plain_authenticates_with_a_password() {
+    let (node, _directory) = start_with_auth().await;
     let mut client = node.connect().await;
     assert_eq!(handshake(&mut client, "GSSAPI").await, 33);
     assert_eq!(handshake(&mut client, "PLAIN").await, 0);
     assert_eq!(step(&mut client, &b"\0root\0correct horse"[..]).await.error_code, 0);
-    assert_eq!(client.ask(12, &MetadataRequest::default()).await.brokers.len(), 1);
+    assert_eq!(client.call(12, &MetadataRequest::default()).await.brokers.len(), 1);
     let mut client = node.connect().await;
     assert_eq!(handshake(&mut client, "PLAIN").await, 0);
-    let refused = step(&mut client, &b"\0root\0battery staple"[..]).await;
-    assert_eq!(refused.error_code, 58);
-    assert!(!refused.error_message.expect("the error has a message").contains("staple"));
+    let rejected = step(&mut client, &b"\0root\0battery staple"[..]).await;
+    assert_eq!(rejected.error_code, 58);
+    assert!(!rejected.error_message.expect("the error has a message").contains("staple"));
     assert!(client.read().await.is_none(), "the connection is closed");
 }
 
 #[tokio::test]
-async fn clients_of_before_2018_log_in_without_headers() {
-    let (node, _folder) = closed().await;
+async fn handshake_version_0_uses_raw_tokens() {
+    let (node, _directory) = start_with_auth().await;
     let mut client = node.connect().await;
     let request =
         SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
-    assert_eq!(client.ask(0, &request).await.error_code, 0);
+    assert_eq!(client.call(0, &request).await.error_code, 0);
     client.write(b"\0root\0correct horse").await;
     assert_eq!(client.read().await, Some(Bytes::new()));
-    assert_eq!(client.ask(4, &MetadataRequest::default()).await.brokers.len(), 1);
+    assert_eq!(client.call(4, &MetadataRequest::default()).await.brokers.len(), 1);
 }
 
 /// Computes the SCRAM-SHA-256 client-final message and the expected server-final message.
@@ -88,19 +88,19 @@ fn proof(password: &str, first_bare: &str, server_first: &str) -> (String, Strin
     let client_key = sign(&salted, b"Client Key");
     let stored = digest::digest(&digest::SHA256, client_key.as_ref());
     let last = format!("c={},r={nonce}", STANDARD.encode("n,,"));
-    let said = format!("{first_bare},{server_first},{last}");
-    let signature = sign(stored.as_ref(), said.as_bytes());
-    let hidden: Vec<u8> =
+    let auth_message = format!("{first_bare},{server_first},{last}");
+    let signature = sign(stored.as_ref(), auth_message.as_bytes());
+    let client_proof: Vec<u8> =
         client_key.as_ref().iter().zip(signature.as_ref()).map(|(a, b)| a ^ b).collect();
-    let server = sign(sign(&salted, b"Server Key").as_ref(), said.as_bytes());
+    let server = sign(sign(&salted, b"Server Key").as_ref(), auth_message.as_bytes());
     let expected = format!("v={}", STANDARD.encode(server));
-    (format!("{last},p={}", STANDARD.encode(hidden)), expected)
+    (format!("{last},p={}", STANDARD.encode(client_proof)), expected)
 }
 
 #[tokio::test]
-async fn both_sides_prove_that_they_know_the_password() {
-    let (node, _folder) = closed().await;
-    for (name, password, right) in
+async fn scram_authenticates_both_sides() {
+    let (node, _directory) = start_with_auth().await;
+    for (name, password, is_valid) in
         [("root", "correct horse", true), ("root", "wrong", false), ("nobody", "wrong", false)]
     {
         let mut client = node.connect().await;
@@ -110,18 +110,18 @@ async fn both_sides_prove_that_they_know_the_password() {
         let first = String::from_utf8(first.auth_bytes.to_vec()).expect("text");
         assert!(first.starts_with("r=abc") && first.ends_with(",i=4096"), "{first}");
         let (last, expected) = proof(password, &bare, &first);
-        let answer = step(&mut client, last).await;
-        assert_eq!(answer.error_code, if right { 0 } else { 58 }, "{name} {password}");
-        assert_eq!(answer.auth_bytes == expected.as_bytes(), right);
-        if right {
-            assert_eq!(client.ask(12, &MetadataRequest::default()).await.brokers.len(), 1);
+        let response = step(&mut client, last).await;
+        assert_eq!(response.error_code, if is_valid { 0 } else { 58 }, "{name} {password}");
+        assert_eq!(response.auth_bytes == expected.as_bytes(), is_valid);
+        if is_valid {
+            assert_eq!(client.call(12, &MetadataRequest::default()).await.brokers.len(), 1);
         }
     }
 }
 
 #[tokio::test]
 async fn a_connection_closes_when_its_latest_credential_is_deleted() {
-    let (node, _folder) = closed().await;
+    let (node, _directory) = start_with_auth().await;
     let (session, ann) = (node.session(), || "ann".to_owned());
     node.create_user("ann", "", &[]).await;
     let old = session.create_access_key(ann()).await.unwrap();
@@ -136,13 +136,13 @@ async fn a_connection_closes_when_its_latest_credential_is_deleted() {
     log_in(&mut renewing, &new).await;
     session.delete_access_key(ann(), old.0).await.unwrap();
     assert!(idle.read().await.is_none());
-    assert_eq!(renewing.ask(12, &MetadataRequest::default()).await.brokers.len(), 1);
+    assert_eq!(renewing.call(12, &MetadataRequest::default()).await.brokers.len(), 1);
     session.delete_access_key(ann(), new.0).await.unwrap();
     assert!(renewing.read().await.is_none());
 }
 
 #[tokio::test]
-async fn a_topic_that_metadata_refuses_is_audited() {
+async fn denied_metadata_requests_are_audited() {
     let mut file = testing::AuditFile::default();
     let node = TestNode::start_with(Options::default(), file.options()).await;
     node.create_user("eve", "correct horse", &[]).await;
@@ -152,6 +152,6 @@ async fn a_topic_that_metadata_refuses_is_audited() {
     let name = Some(StrBytes::from_static_str("wages").into());
     let topics = Some(vec![MetadataRequestTopic::default().with_name(name)]);
     let request = MetadataRequest::default().with_topics(topics);
-    assert_eq!(client.ask(12, &request).await.topics[0].error_code, 29);
+    assert_eq!(client.call(12, &request).await.topics[0].error_code, 29);
     assert_eq!(file.take(&node.broker), ["eve kafka metadata topic wages denied: "]);
 }

@@ -8,9 +8,9 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable as _, Encodable as _, HeaderVersion, Request, StrBytes};
 use kontiki_broker::testing::{self, Disk};
-use kontiki_broker::{Start, access};
+use kontiki_broker::{BrokerConfig, access};
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
-use kontiki_gateway::connections::Connections;
+use kontiki_gateway::connections::ConnectionMetrics;
 use kontiki_state::catalog::KAFKA_LISTENER;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -45,10 +45,11 @@ impl TestNode {
 
     pub(super) async fn start_with(options: Options, access: access::Options) -> Self {
         let limits = AcceptOptions::new(64, 60_000);
-        let bound = Acceptor::bind("kafka", "127.0.0.1:0", limits, Connections::default()).await;
+        let bound =
+            Acceptor::bind("kafka", "127.0.0.1:0", limits, ConnectionMetrics::default()).await;
         let acceptor = bound.expect("a port is free");
         let address = acceptor.address().expect("the listener is bound");
-        let mut start = Start { access, ..testing::start(&Disk::new(), now_ms()) };
+        let mut start = BrokerConfig { access, ..testing::start(&Disk::new(), now_ms()) };
         start.spec.listeners.insert(KAFKA_LISTENER.to_owned(), address.to_string());
         start.spec.rack = Some("a".to_owned());
         let base = testing::TestNode::start(start).await;
@@ -62,25 +63,25 @@ impl TestNode {
 
     pub(super) async fn connect(&self) -> Client {
         let stream = TcpStream::connect(self.address).await.expect("the node is listening");
-        Client { stream, next: 0 }
+        Client { stream, next_correlation_id: 0 }
     }
 }
 
 /// A Kafka client that sends arbitrary requests.
 pub(super) struct Client {
     pub(super) stream: TcpStream,
-    next: i32,
+    next_correlation_id: i32,
 }
 
 impl Client {
     /// Sends a request and waits for the response.
-    pub(super) async fn ask<R>(&mut self, version: i16, request: &R) -> R::Response
+    pub(super) async fn call<R>(&mut self, version: i16, request: &R) -> R::Response
     where
         R: Request + HeaderVersion,
         R::Response: HeaderVersion,
     {
         self.send(version, request).await;
-        self.answer::<R>(version).await
+        self.receive::<R>(version).await
     }
 
     /// Sends a request without waiting for the response.
@@ -89,9 +90,9 @@ impl Client {
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
-            .with_correlation_id(self.next)
+            .with_correlation_id(self.next_correlation_id)
             .with_client_id(Some(StrBytes::from_static_str("test")));
-        self.next += 1;
+        self.next_correlation_id += 1;
         header.encode(&mut frame, R::header_version(version)).expect("a header");
         request.encode(&mut frame, version).expect("a request of this version");
         self.write(&frame).await;
@@ -104,7 +105,7 @@ impl Client {
     }
 
     /// Reads the next response, which must belong to a request of type `R`.
-    pub(super) async fn answer<R>(&mut self, version: i16) -> R::Response
+    pub(super) async fn receive<R>(&mut self, version: i16) -> R::Response
     where
         R: Request,
         R::Response: HeaderVersion,

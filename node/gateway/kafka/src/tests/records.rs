@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use kontiki_broker::topics::Create;
+use kontiki_broker::topics::NewTopic;
 use kontiki_records::{
     Batch, BatchBuilder, Compression, Header, Limits, Producer, Record, TimestampType,
 };
@@ -32,9 +32,9 @@ fn topic() -> TopicName {
 }
 
 /// Starts a node with the test topic, and connects a client.
-async fn ready() -> (TestNode, Client) {
+async fn setup() -> (TestNode, Client) {
     let node = TestNode::start(Options::default()).await;
-    let create = Create {
+    let create = NewTopic {
         topic: TOPIC.to_owned(),
         partitions: 1,
         settings: Default::default(),
@@ -66,9 +66,13 @@ fn produce(batch: Bytes) -> ProduceRequest {
     ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic])
 }
 
-async fn written(client: &mut Client, version: i16, batch: Bytes) -> PartitionProduceResponse {
-    let mut answer = client.ask(version, &produce(batch)).await;
-    answer.responses.remove(0).partition_responses.remove(0)
+async fn produce_batch(
+    client: &mut Client,
+    version: i16,
+    batch: Bytes,
+) -> PartitionProduceResponse {
+    let mut response = client.call(version, &produce(batch)).await;
+    response.responses.remove(0).partition_responses.remove(0)
 }
 
 fn fetch(offset: i64) -> FetchRequest {
@@ -79,9 +83,9 @@ fn fetch(offset: i64) -> FetchRequest {
 }
 
 async fn read(client: &mut Client, version: i16, request: &FetchRequest) -> PartitionData {
-    let mut answer = client.ask(version, request).await;
-    assert_eq!((answer.error_code, answer.session_id), (0, 0));
-    answer.responses.remove(0).partitions.remove(0)
+    let mut response = client.call(version, request).await;
+    assert_eq!((response.error_code, response.session_id), (0, 0));
+    response.responses.remove(0).partitions.remove(0)
 }
 
 fn records(found: &PartitionData) -> Vec<Record> {
@@ -100,14 +104,15 @@ fn values(found: &PartitionData) -> Vec<(i64, Bytes)> {
 }
 
 #[tokio::test]
-async fn what_is_written_in_any_version_and_compression_is_read_in_any() {
-    let (_node, mut client) = ready().await;
+async fn records_round_trip_across_versions_and_codecs() {
+    let (_node, mut client) = setup().await;
     let mut next = 0;
     for version in 3..=12 {
         let compression = Compression::ALL[usize::try_from(version).unwrap() % 5];
-        let answer = written(&mut client, version, batch(&["a", "b"], compression, None)).await;
-        assert_eq!((answer.error_code, answer.base_offset), (0, next), "version {version}");
-        assert_eq!(answer.log_append_time_ms, -1);
+        let response =
+            produce_batch(&mut client, version, batch(&["a", "b"], compression, None)).await;
+        assert_eq!((response.error_code, response.base_offset), (0, next), "version {version}");
+        assert_eq!(response.log_append_time_ms, -1);
         next += 2;
     }
     for version in 4..=12 {
@@ -126,10 +131,10 @@ async fn what_is_written_in_any_version_and_compression_is_read_in_any() {
 }
 
 #[tokio::test]
-async fn topics_are_known_by_their_ids_too() {
-    let (_node, mut client) = ready().await;
+async fn produce_and_fetch_accept_topic_ids() {
+    let (_node, mut client) = setup().await;
     let request = kafka_protocol::messages::MetadataRequest::default().with_topics(None);
-    let id = client.ask(13, &request).await.topics[0].topic_id;
+    let id = client.call(13, &request).await.topics[0].topic_id;
     let with_id = |id| {
         let mut request = produce(batch(&["a"], Compression::None, None));
         request.topic_data[0].name = TopicName::default();
@@ -137,7 +142,7 @@ async fn topics_are_known_by_their_ids_too() {
         request
     };
     let outcome = async |client: &mut Client, id| {
-        client.ask(13, &with_id(id)).await.responses[0].partition_responses[0].error_code
+        client.call(13, &with_id(id)).await.responses[0].partition_responses[0].error_code
     };
     assert_eq!(outcome(&mut client, id).await, 0);
     assert_eq!(outcome(&mut client, Uuid::from_u128(9)).await, 100);
@@ -153,38 +158,39 @@ async fn topics_are_known_by_their_ids_too() {
 }
 
 #[tokio::test]
-async fn a_batch_that_cannot_be_is_refused_with_the_reason() {
-    let (_node, mut client) = ready().await;
-    let sound = batch(&["a"], Compression::None, None);
-    let mut damaged = BytesMut::from(&sound[..]);
-    damaged[70] ^= 1;
-    let answer = written(&mut client, 9, damaged.freeze()).await;
-    assert_eq!(answer.error_code, 2);
-    assert!(answer.error_message.expect("the error has a message").contains("crc"));
+async fn invalid_batches_are_rejected_with_a_reason() {
+    let (_node, mut client) = setup().await;
+    let valid = batch(&["a"], Compression::None, None);
+    let mut corrupt = BytesMut::from(&valid[..]);
+    corrupt[70] ^= 1;
+    let response = produce_batch(&mut client, 9, corrupt.freeze()).await;
+    assert_eq!(response.error_code, 2);
+    assert!(response.error_message.expect("the error has a message").contains("crc"));
     let headers = [Header::new("kontiki.dead-letter.reason", "forged")];
     for compression in [Compression::None, Compression::Zstd] {
         let mut builder = BatchBuilder::new(Limits::default());
         builder.push(5, None, None, &headers).expect("the record fits");
         let forged = builder.finish(compression, None).expect("a batch").into_bytes();
-        let answer = written(&mut client, 9, forged).await;
-        assert_ne!(answer.error_code, 0, "{compression}");
-        assert!(answer.error_message.expect("the error has a message").contains("kontiki."));
+        let response = produce_batch(&mut client, 9, forged).await;
+        assert_ne!(response.error_code, 0, "{compression}");
+        assert!(response.error_message.expect("the error has a message").contains("kontiki."));
     }
     let large = "x".repeat(1 << 20);
-    let answer = written(&mut client, 9, batch(&[&large, "b"], Compression::None, None)).await;
-    assert_eq!(answer.error_code, 10);
-    let acks = produce(sound.clone()).with_acks(2);
-    let answer = client.ask(9, &acks).await.responses.remove(0).partition_responses.remove(0);
-    assert_eq!(answer.error_code, 21);
-    assert_eq!(written(&mut client, 9, sound).await.base_offset, 0, "nothing was stored");
+    let response =
+        produce_batch(&mut client, 9, batch(&[&large, "b"], Compression::None, None)).await;
+    assert_eq!(response.error_code, 10);
+    let acks = produce(valid.clone()).with_acks(2);
+    let response = client.call(9, &acks).await.responses.remove(0).partition_responses.remove(0);
+    assert_eq!(response.error_code, 21);
+    assert_eq!(produce_batch(&mut client, 9, valid).await.base_offset, 0, "nothing was stored");
 }
 
 #[tokio::test]
-async fn who_wants_no_answer_gets_none_and_the_next_request_has_one() {
-    let (_node, mut client) = ready().await;
+async fn acks_0_gets_no_response() {
+    let (_node, mut client) = setup().await;
     client.send(9, &produce(batch(&["a"], Compression::None, None)).with_acks(0)).await;
-    let answer = written(&mut client, 9, batch(&["b"], Compression::None, None)).await;
-    assert_eq!(answer.base_offset, 1);
+    let response = produce_batch(&mut client, 9, batch(&["b"], Compression::None, None)).await;
+    assert_eq!(response.base_offset, 1);
     // With `acks=0`, a failure closes the connection.
     let mut request = produce(batch(&["c"], Compression::None, None)).with_acks(0);
     request.topic_data[0].partition_data[0].index = 7;
@@ -194,11 +200,11 @@ async fn who_wants_no_answer_gets_none_and_the_next_request_has_one() {
 
 #[tokio::test]
 async fn an_idempotent_producer_stores_each_batch_once() {
-    let (_node, mut client) = ready().await;
+    let (_node, mut client) = setup().await;
     let request = InitProducerIdRequest::default().with_transactional_id(None);
-    let given = client.ask(4, &request).await;
-    assert_eq!((given.error_code, given.producer_epoch), (0, 0));
-    let (id, epoch) = (*given.producer_id, given.producer_epoch);
+    let init_response = client.call(4, &request).await;
+    assert_eq!((init_response.error_code, init_response.producer_epoch), (0, 0));
+    let (id, epoch) = (*init_response.producer_id, init_response.producer_epoch);
     let numbered = |sequence| {
         let producer = Producer { id, epoch, base_sequence: sequence };
         batch(&["a", "b"], Compression::None, Some(producer))
@@ -208,45 +214,45 @@ async fn an_idempotent_producer_stores_each_batch_once() {
         client.send(9, &produce(numbered(sequence))).await;
     }
     for offset in [0, 2, 4, 6, 8] {
-        let answer = client.answer::<ProduceRequest>(9).await;
-        let answer = &answer.responses[0].partition_responses[0];
-        assert_eq!((answer.error_code, answer.base_offset), (0, offset));
+        let response = client.receive::<ProduceRequest>(9).await;
+        let response = &response.responses[0].partition_responses[0];
+        assert_eq!((response.error_code, response.base_offset), (0, offset));
     }
-    let again = written(&mut client, 9, numbered(0)).await;
+    let again = produce_batch(&mut client, 9, numbered(0)).await;
     assert_eq!(
         (again.error_code, again.base_offset),
         (0, 0),
         "a duplicate gets its original offset"
     );
-    assert_eq!(written(&mut client, 9, numbered(14)).await.error_code, 45, "sequence gap");
+    assert_eq!(produce_batch(&mut client, 9, numbered(14)).await.error_code, 45, "sequence gap");
     let producer = Producer { id, epoch: 1, base_sequence: 0 };
     let next = batch(&["c"], Compression::None, Some(producer));
-    assert_eq!(written(&mut client, 9, next).await.base_offset, 10);
-    assert_eq!(written(&mut client, 9, numbered(10)).await.error_code, 47, "stale epoch");
+    assert_eq!(produce_batch(&mut client, 9, next).await.base_offset, 10);
+    assert_eq!(produce_batch(&mut client, 9, numbered(10)).await.error_code, 47, "stale epoch");
     let transactional = InitProducerIdRequest::default()
         .with_transactional_id(Some(StrBytes::from_static_str("t").into()));
-    assert_eq!(client.ask(4, &transactional).await.error_code, 53);
+    assert_eq!(client.call(4, &transactional).await.error_code, 53);
 }
 
 #[tokio::test]
 async fn a_fetch_waits_for_records() {
-    let (node, mut client) = ready().await;
+    let (node, mut client) = setup().await;
     let mut other = node.connect().await;
     let none = read(&mut client, 12, &fetch(0)).await;
     assert_eq!((none.high_watermark, none.records.expect("records are not null").len()), (0, 0));
     client.send(12, &fetch(0).with_max_wait_ms(30_000)).await;
     let early = tokio::time::timeout(Duration::from_millis(50), client.stream.peek(&mut [0])).await;
     assert!(early.is_err(), "the fetch waits for records");
-    written(&mut other, 9, batch(&["a"], Compression::None, None)).await;
-    let mut answer = client.answer::<FetchRequest>(12).await;
-    let found = answer.responses.remove(0).partitions.remove(0);
+    produce_batch(&mut other, 9, batch(&["a"], Compression::None, None)).await;
+    let mut response = client.receive::<FetchRequest>(12).await;
+    let found = response.responses.remove(0).partitions.remove(0);
     assert_eq!(values(&found), [(0, Bytes::from_static(b"a"))]);
 }
 
 #[tokio::test]
-async fn offsets_and_epochs_that_are_not_there_are_told_apart() {
-    let (_node, mut client) = ready().await;
-    written(&mut client, 9, batch(&["a"], Compression::None, None)).await;
+async fn invalid_fetches_get_specific_error_codes() {
+    let (_node, mut client) = setup().await;
+    produce_batch(&mut client, 9, batch(&["a"], Compression::None, None)).await;
     assert_eq!(read(&mut client, 12, &fetch(9)).await.error_code, 1);
     let at_epoch = |epoch| {
         let mut request = fetch(0);
@@ -258,20 +264,20 @@ async fn offsets_and_epochs_that_are_not_there_are_told_apart() {
     let mut unknown = fetch(0);
     unknown.topics[0].partitions[0].partition = 5;
     assert_eq!(read(&mut client, 12, &unknown).await.error_code, 3);
-    let session = client.ask(12, &fetch(0).with_session_id(7).with_session_epoch(1)).await;
+    let session = client.call(12, &fetch(0).with_session_id(7).with_session_epoch(1)).await;
     assert_eq!(session.error_code, 70);
 }
 
 #[tokio::test]
 async fn offsets_are_found_by_time_and_by_epoch() {
-    let (_node, mut client) = ready().await;
-    written(&mut client, 9, batch(&["a", "b", "c"], Compression::Gzip, None)).await;
+    let (_node, mut client) = setup().await;
+    produce_batch(&mut client, 9, batch(&["a", "b", "c"], Compression::Gzip, None)).await;
     let mut find = async |version, timestamp| {
         let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
         let topic = ListOffsetsTopic::default().with_name(topic()).with_partitions(vec![partition]);
-        let answer =
-            client.ask(version, &ListOffsetsRequest::default().with_topics(vec![topic])).await;
-        let found = &answer.topics[0].partitions[0];
+        let response =
+            client.call(version, &ListOffsetsRequest::default().with_topics(vec![topic])).await;
+        let found = &response.topics[0].partitions[0];
         assert_eq!(found.error_code, 0);
         (found.offset, found.timestamp)
     };
@@ -287,19 +293,19 @@ async fn offsets_are_found_by_time_and_by_epoch() {
     let topic =
         OffsetForLeaderTopic::default().with_topic(topic()).with_partitions(vec![partition]);
     let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
-    let answer = client.ask(4, &request).await;
-    let end = &answer.topics[0].partitions[0];
+    let response = client.call(4, &request).await;
+    let end = &response.topics[0].partitions[0];
     assert_eq!((end.error_code, end.end_offset), (0, 3));
     assert!(end.leader_epoch > 0);
 }
 
 #[tokio::test]
 async fn an_empty_partition_does_not_look_truncated() {
-    let (_node, mut client) = ready().await;
+    let (_node, mut client) = setup().await;
     let partition = OffsetForLeaderPartition::default().with_leader_epoch(1);
     let topic =
         OffsetForLeaderTopic::default().with_topic(topic()).with_partitions(vec![partition]);
     let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
-    let end = &client.ask(4, &request).await.topics[0].partitions[0];
+    let end = &client.call(4, &request).await.topics[0].partitions[0];
     assert_eq!((end.error_code, end.leader_epoch, end.end_offset), (0, 1, 0));
 }

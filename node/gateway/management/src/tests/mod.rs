@@ -3,7 +3,7 @@
 
 mod definitions;
 mod node;
-mod rights;
+mod permissions;
 mod topology;
 
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ const EXPORT: &str = include_str!("rabbitmq.json");
 
 async fn imported() -> TestNode {
     let node = node().await;
-    assert_eq!(node.ask(ROOT, "POST definitions", EXPORT).await, (204, Value::Null));
+    assert_eq!(node.call(ROOT, "POST definitions", EXPORT).await, (204, Value::Null));
     node
 }
 
@@ -23,7 +23,7 @@ fn message(key: &str) -> Value {
 }
 
 #[tokio::test]
-async fn bad_requests_are_answered() {
+async fn invalid_requests_get_an_error_status_and_reason() {
     let node = node().await;
     let (deep, large) = (format!("{{\"a\":{}", "[".repeat(9_000)), " ".repeat((64 << 10) + 1));
     let long = format!("PUT queues/%2F/{}", "q".repeat(256));
@@ -44,15 +44,15 @@ async fn bad_requests_are_answered() {
         ("PATCH queues", "", 405),
         ("GET nothing", "", 404),
     ] {
-        let (found, answer) = node.ask(ROOT, request, body).await;
-        assert!(found == status && answer["reason"].is_string(), "{request}: {found} {answer}");
+        let (found, response) = node.call(ROOT, request, body).await;
+        assert!(found == status && response["reason"].is_string(), "{request}: {found} {response}");
     }
     assert_eq!(node.send("Origin: null", "POST definitions", "").await.0, 403);
-    assert_eq!(node.ask(ROOT, "GET queues", "").await, (200, json!([])));
+    assert_eq!(node.call(ROOT, "GET queues", "").await, (200, json!([])));
 }
 
 #[tokio::test]
-async fn a_node_without_a_lease_answers_nothing_from_its_catalog() {
+async fn node_without_a_catalog_lease_rejects_catalog_reads() {
     let node = node::node_without_lease().await;
     for path in [
         "parameters",
@@ -68,9 +68,9 @@ async fn a_node_without_a_lease_answers_nothing_from_its_catalog() {
         "cluster-name",
         "vhosts",
     ] {
-        let (status, answer) = node.ask(ROOT, &format!("GET {path}"), "").await;
-        assert_eq!(status, 503, "{path}: {answer}");
+        let (status, response) = node.call(ROOT, &format!("GET {path}"), "").await;
+        assert_eq!(status, 503, "{path}: {response}");
     }
-    assert_eq!(node.ask(ROOT, "DELETE global-parameters/missing", "").await.0, 503);
-    assert_eq!(node.ask(ROOT, "GET whoami", "").await.0, 200);
+    assert_eq!(node.call(ROOT, "DELETE global-parameters/missing", "").await.0, 503);
+    assert_eq!(node.call(ROOT, "GET whoami", "").await.0, 200);
 }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kontiki_amqp::Registry;
-use kontiki_broker::Start;
+use kontiki_broker::BrokerConfig;
 use kontiki_broker::access::Options as AccessOptions;
 pub(super) use kontiki_broker::testing::eventually;
 use kontiki_broker::testing::{self, Disk};
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
-use kontiki_gateway::connections::Connections;
+use kontiki_gateway::connections::ConnectionMetrics;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -46,7 +46,7 @@ pub(super) async fn node() -> TestNode {
 
 pub(super) async fn node_with(access: AccessOptions) -> TestNode {
     let clock = Arc::new(|| 1_700_000_000_000);
-    let start = Start { access, clock, ..testing::start(&Disk::new(), 0) };
+    let start = BrokerConfig { access, clock, ..testing::start(&Disk::new(), 0) };
     let node = serve(testing::TestNode::start(start).await).await;
     let (name, password) = ROOT.split_once(':').unwrap();
     node.create_user(name, password, &["administrator"]).await;
@@ -61,7 +61,7 @@ pub(super) async fn node_without_lease() -> TestNode {
 async fn serve(base: testing::TestNode) -> TestNode {
     let limits = AcceptOptions::new(128, 60_000);
     let acceptor =
-        Acceptor::bind("api", "127.0.0.1:0", limits, Connections::default()).await.unwrap();
+        Acceptor::bind("api", "127.0.0.1:0", limits, ConnectionMetrics::default()).await.unwrap();
     let (address, served) = (acceptor.address().unwrap(), base.broker.clone());
     let (stop, stopped) = watch::channel(false);
     let options = crate::Options { request_bytes_max: 64 << 10, ..crate::Options::default() };
@@ -74,7 +74,7 @@ async fn serve(base: testing::TestNode) -> TestNode {
 
 impl TestNode {
     /// Sends a request such as `GET queues`, and returns the response status and body.
-    pub(super) async fn ask(
+    pub(super) async fn call(
         &self,
         login: &str,
         request: &str,
@@ -92,10 +92,10 @@ impl TestNode {
             .write_all(format!("{request} HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes())
             .await
             .unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        let (_, body) = answer.split_once("\r\n\r\n").unwrap();
-        (answer[9..12].parse().unwrap(), serde_json::from_str(body).unwrap_or_default())
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        let (_, body) = response.split_once("\r\n\r\n").unwrap();
+        (response[9..12].parse().unwrap(), serde_json::from_str(body).unwrap_or_default())
     }
 
     pub(super) async fn setting(&self, queue: &str, name: &str) -> String {

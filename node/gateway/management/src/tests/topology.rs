@@ -7,7 +7,7 @@ use kontiki_broker::{Component, Parameter, ParameterKey, queues};
 use super::*;
 
 #[tokio::test]
-async fn every_argument_becomes_its_setting() {
+async fn every_argument_maps_to_its_setting() {
     let node = node().await;
     let all = [
         ("x-consumer-disconnected-timeout", json!(5_000), "lease_ms", "5000"),
@@ -27,8 +27,8 @@ async fn every_argument_becomes_its_setting() {
         ("x-single-active-consumer", json!(true), "single_active_consumer", "true"),
     ];
     let arguments: Value = all.iter().map(|(name, value, ..)| (*name, value.clone())).collect();
-    let answer = node.ask(ROOT, "PUT queues/%2F/q", json!({ "arguments": arguments })).await;
-    assert_eq!(answer, (201, Value::Null));
+    let response = node.call(ROOT, "PUT queues/%2F/q", json!({ "arguments": arguments })).await;
+    assert_eq!(response, (201, Value::Null));
     for (_, _, setting, value) in all {
         assert_eq!(node.setting("q", setting).await, value, "{setting}");
     }
@@ -44,10 +44,10 @@ async fn a_native_queue_can_be_declared_and_has_no_policy() {
         [(json!({}), 204), (json!({ "x-max-length": 2 }), 204), (json!({ "x-max-length": 3 }), 400)]
     {
         let body = json!({ "durable": false, "arguments": arguments });
-        assert_eq!(node.ask(ROOT, "PUT queues/%2F/q", body).await.0, status);
+        assert_eq!(node.call(ROOT, "PUT queues/%2F/q", body).await.0, status);
     }
     let policy = json!({ "pattern": "", "definition": { "max-length": 1 } });
-    assert_eq!(node.ask(ROOT, "PUT policies/%2F/all", policy).await.0, 201);
+    assert_eq!(node.call(ROOT, "PUT policies/%2F/all", policy).await.0, 201);
     let messages = vec![Publication { routing_key: "q".to_owned(), ..Publication::default() }; 3];
     let publish =
         Publish { exchange: String::new(), messages, timeout: std::time::Duration::from_secs(60) };
@@ -56,7 +56,7 @@ async fn a_native_queue_can_be_declared_and_has_no_policy() {
 }
 
 #[tokio::test]
-async fn the_upkeep_deletes_orphans_and_applies_a_policy_that_was_only_stored() {
+async fn maintenance_deletes_orphans_and_applies_stored_policies() {
     let (node, hosts) = (node().await, Hosts::default());
     let mut owners = Vec::new();
     for name in ["kept", "orphan"] {
@@ -79,9 +79,9 @@ async fn the_upkeep_deletes_orphans_and_applies_a_policy_that_was_only_stored() 
 }
 
 #[tokio::test]
-async fn two_who_apply_a_policy_at_once_both_succeed() {
+async fn concurrent_policy_applications_both_succeed() {
     let node = node().await;
-    node.ask(ROOT, "PUT queues/%2F/q", "").await;
+    node.call(ROOT, "PUT queues/%2F/q", "").await;
     let key = ParameterKey::new(Component::Policy, "/", "all");
     let value = json!({ "pattern": "", "definition": { "max-length": 7 } }).to_string();
     node.session().set_parameter(Parameter { key, value }).await.unwrap();

@@ -10,14 +10,14 @@ use kontiki_broker::options::bounds::RESERVED_PREFIX;
 use kontiki_broker::queues::Header;
 use md5::{Digest as _, Md5};
 
-use crate::fault::{Fault, shown};
+use crate::fault::{Fault, truncated};
 use crate::wire::text::{as_xml_text, hex};
 use crate::wire::{Input, Member, Writer};
 
 pub(crate) const MEMBER: Member = Member::new("MessageAttributes", "MessageAttribute");
 /// Prefix of the header that holds an attribute's data type. An empty type marks a header that is
 /// not an attribute.
-const TYPE: &str = "kontiki.sqs.type.";
+const TYPE_HEADER_PREFIX: &str = "kontiki.sqs.type.";
 const COUNT_MAX: usize = 10;
 const NAME_BYTES_MAX: usize = 256;
 
@@ -34,28 +34,28 @@ pub(crate) struct Attributes<'a>(pub BTreeMap<&'a str, Attribute<'a>>);
 
 impl<'a> Attribute<'a> {
     fn read(name: &str, input: Input<'a>) -> Result<Self, Fault> {
-        let wrong = |what: &str| {
-            Fault::invalid(format!("Message (user) attribute '{}' {what}.", shown(name)))
+        let invalid = |problem: &str| {
+            Fault::invalid(format!("Message (user) attribute '{}' {problem}.", truncated(name)))
         };
-        check_name(name).map_err(wrong)?;
+        check_name(name).map_err(invalid)?;
         let data_type = input.text("DataType")?.unwrap_or_default();
         let base = data_type.split('.').next().unwrap_or_default();
-        let is_sound =
+        let is_valid =
             data_type.len() <= NAME_BYTES_MAX && as_xml_text(data_type.as_bytes()).is_some();
-        let (own, other) = match base {
-            "String" | "Number" if is_sound => ("StringValue", "BinaryValue"),
-            "Binary" if is_sound => ("BinaryValue", "StringValue"),
+        let (value_field, other_field) = match base {
+            "String" | "Number" if is_valid => ("StringValue", "BinaryValue"),
+            "Binary" if is_valid => ("BinaryValue", "StringValue"),
             _ => {
-                return Err(wrong(
+                return Err(invalid(
                     "must have the type String, Number or Binary, with an optional .label, of at \
                      most 256 characters",
                 ));
             }
         };
-        let empty = || wrong(&format!("must contain a non-empty value of type '{base}'"));
-        let text = input.bytes(own)?.filter(|text| !text.is_empty()).ok_or_else(empty)?;
-        if input.bytes(other)?.is_some_and(|text| !text.is_empty()) {
-            return Err(wrong(&format!("must have only a {own}")));
+        let empty = || invalid(&format!("must contain a non-empty value of type '{base}'"));
+        let text = input.bytes(value_field)?.filter(|text| !text.is_empty()).ok_or_else(empty)?;
+        if input.bytes(other_field)?.is_some_and(|text| !text.is_empty()) {
+            return Err(invalid(&format!("must have only a {value_field}")));
         }
         let value = match (base, as_xml_text(text)) {
             ("Binary", _) => {
@@ -67,7 +67,7 @@ impl<'a> Attribute<'a> {
             }
             (_, Some(_)) => Ok(text.clone()),
         };
-        Ok(Self { data_type, value: value.map_err(wrong)? })
+        Ok(Self { data_type, value: value.map_err(invalid)? })
     }
 
     fn is_binary(&self) -> bool {
@@ -86,35 +86,38 @@ impl<'a> Attribute<'a> {
 impl<'a> Attributes<'a> {
     /// Parses and validates the attributes of a request.
     pub(crate) fn read(input: Input<'a>, member: Member) -> Result<Self, Fault> {
-        let given = input.map(member)?;
-        if given.len() > COUNT_MAX {
+        let entries = input.map(member)?;
+        if entries.len() > COUNT_MAX {
             return Err(Fault::invalid(format!(
                 "Number of message attributes [{}] exceeds the allowed maximum [{COUNT_MAX}].",
-                given.len()
+                entries.len()
             )));
         }
         let read = |(name, input)| Ok((name, Attribute::read(name, input)?));
-        given.into_iter().map(read).collect::<Result<_, _>>().map(Self)
+        entries.into_iter().map(read).collect::<Result<_, _>>().map(Self)
     }
 
     /// Returns the requested attributes of a stored message. Headers from other protocols that are
     /// invalid as attributes or exceed the count limit are dropped, and counted in an extra
     /// attribute.
-    pub(crate) fn of(headers: &'a [Header], is_wanted: impl Fn(&str) -> bool) -> Self {
+    pub(crate) fn from_headers(headers: &'a [Header], is_requested: impl Fn(&str) -> bool) -> Self {
         let named = headers.iter().filter_map(|it| Some((str::from_utf8(&it.name).ok()?, it)));
         let data_type = |(name, header): (&'a str, &'a Header)| {
-            Some((name.strip_prefix(TYPE)?, str::from_utf8(header.value.as_deref()?).ok()?))
+            Some((
+                name.strip_prefix(TYPE_HEADER_PREFIX)?,
+                str::from_utf8(header.value.as_deref()?).ok()?,
+            ))
         };
         let types: BTreeMap<&str, &str> = named.clone().filter_map(data_type).collect();
         let (mut all, mut dropped) = (Self::default(), 0_u32);
         for (name, header) in named {
             let declared = types.get(name).copied();
-            if name.starts_with(RESERVED_PREFIX) || declared == Some("") || !is_wanted(name) {
+            if name.starts_with(RESERVED_PREFIX) || declared == Some("") || !is_requested(name) {
                 continue;
             }
             let value = header.value.clone().unwrap_or_default();
-            let has_room = all.0.len() < COUNT_MAX || all.0.contains_key(name);
-            if !has_room || value.is_empty() || check_name(name).is_err() {
+            let has_capacity = all.0.len() < COUNT_MAX || all.0.contains_key(name);
+            if !has_capacity || value.is_empty() || check_name(name).is_err() {
                 dropped += 1;
                 continue;
             }
@@ -136,7 +139,7 @@ impl<'a> Attributes<'a> {
     }
 
     /// Returns the bytes that the attributes add to the message size.
-    pub(crate) fn bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         self.0.iter().map(|(name, it)| name.len() + it.data_type.len() + it.value.len()).sum()
     }
 
@@ -168,7 +171,7 @@ impl<'a> Attributes<'a> {
     /// Writes the attributes and their digest into a `ReceiveMessage` result.
     pub(crate) fn write(&self, out: &mut Writer) {
         let Some(digest) = self.digest() else { return };
-        out.plain("MD5OfMessageAttributes", digest);
+        out.unescaped("MD5OfMessageAttributes", digest);
         out.map(MEMBER, self.0.iter().map(|(name, it)| (*name, it)), |out, attribute| {
             let field = if attribute.is_binary() { "BinaryValue" } else { "StringValue" };
             out.text(field, &attribute.text());
@@ -178,7 +181,10 @@ impl<'a> Attributes<'a> {
 }
 
 pub(super) fn type_header(name: &str, data_type: &str) -> Header {
-    Header { name: format!("{TYPE}{name}").into(), value: Some(data_type.to_owned().into()) }
+    Header {
+        name: format!("{TYPE_HEADER_PREFIX}{name}").into(),
+        value: Some(data_type.to_owned().into()),
+    }
 }
 
 fn check_name(name: &str) -> Result<(), &'static str> {

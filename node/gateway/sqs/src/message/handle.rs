@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use crate::fault::{Code, Fault, shown};
+use crate::fault::{Code, Fault, truncated};
 
 /// A parsed receipt handle.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Handle<'a> {
+pub(crate) struct ReceiptHandle<'a> {
     pub receipt: &'a str,
     /// The message's offset in its queue.
     pub offset: u64,
@@ -14,7 +14,7 @@ pub(crate) struct Handle<'a> {
     pub received_s: i64,
 }
 
-impl<'a> Handle<'a> {
+impl<'a> ReceiptHandle<'a> {
     pub(crate) fn parse(text: &'a str) -> Result<Self, Fault> {
         let parsed = text.split_once('.').and_then(|(receipt, rest)| {
             let (offset, received_s) = rest.split_once('.')?;
@@ -27,13 +27,13 @@ impl<'a> Handle<'a> {
         parsed.ok_or_else(|| {
             Code::ReceiptHandleIsInvalid.with(format!(
                 "The input receipt handle \"{}\" is not a valid receipt handle.",
-                shown(text)
+                truncated(text)
             ))
         })
     }
 }
 
-impl fmt::Display for Handle<'_> {
+impl fmt::Display for ReceiptHandle<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}.{}", self.receipt, self.offset, self.received_s)
     }

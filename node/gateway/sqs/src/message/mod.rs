@@ -43,7 +43,10 @@ pub(crate) fn body<'a>(input: Input<'a>, parameter: &str) -> Result<&'a Bytes, F
 }
 
 /// Returns a validated message group ID, deduplication ID or receive attempt ID.
-pub(crate) fn token<'a>(input: Input<'a>, parameter: &str) -> Result<Option<&'a str>, Fault> {
+pub(crate) fn id_parameter<'a>(
+    input: Input<'a>,
+    parameter: &str,
+) -> Result<Option<&'a str>, Fault> {
     let Some(text) = input.text(parameter)? else { return Ok(None) };
     if (1..=ID_BYTES_MAX).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_graphic()) {
         return Ok(Some(text));
@@ -52,19 +55,19 @@ pub(crate) fn token<'a>(input: Input<'a>, parameter: &str) -> Result<Option<&'a 
         "{parameter} can only include alphanumeric and punctuation characters. 1 to \
          {ID_BYTES_MAX} in length"
     );
-    Err(Fault::value(parameter, text, reason))
+    Err(Fault::invalid_value(parameter, text, reason))
 }
 
 /// The FIFO settings of a queue or topic, which determine the IDs that a message requires.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Order {
+pub(crate) struct FifoRules {
     /// `queue` or `topic`.
-    pub of: &'static str,
+    pub resource: &'static str,
     pub is_fifo: bool,
     pub is_content_based: bool,
 }
 
-impl Order {
+impl FifoRules {
     /// Checks that the IDs required for FIFO are present.
     pub(crate) fn check(self, input: Input<'_>) -> Result<(), Fault> {
         if !self.is_fifo {
@@ -77,28 +80,33 @@ impl Order {
         Err(Fault::invalid(format!(
             "The {} should either have ContentBasedDeduplication enabled or \
              MessageDeduplicationId provided explicitly",
-            self.of
+            self.resource
         )))
     }
 
     /// Returns the message group ID and the deduplication ID; each is empty if absent.
     pub(crate) fn ids(self, input: Input<'_>, body: &[u8]) -> Result<(String, String), Fault> {
         self.check(input)?;
-        let deduplication_id = match (token(input, "MessageDeduplicationId")?, self.is_fifo) {
+        let deduplication_id = match (id_parameter(input, "MessageDeduplicationId")?, self.is_fifo)
+        {
             (Some(id), true) => id.to_owned(),
-            (Some(id), false) => return Err(self.misplaced("MessageDeduplicationId", id)),
+            (Some(id), false) => return Err(self.invalid_for_type("MessageDeduplicationId", id)),
             // Must match SQS: consumers see this ID, and other senders may pass it explicitly.
             (None, true) => hex(digest::digest(&digest::SHA256, body)),
             (None, false) => String::new(),
         };
-        Ok((token(input, "MessageGroupId")?.unwrap_or_default().to_owned(), deduplication_id))
+        Ok((
+            id_parameter(input, "MessageGroupId")?.unwrap_or_default().to_owned(),
+            deduplication_id,
+        ))
     }
 
     /// Creates the error for a parameter that is invalid for this queue or topic type. The
     /// ungrammatical wording is copied from SQS.
-    pub(crate) fn misplaced(self, parameter: &str, value: &str) -> Fault {
-        let of = self.of;
-        let reason = format!("The request include parameter that is not valid for this {of} type");
-        Fault::value(parameter, value, reason)
+    pub(crate) fn invalid_for_type(self, parameter: &str, value: &str) -> Fault {
+        let resource = self.resource;
+        let reason =
+            format!("The request include parameter that is not valid for this {resource} type");
+        Fault::invalid_value(parameter, value, reason)
     }
 }

@@ -16,7 +16,7 @@ use crate::wire::json::Document;
 const HEADER: &str = "kontiki.sqs.notification";
 
 /// Builds the header that marks a message as a notification.
-pub(crate) fn mark(topic: &str, id: Uuid, subject: Option<&str>, now_ms: i64) -> Header {
+pub(crate) fn envelope_header(topic: &str, id: Uuid, subject: Option<&str>, now_ms: i64) -> Header {
     let time = DateTime::from_timestamp_millis(now_ms).unwrap_or_default();
     let mut fields = json!({
         "Type": "Notification",
@@ -34,7 +34,7 @@ pub(crate) fn mark(topic: &str, id: Uuid, subject: Option<&str>, now_ms: i64) ->
 pub(crate) fn body(headers: &[Header], message: &str) -> Option<String> {
     let mut fields: Document = serde_json::from_str(header(headers, HEADER)?).ok()?;
     fields.insert("Message".to_owned(), message.into());
-    let Attributes(attributes) = Attributes::of(headers, |_| true);
+    let Attributes(attributes) = Attributes::from_headers(headers, |_| true);
     if !attributes.is_empty() {
         let all = attributes.iter();
         let all = all.map(|(name, it)| (*name, json!({"Type": it.data_type, "Value": it.text()})));

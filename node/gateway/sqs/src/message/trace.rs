@@ -9,20 +9,22 @@ use super::header;
 
 /// The only system attribute that a sender may set.
 pub(crate) const ATTRIBUTE: &str = "AWSTraceHeader";
-const STORED: &str = "kontiki.sqs.trace";
+const X_RAY_HEADER: &str = "kontiki.sqs.trace";
 const W3C: &str = "traceparent";
 
 /// Stores the X-Ray header unchanged, and also as `traceparent` unless the message has one.
 pub(crate) fn store(text: &str, headers: &mut Vec<Header>) {
-    headers.push(Header::new(STORED, text.to_owned()));
+    headers.push(Header::new(X_RAY_HEADER, text.to_owned()));
     if let Some(parent) = to_w3c(text).filter(|_| headers.iter().all(|it| it.name != W3C)) {
         headers.extend([Header::new(W3C, parent), type_header(W3C, "")]);
     }
 }
 
 /// Returns the `AWSTraceHeader` of a stored message.
-pub(crate) fn of(headers: &[Header]) -> Option<Cow<'_, str>> {
-    header(headers, STORED).map(Cow::from).or_else(|| Some(from_w3c(header(headers, W3C)?)?.into()))
+pub(crate) fn from_headers(headers: &[Header]) -> Option<Cow<'_, str>> {
+    header(headers, X_RAY_HEADER)
+        .map(Cow::from)
+        .or_else(|| Some(from_w3c(header(headers, W3C)?)?.into()))
 }
 
 fn to_w3c(text: &str) -> Option<String> {

@@ -29,7 +29,7 @@ pub(crate) enum Effect {
 }
 
 /// The principal and action that a policy is evaluated for.
-pub(crate) struct Question<'a> {
+pub(crate) struct AccessRequest<'a> {
     pub user: &'a str,
     pub roles: &'a [String],
     pub action: Sqs,
@@ -53,7 +53,7 @@ struct Statement {
 
 #[derive(Debug)]
 enum Principal {
-    Everybody,
+    Any,
     /// The queue's own account. As in AWS, allowing it defers to the account's own rules.
     OwnAccount,
     User(String),
@@ -63,60 +63,61 @@ enum Principal {
 
 #[derive(Debug)]
 struct Condition {
-    key: Key,
+    key: ConditionKey,
     has_wildcards: bool,
     /// The condition holds if any value matches.
     values: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Key {
+enum ConditionKey {
     SourceArn,
     SourceAccount,
 }
 
 impl Policy {
     /// Evaluates the policy. Returns `None` if no statement applies.
-    pub(crate) fn decide(&self, question: &Question<'_>) -> Option<Effect> {
-        self.0.iter().filter(|one| one.applies(question)).map(|one| one.effect).max()
+    pub(crate) fn evaluate(&self, request: &AccessRequest<'_>) -> Option<Effect> {
+        self.0.iter().filter(|one| one.applies(request)).map(|one| one.effect).max()
     }
 
-    fn denying_all() -> Self {
-        let (principals, actions) = (vec![Principal::Everybody], Sqs::ALL.to_vec());
+    fn deny_all() -> Self {
+        let (principals, actions) = (vec![Principal::Any], Sqs::ALL.to_vec());
         Self(vec![Statement { effect: Effect::Deny, principals, actions, conditions: Vec::new() }])
     }
 }
 
 impl Statement {
-    fn applies(&self, question: &Question<'_>) -> bool {
-        let is_meant = |principal: &Principal| match principal {
-            Principal::Everybody => true,
+    fn applies(&self, request: &AccessRequest<'_>) -> bool {
+        let matches_principal = |principal: &Principal| match principal {
+            Principal::Any => true,
             Principal::OwnAccount => self.effect == Effect::Deny,
-            Principal::User(name) => name == question.user,
-            Principal::Role(name) => question.roles.contains(name),
-            Principal::Sns => question.topic.is_some(),
+            Principal::User(name) => name == request.user,
+            Principal::Role(name) => request.roles.contains(name),
+            Principal::Sns => request.topic.is_some(),
         };
-        self.actions.contains(&question.action)
-            && self.principals.iter().any(is_meant)
-            && self.conditions.iter().all(|condition| condition.holds(question))
+        self.actions.contains(&request.action)
+            && self.principals.iter().any(matches_principal)
+            && self.conditions.iter().all(|condition| condition.holds(request))
     }
 }
 
 impl Condition {
-    fn holds(&self, question: &Question<'_>) -> bool {
+    fn holds(&self, request: &AccessRequest<'_>) -> bool {
         // Only messages from a topic have a source.
-        let Some(topic) = question.topic else { return false };
+        let Some(topic) = request.topic else { return false };
         let actual = match self.key {
-            Key::SourceArn => topic,
-            Key::SourceAccount => question.account,
+            ConditionKey::SourceArn => topic,
+            ConditionKey::SourceAccount => request.account,
         };
-        let fits = |value: &String| value == actual || self.has_wildcards && like(value, actual);
-        self.values.iter().any(fits)
+        let matches_value =
+            |value: &String| value == actual || self.has_wildcards && wildcard_match(value, actual);
+        self.values.iter().any(matches_value)
     }
 }
 
 /// Whether `text` matches `pattern`, where `*` matches any sequence and `?` any single byte.
-fn like(pattern: &str, text: &str) -> bool {
+fn wildcard_match(pattern: &str, text: &str) -> bool {
     let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
     let (mut in_pattern, mut in_text) = (0, 0);
     // Only the most recent `*` ever needs backtracking.
@@ -142,14 +143,18 @@ fn like(pattern: &str, text: &str) -> bool {
 
 /// A cache of compiled policies, keyed by queue ID and settings version.
 #[derive(Default)]
-pub(crate) struct Policies(RwLock<HashMap<(u64, u64), Arc<Policy>>>);
+pub(crate) struct PolicyCache(RwLock<HashMap<(u64, u64), Arc<Policy>>>);
 
-impl Policies {
-    pub(crate) fn of(&self, queue: &QueueInfo, options: &Options) -> Option<Arc<Policy>> {
+impl PolicyCache {
+    pub(crate) fn get_or_compile(
+        &self,
+        queue: &QueueInfo,
+        options: &Options,
+    ) -> Option<Arc<Policy>> {
         let text = queue.settings.labels.get(LABEL)?;
         let key = (queue.id, queue.settings_version);
-        if let Some(known) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
-            return Some(Arc::clone(known));
+        if let Some(cached) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
+            return Some(Arc::clone(cached));
         }
         // Other protocols can set the label without validation. Fail closed.
         let policy = Arc::new(Policy::parse(text, &queue.name, options).unwrap_or_else(|why| {
@@ -158,7 +163,7 @@ impl Policies {
                 why,
                 "invalid queue policy; denying all SQS requests"
             );
-            Policy::denying_all()
+            Policy::deny_all()
         }));
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= CACHED_MAX {

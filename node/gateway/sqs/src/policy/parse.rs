@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::{Condition, Effect, Key, Policy, Principal, Statement, like};
+use super::{Condition, ConditionKey, Effect, Policy, Principal, Statement, wildcard_match};
 use crate::action::Sqs;
 use crate::names::is_account;
 use crate::options::Options;
@@ -22,8 +22,8 @@ impl Policy {
                 text.len()
             ));
         }
-        let policy = json::document(text)?;
-        only(&policy, &["Version", "Id", "Statement"])?;
+        let policy = json::parse_document(text)?;
+        check_elements(&policy, &["Version", "Id", "Statement"])?;
         if policy.get("Version").is_some_and(|it| it != "2012-10-17" && it != "2008-10-17") {
             return Err("Version must be 2012-10-17 or 2008-10-17".to_owned());
         }
@@ -35,7 +35,7 @@ impl Policy {
         for fields in statements {
             let fields = fields.as_object().ok_or("A statement must be an object")?;
             let statement = statement(fields, &options.account)?;
-            if is_about(fields.get("Resource"), queue, &options.account)? {
+            if matches_resource(fields.get("Resource"), queue, &options.account)? {
                 compiled.push(statement);
             }
         }
@@ -44,7 +44,7 @@ impl Policy {
 }
 
 fn statement(fields: &Document, account: &str) -> Result<Statement, String> {
-    only(fields, &["Sid", "Effect", "Principal", "Action", "Resource", "Condition"])?;
+    check_elements(fields, &["Sid", "Effect", "Principal", "Action", "Resource", "Condition"])?;
     let field = |name: &str| fields.get(name).ok_or_else(|| format!("{name} is missing"));
     let effect = match field("Effect")?.as_str() {
         Some("Allow") => Effect::Allow,
@@ -60,14 +60,14 @@ fn statement(fields: &Document, account: &str) -> Result<Statement, String> {
 }
 
 /// Whether a statement's `Resource` matches `queue`. As in all ARNs, the region is ignored.
-fn is_about(resources: Option<&Value>, queue: &str, account: &str) -> Result<bool, String> {
+fn matches_resource(resources: Option<&Value>, queue: &str, account: &str) -> Result<bool, String> {
     let Some(resources) = resources else { return Ok(true) };
     let own = format!("{account}:{queue}");
     let mut matches = false;
-    for resource in texts("Resource", resources)? {
+    for resource in strings("Resource", resources)? {
         matches |= match resource.splitn(5, ':').collect::<Vec<_>>()[..] {
             ["*"] | ["arn", _, "sqs", "*"] => true,
-            ["arn", _, "sqs", _, rest] => like(rest, &own),
+            ["arn", _, "sqs", _, rest] => wildcard_match(rest, &own),
             _ => return Err(format!("The resource {resource} is not a queue ARN")),
         };
     }
@@ -76,11 +76,11 @@ fn is_about(resources: Option<&Value>, queue: &str, account: &str) -> Result<boo
 
 fn principals(value: &Value, account: &str) -> Result<Vec<Principal>, String> {
     if value == "*" {
-        return Ok(vec![Principal::Everybody]);
+        return Ok(vec![Principal::Any]);
     }
     let mut all = Vec::new();
     for (kind, names) in value.as_object().ok_or("Principal must be * or an object")? {
-        for name in texts("Principal", names)? {
+        for name in strings("Principal", names)? {
             all.push(principal(kind, name, account).ok_or_else(|| {
                 format!(
                     "The principal {kind} {name} is not supported: use *, an account, \
@@ -94,19 +94,19 @@ fn principals(value: &Value, account: &str) -> Result<Vec<Principal>, String> {
 }
 
 fn principal(kind: &str, name: &str, own: &str) -> Option<Principal> {
-    let (account, who) = match (kind, name.strip_prefix("arn:aws:iam::")) {
+    let (account, identity) = match (kind, name.strip_prefix("arn:aws:iam::")) {
         ("Service", _) if name == "sns.amazonaws.com" => return Some(Principal::Sns),
-        ("AWS", _) if name == "*" => return Some(Principal::Everybody),
+        ("AWS", _) if name == "*" => return Some(Principal::Any),
         ("AWS", Some(rest)) if !rest.contains(['*', '?']) => rest.split_once(':')?,
         ("AWS", None) => (name, "root"),
         _ => return None,
     };
-    match (who.split_once('/'), account == own) {
+    match (identity.split_once('/'), account == own) {
         (Some(("user", name)), true) => Some(Principal::User(name.to_owned())),
         (Some(("role", name)), true) => Some(Principal::Role(name.to_owned())),
-        (None, true) if who == "root" => Some(Principal::OwnAccount),
+        (None, true) if identity == "root" => Some(Principal::OwnAccount),
         // A cluster has one account, so another account maps to the role of the same name.
-        (None, false) if who == "root" && is_account(account) => {
+        (None, false) if identity == "root" && is_account(account) => {
             Some(Principal::Role(account.to_owned()))
         }
         _ => None,
@@ -114,9 +114,12 @@ fn principal(kind: &str, name: &str, own: &str) -> Option<Principal> {
 }
 
 fn actions(value: &Value) -> Result<Vec<Sqs>, String> {
-    let patterns = texts("Action", value)?;
+    let patterns = strings("Action", value)?;
     let names = |pattern: &str, action: &Sqs| {
-        like(&pattern.to_lowercase(), &format!("sqs:{}", action.permission().to_lowercase()))
+        wildcard_match(
+            &pattern.to_lowercase(),
+            &format!("sqs:{}", action.permission().to_lowercase()),
+        )
     };
     let is_unknown = |pattern: &&&str| !Sqs::ALL.iter().any(|action| names(pattern, action));
     if let Some(unknown) = patterns.iter().find(is_unknown) {
@@ -144,18 +147,18 @@ fn conditions(value: &Value) -> Result<Vec<Condition>, String> {
                 _ => return Err(unsupported()),
             };
             let key = match name.to_lowercase().as_str() {
-                "aws:sourcearn" => Key::SourceArn,
-                "aws:sourceaccount" => Key::SourceAccount,
+                "aws:sourcearn" => ConditionKey::SourceArn,
+                "aws:sourceaccount" => ConditionKey::SourceAccount,
                 _ => return Err(unsupported()),
             };
-            let values = texts(name, values)?.into_iter().map(str::to_owned).collect();
+            let values = strings(name, values)?.into_iter().map(str::to_owned).collect();
             all.push(Condition { key, has_wildcards, values });
         }
     }
     Ok(all)
 }
 
-fn only(fields: &Document, known: &[&str]) -> Result<(), String> {
+fn check_elements(fields: &Document, known: &[&str]) -> Result<(), String> {
     match fields.keys().find(|name| !known.contains(&name.as_str())) {
         Some(name) => {
             Err(format!("{name} is not supported (supported elements: {})", known.join(", ")))
@@ -169,7 +172,7 @@ pub(crate) fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
-fn texts<'a>(name: &str, value: &'a Value) -> Result<Vec<&'a str>, String> {
+fn strings<'a>(name: &str, value: &'a Value) -> Result<Vec<&'a str>, String> {
     let all: Option<Vec<&str>> = one_or_many(value).iter().map(Value::as_str).collect();
     let all = all.filter(|all| !all.is_empty());
     let all = all.ok_or_else(|| format!("{name} must be one or more strings"))?;

@@ -17,13 +17,14 @@ fn parse(statements: &Value) -> Result<Policy, String> {
 
 fn decide(statements: &Value, topic: Option<&str>) -> Option<Effect> {
     let (roles, action) = (&["workers", "111122223333"].map(str::to_owned), Sqs::SendMessageBatch);
-    let question = Question { user: "ann", roles, action, topic, account: "000000000000" };
-    parse(statements).unwrap().decide(&question)
+    let request = AccessRequest { user: "ann", roles, action, topic, account: "000000000000" };
+    parse(statements).unwrap().evaluate(&request)
 }
 
 #[test]
 fn a_statement_applies_to_its_principals_actions_and_queues() {
-    let iam = |who| json!({"Principal": {"AWS": format!("arn:aws:iam::000000000000:{who}")}});
+    let iam =
+        |identity| json!({"Principal": {"AWS": format!("arn:aws:iam::000000000000:{identity}")}});
     for (fields, applies) in [
         (iam("user/ann"), true),
         (iam("user/bob"), false),
@@ -43,21 +44,21 @@ fn a_statement_applies_to_its_principals_actions_and_queues() {
 }
 
 #[test]
-fn a_denial_wins() {
+fn deny_overrides_allow() {
     let deny = statement(&json!({"Effect": "Deny", "Principal": {"AWS": "000000000000"}}));
     let allow = statement(&json!({}));
     assert_eq!(decide(&json!([allow, deny, allow]), None), Some(Effect::Deny));
 }
 
 #[test]
-fn a_condition_on_the_source_holds_only_for_that_topic() {
+fn a_source_condition_matches_only_its_topic() {
     let only = statement(&json!({"Condition": {"ArnEquals": {"aws:SourceArn": TOPIC}}}));
     let decided = [Some(TOPIC), Some(&TOPIC[1..]), None].map(|topic| decide(&only, topic));
     assert_eq!(decided, [Some(Effect::Allow), None, None]);
 }
 
 #[test]
-fn what_is_not_evaluated_is_refused_by_name() {
+fn unsupported_elements_are_rejected_by_name() {
     for (fields, named) in [
         (json!({"NotAction": "sqs:*"}), "NotAction"),
         (json!({"Condition": {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}}), "IpAddress"),
@@ -67,8 +68,8 @@ fn what_is_not_evaluated_is_refused_by_name() {
         (json!({"Resource": "arn:aws:sqs:*:*:${aws:username}"}), "Variables"),
         (json!({"Effect": "allow"}), "Effect"),
     ] {
-        let why = parse(&statement(&fields)).unwrap_err();
-        assert!(why.contains(named), "{why}");
+        let reason = parse(&statement(&fields)).unwrap_err();
+        assert!(reason.contains(named), "{reason}");
     }
     let twice = Policy::parse(r#"{"Statement":[],"Statement":[]}"#, "jobs", &Options::default());
     assert!(twice.unwrap_err().contains("duplicate key"));

@@ -33,14 +33,14 @@ pub(crate) struct Signature {
     headers: String,
     time: String,
     valid_s: i64,
-    digits: String,
+    hex_value: String,
 }
 
 impl Signature {
-    pub(crate) fn of(head: &Parts) -> Result<Self, Fault> {
+    pub(crate) fn from_request(head: &Parts) -> Result<Self, Fault> {
         let signature = match head.headers.get("authorization") {
-            Some(value) => Self::in_header(head, value.to_str().unwrap_or_default())?,
-            None => Self::in_url(head.uri.query().unwrap_or_default())?,
+            Some(value) => Self::from_header(head, value.to_str().unwrap_or_default())?,
+            None => Self::from_query(head.uri.query().unwrap_or_default())?,
         };
         let names = || signature.headers.split(';');
         // Duplicate names would make a small request expensive to verify.
@@ -57,7 +57,7 @@ impl Signature {
         Ok(signature)
     }
 
-    fn in_header(head: &Parts, value: &str) -> Result<Self, Fault> {
+    fn from_header(head: &Parts, value: &str) -> Result<Self, Fault> {
         let fields = value.strip_prefix(ALGORITHM).ok_or_else(|| incomplete(ALGORITHM))?;
         let field = |name: &str| {
             let mut all = fields.split(',').filter_map(|field| field.trim().split_once('='));
@@ -72,13 +72,13 @@ impl Signature {
         Ok(Self {
             credential: field("Credential")?,
             headers: field("SignedHeaders")?,
-            digits: field("Signature")?,
+            hex_value: field("Signature")?,
             time: time.ok_or_else(|| incomplete("the X-Amz-Date header"))?,
             valid_s: SKEW_S,
         })
     }
 
-    fn in_url(query: &str) -> Result<Self, Fault> {
+    fn from_query(query: &str) -> Result<Self, Fault> {
         let query = Bytes::copy_from_slice(query.as_bytes());
         let field = |name: &str| {
             let found = query::pairs(&query).find(|(known, _)| known == name);
@@ -95,7 +95,7 @@ impl Signature {
         Ok(Self {
             credential: field("X-Amz-Credential")?,
             headers: field("X-Amz-SignedHeaders")?,
-            digits: field(canonical::SIGNATURE)?,
+            hex_value: field(canonical::SIGNATURE)?,
             time: field("X-Amz-Date")?,
             valid_s: valid_s
                 .ok_or_else(|| incomplete("X-Amz-Expires between 1 second and 7 days"))?,
@@ -103,7 +103,7 @@ impl Signature {
     }
 
     /// Returns the access key ID.
-    pub(crate) fn key(&self) -> &str {
+    pub(crate) fn access_key_id(&self) -> &str {
         self.credential.split('/').next().unwrap_or_default()
     }
 
@@ -117,8 +117,9 @@ impl Signature {
         let signed = signed.map_err(|_| incomplete("X-Amz-Date as YYYYMMDDTHHMMSSZ"))?;
         let scope: Vec<&str> = self.scope().splitn(4, '/').collect();
         let today = self.time.get(..8).unwrap_or_default();
-        let is_ours = matches!(scope[..], [day, _, "sqs" | "sns", "aws4_request"] if day == today);
-        if !is_ours || self.credential.len() > CREDENTIAL_BYTES_MAX {
+        let is_valid_scope =
+            matches!(scope[..], [day, _, "sqs" | "sns", "aws4_request"] if day == today);
+        if !is_valid_scope || self.credential.len() > CREDENTIAL_BYTES_MAX {
             let text = format!(
                 "Credential must be KEY/{today}/REGION/SERVICE/aws4_request, where SERVICE is sqs \
                  or sns."
@@ -141,7 +142,7 @@ impl Signature {
 
     /// Whether the signature is valid for this request and secret key.
     pub(crate) fn matches(&self, head: &Parts, body: &[u8], secret: &str) -> bool {
-        self.expected(head, body, secret).as_bytes().ct_eq(self.digits.as_bytes()).into()
+        self.expected(head, body, secret).as_bytes().ct_eq(self.hex_value.as_bytes()).into()
     }
 
     /// Computes the expected signature, in hexadecimal.

@@ -8,10 +8,10 @@ const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
 /// 20150830T123600Z.
 const SIGNED_MS: i64 = 1_440_938_160_000;
 
-fn get(uri: &str, service: &str, digits: &str) -> Parts {
+fn get(uri: &str, service: &str, hex_value: &str) -> Parts {
     let authorization = format!(
         "{ALGORITHM} Credential=AKIDEXAMPLE/20150830/us-east-1/{service}/aws4_request, \
-         SignedHeaders=host;x-amz-date, Signature={digits}"
+         SignedHeaders=host;x-amz-date, Signature={hex_value}"
     );
     let request = Request::get(uri)
         .header("host", "example.amazonaws.com")
@@ -22,7 +22,7 @@ fn get(uri: &str, service: &str, digits: &str) -> Parts {
 
 #[test]
 fn published_signatures_match_their_requests_and_no_others() {
-    for (uri, digits) in [
+    for (uri, hex_value) in [
         ("/", "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31"),
         ("//example//", "9a624bd73a37c9a373b5312afbebe7a714a789de108f0bdfe846570885f57e84"),
         (
@@ -30,17 +30,17 @@ fn published_signatures_match_their_requests_and_no_others() {
             "b97d918cfa904a5beff61c982a1b6f458b799221646efd99d3219ec94cdf2500",
         ),
     ] {
-        let head = get(uri, "service", digits);
-        let signature = Signature::of(&head).unwrap();
+        let head = get(uri, "service", hex_value);
+        let signature = Signature::from_request(&head).unwrap();
         assert!(signature.matches(&head, b"", SECRET), "{uri}");
         assert!(!signature.matches(&head, b"x", SECRET));
         assert!(!signature.matches(&head, b"", &SECRET[1..]));
-        assert!(!signature.matches(&get("/other", "service", digits), b"", SECRET));
+        assert!(!signature.matches(&get("/other", "service", hex_value), b"", SECRET));
     }
 }
 
 #[test]
-fn a_presigned_url_is_valid_for_as_long_as_it_says() {
+fn a_presigned_url_expires_after_x_amz_expires() {
     let presigned = |service: &str| {
         let uri = format!(
             "/?X-Amz-Algorithm={ALGORITHM}&X-Amz-Date=20150830T123600Z&X-Amz-Expires=3600\
@@ -50,7 +50,7 @@ fn a_presigned_url_is_valid_for_as_long_as_it_says() {
         );
         let mut head = get(&uri, "", "");
         head.headers.remove("authorization");
-        (Signature::of(&head).unwrap(), head)
+        (Signature::from_request(&head).unwrap(), head)
     };
     let (signature, head) = presigned("service");
     assert!(signature.matches(&head, b"", SECRET));
@@ -59,16 +59,19 @@ fn a_presigned_url_is_valid_for_as_long_as_it_says() {
 }
 
 #[test]
-fn clocks_may_differ_by_fifteen_minutes() {
-    let signature = Signature::of(&get("/", "sqs", "")).unwrap();
+fn clock_skew_of_fifteen_minutes_is_tolerated() {
+    let signature = Signature::from_request(&get("/", "sqs", "")).unwrap();
     let is_valid = |seconds: i64| signature.check_scope(SIGNED_MS + seconds * 1_000).is_ok();
     assert_eq!([-901, -900, 900, 901].map(is_valid), [false, true, true, false]);
 }
 
 #[test]
-fn another_service_and_an_unsigned_action_are_refused() {
+fn a_wrong_service_and_an_unsigned_target_are_rejected() {
     let mut head = get("/", "s3", "");
-    assert!(Signature::of(&head).unwrap().check_scope(SIGNED_MS).is_err());
+    assert!(Signature::from_request(&head).unwrap().check_scope(SIGNED_MS).is_err());
     head.headers.insert("x-amz-target", "AmazonSQS.DeleteQueue".parse().unwrap());
-    assert_eq!(Signature::of(&head).err().map(|it| it.code), Some(Code::IncompleteSignature));
+    assert_eq!(
+        Signature::from_request(&head).err().map(|it| it.code),
+        Some(Code::IncompleteSignature)
+    );
 }

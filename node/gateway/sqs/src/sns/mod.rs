@@ -11,8 +11,8 @@ mod topics;
 use kontiki_broker::exchanges::sns::{EXCHANGE_PREFIX as PREFIX, NOTIFICATION, RAW};
 
 use crate::action::Sns;
-use crate::call::Call;
-use crate::fault::{Fault, shown};
+use crate::call::RequestContext;
+use crate::fault::{Fault, truncated};
 use crate::options::UnknownAttributes;
 use crate::wire::{Member, Writer};
 
@@ -20,10 +20,14 @@ use crate::wire::{Member, Writer};
 const PAGE: u32 = 100;
 const ATTRIBUTES: Member = Member::query("Attributes.entry").with_entry("key", "value");
 
-pub(crate) async fn perform(action: Sns, call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+pub(crate) async fn dispatch(
+    action: Sns,
+    call: &RequestContext<'_>,
+    out: &mut Writer,
+) -> Result<(), Fault> {
     match action {
-        Sns::Publish => Box::pin(publish::one(call, out)).await,
-        Sns::PublishBatch => Box::pin(publish::many(call, out)).await,
+        Sns::Publish => Box::pin(publish::publish_one(call, out)).await,
+        Sns::PublishBatch => Box::pin(publish::publish_batch(call, out)).await,
         Sns::CreateTopic => Box::pin(topics::create(call, out)).await,
         Sns::DeleteTopic => Box::pin(topics::delete(call)).await,
         Sns::GetTopicAttributes => Box::pin(topics::get(call, out)).await,
@@ -34,22 +38,25 @@ pub(crate) async fn perform(action: Sns, call: &Call<'_>, out: &mut Writer) -> R
         Sns::SetSubscriptionAttributes => Box::pin(subscriptions::set(call)).await,
         Sns::ListSubscriptions => subscriptions::list(call, None, out),
         Sns::ListSubscriptionsByTopic => {
-            subscriptions::list(call, Some(&topics::Topic::of(call)?), out)
+            subscriptions::list(call, Some(&topics::AuthorizedTopic::from_request(call)?), out)
         }
     }
 }
 
-fn flag(name: &str, value: &str) -> Result<bool, Fault> {
-    value.to_lowercase().parse().map_err(|_| Fault::value(name, value, "Must be true or false"))
+fn parse_bool(name: &str, value: &str) -> Result<bool, Fault> {
+    value
+        .to_lowercase()
+        .parse()
+        .map_err(|_| Fault::invalid_value(name, value, "Must be true or false"))
 }
 
 /// Rejects or ignores an unsupported attribute, according to `sqs.unknown_attributes`.
-fn unsupported(call: &Call<'_>, name: &str, supported: &str) -> Result<(), Fault> {
+fn unsupported(call: &RequestContext<'_>, name: &str, supported: &str) -> Result<(), Fault> {
     // `Policy` is never ignored, because callers rely on it for security.
     if call.options().unknown_attributes == UnknownAttributes::Ignore && name != "Policy" {
         return Ok(());
     }
-    let name = shown(name);
+    let name = truncated(name);
     Err(Fault::invalid(format!(
         "The attribute {name} is not supported. Supported attributes: {supported}."
     )))

@@ -2,21 +2,21 @@
 
 use bytes::Bytes;
 use kontiki_broker::exchanges::{Publication, Publish};
-use kontiki_broker::queues::{Header, Outgoing};
+use kontiki_broker::queues::{Header, NewMessage};
 use uuid::Uuid;
 
-use super::topics::Topic;
+use super::topics::AuthorizedTopic;
 use super::{NOTIFICATION, PAGE, RAW, subscriptions};
-use crate::batch::{self, Batch};
-use crate::call::{Call, TIMEOUT};
+use crate::batch::{self, BatchMembers};
+use crate::call::{RequestContext, TIMEOUT};
 use crate::fault::Fault;
 use crate::message::attributes::Attributes;
 use crate::message::{self, notification};
-use crate::wire::json::document;
+use crate::wire::json::parse_document;
 use crate::wire::text::{as_xml_text, is_xml_char};
 use crate::wire::{Input, Member, Writer};
 
-const BATCH: Batch = Batch {
+const BATCH: BatchMembers = BatchMembers {
     entries: Member::query("PublishBatchRequestEntries.member"),
     successful: Member::query("Successful.member"),
     failed: Member::query("Failed.member"),
@@ -26,47 +26,52 @@ const BYTES_MAX: usize = 256 << 10;
 const SUBJECT_CHARS_MAX: usize = 100;
 
 /// A validated message from a request.
-struct Checked {
+struct ValidatedMessage {
     id: Uuid,
-    message: Outgoing,
+    message: NewMessage,
     /// The header that marks the message as a notification.
-    mark: Header,
+    envelope_header: Header,
     bytes: usize,
 }
 
-pub(super) async fn one(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
-    let topic = Topic::of(call)?;
-    let checked = read(call, &topic, call.input)?;
-    batch::check_message_bytes(checked.bytes, BYTES_MAX)?;
-    for outcome in publish(call, &topic, vec![Ok(checked)]).await? {
-        out.plain("MessageId", outcome?);
+pub(super) async fn publish_one(call: &RequestContext<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let topic = AuthorizedTopic::from_request(call)?;
+    let validated = parse_message(call, &topic, call.input)?;
+    batch::check_message_bytes(validated.bytes, BYTES_MAX)?;
+    for outcome in publish(call, &topic, vec![Ok(validated)]).await? {
+        out.unescaped("MessageId", outcome?);
     }
     Ok(())
 }
 
-pub(super) async fn many(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
-    let topic = Topic::of(call)?;
+pub(super) async fn publish_batch(
+    call: &RequestContext<'_>,
+    out: &mut Writer,
+) -> Result<(), Fault> {
+    let topic = AuthorizedTopic::from_request(call)?;
     let (ids, entries) = BATCH.read(call.input)?;
-    let all: Vec<_> = entries.into_iter().map(|entry| read(call, &topic, entry)).collect();
+    let all: Vec<_> = entries.into_iter().map(|entry| parse_message(call, &topic, entry)).collect();
     batch::check_bytes(all.iter().flatten().map(|it| it.bytes).sum(), BYTES_MAX)?;
     let outcomes = publish(call, &topic, all).await?;
-    BATCH.write(out, &ids, &outcomes, |out, id| out.plain("MessageId", id));
+    BATCH.write(out, &ids, &outcomes, |out, id| out.unescaped("MessageId", id));
     Ok(())
 }
 
 /// Publishes each message once per delivery format (raw or notification) in use.
 async fn publish(
-    call: &Call<'_>,
-    topic: &Topic,
-    all: Vec<Result<Checked, Fault>>,
+    call: &RequestContext<'_>,
+    topic: &AuthorizedTopic,
+    all: Vec<Result<ValidatedMessage, Fault>>,
 ) -> Result<Vec<Result<Uuid, Fault>>, Fault> {
     subscriptions::resume(call, topic).await?;
-    let keys = keys(call, topic)?;
+    let keys = routing_keys(call, topic)?;
     let mut messages = Vec::new();
-    for checked in all.iter().flatten() {
+    for validated in all.iter().flatten() {
         for &key in keys {
-            let (routing_key, mut message) = (key.to_owned(), checked.message.clone());
-            message.headers.extend((key == NOTIFICATION).then(|| checked.mark.clone()));
+            let (routing_key, mut message) = (key.to_owned(), validated.message.clone());
+            message
+                .headers
+                .extend((key == NOTIFICATION).then(|| validated.envelope_header.clone()));
             messages.push(Publication { routing_key, message, ..Publication::default() });
         }
     }
@@ -76,8 +81,8 @@ async fn publish(
         published = call.session.publish(Publish { exchange, messages, timeout: TIMEOUT }).await?;
     }
     let mut published = published.chunks(keys.len());
-    let outcome = |checked: Result<Checked, Fault>| {
-        let id = checked?.id;
+    let outcome = |validated: Result<ValidatedMessage, Fault>| {
+        let id = validated?.id;
         let failure = published.next().into_iter().flatten().find_map(|it| it.as_ref().err());
         failure.map_or(Ok(id), |error| Err(error.clone().into()))
     };
@@ -86,55 +91,68 @@ async fn publish(
 
 /// Returns the routing keys of the delivery formats that the topic's subscriptions use. Publishing
 /// in another format would count as unroutable.
-fn keys(call: &Call<'_>, topic: &Topic) -> Result<&'static [&'static str], Fault> {
+fn routing_keys(
+    call: &RequestContext<'_>,
+    topic: &AuthorizedTopic,
+) -> Result<&'static [&'static str], Fault> {
     let keys = call.gateway.catalog.active_keys(&topic.exchange.name, PAGE as usize + 1)?;
-    let is_wanted = |key: &str| keys.len() > PAGE as usize || keys.iter().any(|it| it == key);
-    Ok(match (is_wanted(RAW), is_wanted(NOTIFICATION)) {
+    let is_used = |key: &str| keys.len() > PAGE as usize || keys.iter().any(|it| it == key);
+    Ok(match (is_used(RAW), is_used(NOTIFICATION)) {
         (true, true) => &[RAW, NOTIFICATION],
         (false, true) => &[NOTIFICATION],
         (_, false) => &[RAW],
     })
 }
 
-fn read(call: &Call<'_>, topic: &Topic, input: Input<'_>) -> Result<Checked, Fault> {
-    let given = message::body(input, "Message")?;
+fn parse_message(
+    call: &RequestContext<'_>,
+    topic: &AuthorizedTopic,
+    input: Input<'_>,
+) -> Result<ValidatedMessage, Fault> {
+    let original = message::body(input, "Message")?;
     let body = match input.text("MessageStructure")? {
-        Some("json") => for_queues(input.required("Message")?)?,
-        _ => given.clone(),
+        Some("json") => sqs_payload(input.required("Message")?)?,
+        _ => original.clone(),
     };
     let subject = input.text("Subject")?;
     let is_line = |text: &str| {
         (1..=SUBJECT_CHARS_MAX).contains(&text.chars().count())
             && text.chars().all(|it| is_xml_char(it) && !it.is_control())
     };
-    if let Some(wrong) = subject.filter(|subject| !is_line(subject)) {
+    if let Some(invalid) = subject.filter(|subject| !is_line(subject)) {
         let reason = format!("Must be 1 to {SUBJECT_CHARS_MAX} printable characters");
-        return Err(Fault::value("Subject", wrong, reason));
+        return Err(Fault::invalid_value("Subject", invalid, reason));
     }
-    let (group, deduplication_id) = topic.order().ids(input, given)?;
+    let (group, deduplication_id) = topic.fifo_rules().ids(input, original)?;
     let attributes = Attributes::read(input, Member::query("MessageAttributes.entry"))?;
     let (id, headers) = (call.gateway.unique_id(), attributes.headers());
-    Ok(Checked {
+    Ok(ValidatedMessage {
         id,
-        message: Outgoing {
+        message: NewMessage {
             body,
             headers,
             group,
             deduplication_id,
             deduplication_namespace: topic.deduplication_namespace(call),
-            ..Outgoing::default()
+            ..NewMessage::default()
         },
-        mark: notification::mark(&topic.arn, id, subject, call.session.wall_ms()),
-        bytes: given.len() + attributes.bytes(),
+        envelope_header: notification::envelope_header(
+            &topic.arn,
+            id,
+            subject,
+            call.session.wall_ms(),
+        ),
+        bytes: original.len() + attributes.size_bytes(),
     })
 }
 
 /// Selects the SQS payload of a message with `MessageStructure=json`.
-fn for_queues(message: &str) -> Result<Bytes, Fault> {
-    let texts = document(message).map_err(|why| Fault::value("Message", message, why))?;
+fn sqs_payload(message: &str) -> Result<Bytes, Fault> {
+    let texts =
+        parse_document(message).map_err(|why| Fault::invalid_value("Message", message, why))?;
     let text = |key| texts.get(key).and_then(serde_json::Value::as_str);
     let chosen = text("default").map(|default| text("sqs").unwrap_or(default));
     let chosen = chosen.filter(|text| !text.is_empty() && as_xml_text(text.as_bytes()).is_some());
     let reason = "Must have a default entry, and each entry must be a valid message";
-    Ok(chosen.ok_or_else(|| Fault::value("Message", message, reason))?.to_owned().into())
+    Ok(chosen.ok_or_else(|| Fault::invalid_value("Message", message, reason))?.to_owned().into())
 }

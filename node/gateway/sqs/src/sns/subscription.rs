@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_broker::exchanges::{Argument, Bound, FilterText, Language, PatternSyntax, To};
+use kontiki_broker::exchanges::{
+    Argument, BindingSpec, BindingTarget, FilterText, Language, PatternSyntax,
+};
 
-use super::{NOTIFICATION, PREFIX, RAW, flag, unsupported};
-use crate::call::Call;
+use super::{NOTIFICATION, PREFIX, RAW, parse_bool, unsupported};
+use crate::call::RequestContext;
 use crate::fault::Fault;
 use crate::names;
 use crate::options::Options;
-use crate::wire::json::document;
+use crate::wire::json::parse_document;
 
 /// The binding argument that records `FilterPolicyScope=MessageBody`, even without a filter policy.
 const ON_BODY: &str = "sns.filter-on-body";
@@ -23,36 +25,37 @@ pub(super) struct Subscription {
     pub exchange: String,
     pub queue: String,
     pub is_raw: bool,
-    pub is_on_body: bool,
+    pub filters_on_body: bool,
     pub policy: Option<String>,
 }
 
 impl Subscription {
     /// Returns the subscription that a binding represents, if any.
-    pub(super) fn of(bound: &Bound) -> Option<Self> {
-        let To::Queue(queue) = &bound.to else { return None };
-        let is_ours =
-            bound.source.starts_with(PREFIX) && [RAW, NOTIFICATION].contains(&&*bound.key);
-        is_ours.then(|| Self {
-            exchange: bound.source.clone(),
+    pub(super) fn from_binding(binding: &BindingSpec) -> Option<Self> {
+        let BindingTarget::Queue(queue) = &binding.to else { return None };
+        let is_subscription =
+            binding.source.starts_with(PREFIX) && [RAW, NOTIFICATION].contains(&&*binding.key);
+        is_subscription.then(|| Self {
+            exchange: binding.source.clone(),
             queue: queue.clone(),
-            is_raw: bound.key == RAW,
-            is_on_body: bound.arguments.iter().any(|argument| argument.name == ON_BODY),
-            policy: bound.filter.as_ref().map(|filter| filter.text.clone()),
+            is_raw: binding.key == RAW,
+            filters_on_body: binding.arguments.iter().any(|argument| argument.name == ON_BODY),
+            policy: binding.filter.as_ref().map(|filter| filter.text.clone()),
         })
     }
 
-    pub(super) fn binding(&self) -> Bound {
+    pub(super) fn binding(&self) -> BindingSpec {
         let language =
-            if self.is_on_body { Language::PolicyOnBody } else { Language::PolicyOnHeaders };
+            if self.filters_on_body { Language::PolicyOnBody } else { Language::PolicyOnHeaders };
         let digest = self.policy.as_ref().map(|text| Argument {
             name: DIGEST.to_owned(),
             value: Some(names::uuid(b"", text.as_bytes()).to_string().into_bytes()),
         });
-        let on_body = self.is_on_body.then(|| Argument { name: ON_BODY.to_owned(), value: None });
-        Bound {
+        let on_body =
+            self.filters_on_body.then(|| Argument { name: ON_BODY.to_owned(), value: None });
+        BindingSpec {
             source: self.exchange.clone(),
-            to: To::Queue(self.queue.clone()),
+            to: BindingTarget::Queue(self.queue.clone()),
             key: if self.is_raw { RAW } else { NOTIFICATION }.to_owned(),
             syntax: PatternSyntax::Amqp,
             arguments: digest.into_iter().chain(on_body).collect(),
@@ -61,18 +64,28 @@ impl Subscription {
         }
     }
 
-    pub(super) fn set(&mut self, call: &Call<'_>, name: &str, value: &str) -> Result<(), Fault> {
+    pub(super) fn set(
+        &mut self,
+        call: &RequestContext<'_>,
+        name: &str,
+        value: &str,
+    ) -> Result<(), Fault> {
         match (name, value) {
-            ("RawMessageDelivery", _) => self.is_raw = flag(name, value)?,
+            ("RawMessageDelivery", _) => self.is_raw = parse_bool(name, value)?,
             ("FilterPolicy", "") => self.policy = None,
             ("FilterPolicy", _) => {
-                let fields = document(value).map_err(|why| Fault::value(name, value, why))?;
+                let fields = parse_document(value)
+                    .map_err(|reason| Fault::invalid_value(name, value, reason))?;
                 self.policy = (!fields.is_empty()).then(|| value.to_owned());
             }
-            ("FilterPolicyScope", "MessageAttributes") => self.is_on_body = false,
-            ("FilterPolicyScope", "MessageBody") => self.is_on_body = true,
+            ("FilterPolicyScope", "MessageAttributes") => self.filters_on_body = false,
+            ("FilterPolicyScope", "MessageBody") => self.filters_on_body = true,
             ("FilterPolicyScope", _) => {
-                return Err(Fault::value(name, value, "Must be MessageAttributes or MessageBody"));
+                return Err(Fault::invalid_value(
+                    name,
+                    value,
+                    "Must be MessageAttributes or MessageBody",
+                ));
             }
             _ => unsupported(call, name, "RawMessageDelivery, FilterPolicy and FilterPolicyScope")?,
         }
@@ -101,7 +114,7 @@ impl Subscription {
         all.push(("PendingConfirmation", "false".to_owned()));
         all.push(("RawMessageDelivery", self.is_raw.to_string()));
         if let Some(policy) = &self.policy {
-            let scope = if self.is_on_body { "MessageBody" } else { "MessageAttributes" };
+            let scope = if self.filters_on_body { "MessageBody" } else { "MessageAttributes" };
             all.extend([("FilterPolicy", policy.clone()), ("FilterPolicyScope", scope.to_owned())]);
         }
         all

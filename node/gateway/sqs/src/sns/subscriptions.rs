@@ -3,59 +3,59 @@
 use std::borrow::Cow;
 
 use kontiki_broker::exchanges::sns::NEEDS_POLICY_LABEL;
-use kontiki_broker::exchanges::{Bound, Ends, To};
+use kontiki_broker::exchanges::{BindingQuery, BindingSpec, BindingTarget};
 
 use super::subscription::Subscription;
-use super::topics::Topic;
+use super::topics::AuthorizedTopic;
 use super::{ATTRIBUTES, PAGE};
 use crate::action::Sqs;
-use crate::call::{Call, Queue};
+use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
 use crate::gateway::Gateway;
-use crate::policy::{Effect, Question};
+use crate::policy::{AccessRequest, Effect};
 use crate::wire::{Member, Writer};
 
 /// A subscription with its bindings, oldest first. There are several only after an interrupted
 /// update.
-struct Found {
+struct StoredSubscription {
     subscription: Subscription,
-    bindings: Vec<Bound>,
+    bindings: Vec<BindingSpec>,
 }
 
-pub(super) async fn subscribe(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+pub(super) async fn subscribe(call: &RequestContext<'_>, out: &mut Writer) -> Result<(), Fault> {
     call.session.catalog_barrier().await?;
-    let topic = Topic::of(call)?;
+    let topic = AuthorizedTopic::from_request(call)?;
     let protocol = call.input.required("Protocol")?;
     if protocol != "sqs" {
-        return Err(Fault::value("Protocol", protocol, "Only sqs is supported"));
+        return Err(Fault::invalid_value("Protocol", protocol, "Only sqs is supported"));
     }
     let endpoint = call.input.required("Endpoint")?;
-    let wrong = |why: &str| Fault::value("Endpoint", endpoint, why);
-    let name = call.options().name_in_arn("sqs", endpoint).map_err(|why| wrong(&why))?;
+    let invalid = |reason: &str| Fault::invalid_value("Endpoint", endpoint, reason);
+    let name = call.options().name_in_arn("sqs", endpoint).map_err(|reason| invalid(&reason))?;
     let queue = call.queue_named(name, Sqs::SendMessage, Some(&topic.arn))?;
-    if queue.info.settings.fifo && !topic.order().is_fifo {
-        return Err(wrong("FIFO SQS Queues can not be subscribed to standard SNS topics"));
+    if queue.info.settings.fifo && !topic.fifo_rules().is_fifo {
+        return Err(invalid("FIFO SQS Queues can not be subscribed to standard SNS topics"));
     }
     let exchange = topic.exchange.name.clone();
     let plain = Subscription { exchange, queue: name.to_owned(), ..Subscription::default() };
-    let known = find(call, &topic, &plain.id())?.map(|found| found.subscription);
-    let mut wanted = known.clone().unwrap_or(plain);
+    let existing = find(call, &topic, &plain.id())?.map(|found| found.subscription);
+    let mut requested = existing.clone().unwrap_or(plain);
     for (name, value) in call.input.text_map(ATTRIBUTES)? {
-        wanted.set(call, name, value)?;
+        requested.set(call, name, value)?;
     }
-    match known {
-        Some(known) if known != wanted => {
+    match existing {
+        Some(existing) if existing != requested => {
             return Err(Fault::invalid("Subscription already exists with different attributes."));
         }
-        Some(_) if !is_suspended(call, &wanted)? => call.session.catalog_everywhere().await,
-        Some(_) | None => drop(queue.session.bind(binding(&wanted, Some(&queue))).await?),
+        Some(_) if !is_suspended(call, &requested)? => call.session.await_catalog_sync().await,
+        Some(_) | None => drop(queue.session.bind(binding(&requested, Some(&queue))).await?),
     }
-    out.text("SubscriptionArn", &format!("{}:{}", topic.arn, wanted.id()));
+    out.text("SubscriptionArn", &format!("{}:{}", topic.arn, requested.id()));
     Ok(())
 }
 
 /// Builds a subscription's binding, labeled if only the queue's policy authorizes it.
-fn binding(subscription: &Subscription, queue: Option<&Queue<'_>>) -> Bound {
+fn binding(subscription: &Subscription, queue: Option<&AuthorizedQueue<'_>>) -> BindingSpec {
     let mut bound = subscription.binding();
     if queue.is_some_and(|queue| matches!(queue.session, Cow::Owned(_))) {
         bound.labels.insert(NEEDS_POLICY_LABEL.to_owned(), true.to_string());
@@ -64,24 +64,32 @@ fn binding(subscription: &Subscription, queue: Option<&Queue<'_>>) -> Bound {
 }
 
 /// Whether a subscription is suspended although its queue exists.
-fn is_suspended(call: &Call<'_>, subscription: &Subscription) -> Result<bool, Fault> {
+fn is_suspended(call: &RequestContext<'_>, subscription: &Subscription) -> Result<bool, Fault> {
     let all = call.gateway.catalog.resumable_bindings(&subscription.exchange)?;
-    Ok(all.iter().any(|it| matches!(&it.bound.to, To::Queue(name) if *name == subscription.queue)))
+    Ok(all
+        .iter()
+        .any(|it| matches!(&it.spec.to, BindingTarget::Queue(name) if *name == subscription.queue)))
 }
 
 /// Resumes subscriptions whose queues were recreated with a policy that allows the topic to send.
 /// If no policy is involved, the catalog has already resumed them on queue creation.
-pub(super) async fn resume(call: &Call<'_>, topic: &Topic) -> Result<(), Fault> {
+pub(super) async fn resume(
+    call: &RequestContext<'_>,
+    topic: &AuthorizedTopic,
+) -> Result<(), Fault> {
     let Gateway { catalog, policies, options, .. } = call.gateway;
     for listed in catalog.resumable_bindings(&topic.exchange.name)? {
-        let To::Queue(name) = &listed.bound.to else { continue };
+        let BindingTarget::Queue(name) = &listed.spec.to else { continue };
         let Ok(queue) = catalog.queue_info(name) else { continue };
         // The principal is the topic, not the publishing user.
         let (action, topic, account) = (Sqs::SendMessage, Some(&*topic.arn), &*options.account);
-        let question = Question { user: "", roles: &[], action, topic, account };
-        let is_permitted = match policies.of(&queue, options).and_then(|it| it.decide(&question)) {
+        let access_request = AccessRequest { user: "", roles: &[], action, topic, account };
+        let is_permitted = match policies
+            .get_or_compile(&queue, options)
+            .and_then(|it| it.evaluate(&access_request))
+        {
             Some(effect) => effect == Effect::Allow,
-            None => !listed.bound.labels.contains_key(NEEDS_POLICY_LABEL),
+            None => !listed.spec.labels.contains_key(NEEDS_POLICY_LABEL),
         };
         if is_permitted {
             Box::pin(catalog.resume_binding(&listed, queue.id)).await?;
@@ -91,8 +99,8 @@ pub(super) async fn resume(call: &Call<'_>, topic: &Topic) -> Result<(), Fault> 
 }
 
 /// Deletes a subscription. Succeeds if it does not exist.
-pub(super) async fn unsubscribe(call: &Call<'_>) -> Result<(), Fault> {
-    let (topic, Found { subscription, bindings }) = match named(call) {
+pub(super) async fn unsubscribe(call: &RequestContext<'_>) -> Result<(), Fault> {
+    let (topic, StoredSubscription { subscription, bindings }) = match find_by_arn(call) {
         Err(fault) if fault.code == Code::ResourceNotFoundException => return Ok(()),
         found => found?,
     };
@@ -105,15 +113,15 @@ pub(super) async fn unsubscribe(call: &Call<'_>) -> Result<(), Fault> {
     Ok(())
 }
 
-pub(super) fn get(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
-    let (_, found) = named(call)?;
+pub(super) fn get(call: &RequestContext<'_>, out: &mut Writer) -> Result<(), Fault> {
+    let (_, found) = find_by_arn(call)?;
     out.text_map(ATTRIBUTES, found.subscription.attributes(call.options()));
     Ok(())
 }
 
-pub(super) async fn set(call: &Call<'_>) -> Result<(), Fault> {
-    let _editing = call.gateway.editing.lock().await;
-    let (topic, Found { mut subscription, bindings }) = named(call)?;
+pub(super) async fn set(call: &RequestContext<'_>) -> Result<(), Fault> {
+    let _guard = call.gateway.edit_lock.lock().await;
+    let (topic, StoredSubscription { mut subscription, bindings }) = find_by_arn(call)?;
     let value = call.input.text("AttributeValue")?.unwrap_or_default();
     subscription.set(call, call.input.required("AttributeName")?, value)?;
     let queue = match call.queue_named(&subscription.queue, Sqs::SendMessage, Some(&topic.arn)) {
@@ -132,22 +140,28 @@ pub(super) async fn set(call: &Call<'_>) -> Result<(), Fault> {
     Ok(())
 }
 
-pub(super) fn list(call: &Call<'_>, topic: Option<&Topic>, out: &mut Writer) -> Result<(), Fault> {
+pub(super) fn list(
+    call: &RequestContext<'_>,
+    topic: Option<&AuthorizedTopic>,
+    out: &mut Writer,
+) -> Result<(), Fault> {
     let token = call.input.text("NextToken")?.filter(|token| !token.is_empty());
     let after = token.map_or(Ok(0), str::parse);
     let after = after.map_err(|_| Fault::invalid("Invalid NextToken value."))?;
     let source = topic.map(|topic| topic.exchange.name.clone());
-    let mut ends = Ends { source, after, ..Ends::default() };
+    let mut ends = BindingQuery { source, after, ..BindingQuery::default() };
     let (mut page, mut more) = (Vec::new(), true);
     // Keep reading until the page is full: bindings that are not subscriptions are skipped.
     while more && page.len() <= PAGE as usize {
         let bindings;
         (bindings, more) = call.session.list_bindings(&ends)?;
         ends.after = bindings.last().map_or(u64::MAX, |last| last.id);
-        page.extend(bindings.iter().filter_map(|it| Some((it.id, Subscription::of(&it.bound)?))));
+        page.extend(
+            bindings.iter().filter_map(|it| Some((it.id, Subscription::from_binding(&it.spec)?))),
+        );
     }
     if let Some((next, _)) = page.get(PAGE as usize) {
-        out.plain("NextToken", next - 1);
+        out.unescaped("NextToken", next - 1);
     }
     page.truncate(PAGE as usize);
     out.list(Member::query("Subscriptions.member"), page, |out, (_, subscription)| {
@@ -157,25 +171,31 @@ pub(super) fn list(call: &Call<'_>, topic: Option<&Topic>, out: &mut Writer) -> 
 }
 
 /// Looks up the subscription named by `SubscriptionArn`.
-fn named(call: &Call<'_>) -> Result<(Topic, Found), Fault> {
+fn find_by_arn(call: &RequestContext<'_>) -> Result<(AuthorizedTopic, StoredSubscription), Fault> {
     let (topic, id) = call.input.required("SubscriptionArn")?.rsplit_once(':').unwrap_or_default();
-    let topic = Topic::named(call, topic)?;
+    let topic = AuthorizedTopic::from_arn(call, topic)?;
     let missing = || Code::ResourceNotFoundException.with("Subscription does not exist");
     let found = find(call, &topic, id)?.ok_or_else(missing)?;
     Ok((topic, found))
 }
 
-fn find(call: &Call<'_>, topic: &Topic, id: &str) -> Result<Option<Found>, Fault> {
-    let mut ends = Ends { source: Some(topic.exchange.name.clone()), ..Ends::default() };
-    let is_meant = |bound: &Bound| Subscription::of(bound).is_some_and(|it| it.id() == id);
+fn find(
+    call: &RequestContext<'_>,
+    topic: &AuthorizedTopic,
+    id: &str,
+) -> Result<Option<StoredSubscription>, Fault> {
+    let mut ends =
+        BindingQuery { source: Some(topic.exchange.name.clone()), ..BindingQuery::default() };
+    let is_match =
+        |bound: &BindingSpec| Subscription::from_binding(bound).is_some_and(|it| it.id() == id);
     let mut bindings = Vec::new();
     loop {
         let (page, more) = call.gateway.catalog.list_bindings(&ends)?;
         ends.after = page.last().map_or(u64::MAX, |last| last.id);
-        bindings.extend(page.into_iter().map(|listed| listed.bound).filter(is_meant));
+        bindings.extend(page.into_iter().map(|listed| listed.spec).filter(is_match));
         if !more {
-            let newest = bindings.last().and_then(Subscription::of);
-            return Ok(newest.map(|subscription| Found { subscription, bindings }));
+            let newest = bindings.last().and_then(Subscription::from_binding);
+            return Ok(newest.map(|subscription| StoredSubscription { subscription, bindings }));
         }
     }
 }

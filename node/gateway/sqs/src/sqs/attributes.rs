@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use kontiki_broker::queues::{Deduplication, QueueInfo, Scope};
 
 use super::{MESSAGE_BYTES_MAX, WAIT_S_MAX, dead_letters};
-use crate::call::{Call, Queue};
-use crate::fault::{Code, Fault, shown};
+use crate::call::{AuthorizedQueue, RequestContext};
+use crate::fault::{Code, Fault, truncated};
 use crate::options::{Options, UnknownAttributes};
 use crate::wire::{Member, Writer};
 
@@ -29,24 +29,27 @@ pub(super) fn lease_ms(visibility_s: u32) -> i64 {
 
 /// Returns the queue's `ReceiveMessageWaitTimeSeconds`.
 pub(super) fn wait_s(queue: &QueueInfo) -> u32 {
-    number(queue, "sqs.ReceiveMessageWaitTimeSeconds").unwrap_or(0).min(WAIT_S_MAX)
+    numeric_label(queue, "sqs.ReceiveMessageWaitTimeSeconds").unwrap_or(0).min(WAIT_S_MAX)
 }
 
 /// Returns the queue's `MaximumMessageSize`.
 pub(super) fn message_bytes_max(queue: &QueueInfo) -> usize {
-    let own = number(queue, "sqs.MaximumMessageSize").unwrap_or(MESSAGE_BYTES_MAX);
-    own.min(queue.message_bytes_max) as usize
+    let configured = numeric_label(queue, "sqs.MaximumMessageSize").unwrap_or(MESSAGE_BYTES_MAX);
+    configured.min(queue.message_bytes_max) as usize
 }
 
-fn number(queue: &QueueInfo, label: &str) -> Option<u32> {
+fn numeric_label(queue: &QueueInfo, label: &str) -> Option<u32> {
     queue.settings.labels.get(label)?.parse().ok()
 }
 
 /// Returns all attributes except the message counts; `None` for those that are not set.
-pub(super) fn of(queue: &QueueInfo, options: &Options) -> BTreeMap<&'static str, Option<String>> {
+pub(super) fn from_queue(
+    queue: &QueueInfo,
+    options: &Options,
+) -> BTreeMap<&'static str, Option<String>> {
     let settings = &queue.settings;
     let label = |name: &str| settings.labels.get(&format!("sqs.{name}")).cloned();
-    let kept = |name, default: Option<String>| (name, label(name).or(default));
+    let from_label = |name, default: Option<String>| (name, label(name).or(default));
     let seconds = |ms: i64| Some((ms / 1_000).to_string());
     let fifo = |is: bool, yes: &str, no: &str| {
         settings.fifo.then(|| if is { yes.to_owned() } else { no.to_owned() })
@@ -61,18 +64,18 @@ pub(super) fn of(queue: &QueueInfo, options: &Options) -> BTreeMap<&'static str,
     BTreeMap::from([
         ("QueueArn", Some(options.arn("sqs", &queue.name))),
         ("CreatedTimestamp", seconds(queue.created_ms)),
-        kept("LastModifiedTimestamp", seconds(queue.created_ms)),
+        from_label("LastModifiedTimestamp", seconds(queue.created_ms)),
         ("VisibilityTimeout", seconds(settings.lease_ms)),
         ("DelaySeconds", seconds(settings.delay_ms)),
         ("MessageRetentionPeriod", seconds(retention_ms)),
         ("MaximumMessageSize", Some(message_bytes_max(queue).to_string())),
         ("ReceiveMessageWaitTimeSeconds", Some(wait_s(queue).to_string())),
         ("RedrivePolicy", dead_letters::policy_of(settings, options)),
-        kept("RedriveAllowPolicy", None),
-        kept("Policy", None),
-        kept("KmsMasterKeyId", None),
-        kept("KmsDataKeyReusePeriodSeconds", has_key.then(|| "300".to_owned())),
-        kept("SqsManagedSseEnabled", Some((!has_key).to_string())),
+        from_label("RedriveAllowPolicy", None),
+        from_label("Policy", None),
+        from_label("KmsMasterKeyId", None),
+        from_label("KmsDataKeyReusePeriodSeconds", has_key.then(|| "300".to_owned())),
+        from_label("SqsManagedSseEnabled", Some((!has_key).to_string())),
         ("FifoQueue", settings.fifo.then(|| "true".to_owned())),
         ("ContentBasedDeduplication", fifo(by_content, "true", "false")),
         ("DeduplicationScope", fifo(ids_by_group, "messageGroup", "queue")),
@@ -81,31 +84,35 @@ pub(super) fn of(queue: &QueueInfo, options: &Options) -> BTreeMap<&'static str,
 }
 
 /// Rejects or ignores an unknown attribute, according to `sqs.unknown_attributes`.
-pub(super) fn unknown(name: &str, options: &Options) -> Result<(), Fault> {
+pub(super) fn check_unknown(name: &str, options: &Options) -> Result<(), Fault> {
     match options.unknown_attributes {
         UnknownAttributes::Ignore => Ok(()),
         UnknownAttributes::Refuse => {
-            Err(Code::InvalidAttributeName.with(format!("Unknown Attribute {}.", shown(name))))
+            Err(Code::InvalidAttributeName.with(format!("Unknown Attribute {}.", truncated(name))))
         }
     }
 }
 
-pub(super) async fn get(call: &Call<'_>, queue: &Queue<'_>, out: &mut Writer) -> Result<(), Fault> {
+pub(super) async fn get(
+    call: &RequestContext<'_>,
+    queue: &AuthorizedQueue<'_>,
+    out: &mut Writer,
+) -> Result<(), Fault> {
     let names = call.input.texts(NAMES)?;
-    let mut all = of(&queue.info, call.options());
+    let mut all = from_queue(&queue.info, call.options());
     for name in &names {
         if *name != "All" && !all.contains_key(name) && !COUNTS.contains(name) {
-            unknown(name, call.options())?;
+            check_unknown(name, call.options())?;
         }
     }
-    let is_wanted = |name| names.contains(&"All") || names.contains(&name);
+    let is_requested = |name| names.contains(&"All") || names.contains(&name);
     // Only the message counts require a request to the queue's leader.
-    if COUNTS.into_iter().any(is_wanted) {
+    if COUNTS.into_iter().any(is_requested) {
         let now = queue.session.describe_queue(&queue.info.name).await?;
         let counts = [now.available, now.leased, now.scheduled].map(|it| Some(it.to_string()));
         all.extend(COUNTS.into_iter().zip(counts));
     }
-    let wanted = all.into_iter().filter(|(name, _)| is_wanted(name));
-    out.text_map(MEMBER, wanted.filter_map(|(name, value)| Some((name, value?))));
+    let requested = all.into_iter().filter(|(name, _)| is_requested(name));
+    out.text_map(MEMBER, requested.filter_map(|(name, value)| Some((name, value?))));
     Ok(())
 }

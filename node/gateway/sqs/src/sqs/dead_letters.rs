@@ -4,50 +4,50 @@ use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::queues::QueueSettings;
 use serde_json::{Value, json};
 
-use crate::call::Call;
+use crate::call::RequestContext;
 use crate::fault::Fault;
 use crate::options::Options;
-use crate::wire::json::document;
+use crate::wire::json::parse_document;
 
 const RECEIVES_DEFAULT: u32 = 10;
 const RECEIVES_MAX: u32 = 1_000;
 const SOURCES_MAX: usize = 10;
 
-pub(super) fn policy(target: &str, count: u32, options: &Options) -> String {
+pub(super) fn format_policy(target: &str, count: u32, options: &Options) -> String {
     json!({"deadLetterTargetArn": options.arn("sqs", target), "maxReceiveCount": count}).to_string()
 }
 
 pub(super) fn policy_of(settings: &QueueSettings, options: &Options) -> Option<String> {
     let target = settings.dead_letter.as_ref().filter(|_| settings.attempts_max > 0)?;
-    Some(policy(target, settings.attempts_max, options))
+    Some(format_policy(target, settings.attempts_max, options))
 }
 
 /// Validates a `RedrivePolicy`. Returns the dead-letter queue and `maxReceiveCount`.
 pub(super) fn read_policy(
-    call: &Call<'_>,
+    call: &RequestContext<'_>,
     queue: &str,
     fifo: bool,
     text: &str,
 ) -> Result<(String, u32), Fault> {
-    let wrong = |why: &str| Fault::value("RedrivePolicy", text, why);
-    let (name, count) = parse_policy(text, call.options()).map_err(|why| wrong(&why))?;
-    call.check(call.session, Right::Write, Kind::Queue, &name)?;
+    let invalid = |reason: &str| Fault::invalid_value("RedrivePolicy", text, reason);
+    let (name, count) = parse_policy(text, call.options()).map_err(|reason| invalid(&reason))?;
+    call.authorize(call.session, Right::Write, Kind::Queue, &name)?;
     let target = call.gateway.catalog.queue_info(&name);
-    let target = target.map_err(|_| wrong("Dead letter target does not exist"))?;
+    let target = target.map_err(|_| invalid("Dead letter target does not exist"))?;
     if target.settings.fifo != fifo {
-        return Err(wrong("Dead-letter queue must be same type of queue as the source"));
+        return Err(invalid("Dead-letter queue must be same type of queue as the source"));
     }
     if let Some(allow) = target.settings.labels.get("sqs.RedriveAllowPolicy") {
-        let sources = allowed_sources(allow, call.options()).map_err(|why| wrong(&why))?;
+        let sources = allowed_sources(allow, call.options()).map_err(|reason| invalid(&reason))?;
         if sources.is_some_and(|sources| sources.iter().all(|source| source != queue)) {
-            return Err(wrong("The target's RedriveAllowPolicy does not allow this queue"));
+            return Err(invalid("The target's RedriveAllowPolicy does not allow this queue"));
         }
     }
     Ok((name, count))
 }
 
 fn parse_policy(text: &str, options: &Options) -> Result<(String, u32), String> {
-    let mut fields = document(text)?;
+    let mut fields = parse_document(text)?;
     let arn = fields.remove("deadLetterTargetArn").unwrap_or_default();
     let arn = arn.as_str().ok_or("Redrive policy does not contain deadLetterTargetArn")?;
     let count = match fields.remove("maxReceiveCount") {
@@ -68,7 +68,7 @@ pub(super) fn allowed_sources(
     text: &str,
     options: &Options,
 ) -> Result<Option<Vec<String>>, String> {
-    let mut fields = document(text)?;
+    let mut fields = parse_document(text)?;
     let permission = fields.remove("redrivePermission").unwrap_or_default();
     let arns = fields.remove("sourceQueueArns");
     let name = |arn: &Value| {

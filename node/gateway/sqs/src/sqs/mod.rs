@@ -21,7 +21,7 @@ mod settle;
 mod tags;
 
 use crate::action::Sqs;
-use crate::call::Call;
+use crate::call::RequestContext;
 use crate::fault::Fault;
 use crate::wire::Writer;
 
@@ -33,17 +33,23 @@ const WAIT_S_MAX: u32 = 20;
 
 /// Runs an action. Each future is boxed, so that a long poll holds only its own state and not that
 /// of the largest action.
-pub(crate) async fn perform(action: Sqs, call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+pub(crate) async fn dispatch(
+    action: Sqs,
+    call: &RequestContext<'_>,
+    out: &mut Writer,
+) -> Result<(), Fault> {
     let queue = || call.queue(action);
     match action {
-        Sqs::SendMessage => Box::pin(send::one(call, &queue()?, out)).await,
-        Sqs::SendMessageBatch => Box::pin(send::many(call, &queue()?, out)).await,
+        Sqs::SendMessage => Box::pin(send::send_one(call, &queue()?, out)).await,
+        Sqs::SendMessageBatch => Box::pin(send::send_batch(call, &queue()?, out)).await,
         Sqs::ReceiveMessage => Box::pin(receive::receive(call, &queue()?, out)).await,
-        Sqs::DeleteMessage => Box::pin(settle::DELETE.one(call, &queue()?)).await,
-        Sqs::DeleteMessageBatch => Box::pin(settle::DELETE.many(call, &queue()?, out)).await,
-        Sqs::ChangeMessageVisibility => Box::pin(settle::CHANGE.one(call, &queue()?)).await,
+        Sqs::DeleteMessage => Box::pin(settle::DELETE.run_one(call, &queue()?)).await,
+        Sqs::DeleteMessageBatch => Box::pin(settle::DELETE.run_batch(call, &queue()?, out)).await,
+        Sqs::ChangeMessageVisibility => {
+            Box::pin(settle::CHANGE_VISIBILITY.run_one(call, &queue()?)).await
+        }
         Sqs::ChangeMessageVisibilityBatch => {
-            Box::pin(settle::CHANGE.many(call, &queue()?, out)).await
+            Box::pin(settle::CHANGE_VISIBILITY.run_batch(call, &queue()?, out)).await
         }
         Sqs::CreateQueue => Box::pin(queues::create(call, out)).await,
         Sqs::GetQueueUrl => queues::url(call, out),

@@ -7,13 +7,13 @@ use kontiki_broker::Kind;
 use kontiki_broker::queues::{Redrive, Status, Task};
 use serde_json::{Value, json};
 
-use super::lists::Search;
+use super::lists::QueueFilter;
 use crate::action::Sqs;
-use crate::call::{Call, Queue};
+use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
 use crate::message::header;
 use crate::policy::Effect;
-use crate::wire::json::document;
+use crate::wire::json::parse_document;
 use crate::wire::{Member, Writer};
 
 const RESULTS: Member = Member::new("Results", "ListMessageMoveTasksResultEntry");
@@ -27,19 +27,20 @@ const ORIGINS_MESSAGES_MAX: usize = 100_000;
 const PAGE: u32 = 200;
 /// Headers removed on a move. A moved message counts as new, so they must be set afresh if it is
 /// dead-lettered again.
-const FORGOTTEN: [&str; 3] = ["kontiki.dlq.original-id", ORIGIN, "kontiki.dlq.original-sent-at"];
+const REMOVED_HEADERS: [&str; 3] =
+    ["kontiki.dlq.original-id", ORIGIN, "kontiki.dlq.original-sent-at"];
 
-pub(super) async fn start(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+pub(super) async fn start(call: &RequestContext<'_>, out: &mut Writer) -> Result<(), Fault> {
     let arn = call.input.required("SourceArn")?;
-    let source = queue(call, "SourceArn", arn, Sqs::StartMessageMoveTask)?;
+    let source = queue_by_arn(call, "SourceArn", arn, Sqs::StartMessageMoveTask)?;
     let per_second = call.input.number(RATE, 1..=RATE_MAX)?.unwrap_or(0);
-    let users = Search { prefix: "", dead_letter: Some(&source.info.name) };
-    if users.names(&call.gateway.catalog, String::new(), 1)?.is_empty() {
+    let source_queues = QueueFilter { prefix: "", dead_letter: Some(&source.info.name) };
+    if source_queues.names(&call.gateway.catalog, String::new(), 1)?.is_empty() {
         return Err(Fault::invalid("Source queue must be configured as a Dead Letter Queue."));
     }
     let mut target = String::new();
     if let Some(arn) = call.input.text("DestinationArn")?.filter(|arn| !arn.is_empty()) {
-        let destination = queue(call, "DestinationArn", arn, Sqs::SendMessage)?.info;
+        let destination = queue_by_arn(call, "DestinationArn", arn, Sqs::SendMessage)?.info;
         if destination.settings.fifo != source.info.settings.fifo {
             return Err(Fault::invalid("Source and destination must be queues of the same type."));
         }
@@ -51,7 +52,7 @@ pub(super) async fn start(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault
         queue: source.info.name.clone(),
         target,
         per_second,
-        remove_headers: FORGOTTEN.map(str::to_owned).to_vec(),
+        remove_headers: REMOVED_HEADERS.map(str::to_owned).to_vec(),
         ..Redrive::default()
     };
     let number = match source.session.start_redrive(redrive).await {
@@ -63,25 +64,26 @@ pub(super) async fn start(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault
         }
         started => started?,
     };
-    out.plain("TaskHandle", handle(arn, number));
+    out.unescaped("TaskHandle", task_handle(arn, number));
     Ok(())
 }
 
-pub(super) async fn list(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+pub(super) async fn list(call: &RequestContext<'_>, out: &mut Writer) -> Result<(), Fault> {
     let arn = call.input.required("SourceArn")?;
-    let source = queue(call, "SourceArn", arn, Sqs::ListMessageMoveTasks)?;
+    let source = queue_by_arn(call, "SourceArn", arn, Sqs::ListMessageMoveTasks)?;
     let max = call.input.number("MaxResults", 1..=10)?.unwrap_or(1) as usize;
     let tasks = source.session.redrives(&source.info.name).await?;
     let tasks = tasks.iter().filter(|task| !task.dry_run).take(max);
-    out.list(RESULTS, tasks, |out, task| write(call, arn, task, out));
+    out.list(RESULTS, tasks, |out, task| write_task(call, arn, task, out));
     Ok(())
 }
 
-pub(super) async fn cancel(call: &Call<'_>, out: &mut Writer) -> Result<(), Fault> {
+pub(super) async fn cancel(call: &RequestContext<'_>, out: &mut Writer) -> Result<(), Fault> {
     let handle = call.input.required("TaskHandle")?;
-    let wrong = || Fault::value("TaskHandle", handle, "Not a valid task handle");
-    let (arn, number) = parse_handle(handle).ok_or_else(wrong)?;
-    let Queue { info, session } = queue(call, "SourceArn", &arn, Sqs::CancelMessageMoveTask)?;
+    let invalid = || Fault::invalid_value("TaskHandle", handle, "Not a valid task handle");
+    let (arn, number) = parse_handle(handle).ok_or_else(invalid)?;
+    let AuthorizedQueue { info, session } =
+        queue_by_arn(call, "SourceArn", &arn, Sqs::CancelMessageMoveTask)?;
     if session.describe_redrive(&info.name, number).await?.status != Status::Running {
         return Err(Fault::invalid("Only active tasks can be cancelled."));
     }
@@ -93,7 +95,7 @@ pub(super) async fn cancel(call: &Call<'_>, out: &mut Writer) -> Result<(), Faul
 
 /// Fails if a message would return to a queue whose policy denies the caller `SendMessage`. The
 /// broker checks the cluster's access rules, but does not evaluate policies.
-async fn check_origins(call: &Call<'_>, source: &str) -> Result<(), Fault> {
+async fn check_origins(call: &RequestContext<'_>, source: &str) -> Result<(), Fault> {
     let denying = denying_queues(call)?;
     // Reading every message is expensive, and most callers are not denied by any policy.
     if denying.is_empty() {
@@ -112,7 +114,7 @@ async fn check_origins(call: &Call<'_>, source: &str) -> Result<(), Fault> {
         }
         count += page.messages.len();
         if count > ORIGINS_MESSAGES_MAX {
-            call.session.audit_refusal(call.action.name(), "queue", source);
+            call.session.audit_denial(call.action.name(), "queue", source);
             return Err(Code::AccessDenied.with(format!(
                 "Cannot return more than {ORIGINS_MESSAGES_MAX} messages to their source queues \
                  while a queue policy denies you sqs:SendMessage. Specify a DestinationArn."
@@ -124,23 +126,28 @@ async fn check_origins(call: &Call<'_>, source: &str) -> Result<(), Fault> {
 }
 
 /// Returns the names of the queues whose policy denies the caller `SendMessage`.
-fn denying_queues(call: &Call<'_>) -> Result<BTreeSet<String>, Fault> {
+fn denying_queues(call: &RequestContext<'_>) -> Result<BTreeSet<String>, Fault> {
     let (mut names, mut after) = (BTreeSet::new(), String::new());
     loop {
         let page = call.gateway.catalog.queue_infos("", &after, PAGE)?;
         let Some(last) = page.last() else { return Ok(names) };
         after.clone_from(&last.name);
         for info in page {
-            if call.effect(&info, Sqs::SendMessage, None) == Some(Effect::Deny) {
+            if call.policy_effect(&info, Sqs::SendMessage, None) == Some(Effect::Deny) {
                 names.insert(info.name);
             }
         }
     }
 }
 
-fn queue<'a>(call: &Call<'a>, parameter: &str, arn: &str, action: Sqs) -> Result<Queue<'a>, Fault> {
+fn queue_by_arn<'a>(
+    call: &RequestContext<'a>,
+    parameter: &str,
+    arn: &str,
+    action: Sqs,
+) -> Result<AuthorizedQueue<'a>, Fault> {
     let name = call.options().name_in_arn("sqs", arn);
-    let name = name.map_err(|why| Fault::value(parameter, arn, why))?;
+    let name = name.map_err(|reason| Fault::invalid_value(parameter, arn, reason))?;
     match call.queue_named(name, action, None) {
         Err(fault) if fault.code == Code::QueueDoesNotExist => Err(Code::ResourceNotFoundException
             .with(format!(
@@ -150,7 +157,7 @@ fn queue<'a>(call: &Call<'a>, parameter: &str, arn: &str, action: Sqs) -> Result
     }
 }
 
-fn write(call: &Call<'_>, arn: &str, task: &Task, out: &mut Writer) {
+fn write_task(call: &RequestContext<'_>, arn: &str, task: &Task, out: &mut Writer) {
     let stranded = task.progress.stranded > 0;
     let (status, failure) = match task.status {
         Status::Running => ("RUNNING", None),
@@ -166,7 +173,7 @@ fn write(call: &Call<'_>, arn: &str, task: &Task, out: &mut Writer) {
     out.literal("ApproximateNumberOfMessagesToMove", task.total);
     out.literal("StartedTimestamp", task.started_ms);
     if task.status == Status::Running {
-        out.plain("TaskHandle", handle(arn, task.number));
+        out.unescaped("TaskHandle", task_handle(arn, task.number));
     }
     if let Some(target) = &task.target {
         out.text("DestinationArn", &call.options().arn("sqs", target));
@@ -179,12 +186,12 @@ fn write(call: &Call<'_>, arn: &str, task: &Task, out: &mut Writer) {
     }
 }
 
-fn handle(arn: &str, number: u64) -> String {
+fn task_handle(arn: &str, number: u64) -> String {
     BASE64.encode(json!({"taskId": number.to_string(), "sourceArn": arn}).to_string())
 }
 
 fn parse_handle(handle: &str) -> Option<(String, u64)> {
-    let fields = document(str::from_utf8(&BASE64.decode(handle).ok()?).ok()?).ok()?;
+    let fields = parse_document(str::from_utf8(&BASE64.decode(handle).ok()?).ok()?).ok()?;
     let field = |name| fields.get(name).and_then(Value::as_str);
     Some((field("sourceArn")?.to_owned(), field("taskId")?.parse().ok()?))
 }

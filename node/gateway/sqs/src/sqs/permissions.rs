@@ -2,27 +2,31 @@
 
 use serde_json::{Value, json};
 
-use super::settings::Change;
+use super::settings::SettingsChange;
 use crate::action::Sqs;
-use crate::call::Call;
+use crate::call::RequestContext;
 use crate::fault::{Code, Fault};
-use crate::names::{is_account, is_plain};
+use crate::names::{is_account, is_identifier};
 use crate::policy::{self, Policy};
 use crate::wire::Member;
-use crate::wire::json::document;
+use crate::wire::json::parse_document;
 
 const LABEL_BYTES_MAX: usize = 80;
 const ACTIONS_MAX: usize = 7;
 
-pub(super) async fn add(call: &Call<'_>) -> Result<(), Fault> {
+pub(super) async fn add(call: &RequestContext<'_>) -> Result<(), Fault> {
     let label = call.input.required("Label")?;
-    if !is_plain(label, LABEL_BYTES_MAX) {
+    if !is_identifier(label, LABEL_BYTES_MAX) {
         let reason = format!("Must be 1 to {LABEL_BYTES_MAX} letters, digits, - and _");
-        return Err(Fault::value("Label", label, reason));
+        return Err(Fault::invalid_value("Label", label, reason));
     }
     let accounts = call.input.texts(Member::new("AWSAccountIds", "AWSAccountId"))?;
-    if let Some(wrong) = accounts.iter().find(|account| !is_account(account)) {
-        return Err(Fault::value("AWSAccountIds", wrong, "Must be a 12-digit account ID"));
+    if let Some(invalid) = accounts.iter().find(|account| !is_account(account)) {
+        return Err(Fault::invalid_value(
+            "AWSAccountIds",
+            invalid,
+            "Must be a 12-digit account ID",
+        ));
     }
     let actions = call.input.texts(Member::new("Actions", "ActionName"))?;
     if actions.len() > ACTIONS_MAX {
@@ -30,11 +34,11 @@ pub(super) async fn add(call: &Call<'_>) -> Result<(), Fault> {
         let text = format!("{count} Actions were found, maximum allowed is {ACTIONS_MAX}.");
         return Err(Code::OverLimit.with(text));
     }
-    let accounts = listed("AWSAccountIds", &accounts, |it| format!("arn:aws:iam::{it}:root"))?;
-    let actions = listed("Actions", &actions, |it| format!("SQS:{it}"))?;
+    let accounts = policy_list("AWSAccountIds", &accounts, |it| format!("arn:aws:iam::{it}:root"))?;
+    let actions = policy_list("Actions", &actions, |it| format!("SQS:{it}"))?;
     let append = |statements: &mut Vec<Value>, arn: &str| {
         if statements.iter().any(|statement| statement["Sid"] == label) {
-            return Err(Fault::value("Label", label, "Already exists"));
+            return Err(Fault::invalid_value("Label", label, "Already exists"));
         }
         statements.push(json!({
             "Sid": label,
@@ -45,42 +49,43 @@ pub(super) async fn add(call: &Call<'_>) -> Result<(), Fault> {
         }));
         Ok(())
     };
-    edit(call, Sqs::AddPermission, append).await
+    edit_policy(call, Sqs::AddPermission, append).await
 }
 
-pub(super) async fn remove(call: &Call<'_>) -> Result<(), Fault> {
+pub(super) async fn remove(call: &RequestContext<'_>) -> Result<(), Fault> {
     let label = call.input.required("Label")?;
     let remove = |statements: &mut Vec<Value>, _: &str| match statements
         .extract_if(.., |statement| statement["Sid"] == label)
         .count()
     {
-        0 => Err(Fault::value("Label", label, "can't find label on existing policy")),
+        0 => Err(Fault::invalid_value("Label", label, "can't find label on existing policy")),
         _ => Ok(()),
     };
-    edit(call, Sqs::RemovePermission, remove).await
+    edit_policy(call, Sqs::RemovePermission, remove).await
 }
 
 /// Formats a policy list. Like SQS, writes a single element without an array.
-fn listed(name: &str, all: &[&str], spell: impl Fn(&str) -> String) -> Result<Value, Fault> {
+fn policy_list(name: &str, all: &[&str], render: impl Fn(&str) -> String) -> Result<Value, Fault> {
     match all {
         [] => Err(Fault::missing(name)),
-        [one] => Ok(spell(one).into()),
-        _ => Ok(all.iter().map(|one| spell(one)).collect()),
+        [one] => Ok(render(one).into()),
+        _ => Ok(all.iter().map(|one| render(one)).collect()),
     }
 }
 
 /// Updates the queue's policy. `change` receives the statements and the queue's ARN.
-async fn edit(
-    call: &Call<'_>,
+async fn edit_policy(
+    call: &RequestContext<'_>,
     action: Sqs,
     change: impl FnOnce(&mut Vec<Value>, &str) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    let _editing = call.gateway.editing.lock().await;
+    let _guard = call.gateway.edit_lock.lock().await;
     let queue = call.queue(action)?;
     let arn = call.options().arn("sqs", &queue.info.name);
-    let wrong = |why| Fault::invalid(format!("The policy would be invalid. Reason: {why}."));
+    let invalid =
+        |reason| Fault::invalid(format!("The policy would be invalid. Reason: {reason}."));
     let mut policy = match queue.info.settings.labels.get(policy::LABEL) {
-        Some(text) => Value::Object(document(text).map_err(wrong)?),
+        Some(text) => Value::Object(parse_document(text).map_err(invalid)?),
         None => json!({"Version": "2008-10-17", "Id": format!("{arn}/SQSDefaultPolicy")}),
     };
     let mut statements = policy.get("Statement").map_or(&[][..], policy::one_or_many).to_vec();
@@ -89,9 +94,9 @@ async fn edit(
     if !statements.is_empty() {
         policy["Statement"] = statements.into();
         text = policy.to_string();
-        Policy::parse(&text, &queue.info.name, call.options()).map_err(wrong)?;
+        Policy::parse(&text, &queue.info.name, call.options()).map_err(invalid)?;
     }
-    let mut settings = Change::default();
+    let mut settings = SettingsChange::default();
     settings.label("Policy", text);
     settings.apply(&queue).await
 }

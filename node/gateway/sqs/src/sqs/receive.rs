@@ -10,10 +10,10 @@ use md5::{Digest as _, Md5};
 
 use super::{VISIBILITY_S_MAX, WAIT_S_MAX, attributes, offset, sequence_number};
 use crate::action::Sqs;
-use crate::call::{Call, Queue};
+use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::Fault;
 use crate::message::attributes::Attributes;
-use crate::message::handle::Handle;
+use crate::message::handle::ReceiptHandle;
 use crate::message::{self, SENDER, header, notification, trace};
 use crate::wire::text::{as_xml_text, hex};
 use crate::wire::{Member, Writer};
@@ -23,11 +23,11 @@ const NAMES: Member = Member::new("MessageAttributeNames", "MessageAttributeName
 const SYSTEM_NAMES: Member =
     Member::new("MessageSystemAttributeNames", "MessageSystemAttributeName");
 /// Typical response bytes per message, excluding the body.
-const FRAME_BYTES: usize = 320;
+const MESSAGE_OVERHEAD_BYTES: usize = 320;
 
 pub(super) async fn receive(
-    call: &Call<'_>,
-    queue: &Queue<'_>,
+    call: &RequestContext<'_>,
+    queue: &AuthorizedQueue<'_>,
     out: &mut Writer,
 ) -> Result<(), Fault> {
     let (input, settings) = (call.input, &queue.info.settings);
@@ -35,7 +35,8 @@ pub(super) async fn receive(
     let wait_ms = wait_s.unwrap_or_else(|| attributes::wait_s(&queue.info)) * 1_000;
     let lease_ms =
         input.number("VisibilityTimeout", 0..=VISIBILITY_S_MAX)?.map(attributes::lease_ms);
-    let attempt = message::token(input, "ReceiveRequestAttemptId")?.filter(|_| settings.fifo);
+    let attempt =
+        message::id_parameter(input, "ReceiveRequestAttemptId")?.filter(|_| settings.fifo);
     let names = input.texts(NAMES)?;
     let system_names = [input.texts(SYSTEM_NAMES)?, input.texts(attributes::NAMES)?].concat();
     let receive = Receive {
@@ -44,13 +45,13 @@ pub(super) async fn receive(
         lease_ms,
         wait_ms,
         attempt_id: attempt.unwrap_or_default().to_owned(),
-        refuse_at_limit: wait_ms == 0 && !settings.fifo,
+        fail_at_limit: wait_ms == 0 && !settings.fifo,
         ..Receive::default()
     };
     let messages = tokio::select! {
         biased;
         received = queue.session.receive(receive) => match received {
-            Err(error) if error.code == Code::RIGHTS_CHANGED => Vec::new(),
+            Err(error) if error.code == Code::PERMISSIONS_CHANGED => Vec::new(),
             received => received?,
         },
         // The client polls again, on another node or with its updated permissions.
@@ -72,51 +73,53 @@ pub(super) async fn receive(
     }
     // A retry with the same `ReceiveRequestAttemptId` must return the same receipt handles.
     let received_s = if attempt.is_some() { 0 } else { call.session.time_ms() / 1_000 };
-    let view = View { call, is_fifo: settings.fifo, names, system_names, received_s };
-    out.reserve(messages.iter().map(|message| message.body.len() + FRAME_BYTES).sum());
-    out.list(MESSAGES, &messages, |out, message| view.write(message, out));
+    let message_writer =
+        MessageWriter { call, is_fifo: settings.fifo, names, system_names, received_s };
+    out.reserve(messages.iter().map(|message| message.body.len() + MESSAGE_OVERHEAD_BYTES).sum());
+    out.list(MESSAGES, &messages, |out, message| message_writer.write(message, out));
     Ok(())
 }
 
 /// Releases messages received with a visibility timeout of 0, so that the next receive gets them.
-async fn release(queue: &Queue<'_>, messages: &[Message]) {
+async fn release(queue: &AuthorizedQueue<'_>, messages: &[Message]) {
     let action = Action::Release { delay_ms: Some(0), failed: false };
     let settle =
-        |message: &Message| Settle { receipt: message.receipt.clone(), action, said: None };
+        |message: &Message| Settle { receipt: message.receipt.clone(), action, cause: None };
     // If the release fails, the leases expire almost immediately anyway.
     let _ = queue.session.settle(&queue.info.name, messages.iter().map(settle).collect()).await;
 }
 
 /// Writes received messages with the attributes that the consumer requested.
-struct View<'a> {
-    call: &'a Call<'a>,
+struct MessageWriter<'a> {
+    call: &'a RequestContext<'a>,
     is_fifo: bool,
     names: Vec<&'a str>,
     system_names: Vec<&'a str>,
     received_s: i64,
 }
 
-impl View<'_> {
+impl MessageWriter<'_> {
     fn write(&self, message: &Message, out: &mut Writer) {
         let Message { message_id, receipt, headers, .. } = message;
-        let id = of_dead_letter(message, "kontiki.dlq.original-id").unwrap_or(message_id);
-        out.plain("MessageId", self.call.gateway.message_id(id.as_bytes()));
-        let handle = Handle { receipt, offset: offset(message_id), received_s: self.received_s };
-        out.plain("ReceiptHandle", handle);
-        let wanted = || Attributes::of(headers, |name| self.wants(name));
+        let id = dead_letter_header(message, "kontiki.dlq.original-id").unwrap_or(message_id);
+        out.unescaped("MessageId", self.call.gateway.message_id(id.as_bytes()));
+        let handle =
+            ReceiptHandle { receipt, offset: offset(message_id), received_s: self.received_s };
+        out.unescaped("ReceiptHandle", handle);
+        let requested = || Attributes::from_headers(headers, |name| self.is_requested(name));
         let (body, attributes): (Cow<'_, str>, _) = match as_xml_text(&message.body) {
             Some(text) => match notification::body(headers, text) {
                 Some(notification) => (notification.into(), Attributes::default()),
-                None => (text.into(), wanted()),
+                None => (text.into(), requested()),
             },
             None => {
                 // Added even if not requested, because the body cannot be decoded without it.
-                let mut attributes = wanted();
+                let mut attributes = requested();
                 attributes.add("kontiki.encoding", "String", "base64");
                 (BASE64_STANDARD.encode(&message.body).into(), attributes)
             }
         };
-        out.plain("MD5OfBody", hex(Md5::digest(body.as_bytes())));
+        out.unescaped("MD5OfBody", hex(Md5::digest(body.as_bytes())));
         out.text("Body", &body);
         if !self.system_names.is_empty() {
             self.write_system(message, out);
@@ -124,19 +127,20 @@ impl View<'_> {
         attributes.write(out);
     }
 
-    fn wants(&self, name: &str) -> bool {
-        self.names.iter().any(|wanted| match wanted.strip_suffix(".*") {
+    fn is_requested(&self, name: &str) -> bool {
+        self.names.iter().any(|requested| match requested.strip_suffix(".*") {
             Some(prefix) => name.starts_with(prefix),
-            None => ["All", "*", name].contains(wanted),
+            None => ["All", "*", name].contains(requested),
         })
     }
 
     fn write_system(&self, message: &Message, out: &mut Writer) {
         let (headers, options) = (&message.headers, self.call.options());
-        let earlier = |name| of_dead_letter(message, name).and_then(|it| it.parse::<i64>().ok());
+        let earlier =
+            |name| dead_letter_header(message, name).and_then(|it| it.parse::<i64>().ok());
         let count = i64::from(message.acquired) + earlier("kontiki.dlq.deliveries").unwrap_or(0);
         let sent_ms = earlier("kontiki.dlq.original-sent-at").filter(|_| !self.is_fifo);
-        let source = of_dead_letter(message, "kontiki.dlq.source");
+        let source = dead_letter_header(message, "kontiki.dlq.source");
         let number = |number: i64| Some(Cow::from(number.to_string()));
         let all = [
             ("SenderId", Some(header(headers, SENDER).unwrap_or(&options.account).into())),
@@ -146,17 +150,20 @@ impl View<'_> {
             ("SequenceNumber", self.is_fifo.then(|| sequence_number(&message.message_id).into())),
             ("MessageGroupId", Some(Cow::from(&message.group)).filter(|it| !it.is_empty())),
             ("MessageDeduplicationId", header(headers, "kontiki.dedup-id").map(Cow::from)),
-            (trace::ATTRIBUTE, trace::of(headers)),
+            (trace::ATTRIBUTE, trace::from_headers(headers)),
             ("DeadLetterQueueSourceArn", source.map(|name| options.arn("sqs", name).into())),
         ];
-        let is_wanted = |name| self.system_names.iter().any(|it| ["All", name].contains(it));
-        let wanted = all.into_iter().filter(|(name, _)| is_wanted(*name));
-        out.text_map(attributes::MEMBER, wanted.filter_map(|(name, value)| Some((name, value?))));
+        let is_requested = |name| self.system_names.iter().any(|it| ["All", name].contains(it));
+        let requested = all.into_iter().filter(|(name, _)| is_requested(*name));
+        out.text_map(
+            attributes::MEMBER,
+            requested.filter_map(|(name, value)| Some((name, value?))),
+        );
     }
 }
 
 /// Returns a `kontiki.dlq.*` header of a dead-lettered message. Returns `None` after a redrive,
 /// which removes the path header and makes the message count as new.
-fn of_dead_letter<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
+fn dead_letter_header<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
     header(&message.headers, "kontiki.dlq.path").and_then(|_| header(&message.headers, name))
 }

@@ -6,13 +6,13 @@ use kontiki_broker::Kind;
 
 use super::attributes::{self, RETENTION_S_MAX, lease_ms};
 use super::{DELAY_S_MAX, MESSAGE_BYTES_MAX, VISIBILITY_S_MAX, WAIT_S_MAX, dead_letters};
-use crate::call::{Call, Queue};
+use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
 use crate::policy::Policy;
 use crate::wire::json;
 
 /// Settings for new queues, where the SQS defaults differ from Kontiki's.
-const OF_NEW_QUEUES: [(&str, &str); 7] = [
+const NEW_QUEUE_SETTINGS: [(&str, &str); 7] = [
     ("attempts_counted", "deliveries"),
     ("backoff_base_ms", "0"),
     ("in_flight_max", "120000"),
@@ -23,21 +23,21 @@ const OF_NEW_QUEUES: [(&str, &str); 7] = [
     ("retention_ms", "345600000"),
 ];
 /// Maximum attempts to apply a change that conflicts with concurrent updates.
-const ATTEMPTS: usize = 8;
+const ATTEMPTS_MAX: usize = 8;
 
 /// Queue settings to set and to reset.
 #[derive(Debug, Default)]
-pub(super) struct Change {
+pub(super) struct SettingsChange {
     pub set: BTreeMap<String, String>,
     pub reset: Vec<String>,
     /// The requested attributes as `GetQueueAttributes` will return them; empty if absent.
-    pub shown: BTreeMap<String, String>,
+    pub normalized: BTreeMap<String, String>,
 }
 
-impl Change {
-    pub(super) fn of_new_queue(fifo: bool) -> Self {
+impl SettingsChange {
+    pub(super) fn for_new_queue(fifo: bool) -> Self {
         let mut change = Self::default();
-        OF_NEW_QUEUES.iter().for_each(|(name, value)| change.setting(name, value));
+        NEW_QUEUE_SETTINGS.iter().for_each(|(name, value)| change.setting(name, value));
         change.setting("fifo", fifo);
         change.setting("fair_groups", !fifo);
         change
@@ -54,47 +54,56 @@ impl Change {
     }
 
     /// Validates the request's attributes for `queue` and adds them to this change.
-    pub(super) fn read(&mut self, call: &Call<'_>, queue: &str, fifo: bool) -> Result<(), Fault> {
+    pub(super) fn read(
+        &mut self,
+        call: &RequestContext<'_>,
+        queue: &str,
+        fifo: bool,
+    ) -> Result<(), Fault> {
         for (name, value) in call.input.text_map(attributes::MEMBER)? {
-            let shown = match name {
-                "FifoQueue" if flag(name, value)? != fifo => {
-                    return Err(Fault::attribute(name, "Modifying queue type is not supported"));
+            let normalized = match name {
+                "FifoQueue" if parse_bool(name, value)? != fifo => {
+                    return Err(Fault::invalid_attribute(
+                        name,
+                        "Modifying queue type is not supported",
+                    ));
                 }
                 "FifoQueue" => if fifo { "true" } else { "" }.to_owned(),
                 "ContentBasedDeduplication" | "DeduplicationScope" | "FifoThroughputLimit" => {
-                    self.of_fifo(name, value, fifo)?
+                    self.set_fifo_attribute(name, value, fifo)?
                 }
-                "RedrivePolicy" => self.redrive(call, queue, fifo, value)?,
+                "RedrivePolicy" => self.set_redrive_policy(call, queue, fifo, value)?,
                 "VisibilityTimeout" | "DelaySeconds" | "MessageRetentionPeriod" => {
-                    self.time(name, value)?.to_string()
+                    self.set_duration(name, value)?.to_string()
                 }
                 _ => {
-                    let Some(value) = for_label(call, queue, name, value)? else { continue };
+                    let Some(value) = label_value(call, queue, name, value)? else { continue };
                     self.label(name, &value);
                     value
                 }
             };
-            self.shown.insert(name.to_owned(), shown);
+            self.normalized.insert(name.to_owned(), normalized);
         }
         self.choose_encryption()
     }
 
-    fn time(&mut self, name: &str, value: &str) -> Result<u32, Fault> {
+    fn set_duration(&mut self, name: &str, value: &str) -> Result<u32, Fault> {
         let ms = |seconds| i64::from(seconds) * 1_000;
         let (setting, low, high, in_ms): (_, _, _, fn(u32) -> i64) = match name {
             "VisibilityTimeout" => ("lease_ms", 0, VISIBILITY_S_MAX, lease_ms),
             "DelaySeconds" => ("delay_ms", 0, DELAY_S_MAX, ms),
             _ => ("retention_ms", 60, RETENTION_S_MAX, ms),
         };
-        number(name, value, low, high).inspect(|seconds| self.setting(setting, in_ms(*seconds)))
+        parse_number(name, value, low, high)
+            .inspect(|seconds| self.setting(setting, in_ms(*seconds)))
     }
 
-    fn of_fifo(&mut self, name: &str, value: &str, fifo: bool) -> Result<String, Fault> {
+    fn set_fifo_attribute(&mut self, name: &str, value: &str, fifo: bool) -> Result<String, Fault> {
         if !fifo {
             let text = format!("You can specify the {name} only when FifoQueue is set to true.");
             return Err(Code::InvalidAttributeName.with(text));
         }
-        let (setting, theirs, ours) = match name {
+        let (setting, sqs_values, native_values) = match name {
             "DeduplicationScope" => {
                 ("deduplication_scope", ["queue", "messageGroup"], ["queue", "group"])
             }
@@ -103,14 +112,14 @@ impl Change {
             }
             _ => ("deduplication", ["false", "true"], ["explicit", "content"]),
         };
-        let chosen = choice(name, value, theirs)?;
-        self.setting(setting, ours[chosen]);
-        Ok(theirs[chosen].to_owned())
+        let chosen = parse_choice(name, value, sqs_values)?;
+        self.setting(setting, native_values[chosen]);
+        Ok(sqs_values[chosen].to_owned())
     }
 
-    fn redrive(
+    fn set_redrive_policy(
         &mut self,
-        call: &Call<'_>,
+        call: &RequestContext<'_>,
         queue: &str,
         fifo: bool,
         value: &str,
@@ -123,13 +132,13 @@ impl Change {
         self.setting("dead_letter", &target);
         self.setting("attempts_max", count);
         self.setting("attempts_counted", "deliveries");
-        Ok(dead_letters::policy(&target, count, call.options()))
+        Ok(dead_letters::format_policy(&target, count, call.options()))
     }
 
     /// SSE-KMS and SSE-SQS are mutually exclusive: enabling one disables the other.
     fn choose_encryption(&mut self) -> Result<(), Fault> {
-        let has_key = self.shown.get("KmsMasterKeyId").is_some_and(|key| !key.is_empty());
-        let is_managed = self.shown.get("SqsManagedSseEnabled").is_some_and(|it| it == "true");
+        let has_key = self.normalized.get("KmsMasterKeyId").is_some_and(|key| !key.is_empty());
+        let is_managed = self.normalized.get("SqsManagedSseEnabled").is_some_and(|it| it == "true");
         match (has_key, is_managed) {
             (true, true) => {
                 let text = "You can use one type of server-side encryption (SSE) at one time.";
@@ -143,12 +152,12 @@ impl Change {
     }
 
     /// Applies the change to the queue, retrying on conflicts.
-    pub(super) async fn apply(&self, queue: &Queue<'_>) -> Result<(), Fault> {
-        for _ in 0..ATTEMPTS {
+    pub(super) async fn apply(&self, queue: &AuthorizedQueue<'_>) -> Result<(), Fault> {
+        for _ in 0..ATTEMPTS_MAX {
             let (set, reset) = (self.set.clone(), self.reset.clone());
             match queue.session.alter_queue(&queue.info.name, set, reset, false).await {
                 Err(error) if error.kind == Kind::Conflict => {}
-                done => return Ok(done.map(drop)?),
+                result => return Ok(result.map(drop)?),
             }
         }
         Err(Code::RequestThrottled
@@ -157,45 +166,49 @@ impl Change {
 }
 
 /// Validates an attribute that is stored as a label. Returns `None` if the attribute is ignored.
-fn for_label(
-    call: &Call<'_>,
+fn label_value(
+    call: &RequestContext<'_>,
     queue: &str,
     name: &str,
     value: &str,
 ) -> Result<Option<String>, Fault> {
-    let wrong = |why| Fault::attribute(name, why);
+    let invalid = |reason| Fault::invalid_attribute(name, reason);
     // Normalize whitespace and key order, so that equal documents compare equal as text.
-    let compact = || json::document(value).map(|it| serde_json::Value::Object(it).to_string());
+    let compact =
+        || json::parse_document(value).map(|it| serde_json::Value::Object(it).to_string());
     Ok(Some(match name {
-        "MaximumMessageSize" => number(name, value, 1_024, MESSAGE_BYTES_MAX)?.to_string(),
-        "ReceiveMessageWaitTimeSeconds" => number(name, value, 0, WAIT_S_MAX)?.to_string(),
-        "KmsDataKeyReusePeriodSeconds" => number(name, value, 60, 86_400)?.to_string(),
-        "SqsManagedSseEnabled" => flag(name, value)?.to_string(),
+        "MaximumMessageSize" => parse_number(name, value, 1_024, MESSAGE_BYTES_MAX)?.to_string(),
+        "ReceiveMessageWaitTimeSeconds" => parse_number(name, value, 0, WAIT_S_MAX)?.to_string(),
+        "KmsDataKeyReusePeriodSeconds" => parse_number(name, value, 60, 86_400)?.to_string(),
+        "SqsManagedSseEnabled" => parse_bool(name, value)?.to_string(),
         "KmsMasterKeyId" => value.to_owned(),
         "Policy" | "RedriveAllowPolicy" if value.is_empty() => String::new(),
         "Policy" => {
-            let text = compact().map_err(wrong)?;
-            Policy::parse(&text, queue, call.options()).map_err(wrong)?;
+            let text = compact().map_err(invalid)?;
+            Policy::parse(&text, queue, call.options()).map_err(invalid)?;
             text
         }
         "RedriveAllowPolicy" => {
-            dead_letters::allowed_sources(value, call.options()).map_err(wrong)?;
-            compact().map_err(wrong)?
+            dead_letters::allowed_sources(value, call.options()).map_err(invalid)?;
+            compact().map_err(invalid)?
         }
-        _ => return attributes::unknown(name, call.options()).map(|()| None),
+        _ => return attributes::check_unknown(name, call.options()).map(|()| None),
     }))
 }
 
-fn number(name: &str, value: &str, low: u32, high: u32) -> Result<u32, Fault> {
+fn parse_number(name: &str, value: &str, low: u32, high: u32) -> Result<u32, Fault> {
     let number = value.parse().ok().filter(|number| (low..=high).contains(number));
-    number.ok_or_else(|| Fault::attribute(name, format!("Must be an integer from {low} to {high}")))
+    number.ok_or_else(|| {
+        Fault::invalid_attribute(name, format!("Must be an integer from {low} to {high}"))
+    })
 }
 
-pub(super) fn flag(name: &str, value: &str) -> Result<bool, Fault> {
-    Ok(choice(name, value, ["false", "true"])? == 1)
+pub(super) fn parse_bool(name: &str, value: &str) -> Result<bool, Fault> {
+    Ok(parse_choice(name, value, ["false", "true"])? == 1)
 }
 
-fn choice(name: &str, value: &str, words: [&str; 2]) -> Result<usize, Fault> {
-    let chosen = words.iter().position(|word| word.eq_ignore_ascii_case(value));
-    chosen.ok_or_else(|| Fault::attribute(name, format!("Must be {}", words.join(" or "))))
+fn parse_choice(name: &str, value: &str, options: [&str; 2]) -> Result<usize, Fault> {
+    let chosen = options.iter().position(|word| word.eq_ignore_ascii_case(value));
+    chosen
+        .ok_or_else(|| Fault::invalid_attribute(name, format!("Must be {}", options.join(" or "))))
 }

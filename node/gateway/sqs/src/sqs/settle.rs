@@ -1,44 +1,48 @@
 //! `DeleteMessage`, `ChangeMessageVisibility` and their batch forms.
 
-use kontiki_broker::Code as Native;
+use kontiki_broker::Code as BrokerCode;
 use kontiki_broker::queues::{Action, Settle};
 
 use super::{VISIBILITY_S_MAX, offset};
-use crate::batch::Batch;
-use crate::call::{Call, Queue};
+use crate::batch::BatchMembers;
+use crate::call::{AuthorizedQueue, RequestContext};
 use crate::fault::{Code, Fault};
-use crate::message::handle::Handle;
+use crate::message::handle::ReceiptHandle;
 use crate::wire::{Input, Writer};
 
 /// An operation on received messages: delete, or change visibility.
-pub(super) struct Verb {
-    batch: Batch,
+pub(super) struct SettleOperation {
+    batch: BatchMembers,
     /// Returns the broker action for an entry, given the seconds since its message was received.
     action: fn(Input<'_>, i64) -> Result<Action, Fault>,
 }
 
-pub(super) static DELETE: Verb = Verb {
-    batch: Batch::of_sqs("DeleteMessageBatchRequestEntry", "DeleteMessageBatchResultEntry"),
+pub(super) static DELETE: SettleOperation = SettleOperation {
+    batch: BatchMembers::of_sqs("DeleteMessageBatchRequestEntry", "DeleteMessageBatchResultEntry"),
     action: |_, _| Ok(Action::Delete),
 };
 
-pub(super) static CHANGE: Verb = Verb {
-    batch: Batch::of_sqs(
+pub(super) static CHANGE_VISIBILITY: SettleOperation = SettleOperation {
+    batch: BatchMembers::of_sqs(
         "ChangeMessageVisibilityBatchRequestEntry",
         "ChangeMessageVisibilityBatchResultEntry",
     ),
-    action: change,
+    action: visibility_action,
 };
 
-impl Verb {
-    pub(super) async fn one(&self, call: &Call<'_>, queue: &Queue<'_>) -> Result<(), Fault> {
+impl SettleOperation {
+    pub(super) async fn run_one(
+        &self,
+        call: &RequestContext<'_>,
+        queue: &AuthorizedQueue<'_>,
+    ) -> Result<(), Fault> {
         self.settle(queue, &[call.input]).await?.into_iter().collect()
     }
 
-    pub(super) async fn many(
+    pub(super) async fn run_batch(
         &self,
-        call: &Call<'_>,
-        queue: &Queue<'_>,
+        call: &RequestContext<'_>,
+        queue: &AuthorizedQueue<'_>,
         out: &mut Writer,
     ) -> Result<(), Fault> {
         let (ids, entries) = self.batch.read(call.input)?;
@@ -49,26 +53,30 @@ impl Verb {
 
     async fn settle(
         &self,
-        queue: &Queue<'_>,
+        queue: &AuthorizedQueue<'_>,
         entries: &[Input<'_>],
     ) -> Result<Vec<Result<(), Fault>>, Fault> {
         let now_s = queue.session.time_ms() / 1_000;
-        let (mut outcomes, mut asked, mut settlements) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut outcomes, mut pending, mut settlements) = (Vec::new(), Vec::new(), Vec::new());
         for (at, entry) in entries.iter().enumerate() {
             outcomes.push(self.read(*entry, now_s).map(|(handle, action)| {
-                asked.push((at, handle, action));
-                settlements.push(Settle { receipt: handle.receipt.to_owned(), action, said: None });
+                pending.push((at, handle, action));
+                settlements.push(Settle {
+                    receipt: handle.receipt.to_owned(),
+                    action,
+                    cause: None,
+                });
             }));
         }
-        if asked.is_empty() {
+        if pending.is_empty() {
             return Ok(outcomes);
         }
         let settled = queue.session.settle(&queue.info.name, settlements).await?;
-        for ((at, handle, action), settled) in asked.into_iter().zip(settled) {
+        for ((at, handle, action), settled) in pending.into_iter().zip(settled) {
             outcomes[at] = match settled {
                 Ok(_) => Ok(()),
-                Err(error) if error.code == Native::LEASE_ENDED => {
-                    Box::pin(after_lease(queue, handle, action)).await
+                Err(error) if error.code == BrokerCode::LEASE_ENDED => {
+                    Box::pin(expired_lease_result(queue, handle, action)).await
                 }
                 Err(error) => Err(error.into()),
             };
@@ -76,24 +84,24 @@ impl Verb {
         Ok(outcomes)
     }
 
-    fn read<'a>(&self, entry: Input<'a>, now_s: i64) -> Result<(Handle<'a>, Action), Fault> {
-        let handle = Handle::parse(entry.required("ReceiptHandle")?)?;
+    fn read<'a>(&self, entry: Input<'a>, now_s: i64) -> Result<(ReceiptHandle<'a>, Action), Fault> {
+        let handle = ReceiptHandle::parse(entry.required("ReceiptHandle")?)?;
         // Subtract 1 s: both times are truncated, so their difference may be too large.
-        let held_s = if handle.received_s > 0 { now_s - handle.received_s - 1 } else { 0 };
-        Ok((handle, (self.action)(entry, held_s)?))
+        let elapsed_s = if handle.received_s > 0 { now_s - handle.received_s - 1 } else { 0 };
+        Ok((handle, (self.action)(entry, elapsed_s)?))
     }
 }
 
-fn change(entry: Input<'_>, held_s: i64) -> Result<Action, Fault> {
+fn visibility_action(entry: Input<'_>, elapsed_s: i64) -> Result<Action, Fault> {
     const NAME: &str = "VisibilityTimeout";
     match entry.number(NAME, 0..=VISIBILITY_S_MAX)?.map(i64::from) {
         None => Err(Fault::missing(NAME)),
         Some(0) => Ok(Action::Release { delay_ms: Some(0), failed: false }),
-        Some(seconds) if held_s + seconds > VISIBILITY_S_MAX.into() => {
+        Some(seconds) if elapsed_s + seconds > VISIBILITY_S_MAX.into() => {
             let reason = format!(
                 "Total {NAME} for the message is beyond the limit [{VISIBILITY_S_MAX} seconds]"
             );
-            Err(Fault::value(NAME, seconds, reason))
+            Err(Fault::invalid_value(NAME, seconds, reason))
         }
         Some(seconds) => Ok(Action::Extend { lease_ms: seconds * 1_000 }),
     }
@@ -101,10 +109,14 @@ fn change(entry: Input<'_>, held_s: i64) -> Result<Action, Fault> {
 
 /// Returns the result for a handle whose lease has expired, which depends on whether the message
 /// still exists.
-async fn after_lease(queue: &Queue<'_>, handle: Handle<'_>, action: Action) -> Result<(), Fault> {
+async fn expired_lease_result(
+    queue: &AuthorizedQueue<'_>,
+    handle: ReceiptHandle<'_>,
+    action: Action,
+) -> Result<(), Fault> {
     let peeked = queue.session.peek(&queue.info.name, handle.offset, 1).await?;
-    let is_there = peeked.messages.iter().any(|(it, _)| offset(&it.message_id) == handle.offset);
-    let reason = match (action == Action::Delete, is_there) {
+    let exists = peeked.messages.iter().any(|(it, _)| offset(&it.message_id) == handle.offset);
+    let reason = match (action == Action::Delete, exists) {
         (true, false) => return Ok(()),
         (true, true) => "The receipt handle has expired",
         (false, false) => {
@@ -114,5 +126,5 @@ async fn after_lease(queue: &Queue<'_>, handle: Handle<'_>, action: Action) -> R
             return Err(Code::MessageNotInflight.with("The message referred to isn't in flight."));
         }
     };
-    Err(Fault::value("ReceiptHandle", handle, reason))
+    Err(Fault::invalid_value("ReceiptHandle", handle, reason))
 }

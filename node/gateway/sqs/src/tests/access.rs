@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use kontiki_broker::Start;
-use kontiki_broker::access::{self, Kind, Names, Right, Rights, Rule, Who};
+use kontiki_broker::BrokerConfig;
+use kontiki_broker::access::{self, Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
 use kontiki_broker::queues::Create;
 use kontiki_broker::testing::{self, Disk};
 use kontiki_state::catalog::access::{ADMINISTRATOR, WRITER};
 use serde_json::{Value, json};
 
-use super::node::{TestNode, post, until};
+use super::node::{TestNode, post, wait_until};
 use crate::signature::Signature;
 use crate::{Auth, Options};
 
@@ -33,7 +33,7 @@ async fn start() -> TestNode {
 impl<'a> User<'a> {
     async fn new(node: &'a TestNode, name: &str, roles: &[&str]) -> Self {
         node.create_user(name, "", roles).await;
-        let (key, secret) = node.broker.door().create_key(name.into()).await.unwrap();
+        let (key, secret) = node.broker.authenticator().create_key(name.into()).await.unwrap();
         Self { node, key, secret }
     }
 
@@ -56,9 +56,10 @@ impl<'a> User<'a> {
             .header("x-amz-date", &time)
             .header("authorization", &unsigned);
         let head = request.body(()).unwrap().into_parts().0;
-        let digits = Signature::of(&head).unwrap().expected(&head, body.as_bytes(), &self.secret);
+        let hex_value =
+            Signature::from_request(&head).unwrap().expected(&head, body.as_bytes(), &self.secret);
         let head = post(action, body.len());
-        let head = format!("{head}\r\nx-amz-date: {time}\r\nauthorization: {unsigned}{digits}");
+        let head = format!("{head}\r\nx-amz-date: {time}\r\nauthorization: {unsigned}{hex_value}");
         self.node.raw(&head, &body).await.outcome()
     }
 
@@ -66,8 +67,8 @@ impl<'a> User<'a> {
         self.call("SendMessage", json!({"MessageBody": "a"})).await
     }
 
-    async fn set_policy(&self, effect: &str, who: &str, action: &str) {
-        let principal = json!({"AWS": format!("arn:aws:iam::000000000000:{who}")});
+    async fn set_policy(&self, effect: &str, identity: &str, action: &str) {
+        let principal = json!({"AWS": format!("arn:aws:iam::000000000000:{identity}")});
         let policy =
             json!({"Statement": {"Effect": effect, "Principal": principal, "Action": action}});
         let set = json!({"Attributes": {"Policy": policy.to_string()}});
@@ -76,19 +77,19 @@ impl<'a> User<'a> {
 }
 
 #[tokio::test]
-async fn only_the_owner_of_a_key_gets_in_and_only_while_it_exists() {
+async fn requests_need_a_valid_signature_from_an_existing_key() {
     let node = start().await;
     let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
     assert_eq!(node.call("ListQueues", "").await.outcome(), "403 MissingAuthenticationToken");
     assert_eq!(root.call("ListQueues", json!({})).await, OK);
-    let guessing = User { secret: "guess".to_owned(), ..root.clone() };
-    assert_eq!(guessing.send().await, "403 SignatureDoesNotMatch");
-    node.broker.door().delete_key("root".to_owned(), root.key.clone()).await.unwrap();
+    let wrong_secret = User { secret: "guess".to_owned(), ..root.clone() };
+    assert_eq!(wrong_secret.send().await, "403 SignatureDoesNotMatch");
+    node.broker.authenticator().delete_key("root".to_owned(), root.key.clone()).await.unwrap();
     assert_eq!(root.send().await, "403 InvalidClientTokenId");
 }
 
 #[tokio::test]
-async fn a_policy_allows_single_actions_but_not_what_a_rule_denies() {
+async fn a_policy_allows_single_actions_but_cannot_override_a_deny_rule() {
     let node = start().await;
     let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
     let (ann, bob) = (User::new(&node, "ann", &[]).await, User::new(&node, "bob", &[]).await);
@@ -100,18 +101,18 @@ async fn a_policy_allows_single_actions_but_not_what_a_rule_denies() {
         assert_eq!(ann.call(action, json!({"QueueName": "jobs"})).await, DENIED, "{action}");
     }
     let rule = Rule {
-        who: Who::User("ann".to_owned()),
+        subject: RuleSubject::User("ann".to_owned()),
         allow: false,
         rights: Rights::of(&[Right::Write]),
         kind: Some(Kind::Queue),
-        names: Names::Prefix(String::new()),
+        names: ResourceNames::Prefix(String::new()),
     };
-    node.broker.door().add_rule(rule).await.unwrap();
-    until(async || ann.send().await == DENIED).await;
+    node.broker.authenticator().add_rule(rule).await.unwrap();
+    wait_until(async || ann.send().await == DENIED).await;
 }
 
 #[tokio::test]
-async fn a_policy_denies_what_rules_allow_and_an_administrator_can_correct_it() {
+async fn a_deny_policy_overrides_rules_and_an_administrator_can_fix_it() {
     let node = start().await;
     let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
     let ann = User::new(&node, "ann", &[WRITER]).await;
@@ -142,7 +143,7 @@ async fn a_move_task_returns_nothing_to_a_queue_whose_policy_denies_sending() {
         node.session().create_queue(create).await.unwrap();
     }
     assert_eq!(root.send().await, OK);
-    until(async || node.session().describe_queue("dead").await.unwrap().available == 1).await;
+    wait_until(async || node.session().describe_queue("dead").await.unwrap().available == 1).await;
     root.set_policy("Deny", "user/bob", "sqs:SendMessage").await;
     let task = json!({"SourceArn": "arn:aws:sqs:us-east-1:000000000000:dead"});
     assert_eq!(bob.call("StartMessageMoveTask", task.clone()).await, DENIED);
@@ -170,7 +171,7 @@ async fn a_long_poll_delivers_nothing_after_its_policy_has_changed() {
 }
 
 #[tokio::test]
-async fn changes_and_refusals_are_audited() {
+async fn changes_and_denials_are_audited() {
     let mut file = kontiki_broker::testing::AuditFile::default();
     let node = TestNode::start_with(Options::default(), file.options()).await;
     let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
@@ -185,13 +186,13 @@ async fn changes_and_refusals_are_audited() {
 }
 
 #[tokio::test]
-async fn signatures_follow_a_step_of_the_clock() {
+async fn signature_checks_follow_clock_steps() {
     const BEGIN_MS: i64 = 1_700_000_000_000;
     let time_ms = Arc::new(AtomicI64::new(BEGIN_MS));
-    let shown_ms = Arc::clone(&time_ms);
-    let clock = Arc::new(move || shown_ms.load(Ordering::SeqCst));
+    let clock_ms = Arc::clone(&time_ms);
+    let clock = Arc::new(move || clock_ms.load(Ordering::SeqCst));
     let access = access::Options { enabled: true, ..access::Options::default() };
-    let start = Start { clock, access, ..testing::start(&Disk::new(), BEGIN_MS) };
+    let start = BrokerConfig { clock, access, ..testing::start(&Disk::new(), BEGIN_MS) };
     let node = TestNode::start_from(Options::default(), start).await;
     let root = User::new(&node, "root", &[ADMINISTRATOR]).await;
     for now_ms in [BEGIN_MS + 7_200_000, BEGIN_MS - 7_200_000] {

@@ -7,7 +7,7 @@ use crate::Options;
 use crate::options::UnknownAttributes;
 
 #[tokio::test]
-async fn broken_json_is_refused_and_stores_nothing() {
+async fn invalid_json_is_rejected_and_stores_nothing() {
     let node = TestNode::start(Options::default()).await;
     for body in [
         r#"{"MessageBody":"a","MessageBody":"b"}"#,
@@ -28,14 +28,14 @@ async fn broken_json_is_refused_and_stores_nothing() {
         json!({"MessageBody": "a", "MessageAttributes": []}),
         json!({"MessageBody": "a", "MessageAttributes": binary}),
     ] {
-        let answer = node.call("SendMessage", &body).await;
-        assert_eq!(answer.outcome(), "400 InvalidParameterValue", "{body}");
+        let response = node.call("SendMessage", &body).await;
+        assert_eq!(response.outcome(), "400 InvalidParameterValue", "{body}");
     }
     assert_eq!(node.call("ReceiveMessage", "").await.body, "{}");
 }
 
 #[tokio::test]
-async fn a_get_on_the_address_of_a_queue_is_a_query() {
+async fn a_get_on_a_queue_url_uses_the_query_protocol() {
     let node = TestNode::start(Options::default()).await;
     let send = "/000000000000/jobs?Action=SendMessage&MessageBody";
     for (uri, outcome) in [
@@ -56,7 +56,7 @@ async fn a_get_on_the_address_of_a_queue_is_a_query() {
 }
 
 #[tokio::test]
-async fn bodies_come_in_chunks_and_have_limits() {
+async fn request_bodies_may_be_chunked_and_are_validated() {
     let request_bytes_max = 100;
     let node = TestNode::start(Options { request_bytes_max, ..Options::default() }).await;
     let head = "POST /jobs?Action=SendMessage HTTP/1.1\r\ntransfer-encoding: chunked";
@@ -73,14 +73,14 @@ async fn bodies_come_in_chunks_and_have_limits() {
 }
 
 #[tokio::test]
-async fn a_body_that_never_comes_is_given_up() {
+async fn an_incomplete_body_times_out() {
     let options = Options { body_ms: 10, ..Options::default() };
     let node = TestNode::start_with(options, Default::default()).await;
     assert_eq!(node.raw(&post("SendMessage", 5), "{").await.outcome(), "408 RequestTimeout");
 }
 
 #[tokio::test]
-async fn names_get_neither_into_headers_nor_into_markup() {
+async fn client_input_cannot_inject_headers_or_markup() {
     let node = TestNode::start(Options::default()).await;
     let text = "a%0D%0Ax-added:+1%3Cadded%3E%01";
     for uri in [
@@ -89,21 +89,25 @@ async fn names_get_neither_into_headers_nor_into_markup() {
         format!("/jobs?Action=GetQueueAttributes&AttributeName.1={text}"),
         format!("/jobs?Action=SendMessage&MessageBody=a&MessageAttribute.1.Name={text}"),
     ] {
-        let answer = node.get(&uri).await;
+        let response = node.get(&uri).await;
         assert!(
-            answer.outcome().starts_with("400") && !answer.head.contains("added"),
-            "{answer:?}"
+            response.outcome().starts_with("400") && !response.head.contains("added"),
+            "{response:?}"
         );
-        assert!(!answer.body.contains("<added") && !answer.body.contains('\u{1}'), "{answer:?}");
+        assert!(
+            !response.body.contains("<added") && !response.body.contains('\u{1}'),
+            "{response:?}"
+        );
     }
-    let answer = node.call("GetQueueAttributes", json!({"AttributeNames": ["\r\nadded: 1"]})).await;
-    assert!(answer.body.contains("added") && !answer.head.contains("added"), "{answer:?}");
-    let answer = node.raw("GET /?Action=ListQueues HTTP/1.1\r\nhost: a/<b>", "").await;
-    assert_eq!(answer.outcome(), "404 InvalidAddress");
+    let response =
+        node.call("GetQueueAttributes", json!({"AttributeNames": ["\r\nadded: 1"]})).await;
+    assert!(response.body.contains("added") && !response.head.contains("added"), "{response:?}");
+    let response = node.raw("GET /?Action=ListQueues HTTP/1.1\r\nhost: a/<b>", "").await;
+    assert_eq!(response.outcome(), "404 InvalidAddress");
 }
 
 #[tokio::test]
-async fn an_unknown_attribute_is_refused_unless_it_is_to_be_ignored() {
+async fn an_unknown_attribute_is_rejected_unless_configured_to_be_ignored() {
     let create = json!({"QueueName": "new", "Attributes": {"VisibilityTimeoutSeconds": "30"}});
     for (unknown_attributes, outcome) in [
         (UnknownAttributes::Refuse, "400 InvalidAttributeName"),

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_broker::queues::{Create, Header, Outgoing, Receive, Send};
+use kontiki_broker::queues::{Create, Header, NewMessage, Receive, Send};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::node::{TestNode, post, until};
+use super::node::{TestNode, post, wait_until};
 use crate::Options;
 use crate::call::TIMEOUT;
-use crate::message::handle::Handle;
+use crate::message::handle::ReceiptHandle;
 use crate::message::header;
 
 const X_RAY: &str = "Root=1-5759e988-bd862e3fe1be46a994272793;Parent=53995c3f42cd8ad8;Sampled=1";
@@ -42,7 +42,7 @@ async fn names_bodies_and_headers_that_sqs_forbids_are_still_received() {
     assert_eq!(url, "http://node/000000000000/a%20b%2F%C3%BC");
     let mut headers = vec![Header::new("raw", vec![255]), Header::new("traceparent", W3C)];
     headers.extend("no name,a,b,c,d,e,f,g,h,i".split(',').map(|name| Header::new(name, "1")));
-    let messages = vec![Outgoing { body: vec![0, 255].into(), headers, ..Outgoing::default() }];
+    let messages = vec![NewMessage { body: vec![0, 255].into(), headers, ..NewMessage::default() }];
     node.session().send(Send { queue, messages, timeout: TIMEOUT }).await.unwrap();
     let all = json!({"QueueUrl": url, "MessageAttributeNames": ["All"], "AttributeNames": ["All"]});
     let message = &node.call("ReceiveMessage", all).await.json()["Messages"][0];
@@ -55,10 +55,10 @@ async fn names_bodies_and_headers_that_sqs_forbids_are_still_received() {
 }
 
 #[tokio::test]
-async fn a_long_poll_ends_with_its_connection() {
+async fn a_long_poll_is_canceled_when_its_connection_closes() {
     let (node, body) = (TestNode::start(Options::default()).await, r#"{"WaitTimeSeconds":20}"#);
-    let mut poll = node.begin(&post("ReceiveMessage", body.len()), body).await;
-    until(async || node.session().describe_queue("jobs").await.unwrap().consumers == 1).await;
+    let mut poll = node.send_request(&post("ReceiveMessage", body.len()), body).await;
+    wait_until(async || node.session().describe_queue("jobs").await.unwrap().consumers == 1).await;
     poll.shutdown().await.unwrap();
     assert_eq!(poll.read(&mut [0]).await.unwrap(), 0, "closed without a response");
     node.call("SendMessage", json!({"MessageBody": "next"})).await.json();
@@ -78,7 +78,7 @@ async fn messages_in_flight_are_limited_in_number_and_to_twelve_hours() {
     let received = node.call("ReceiveMessage", json!({"VisibilityTimeout": 600})).await.json();
     assert_eq!(node.call("ReceiveMessage", "").await.outcome(), "403 OverLimit");
     let mut handle =
-        Handle::parse(received["Messages"][0]["ReceiptHandle"].as_str().unwrap()).unwrap();
+        ReceiptHandle::parse(received["Messages"][0]["ReceiptHandle"].as_str().unwrap()).unwrap();
     handle.received_s -= 11 * 3_600;
     for (seconds, outcome) in [(3_000, "200 OK"), (3_602, "400 InvalidParameterValue")] {
         let change = json!({"ReceiptHandle": handle.to_string(), "VisibilityTimeout": seconds});
@@ -92,8 +92,8 @@ async fn a_batch_fills_a_limited_queue_and_fails_only_for_the_other_entries() {
     let set = [("length_max".to_owned(), "2".to_owned())].into();
     node.session().alter_queue("jobs", set, Vec::new(), false).await.unwrap();
     let entries = ["a", "b", "c"].map(|id| json!({"Id": id, "MessageBody": id}));
-    let answer = node.call("SendMessageBatch", json!({"Entries": entries})).await.json();
-    assert_eq!([&answer["Successful"][0]["Id"], &answer["Successful"][1]["Id"]], ["a", "b"]);
-    let failed = &answer["Failed"][0];
+    let response = node.call("SendMessageBatch", json!({"Entries": entries})).await.json();
+    assert_eq!([&response["Successful"][0]["Id"], &response["Successful"][1]["Id"]], ["a", "b"]);
+    let failed = &response["Failed"][0];
     assert_eq!([&failed["Id"], &failed["Code"]], ["c", "RequestThrottled"]);
 }

@@ -5,9 +5,9 @@ use std::ops::Deref;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kontiki_broker::testing::{self, Disk};
-use kontiki_broker::{Start, access};
+use kontiki_broker::{BrokerConfig, access};
 use kontiki_gateway::accept::{AcceptOptions, Acceptor};
-use kontiki_gateway::connections::Connections;
+use kontiki_gateway::connections::ConnectionMetrics;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -29,7 +29,7 @@ pub(super) struct TestNode {
 
 /// An HTTP response.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct HttpResponse {
     pub head: String,
     pub body: String,
 }
@@ -51,12 +51,14 @@ impl TestNode {
     }
 
     pub(super) async fn start_with(options: Options, access: access::Options) -> Self {
-        Self::start_from(options, Start { access, ..testing::start(&Disk::new(), now_ms()) }).await
+        Self::start_from(options, BrokerConfig { access, ..testing::start(&Disk::new(), now_ms()) })
+            .await
     }
 
-    pub(super) async fn start_from(options: Options, start: Start) -> Self {
+    pub(super) async fn start_from(options: Options, start: BrokerConfig) -> Self {
         let limits = AcceptOptions::new(64, 60_000);
-        let bound = Acceptor::bind("sqs", "127.0.0.1:0", limits, Connections::default()).await;
+        let bound =
+            Acceptor::bind("sqs", "127.0.0.1:0", limits, ConnectionMetrics::default()).await;
         let acceptor = bound.expect("a port is free");
         let address = acceptor.address().expect("the listener is bound");
         let base = testing::TestNode::start(start).await;
@@ -67,27 +69,31 @@ impl TestNode {
     }
 
     /// Sends a request without waiting for the response. Adds `Host` and `Connection` to `head`.
-    pub(super) async fn begin(&self, head: &str, body: &str) -> TcpStream {
+    pub(super) async fn send_request(&self, head: &str, body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(self.address).await.expect("the node is listening");
         let request = format!("{head}\r\nhost: node\r\nconnection: close\r\n\r\n{body}");
         stream.write_all(request.as_bytes()).await.expect("the write succeeds");
         stream
     }
 
-    pub(super) async fn raw(&self, head: &str, body: &str) -> Answer {
+    pub(super) async fn raw(&self, head: &str, body: &str) -> HttpResponse {
         let mut text = String::new();
-        self.begin(head, body).await.read_to_string(&mut text).await.expect("the node responds");
+        self.send_request(head, body)
+            .await
+            .read_to_string(&mut text)
+            .await
+            .expect("the node responds");
         let (head, body) = text.split_once("\r\n\r\n").expect("the response is HTTP");
-        Answer { head: head.to_owned(), body: body.to_owned() }
+        HttpResponse { head: head.to_owned(), body: body.to_owned() }
     }
 
-    pub(super) async fn get(&self, uri: &str) -> Answer {
+    pub(super) async fn get(&self, uri: &str) -> HttpResponse {
         self.raw(&format!("GET {uri} HTTP/1.1"), "").await
     }
 
     /// Calls an action over the JSON protocol, on the queue `jobs` unless `parameters` name
     /// another.
-    pub(super) async fn call(&self, action: &str, parameters: impl ToString) -> Answer {
+    pub(super) async fn call(&self, action: &str, parameters: impl ToString) -> HttpResponse {
         let body = parameters.to_string();
         self.raw(&post(action, body.len()), &body).await
     }
@@ -98,7 +104,7 @@ pub(super) fn post(action: &str, length: usize) -> String {
     format!("POST /jobs HTTP/1.1\r\nx-amz-target: AmazonSQS.{action}\r\ncontent-length: {length}")
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns the HTTP status, followed by the error code or `OK`.
     pub(super) fn outcome(&self) -> String {
         let code = self.head.split_once("x-amzn-query-error: ").or(self.body.split_once("<Code>"));
@@ -114,6 +120,6 @@ impl Answer {
 }
 
 /// Waits until a condition holds.
-pub(super) async fn until(condition: impl AsyncFn() -> bool) {
+pub(super) async fn wait_until(condition: impl AsyncFn() -> bool) {
     testing::eventually("the condition holds", condition).await;
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_broker::Start;
-use kontiki_broker::backup::Contents;
+use kontiki_broker::BrokerConfig;
+use kontiki_broker::backup::BackupContents;
 use kontiki_broker::testing::{self, Disk};
 use serde_json::{Value, json};
 
@@ -17,12 +17,12 @@ async fn restored(old: &TestNode, seed: u8) -> TestNode {
     let start = testing::start(&Disk::new(), now_ms());
     let counter = Arc::clone(&start.random);
     let random = Arc::new(move || counter().map(|byte| byte ^ seed));
-    let new = TestNode::start_from(Options::default(), Start { random, ..start }).await;
+    let new = TestNode::start_from(Options::default(), BrokerConfig { random, ..start }).await;
     let (from, to) = (old.session(), new.session());
     assert_ne!(from.cluster_id(), to.cluster_id());
     let begun = from.begin_backup().await.unwrap();
     let (backup, feature_level) = (begun.backup, begun.feature_level.0);
-    to.begin_restore(Contents { backup, shard_count: 2, feature_level }).await.unwrap();
+    to.begin_restore(BackupContents { backup, shard_count: 2, feature_level }).await.unwrap();
     let mut counts = BTreeMap::new();
     for (shard, node) in begun.shards {
         let mut parts = from.read_backup(backup, (shard, node), Bytes::new()).await.unwrap();

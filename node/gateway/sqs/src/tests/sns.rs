@@ -1,8 +1,8 @@
 //! Tests of per-topic deduplication, and of subscriptions that outlive their queues.
 
 use kontiki_broker::exchanges::sns::{NEEDS_POLICY_LABEL, RAW};
-use kontiki_broker::exchanges::{Ends, Publication, Publish};
-use kontiki_broker::queues::{Action, Outgoing, Receive, Settle};
+use kontiki_broker::exchanges::{BindingQuery, Publication, Publish};
+use kontiki_broker::queues::{Action, NewMessage, Receive, Settle};
 use serde_json::{Value, json};
 
 use super::node::TestNode;
@@ -13,9 +13,9 @@ const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000";
 
 impl TestNode {
     async fn sns(&self, action: &str, parameters: &str) -> String {
-        let answer = self.get(&format!("/?Action={action}&{parameters}")).await;
-        assert_eq!(answer.outcome(), "200 OK", "{}", answer.body);
-        answer.body
+        let response = self.get(&format!("/?Action={action}&{parameters}")).await;
+        assert_eq!(response.outcome(), "200 OK", "{}", response.body);
+        response.body
     }
 
     /// Creates a topic, subscribes a queue, and returns the subscription's ARN.
@@ -48,22 +48,22 @@ impl TestNode {
     }
 
     /// Receives and settles `count` messages, and asserts that no others are available.
-    async fn take(&self, queue: &str, count: usize, action: Action) -> Vec<String> {
+    async fn drain(&self, queue: &str, count: usize, action: Action) -> Vec<String> {
         let (session, mut bodies) = (self.session(), Vec::new());
         while bodies.len() < count {
             let receive =
                 Receive { queue: queue.into(), max: 1, wait_ms: 20_000, ..Receive::default() };
             let message = session.receive(receive).await.unwrap().pop().expect("another message");
             bodies.push(String::from_utf8(message.body.to_vec()).unwrap());
-            let settle = Settle { receipt: message.receipt, action, said: None };
+            let settle = Settle { receipt: message.receipt, action, cause: None };
             session.settle(queue, vec![settle]).await.unwrap();
         }
         assert_eq!(session.describe_queue(queue).await.unwrap().available, 0);
         bodies
     }
 
-    async fn expect(&self, bodies: &[&str]) {
-        assert_eq!(self.take("jobs", bodies.len(), Action::Acknowledge).await, bodies);
+    async fn expect_bodies(&self, bodies: &[&str]) {
+        assert_eq!(self.drain("jobs", bodies.len(), Action::Acknowledge).await, bodies);
     }
 }
 
@@ -74,7 +74,7 @@ fn policy(effect: &str) -> Value {
 }
 
 #[tokio::test]
-async fn an_id_counts_within_its_topic_and_not_among_dead_letters() {
+async fn deduplication_is_scoped_to_the_topic_and_skips_dead_letters() {
     let node = TestNode::start(Options::default()).await;
     for name in ["dead.fifo", "q.fifo"] {
         let create = json!({"QueueName": name, "Attributes": {"FifoQueue": "true"}});
@@ -91,14 +91,14 @@ async fn an_id_counts_within_its_topic_and_not_among_dead_letters() {
     }
     node.sns("SendMessage", &format!("QueueUrl=/000000000000/q.fifo&MessageBody=direct{ids}"))
         .await;
-    node.expect(&["a.fifo", "b.fifo"]).await;
+    node.expect_bodies(&["a.fifo", "b.fifo"]).await;
     let all = ["a.fifo", "b.fifo", "direct"];
-    assert_eq!(node.take("q.fifo", 3, Action::Reject).await, all);
-    assert_eq!(node.take("dead.fifo", 3, Action::Acknowledge).await, all);
+    assert_eq!(node.drain("q.fifo", 3, Action::Reject).await, all);
+    assert_eq!(node.drain("dead.fifo", 3, Action::Acknowledge).await, all);
 }
 
 #[tokio::test]
-async fn a_subscription_is_listed_changed_and_ended_without_its_queue() {
+async fn a_subscription_can_be_listed_changed_and_deleted_without_its_queue() {
     let node = TestNode::start(Options::default()).await;
     let (kept, ended) = (node.subscribe("a", "jobs").await, node.subscribe("b", "jobs").await);
     node.call("DeleteQueue", json!({})).await.json();
@@ -109,13 +109,13 @@ async fn a_subscription_is_listed_changed_and_ended_without_its_queue() {
     node.sns("SetSubscriptionAttributes", &format!("SubscriptionArn={kept}&{scope}")).await;
     assert_eq!(node.subscriptions().await, 1);
     node.call("CreateQueue", json!({"QueueName": "jobs"})).await.json();
-    let message = Outgoing { body: "native".into(), ..Outgoing::default() };
+    let message = NewMessage { body: "native".into(), ..NewMessage::default() };
     let messages = vec![Publication { routing_key: RAW.into(), message, ..Publication::default() }];
     let publish = Publish { exchange: "sns.a".to_owned(), messages, timeout: TIMEOUT };
     node.session().publish(publish).await.unwrap();
     node.publish("a", "kept").await;
     node.publish("b", "ended").await;
-    node.expect(&["native", "kept"]).await;
+    node.expect_bodies(&["native", "kept"]).await;
 }
 
 #[tokio::test]
@@ -126,16 +126,17 @@ async fn the_policy_of_the_new_queue_decides_whether_a_subscription_resumes() {
     node.publish("a", "denied").await;
     node.call("SetQueueAttributes", json!({"Attributes": policy("Allow")})).await.json();
     node.publish("a", "allowed").await;
-    node.expect(&["allowed"]).await;
+    node.expect_bodies(&["allowed"]).await;
 
     // Simulate a subscriber that was authorized only by the queue's policy.
-    let mut bound = node.session().list_bindings(&Ends::default()).unwrap().0.remove(0).bound;
+    let mut bound =
+        node.session().list_bindings(&BindingQuery::default()).unwrap().0.remove(0).spec;
     bound.labels.insert(NEEDS_POLICY_LABEL.to_owned(), true.to_string());
     node.session().bind(bound).await.unwrap();
     node.recreate(json!({})).await;
     node.publish("a", "unpermitted").await;
     node.subscribe("a", "jobs").await;
     node.publish("a", "subscribed").await;
-    node.expect(&["subscribed"]).await;
+    node.expect_bodies(&["subscribed"]).await;
     assert_eq!(node.subscriptions().await, 1);
 }

@@ -5,19 +5,19 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use super::{Form, Member, Value};
-use crate::fault::{Fault, shown};
+use super::{Member, Value, WireProtocol};
+use crate::fault::{Fault, truncated};
 
 /// A request's parameters, or a nested part of them.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Input<'a> {
     value: &'a Value,
-    form: Form,
+    protocol: WireProtocol,
 }
 
 impl<'a> Input<'a> {
-    pub(crate) fn new(value: &'a Value, form: Form) -> Self {
-        Self { value, form }
+    pub(crate) fn new(value: &'a Value, protocol: WireProtocol) -> Self {
+        Self { value, protocol }
     }
 
     fn get(self, name: &str) -> Self {
@@ -67,12 +67,12 @@ impl<'a> Input<'a> {
                 (0, high) => format!("Must be >= 0 and <= {high}, if provided"),
                 (low, high) => format!("Must be between {low} and {high}, if provided"),
             };
-            Fault::value(name, number, reason)
+            Fault::invalid_value(name, number, reason)
         })
     }
 
     pub(crate) fn list(self, member: Member) -> Result<Vec<Self>, Fault> {
-        if self.form == Form::Query {
+        if self.protocol == WireProtocol::Query {
             return member.query.split('.').fold(self, Self::get).numbered(member.query);
         }
         match self.get(member.json).value {
@@ -87,8 +87,8 @@ impl<'a> Input<'a> {
     /// Returns the elements `.1`, `.2`, ... of a Query list. A single element may omit its index.
     fn numbered(self, name: &str) -> Result<Vec<Self>, Fault> {
         let Value::Map(map) = self.value else {
-            let is_given = self.as_bytes(name)?.is_some_and(|text| !text.is_empty());
-            return Ok(Vec::from_iter(is_given.then_some(self)));
+            let is_present = self.as_bytes(name)?.is_some_and(|text| !text.is_empty());
+            return Ok(Vec::from_iter(is_present.then_some(self)));
         };
         let element = |(key, value)| Some((as_str(key).parse().ok()?, Self { value, ..self }));
         let elements: BTreeMap<u32, Self> = map.iter().filter_map(element).collect();
@@ -106,18 +106,18 @@ impl<'a> Input<'a> {
 
     pub(crate) fn map(self, member: Member) -> Result<BTreeMap<&'a str, Self>, Fault> {
         let mut entries = BTreeMap::new();
-        match (self.form, self.get(member.json).value) {
-            (Form::Json, Value::Null) => {}
-            (Form::Json, Value::Map(map)) => {
+        match (self.protocol, self.get(member.json).value) {
+            (WireProtocol::Json, Value::Null) => {}
+            (WireProtocol::Json, Value::Map(map)) => {
                 entries
                     .extend(map.iter().map(|(key, value)| (as_str(key), Self { value, ..self })));
             }
-            (Form::Json, _) => return Err(wrong_type(member.json, "a map")),
-            (Form::Query, _) => {
+            (WireProtocol::Json, _) => return Err(wrong_type(member.json, "a map")),
+            (WireProtocol::Query, _) => {
                 for entry in self.list(member)? {
                     let key = entry.text(member.entry.0)?.unwrap_or_default();
                     if entries.insert(key, entry.get(member.entry.1)).is_some() {
-                        return Err(Fault::value(member.query, key, "Duplicate name"));
+                        return Err(Fault::invalid_value(member.query, key, "Duplicate name"));
                     }
                 }
             }
@@ -136,5 +136,5 @@ fn as_str(text: &Bytes) -> &str {
 }
 
 fn wrong_type(name: &str, expected: &str) -> Fault {
-    Fault::invalid(format!("The parameter {} must be {expected}.", shown(name)))
+    Fault::invalid(format!("The parameter {} must be {expected}.", truncated(name)))
 }

@@ -8,29 +8,30 @@ use bytes::Bytes;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
 use super::{VALUES_MAX, Value};
-use crate::fault::{Code, Fault, shown};
+use crate::fault::{Code, Fault, truncated};
 
 /// Parses a request body. Returns the parameters and the number of values; none if it is empty.
 pub(crate) fn parse(body: &Bytes) -> Result<(Value, usize), Fault> {
     if body.is_empty() {
         return Ok((Value::Null, 0));
     }
-    object(body).map_err(|why| Code::Serialization.with(format!("Invalid request body: {why}.")))
+    parse_object(body)
+        .map_err(|reason| Code::Serialization.with(format!("Invalid request body: {reason}.")))
 }
 
 /// Parses a JSON object embedded in a parameter, such as a policy.
-pub(crate) fn document(text: &str) -> Result<Document, String> {
+pub(crate) fn parse_document(text: &str) -> Result<Document, String> {
     // Check for duplicates first: serde_json would keep the last of two equal keys.
-    object(&Bytes::copy_from_slice(text.as_bytes()))?;
+    parse_object(&Bytes::copy_from_slice(text.as_bytes()))?;
     serde_json::from_str(text).map_err(|error| error.to_string())
 }
 
 pub(crate) type Document = serde_json::Map<String, serde_json::Value>;
 
-fn object(body: &Bytes) -> Result<(Value, usize), String> {
+fn parse_object(body: &Bytes) -> Result<(Value, usize), String> {
     let mut reader = serde_json::Deserializer::from_slice(body);
     let count = Cell::new(0);
-    let value = Tree { body, count: &count }.deserialize(&mut reader);
+    let value = ValueVisitor { body, count: &count }.deserialize(&mut reader);
     match value.and_then(|value| reader.end().map(|()| value)) {
         Ok(value @ Value::Map(_)) => Ok((value, count.get())),
         Ok(_) => Err("expected a JSON object".to_owned()),
@@ -39,12 +40,12 @@ fn object(body: &Bytes) -> Result<(Value, usize), String> {
 }
 
 #[derive(Clone, Copy)]
-struct Tree<'a> {
+struct ValueVisitor<'a> {
     body: &'a Bytes,
     count: &'a Cell<usize>,
 }
 
-impl<'de> DeserializeSeed<'de> for Tree<'_> {
+impl<'de> DeserializeSeed<'de> for ValueVisitor<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Value, D::Error> {
@@ -55,7 +56,7 @@ impl<'de> DeserializeSeed<'de> for Tree<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Tree<'_> {
+impl<'de> Visitor<'de> for ValueVisitor<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -103,7 +104,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
         while let Some((Value::Text(key), value)) = entries.next_entry_seed(self, self)? {
             if map.contains_key(&key) {
                 let key = String::from_utf8_lossy(&key);
-                return Err(Error::custom(format_args!("duplicate key {:?}", shown(&key))));
+                return Err(Error::custom(format_args!("duplicate key {:?}", truncated(&key))));
             }
             map.insert(key, value);
         }

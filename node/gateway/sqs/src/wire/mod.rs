@@ -30,14 +30,14 @@ const VALUE_BYTES: usize = 832;
 
 /// The wire protocol of a request and its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum WireProtocol {
     /// AWS JSON 1.0.
     Json,
     /// AWS Query: form-encoded parameters and an XML response.
     Query,
 }
 
-impl Form {
+impl WireProtocol {
     pub(crate) fn content_type(self) -> &'static str {
         match self {
             Self::Json => "application/x-amz-json-1.0",
@@ -59,13 +59,13 @@ pub(crate) enum Value {
 }
 
 /// Reserves memory for a tree of `values` values, which a long poll retains while it waits.
-pub(crate) fn room_for(values: usize, memory: &Arc<Memory>) -> Result<Option<Share>, Error> {
+pub(crate) fn reserve_values(values: usize, memory: &Arc<Memory>) -> Result<Option<Share>, Error> {
     if values <= VALUES_SMALL {
         return Ok(None);
     }
     let bytes = values * VALUE_BYTES;
-    let share = memory.take(bytes, Purpose::Write);
-    share.map(Some).ok_or_else(|| memory.refusal(bytes, Purpose::Write))
+    let share = memory.try_reserve(bytes, Purpose::Write);
+    share.map(Some).ok_or_else(|| memory.limit_error(bytes, Purpose::Write))
 }
 
 /// The names of a list or map member in each wire protocol.

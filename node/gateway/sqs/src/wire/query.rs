@@ -7,7 +7,7 @@ use bytes::Bytes;
 use percent_encoding::percent_decode;
 
 use super::{VALUES_MAX, Value};
-use crate::fault::{Code, Fault, shown};
+use crate::fault::{Code, Fault, truncated};
 
 /// Maximum number of dot-separated segments in a name. Real parameters have at most 8.
 const DEPTH_MAX: usize = 12;
@@ -18,9 +18,9 @@ pub(crate) fn parse(query: &str, body: &Bytes) -> Result<(Value, usize), Fault> 
     let mut root = Value::Map(BTreeMap::new());
     let mut count = 0;
     for (name, value) in pairs(&query).chain(pairs(body)) {
-        let malformed = |why: &str| {
+        let malformed = |reason: &str| {
             let name = String::from_utf8_lossy(&name);
-            Code::MalformedQueryString.with(format!("The parameter {} {why}.", shown(&name)))
+            Code::MalformedQueryString.with(format!("The parameter {} {reason}.", truncated(&name)))
         };
         if str::from_utf8(&name).and(str::from_utf8(&value)).is_err() {
             return Err(malformed("is not valid UTF-8"));

@@ -37,6 +37,6 @@ pub(super) fn escape_xml(text: &str, out: &mut Vec<u8>) {
 
 /// Encodes bytes as lowercase hexadecimal.
 pub(crate) fn hex(bytes: impl AsRef<[u8]>) -> String {
-    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
+    let digit = |nibble: u8| char::from(b"0123456789abcdef"[usize::from(nibble)]);
     bytes.as_ref().iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }

@@ -4,24 +4,24 @@ use std::fmt::Display;
 use std::io::Write as _;
 
 use super::text::escape_xml;
-use super::{Form, Member};
+use super::{Member, WireProtocol};
 use crate::action::{Action, Service};
 use crate::fault::Fault;
 
 /// A response body under construction. As in SQS, empty maps are omitted.
 pub(crate) struct Writer {
-    form: Form,
+    protocol: WireProtocol,
     action: Option<Action>,
     out: Vec<u8>,
 }
 
 impl Writer {
-    pub(crate) fn new(form: Form) -> Self {
-        Self { form, action: None, out: Vec::with_capacity(256) }
+    pub(crate) fn new(protocol: WireProtocol) -> Self {
+        Self { protocol, action: None, out: Vec::with_capacity(256) }
     }
 
-    pub(crate) fn form(&self) -> Form {
-        self.form
+    pub(crate) fn protocol(&self) -> WireProtocol {
+        self.protocol
     }
 
     pub(crate) fn service(&self) -> Service {
@@ -35,7 +35,7 @@ impl Writer {
     /// Starts the result of an action.
     pub(crate) fn begin(&mut self, action: Action) {
         self.action = Some(action);
-        if self.form == Form::Json {
+        if self.protocol == WireProtocol::Json {
             return self.raw(&["{"]);
         }
         self.root(action.name());
@@ -47,7 +47,7 @@ impl Writer {
     /// Completes the result and returns the body.
     pub(crate) fn finish(mut self, request_id: &str) -> Vec<u8> {
         let action = self.action.expect("the result has been started");
-        if self.form == Form::Json {
+        if self.protocol == WireProtocol::Json {
             self.raw(&["}"]);
             return self.out;
         }
@@ -62,20 +62,21 @@ impl Writer {
     /// Discards the output so far and returns an error body.
     pub(crate) fn fail(mut self, fault: &Fault, request_id: &str) -> Vec<u8> {
         self.out.clear();
-        if self.form == Form::Json {
+        if self.protocol == WireProtocol::Json {
             self.structure(|out| {
-                out.plain("__type", format_args!("com.amazonaws.sqs#{}", fault.code.shape()));
+                out.unescaped("__type", format_args!("com.amazonaws.sqs#{}", fault.code.shape()));
                 out.text("message", &fault.message);
             });
             return self.out;
         }
-        let message = match *fault == Fault::no_queue() && self.service() == Service::Sqs {
-            true => "The specified queue does not exist for this wsdl version.",
-            false => &fault.message,
-        };
+        let message =
+            match *fault == Fault::queue_does_not_exist() && self.service() == Service::Sqs {
+                true => "The specified queue does not exist for this wsdl version.",
+                false => &fault.message,
+            };
         self.root("Error");
         self.member("Error", |out| {
-            out.text("Type", fault.code.side());
+            out.text("Type", fault.code.error_type());
             out.text("Code", fault.code.name(out.service()));
             out.text("Message", message);
             out.raw(&["<Detail/>"]);
@@ -90,10 +91,10 @@ impl Writer {
     }
 
     /// Writes a generated string that needs no escaping, such as an ID.
-    pub(crate) fn plain(&mut self, name: &str, text: impl Display) {
-        match self.form {
-            Form::Json => self.literal(name, format_args!("\"{text}\"")),
-            Form::Query => self.literal(name, text),
+    pub(crate) fn unescaped(&mut self, name: &str, text: impl Display) {
+        match self.protocol {
+            WireProtocol::Json => self.literal(name, format_args!("\"{text}\"")),
+            WireProtocol::Query => self.literal(name, text),
         }
     }
 
@@ -141,8 +142,8 @@ impl Writer {
         mut value: impl FnMut(&mut Self, T),
     ) {
         let items = items.into_iter();
-        match (self.form, member.query.split_once('.')) {
-            (Form::Json, _) => self.member(member.json, |out| {
+        match (self.protocol, member.query.split_once('.')) {
+            (WireProtocol::Json, _) => self.member(member.json, |out| {
                 out.raw(&["["]);
                 for item in items {
                     out.comma();
@@ -150,10 +151,10 @@ impl Writer {
                 }
                 out.raw(&["]"]);
             }),
-            (Form::Query, Some((around, each))) => self.member(around, |out| {
+            (WireProtocol::Query, Some((around, each))) => self.member(around, |out| {
                 items.for_each(|item| out.member(each, |out| value(out, item)));
             }),
-            (Form::Query, None) => {
+            (WireProtocol::Query, None) => {
                 items.for_each(|item| self.member(member.query, |out| value(out, item)));
             }
         }
@@ -169,13 +170,13 @@ impl Writer {
         if entries.peek().is_none() {
             return;
         }
-        match self.form {
-            Form::Json => self.member(member.json, |out| {
+        match self.protocol {
+            WireProtocol::Json => self.member(member.json, |out| {
                 out.structure(|out| {
                     entries.for_each(|(key, item)| out.member(key, |out| value(out, item)));
                 });
             }),
-            Form::Query => self.elements(member, entries, |out, (key, item)| {
+            WireProtocol::Query => self.elements(member, entries, |out, (key, item)| {
                 out.text(member.entry.0, key);
                 out.member(member.entry.1, |out| value(out, item));
             }),
@@ -185,14 +186,14 @@ impl Writer {
     /// Writes a named member. `name` is escaped only in JSON, where it may be a client's map key;
     /// XML element names are constants.
     fn member(&mut self, name: &str, value: impl FnOnce(&mut Self)) {
-        match self.form {
-            Form::Json => {
+        match self.protocol {
+            WireProtocol::Json => {
                 self.comma();
                 self.string(name);
                 self.raw(&[":"]);
                 value(self);
             }
-            Form::Query => {
+            WireProtocol::Query => {
                 self.raw(&["<", name, ">"]);
                 value(self);
                 self.raw(&["</", name, ">"]);
@@ -201,18 +202,18 @@ impl Writer {
     }
 
     fn structure(&mut self, fields: impl FnOnce(&mut Self)) {
-        let (open, close) = if self.form == Form::Json { ("{", "}") } else { ("", "") };
+        let (open, close) = if self.protocol == WireProtocol::Json { ("{", "}") } else { ("", "") };
         self.raw(&[open]);
         fields(self);
         self.raw(&[close]);
     }
 
     fn string(&mut self, text: &str) {
-        match self.form {
-            Form::Json => {
+        match self.protocol {
+            WireProtocol::Json => {
                 serde_json::to_writer(&mut self.out, text).expect("a Vec accepts all writes")
             }
-            Form::Query => escape_xml(text, &mut self.out),
+            WireProtocol::Query => escape_xml(text, &mut self.out),
         }
     }
 
@@ -223,11 +224,11 @@ impl Writer {
     }
 
     fn root(&mut self, name: &str) {
-        let space = match self.service() {
+        let namespace = match self.service() {
             Service::Sqs => "http://queue.amazonaws.com/doc/2012-11-05/",
             Service::Sns => "http://sns.amazonaws.com/doc/2010-03-31/",
         };
-        self.raw(&["<?xml version=\"1.0\"?><", name, "Response xmlns=\"", space, "\">"]);
+        self.raw(&["<?xml version=\"1.0\"?><", name, "Response xmlns=\"", namespace, "\">"]);
     }
 
     fn raw(&mut self, parts: &[&str]) {

@@ -8,14 +8,14 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use super::survey::Reports;
 
 /// A node's report on its replica of a shard.
-type Word<'a> = (NodeId, &'a status_response::Shard);
+type ReplicaReport<'a> = (NodeId, &'a status_response::Shard);
 
 /// The leadership of each shard.
-pub(crate) type Leaders<'a> = BTreeMap<ShardId, Led<'a>>;
+pub(crate) type Leaders<'a> = BTreeMap<ShardId, Leadership<'a>>;
 
 /// The leadership state of a shard.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Led<'a> {
+pub(crate) struct Leadership<'a> {
     /// The highest Raft term that any node knows.
     pub(crate) term: u64,
     /// The leader's node, if there is a leader.
@@ -24,67 +24,68 @@ pub(crate) struct Led<'a> {
     /// election, or runs a release that does not report this.
     pub(crate) has_quorum: Option<bool>,
     /// The leader's report on its own replica.
-    pub(crate) word: Option<&'a status_response::Shard>,
+    pub(crate) status: Option<&'a status_response::Shard>,
 }
 
-impl Led<'_> {
+impl Leadership<'_> {
     /// Returns the lag of a voter in log entries, if known. `here` is the voter's own report.
     pub(crate) fn lag(&self, voter: ReplicaId, here: &status_response::Shard) -> Option<u64> {
-        let word = self.word?;
-        if word.replica == voter.0 {
+        let status = self.status?;
+        if status.replica == voter.0 {
             return Some(0);
         }
-        if word.behind.is_empty() {
+        if status.behind.is_empty() {
             // Earlier releases do not report the lag of each voter.
-            return Some(word.last_index.saturating_sub(here.last_index));
+            return Some(status.last_index.saturating_sub(here.last_index));
         }
-        let at = word.voters.iter().position(|known| *known == voter.0)?;
-        word.behind.get(at).copied()
+        let at = status.voters.iter().position(|known| *known == voter.0)?;
+        status.behind.get(at).copied()
     }
 }
 
 pub(super) fn leaders(reports: &Reports) -> Leaders<'_> {
-    let mut words: BTreeMap<ShardId, Vec<Word<'_>>> = BTreeMap::new();
+    let mut statuses: BTreeMap<ShardId, Vec<ReplicaReport<'_>>> = BTreeMap::new();
     for (node, report) in reports {
-        for word in &report.shards {
-            words.entry(ShardId(word.shard)).or_default().push((*node, word));
+        for status in &report.shards {
+            statuses.entry(ShardId(status.shard)).or_default().push((*node, status));
         }
     }
-    words.into_iter().map(|(shard, words)| (shard, led(&words))).collect()
+    statuses.into_iter().map(|(shard, statuses)| (shard, leadership(&statuses))).collect()
 }
 
 /// Picks the replica that reports itself as leader in the highest term. A leader that others report
 /// in a later term takes precedence, if its own report predates that term.
-fn led<'a>(words: &[Word<'a>]) -> Led<'a> {
-    let term = words.iter().map(|(_, word)| word.term).max().unwrap_or(0);
-    let leading = words.iter().filter(|(_, word)| leads(word));
-    let leading = leading.max_by_key(|(_, word)| word.term);
-    let led_term = leading.map_or(0, |(_, word)| word.term);
-    let believed = words.iter().filter(|(_, word)| word.leader != 0 && word.term > led_term);
-    let believed = believed.max_by_key(|(_, word)| word.term).filter(|(_, believer)| {
-        let leader = ReplicaId(believer.leader).node();
-        words.iter().any(|(node, word)| *node == leader && word.term < believer.term)
+fn leadership<'a>(statuses: &[ReplicaReport<'a>]) -> Leadership<'a> {
+    let term = statuses.iter().map(|(_, status)| status.term).max().unwrap_or(0);
+    let leading = statuses.iter().filter(|(_, status)| leads(status));
+    let leading = leading.max_by_key(|(_, status)| status.term);
+    let leader_term = leading.map_or(0, |(_, status)| status.term);
+    let reported =
+        statuses.iter().filter(|(_, status)| status.leader != 0 && status.term > leader_term);
+    let reported = reported.max_by_key(|(_, status)| status.term).filter(|(_, follower)| {
+        let leader = ReplicaId(follower.leader).node();
+        statuses.iter().any(|(node, status)| *node == leader && status.term < follower.term)
     });
-    match (believed, leading) {
-        (Some((_, word)), _) => {
-            let leader = Some(ReplicaId(word.leader).node());
-            Led { term, leader, has_quorum: None, word: None }
+    match (reported, leading) {
+        (Some((_, status)), _) => {
+            let leader = Some(ReplicaId(status.leader).node());
+            Leadership { term, leader, has_quorum: None, status: None }
         }
-        (None, Some((node, word))) => {
-            let has_quorum = match word.role() {
+        (None, Some((node, status))) => {
+            let has_quorum = match status.role() {
                 Role::Unspecified => None,
                 Role::LeaderWithoutQuorum => Some(false),
                 Role::Leader | Role::Follower => Some(true),
             };
-            Led { term, leader: Some(*node), has_quorum, word: Some(word) }
+            Leadership { term, leader: Some(*node), has_quorum, status: Some(status) }
         }
-        (None, None) => Led { term, ..Led::default() },
+        (None, None) => Leadership { term, ..Leadership::default() },
     }
 }
 
-fn leads(word: &status_response::Shard) -> bool {
-    match word.role() {
-        Role::Unspecified => word.leader != 0 && word.leader == word.replica,
+fn leads(status: &status_response::Shard) -> bool {
+    match status.role() {
+        Role::Unspecified => status.leader != 0 && status.leader == status.replica,
         Role::Follower => false,
         Role::Leader | Role::LeaderWithoutQuorum => true,
     }
@@ -98,7 +99,7 @@ mod tests {
         ReplicaId::new(NodeId(node), 1).0
     }
 
-    fn word(node: u32, role: Role, term: u64, leader: u32) -> status_response::Shard {
+    fn status(node: u32, role: Role, term: u64, leader: u32) -> status_response::Shard {
         status_response::Shard {
             shard: 1,
             replica: replica(node),
@@ -109,61 +110,61 @@ mod tests {
         }
     }
 
-    fn found(words: &[status_response::Shard]) -> (Option<u32>, Option<bool>) {
-        let of = |word| (ReplicaId(word_replica(word)).node(), word);
-        let words: Vec<Word<'_>> = words.iter().map(of).collect();
-        let led = led(&words);
-        (led.leader.map(|node| node.0), led.has_quorum)
+    fn leader_of(statuses: &[status_response::Shard]) -> (Option<u32>, Option<bool>) {
+        let of = |status| (ReplicaId(replica_of(status)).node(), status);
+        let statuses: Vec<ReplicaReport<'_>> = statuses.iter().map(of).collect();
+        let leadership = leadership(&statuses);
+        (leadership.leader.map(|node| node.0), leadership.has_quorum)
     }
 
-    fn word_replica(word: &status_response::Shard) -> u64 {
-        word.replica
+    fn replica_of(status: &status_response::Shard) -> u64 {
+        status.replica
     }
 
     #[test]
-    fn followers_that_remember_a_leader_are_no_proof_of_it() {
+    fn followers_naming_a_leader_do_not_prove_that_it_leads() {
         // All nodes have restarted, and their stored state names node 1 as the leader.
-        let restarted = [1, 2, 3].map(|node| word(node, Role::Follower, 5, 1));
-        assert_eq!(found(&restarted), (None, None));
+        let restarted = [1, 2, 3].map(|node| status(node, Role::Follower, 5, 1));
+        assert_eq!(leader_of(&restarted), (None, None));
         // Node 1 is down.
-        assert_eq!(found(&restarted[1..]), (None, None));
+        assert_eq!(leader_of(&restarted[1..]), (None, None));
     }
 
     #[test]
-    fn the_newest_leader_counts_and_says_whether_it_has_a_quorum() {
-        let former = word(1, Role::LeaderWithoutQuorum, 5, 1);
-        let newer = word(2, Role::Leader, 6, 2);
-        assert_eq!(found(&[former.clone(), newer]), (Some(2), Some(true)));
-        assert_eq!(found(&[former, word(3, Role::Follower, 5, 1)]), (Some(1), Some(false)));
+    fn the_newest_leader_wins_and_reports_its_quorum() {
+        let former = status(1, Role::LeaderWithoutQuorum, 5, 1);
+        let newer = status(2, Role::Leader, 6, 2);
+        assert_eq!(leader_of(&[former.clone(), newer]), (Some(2), Some(true)));
+        assert_eq!(leader_of(&[former, status(3, Role::Follower, 5, 1)]), (Some(1), Some(false)));
     }
 
     #[test]
-    fn who_was_elected_since_it_was_asked_leads() {
-        let asked_before = word(2, Role::Follower, 5, 1);
-        let knows = word(3, Role::Follower, 6, 2);
-        assert_eq!(found(&[asked_before, knows]), (Some(2), None));
+    fn a_leader_elected_after_its_report_is_recognized() {
+        let stale = status(2, Role::Follower, 5, 1);
+        let current = status(3, Role::Follower, 6, 2);
+        assert_eq!(leader_of(&[stale, current]), (Some(2), None));
     }
 
     #[test]
-    fn an_earlier_release_says_only_who_leads() {
-        let old = word(1, Role::Unspecified, 5, 1);
-        assert_eq!(found(&[old, word(2, Role::Unspecified, 5, 1)]), (Some(1), None));
+    fn an_earlier_release_reports_the_leader_without_quorum_state() {
+        let old = status(1, Role::Unspecified, 5, 1);
+        assert_eq!(leader_of(&[old, status(2, Role::Unspecified, 5, 1)]), (Some(1), None));
     }
 
     #[test]
-    fn a_leader_knows_what_each_voter_lacks() {
+    fn a_leader_reports_the_lag_of_each_voter() {
         let leader = status_response::Shard {
             voters: vec![replica(1), replica(2), replica(3)],
             behind: vec![0, 7, u64::MAX],
             last_index: 100,
-            ..word(1, Role::Leader, 5, 1)
+            ..status(1, Role::Leader, 5, 1)
         };
         let here = status_response::Shard { last_index: 60, ..Default::default() };
-        let led = Led { word: Some(&leader), ..Led::default() };
-        let lag = |node| led.lag(ReplicaId(replica(node)), &here);
+        let leadership = Leadership { status: Some(&leader), ..Leadership::default() };
+        let lag = |node| leadership.lag(ReplicaId(replica(node)), &here);
         assert_eq!([lag(1), lag(2), lag(3), lag(4)], [Some(0), Some(7), Some(u64::MAX), None]);
         let old = status_response::Shard { behind: Vec::new(), ..leader.clone() };
-        let led = Led { word: Some(&old), ..Led::default() };
-        assert_eq!(led.lag(ReplicaId(replica(2)), &here), Some(40));
+        let leadership = Leadership { status: Some(&old), ..Leadership::default() };
+        assert_eq!(leadership.lag(ReplicaId(replica(2)), &here), Some(40));
     }
 }

@@ -12,12 +12,12 @@
 //! * `problem_log`: tracks how long problems last, and logs them
 //! * `metrics`: Prometheus metrics
 
-mod figures;
-mod gate;
 mod leaders;
+mod metrics;
+mod problem_log;
 mod problems;
+mod readiness;
 mod survey;
-mod told;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -26,30 +26,30 @@ use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 
-pub use self::figures::Figures;
-use self::gate::Gate;
-pub(crate) use self::leaders::{Leaders, Led};
+pub(crate) use self::leaders::{Leaders, Leadership};
+pub use self::metrics::HealthMetrics;
+use self::problem_log::ProblemLog;
 pub use self::problems::{Problem, ProblemKind, Severity};
-pub(crate) use self::survey::{Around, Survey};
-use self::told::Told;
+use self::readiness::Readiness;
+pub(crate) use self::survey::{ClusterView, Survey};
 use crate::Cluster;
 use crate::describe::{ClusterDescription, describe};
-use crate::standing::{REMOVED, Standing};
+use crate::member_state::{MemberState, REMOVED};
 
 /// The status reports of all nodes, and the result of the latest health check.
 pub(crate) struct Health {
     pub(crate) survey: Survey,
-    looks: Mutex<Looks>,
-    latest: Mutex<Latest>,
+    checks: Mutex<CheckState>,
+    latest: Mutex<CheckResult>,
 }
 
 /// State that is carried from one health check to the next.
-struct Looks {
-    gate: Gate,
-    told: Told,
+struct CheckState {
+    readiness: Readiness,
+    problem_log: ProblemLog,
 }
 
-struct Latest {
+struct CheckResult {
     description: Arc<ClusterDescription>,
     ready: Result<(), String>,
 }
@@ -61,19 +61,22 @@ impl Health {
         let now = Instant::now();
         Self {
             survey: Survey::default(),
-            looks: Mutex::new(Looks { gate: Gate::new(now), told: Told::default() }),
-            latest: Mutex::new(Latest { description, ready }),
+            checks: Mutex::new(CheckState {
+                readiness: Readiness::new(now),
+                problem_log: ProblemLog::default(),
+            }),
+            latest: Mutex::new(CheckResult { description, ready }),
         }
     }
 
     /// Resets readiness: the node rejoins its cluster and has to catch up again.
-    pub(crate) fn begin_anew(&self) {
-        let mut looks = self.looks.lock().expect("nothing panics under this lock");
-        looks.gate = Gate::new(Instant::now());
+    pub(crate) fn reset(&self) {
+        let mut checks = self.checks.lock().expect("nothing panics under this lock");
+        checks.readiness = Readiness::new(Instant::now());
         self.latest().ready = Err("the node is rejoining its cluster".to_owned());
     }
 
-    fn latest(&self) -> MutexGuard<'_, Latest> {
+    fn latest(&self) -> MutexGuard<'_, CheckResult> {
         self.latest.lock().expect("nothing panics under this lock")
     }
 }
@@ -88,8 +91,8 @@ impl Cluster {
 
     /// Polls all nodes and returns a current description of the cluster.
     pub async fn describe(&self) -> ClusterDescription {
-        self.ask_others().await;
-        Arc::unwrap_or_clone(self.look())
+        self.poll_peers().await;
+        Arc::unwrap_or_clone(self.check_health())
     }
 
     /// Checks that this node can serve clients: its replicas have caught up since it started, and
@@ -98,12 +101,12 @@ impl Cluster {
     /// # Errors
     /// The human-readable reason why the node is not ready.
     pub fn is_ready(&self) -> Result<(), String> {
-        if *self.standing() == Standing::Removed {
+        if *self.member_state() == MemberState::Removed {
             return Err(REMOVED.to_owned());
         }
         if self.cluster_id().is_none() {
-            let why = self.0.waits_for.lock().expect("nothing panics under this lock").clone();
-            return Err(format!("this node has not joined a cluster yet: {why}"));
+            let reason = self.0.wait_reason.lock().expect("nothing panics under this lock").clone();
+            return Err(format!("this node has not joined a cluster yet: {reason}"));
         }
         if self.0.raft.shard(ShardId::CATALOG).is_some_and(|catalog| catalog.is_withdrawn()) {
             return Err("the disk of this node is stalled: use another node".to_owned());
@@ -117,56 +120,59 @@ impl Cluster {
         // A separate task, because the caller's task also syncs the disk. Aborted with the set.
         let mut tasks = tokio::task::JoinSet::new();
         tasks.spawn(self.clone().report_stalls());
-        let asks = async {
+        let polls = async {
             loop {
-                self.ask_others().await;
-                tokio::time::sleep(self.pause() * 2).await;
+                self.poll_peers().await;
+                tokio::time::sleep(self.health_interval() * 2).await;
             }
         };
-        let looks = async {
+        let checks = async {
             let mut disk = self.0.raft.watch_disk();
             loop {
-                self.look();
+                self.check_health();
                 // Rechecks as soon as disk space runs low. The sender lives as long as the node.
-                let _ = tokio::time::timeout(self.pause(), disk.changed()).await;
+                let _ = tokio::time::timeout(self.health_interval(), disk.changed()).await;
             }
         };
-        tokio::join!(asks, looks);
+        tokio::join!(polls, checks);
     }
 
     /// The interval between health checks: shorter while the node is not ready.
-    fn pause(&self) -> Duration {
-        let check = self.0.options.check();
+    fn health_interval(&self) -> Duration {
+        let check = self.0.options.check_interval();
         if self.0.health.latest().ready.is_ok() { check } else { check / 8 }
     }
 
-    fn look(&self) -> Arc<ClusterDescription> {
-        let around = self.around();
+    fn check_health(&self) -> Arc<ClusterDescription> {
+        let view = self.view();
         let (now, now_ms) = (Instant::now(), self.0.raft.time_ms());
         let clocks = self.0.raft.clock_offsets();
         let round_trips = self.0.raft.measured_round_trips();
         let slow = problems::slow_links(self.0.node, &round_trips, self.0.raft.round_trip_limit());
-        let leaders = leaders::leaders(&around.reports);
+        let leaders = leaders::leaders(&view.reports);
         let health = &self.0.health;
-        let mut looks = health.looks.lock().expect("nothing panics under this lock");
-        let Looks { gate, told } = &mut *looks;
+        let mut checks = health.checks.lock().expect("nothing panics under this lock");
+        let CheckState { readiness, problem_log } = &mut *checks;
         let (description, ready) = self.with_catalog(|catalog| {
-            let mut seen = describe(catalog, &around, &leaders, &clocks);
+            let mut seen = describe(catalog, &view, &leaders, &clocks);
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             let newest = nodes.map(|node| node.spec.features.newest.0).min().unwrap_or_default();
-            seen.problems = problems::of(&seen, newest);
+            seen.problems = problems::find_problems(&seen, newest);
             seen.problems.extend(slow);
             seen.problems.sort_by_key(|problem| problem.kind);
             seen.time_ms = now_ms;
-            for line in told.look(&mut seen.problems, now, now_ms) {
+            for line in problem_log.update(&mut seen.problems, now, now_ms) {
                 line.log();
             }
-            let served = gate::Served { why: told::summary(&seen.problems, now_ms), seen: &seen };
+            let served = readiness::Availability {
+                reason: problem_log::summary(&seen.problems, now_ms),
+                description: &seen,
+            };
             let placements: Vec<_> = catalog.placements().collect();
-            let ready = gate.look(&placements, &served, &around, &leaders, now);
+            let ready = readiness.check(&placements, &served, &view, &leaders, now);
             (Arc::new(seen), ready)
         });
-        *health.latest() = Latest { description: Arc::clone(&description), ready };
+        *health.latest() = CheckResult { description: Arc::clone(&description), ready };
         description
     }
 }

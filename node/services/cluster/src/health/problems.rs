@@ -108,15 +108,15 @@ pub struct Problem {
 
 /// Returns all problems, most severe first. `newest` is the highest feature level that all nodes
 /// support.
-pub(super) fn of(seen: &ClusterDescription, newest: u32) -> Vec<Problem> {
+pub(super) fn find_problems(description: &ClusterDescription, newest: u32) -> Vec<Problem> {
     let mut problems = Vec::new();
-    of_shards(seen, &mut problems);
-    let members = seen.nodes.iter().filter(|node| node.state != NodeState::Removed);
-    members.for_each(|node| of_node(node, seen, &mut problems));
-    if newest > seen.feature_level {
+    shard_problems(description, &mut problems);
+    let members = description.nodes.iter().filter(|node| node.state != NodeState::Removed);
+    members.for_each(|node| node_problems(node, description, &mut problems));
+    if newest > description.feature_level {
         let text = format!(
             "all nodes support feature level {newest}, but the cluster is at level {}",
-            seen.feature_level
+            description.feature_level
         );
         let advice = "once all nodes are upgraded, run `kontiki cluster raise-feature-level`";
         problems.push(problem(ProblemKind::OldFeatureLevel, text, advice));
@@ -131,70 +131,81 @@ fn problem(kind: ProblemKind, text: String, advice: impl Into<String>) -> Proble
 }
 
 /// Shards that have the same problem.
-struct Group {
+struct AffectedShards {
     shards: Vec<ShardId>,
     /// The unreachable nodes of these shards.
-    away: Vec<NodeId>,
+    unreachable: Vec<NodeId>,
 }
 
-impl Group {
-    fn of(seen: &ClusterDescription, is: impl Fn(&ShardDescription) -> bool) -> Option<Self> {
-        let those: Vec<&ShardDescription> = seen.shards.iter().filter(|shard| is(shard)).collect();
-        let shards: Vec<ShardId> = those.iter().map(|shard| shard.shard).collect();
-        let mut away: Vec<NodeId> = those.iter().flat_map(|shard| shard.away()).collect();
-        away.sort_unstable();
-        away.dedup();
-        (!shards.is_empty()).then_some(Self { shards, away })
+impl AffectedShards {
+    fn matching(
+        description: &ClusterDescription,
+        is: impl Fn(&ShardDescription) -> bool,
+    ) -> Option<Self> {
+        let matches: Vec<&ShardDescription> =
+            description.shards.iter().filter(|shard| is(shard)).collect();
+        let shards: Vec<ShardId> = matches.iter().map(|shard| shard.shard).collect();
+        let mut unreachable: Vec<NodeId> =
+            matches.iter().flat_map(|shard| shard.unreachable_nodes()).collect();
+        unreachable.sort_unstable();
+        unreachable.dedup();
+        (!shards.is_empty()).then_some(Self { shards, unreachable })
     }
 
     /// Returns the shard list with a singular or plural verb: "shard 1 has", "shards 1 and 2 have".
     fn text(&self, one: &str, many: &str) -> String {
         let verb = if self.shards.len() > 1 { many } else { one };
-        format!("{} {verb}", listed("shard", &self.shards))
+        format!("{} {verb}", format_list("shard", &self.shards))
     }
 
     fn problem(self, kind: ProblemKind, text: String, advice: impl Into<String>) -> Problem {
-        Problem { nodes: self.away, shards: self.shards, ..problem(kind, text, advice) }
+        Problem { nodes: self.unreachable, shards: self.shards, ..problem(kind, text, advice) }
     }
 }
 
-fn of_shards(seen: &ClusterDescription, problems: &mut Vec<Problem>) {
-    if let Some(group) = Group::of(seen, |shard| !shard.has_quorum) {
+fn shard_problems(description: &ClusterDescription, problems: &mut Vec<Problem>) {
+    if let Some(group) = AffectedShards::matching(description, |shard| !shard.has_quorum) {
         let has = group.text("has", "have");
         let text = format!("{has} no quorum: too many nodes are unreachable");
         let advice = format!(
             "restart {}, or repair the network; these shards cannot be read or written until \
              enough nodes are back",
-            listed("node", &group.away)
+            format_list("node", &group.unreachable)
         );
         problems.push(group.problem(ProblemKind::NoQuorum, text, advice));
     }
-    if let Some(group) = Group::of(seen, |shard| shard.has_quorum && shard.leader.is_none()) {
+    if let Some(group) =
+        AffectedShards::matching(description, |shard| shard.has_quorum && shard.leader.is_none())
+    {
         let text = format!("{} no leader", group.text("has", "have"));
         let advice = "wait a few seconds for the leader election; if this persists, check the node \
                       logs for errors";
         problems.push(group.problem(ProblemKind::NoLeader, text, advice));
     }
-    if let Some(group) = Group::of(seen, |shard| shard.at_risk) {
+    if let Some(group) = AffectedShards::matching(description, |shard| shard.at_risk) {
         let text = format!("{} quorum if one more node fails", group.text("loses", "lose"));
         let advice = "do not stop another node until the other problems in this list are resolved";
         problems.push(group.problem(ProblemKind::AtRisk, text, advice));
     }
     let few = |shard: &ShardDescription| shard.replicas.len() < shard.replicas_wanted as usize;
-    if let Some(group) = Group::of(seen, few) {
+    if let Some(group) = AffectedShards::matching(description, few) {
         let text =
             format!("{} fewer replicas than the replication factor", group.text("has", "have"));
         let advice = "run `kontiki cluster rebalance`";
         problems.push(group.problem(ProblemKind::TooFewReplicas, text, advice));
     }
-    if let Some(group) = Group::of(seen, |shard| !shard.moving.is_empty()) {
+    if let Some(group) = AffectedShards::matching(description, |shard| !shard.moving.is_empty()) {
         let text = format!("{} moving to other nodes", group.text("is", "are"));
         let advice = "wait: new replicas catch up before the old ones are removed";
         problems.push(group.problem(ProblemKind::Moving, text, advice));
     }
 }
 
-fn of_node(node: &NodeDescription, seen: &ClusterDescription, problems: &mut Vec<Problem>) {
+fn node_problems(
+    node: &NodeDescription,
+    description: &ClusterDescription,
+    problems: &mut Vec<Problem>,
+) {
     let id = node.node;
     let mut add = |kind, text: String, advice: String| {
         problems.push(Problem { nodes: vec![id], ..problem(kind, text, advice) });
@@ -228,21 +239,21 @@ fn of_node(node: &NodeDescription, seen: &ClusterDescription, problems: &mut Vec
             format!("wait, or cancel the removal: `kontiki cluster remove-node {id} --cancel`");
         add(ProblemKind::Leaving, text, advice);
     }
-    of_replicas(id, seen, problems);
+    replica_problems(id, description, problems);
 }
 
 /// Adds the problems of lost and lagging replicas on a reachable node.
-fn of_replicas(node: NodeId, seen: &ClusterDescription, problems: &mut Vec<Problem>) {
-    let (mut lost, mut late, mut most) = (Vec::new(), Vec::new(), 0);
+fn replica_problems(node: NodeId, description: &ClusterDescription, problems: &mut Vec<Problem>) {
+    let (mut lost, mut lagging, mut max_lag) = (Vec::new(), Vec::new(), 0);
     let mut stuck = Vec::new();
-    for shard in &seen.shards {
+    for shard in &description.shards {
         let here = shard.replicas.iter().find(|replica| replica.node == node);
         match here.map(|replica| replica.state) {
             Some(ReplicaState::Rebuilding) if !can_rebuild(shard) => stuck.push(shard.shard),
             Some(ReplicaState::Rebuilding) => lost.push(shard.shard),
             Some(ReplicaState::Behind(lag)) => {
-                late.push(shard.shard);
-                most = lag.max(most);
+                lagging.push(shard.shard);
+                max_lag = lag.max(max_lag);
             }
             Some(ReplicaState::CaughtUp | ReplicaState::Unreachable) | None => {}
         }
@@ -252,7 +263,7 @@ fn of_replicas(node: NodeId, seen: &ClusterDescription, problems: &mut Vec<Probl
         let text = format!(
             "the data of {} on node {node} is corrupt, unreadable or missing, and too few other \
              replicas are healthy to rebuild it",
-            listed("shard", &stuck)
+            format_list("shard", &stuck)
         );
         let advice = "do not delete any data directory. Start the nodes that are down, and check \
                       the disks: failed reads are retried. If the data is permanently lost, \
@@ -261,28 +272,30 @@ fn of_replicas(node: NodeId, seen: &ClusterDescription, problems: &mut Vec<Probl
         problems.push(Problem { nodes: nodes.clone(), shards: stuck, ..problem });
     }
     if !lost.is_empty() {
-        let text = format!("node {node} has no data for {} yet", listed("shard", &lost));
+        let text = format!("node {node} has no data for {} yet", format_list("shard", &lost));
         let advice = "wait while the node copies the data from other replicas; if this does not \
                       finish, check its log for errors and check its disk";
         let problem = problem(ProblemKind::Rebuilding, text, advice);
         problems.push(Problem { nodes: nodes.clone(), shards: lost, ..problem });
     }
-    if !late.is_empty() {
-        let mut text = format!("node {node} is lagging on {}", listed("shard", &late));
-        if most != u64::MAX {
-            write!(text, ": up to {most} entries behind").expect("writing to a String cannot fail");
+    if !lagging.is_empty() {
+        let mut text = format!("node {node} is lagging on {}", format_list("shard", &lagging));
+        if max_lag != u64::MAX {
+            write!(text, ": up to {max_lag} entries behind")
+                .expect("writing to a String cannot fail");
         }
         let advice = "wait; if the lag does not decrease, the node's disk or network is too slow";
         let problem = problem(ProblemKind::Behind, text, advice);
-        problems.push(Problem { nodes, shards: late, ..problem });
+        problems.push(Problem { nodes, shards: lagging, ..problem });
     }
 }
 
 /// A rebuild changes the shard's Raft membership, which requires a majority of healthy replicas.
 fn can_rebuild(shard: &ShardDescription) -> bool {
     let states = shard.replicas.iter().map(|replica| replica.state);
-    let sound = states.filter(|it| matches!(it, ReplicaState::CaughtUp | ReplicaState::Behind(_)));
-    sound.count() * 2 > shard.replicas.len()
+    let healthy =
+        states.filter(|it| matches!(it, ReplicaState::CaughtUp | ReplicaState::Behind(_)));
+    healthy.count() * 2 > shard.replicas.len()
 }
 
 /// Returns a problem for each peer whose round-trip time from node `own` exceeds `limit`.
@@ -308,11 +321,11 @@ pub(super) fn slow_links(
 }
 
 /// The maximum number of ids that a list shows.
-const NAMED_MAX: usize = 8;
+const LISTED_MAX: usize = 8;
 
 /// Formats a list: "node 1", "nodes 1, 2 and 3", "nodes 1, 2, 3, 4, 5, 6, 7, 8 and 12 more".
-pub(super) fn listed(noun: &str, all: &[impl Display]) -> String {
-    let named: Vec<String> = all.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+pub(super) fn format_list(noun: &str, all: &[impl Display]) -> String {
+    let named: Vec<String> = all.iter().take(LISTED_MAX).map(ToString::to_string).collect();
     let more = all.len() - named.len();
     match named.split_last() {
         None => format!("no {noun}"),

@@ -44,23 +44,23 @@ fn cluster() -> ClusterDescription {
     ClusterDescription { nodes, shards, feature_level: 3, ..ClusterDescription::unknown(NodeId(1)) }
 }
 
-fn said(seen: &ClusterDescription) -> Vec<String> {
-    of(seen, 3).into_iter().map(|problem| problem.text).collect()
+fn texts(description: &ClusterDescription) -> Vec<String> {
+    find_problems(description, 3).into_iter().map(|problem| problem.text).collect()
 }
 
 #[test]
-fn of_a_cluster_that_is_well_nothing_is_said() {
-    assert!(cluster().is_whole());
-    assert_eq!(said(&cluster()), [""; 0]);
+fn a_healthy_cluster_has_no_problems() {
+    assert!(cluster().is_healthy());
+    assert_eq!(texts(&cluster()), [""; 0]);
 }
 
 #[test]
-fn without_two_of_three_nodes_it_says_what_is_needed() {
-    let mut seen = cluster();
-    for node in &mut seen.nodes[1..] {
+fn losing_two_of_three_nodes_reports_no_quorum_with_advice() {
+    let mut description = cluster();
+    for node in &mut description.nodes[1..] {
         node.reachable = false;
     }
-    for shard in &mut seen.shards {
+    for shard in &mut description.shards {
         shard.replicas[1].state = ReplicaState::Unreachable;
         shard.replicas[2].state = ReplicaState::Unreachable;
         (shard.has_quorum, shard.leader, shard.under_replicated) = (false, None, true);
@@ -70,26 +70,27 @@ fn without_two_of_three_nodes_it_says_what_is_needed() {
         "node 2 (n2:9641) is unreachable",
         "node 3 (n3:9641) is unreachable",
     ];
-    assert_eq!(said(&seen), expected);
-    assert!(!seen.is_whole());
-    let problems = of(&seen, 3);
+    assert_eq!(texts(&description), expected);
+    assert!(!description.is_healthy());
+    let problems = find_problems(&description, 3);
     assert!(problems[0].advice.starts_with("restart nodes 2 and 3,"), "{problems:?}");
     assert_eq!(problems[0].nodes, [NodeId(2), NodeId(3)]);
     assert_eq!(problems[0].kind.severity(), Severity::Critical);
 }
 
 #[test]
-fn every_state_of_nodes_and_shards_is_named_the_worst_first() {
-    let mut seen = cluster();
-    seen.nodes[0].disk = Some(DiskSpace { free_bytes: 300 << 20, total_bytes: 1 << 40, low: true });
-    seen.nodes[1].state = NodeState::Draining;
-    seen.shards[0].leader = None;
-    seen.shards[0].replicas[1].state = ReplicaState::Rebuilding;
-    seen.shards[0].replicas[2].state = ReplicaState::Behind(u64::MAX);
-    seen.shards[1].replicas[1].state = ReplicaState::Behind(7_000);
-    seen.shards[1].moving = vec![NodeId(4)];
-    seen.shards[1].at_risk = true;
-    seen.shards[1].replicas.truncate(2);
+fn all_problems_are_reported_most_severe_first() {
+    let mut description = cluster();
+    description.nodes[0].disk =
+        Some(DiskSpace { free_bytes: 300 << 20, total_bytes: 1 << 40, low: true });
+    description.nodes[1].state = NodeState::Draining;
+    description.shards[0].leader = None;
+    description.shards[0].replicas[1].state = ReplicaState::Rebuilding;
+    description.shards[0].replicas[2].state = ReplicaState::Behind(u64::MAX);
+    description.shards[1].replicas[1].state = ReplicaState::Behind(7_000);
+    description.shards[1].moving = vec![NodeId(4)];
+    description.shards[1].at_risk = true;
+    description.shards[1].replicas.truncate(2);
     let expected = [
         "shard 0 has no leader",
         "shard 1 loses quorum if one more node fails",
@@ -101,35 +102,35 @@ fn every_state_of_nodes_and_shards_is_named_the_worst_first() {
         "shard 1 is moving to other nodes",
         "node 2 is being removed: 2 replicas left to move",
     ];
-    assert_eq!(said(&seen), expected);
+    assert_eq!(texts(&description), expected);
 }
 
 #[test]
-fn a_level_that_all_nodes_speak_can_be_raised() {
-    let problems = of(&cluster(), 4);
+fn a_level_that_all_nodes_support_can_be_raised() {
+    let problems = find_problems(&cluster(), 4);
     assert_eq!(problems.len(), 1);
     assert!(problems[0].advice.contains("raise-feature-level"), "{problems:?}");
-    assert_eq!(of(&cluster(), 2), []);
+    assert_eq!(find_problems(&cluster(), 2), []);
 }
 
 #[test]
-fn long_lists_are_cut_off() {
-    assert_eq!(listed("node", &[0_u32; 0]), "no node");
-    assert_eq!(listed("node", &[4]), "node 4");
-    assert_eq!(listed("node", &[4, 5, 6]), "nodes 4, 5 and 6");
+fn long_lists_are_truncated() {
+    assert_eq!(format_list("node", &[0_u32; 0]), "no node");
+    assert_eq!(format_list("node", &[4]), "node 4");
+    assert_eq!(format_list("node", &[4, 5, 6]), "nodes 4, 5 and 6");
     let many: Vec<u32> = (0..20).collect();
-    assert_eq!(listed("shard", &many), "shards 0, 1, 2, 3, 4, 5, 6, 7 and 12 more");
+    assert_eq!(format_list("shard", &many), "shards 0, 1, 2, 3, 4, 5, 6, 7 and 12 more");
 }
 
 #[test]
-fn damage_that_cannot_be_repaired_is_named() {
-    let mut seen = cluster();
-    seen.shards[1].replicas[0].state = ReplicaState::Rebuilding;
-    assert_eq!(said(&seen), ["node 1 has no data for shard 1 yet"]);
-    seen.shards[1].replicas[1].state = ReplicaState::Rebuilding;
-    let said = said(&seen);
-    assert_eq!(said.len(), 2);
-    assert!(said.iter().all(|text| text.contains("too few other replicas")), "{said:?}");
+fn unrepairable_corruption_is_reported() {
+    let mut description = cluster();
+    description.shards[1].replicas[0].state = ReplicaState::Rebuilding;
+    assert_eq!(texts(&description), ["node 1 has no data for shard 1 yet"]);
+    description.shards[1].replicas[1].state = ReplicaState::Rebuilding;
+    let texts = texts(&description);
+    assert_eq!(texts.len(), 2);
+    assert!(texts.iter().all(|text| text.contains("too few other replicas")), "{texts:?}");
 }
 
 #[test]

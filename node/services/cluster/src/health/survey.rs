@@ -14,103 +14,103 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
 use crate::Cluster;
-use crate::lead::lag;
+use crate::leader::lag;
 
 /// The latest status report of each node.
 pub(crate) type Reports = BTreeMap<NodeId, Arc<StatusResponse>>;
 
 /// The time to wait for the next response once one node has responded.
-const PATIENCE: Duration = Duration::from_millis(500);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A node whose last report is older than this counts as unreachable, even if it is connected.
-const VALID: Duration = Duration::from_secs(10);
+const REPORT_TTL: Duration = Duration::from_secs(10);
 
 /// The cached status reports of the other nodes.
 #[derive(Default)]
 pub(crate) struct Survey {
     reports: Mutex<BTreeMap<NodeId, (Instant, Arc<StatusResponse>)>>,
-    away: Mutex<BTreeMap<NodeId, i64>>,
+    unreachable: Mutex<BTreeMap<NodeId, i64>>,
     /// The disk id that this node had when a peer reported it as removed.
     removed: Mutex<Option<DiskId>>,
 }
 
 /// One node's view of all nodes.
-pub(crate) struct Around {
+pub(crate) struct ClusterView {
     /// The observing node.
-    pub(crate) by: NodeId,
+    pub(crate) observer: NodeId,
     /// The reports of the reachable nodes, including the observer.
     pub(crate) reports: Reports,
     /// The time at which each unreachable node became unreachable, in milliseconds since 1970.
-    pub(crate) away: BTreeMap<NodeId, i64>,
+    pub(crate) unreachable: BTreeMap<NodeId, i64>,
 }
 
 impl Cluster {
     /// Requests a status report from every reachable node.
-    pub(super) async fn ask_others(&self) {
+    pub(super) async fn poll_peers(&self) {
         let disk = self.disk();
         let request = StatusRequest { from_node: self.0.node.0, disk: disk.0.to_vec().into() };
         let others = self.known_nodes().into_iter().filter(|(node, _)| *node != self.0.node);
-        let asked =
+        let requests =
             others.filter(|(node, _)| self.0.raft.reachable(*node)).map(|(node, address)| {
                 let (mut peer, request) = (self.member_peer(node, &address), request.clone());
-                async move { self.within(peer.status(self.request(request))).await.ok() }
+                async move { self.with_timeout(peer.status(self.request(request))).await.ok() }
             });
-        let mut asked: FuturesUnordered<_> = asked.collect();
+        let mut requests: FuturesUnordered<_> = requests.collect();
         // Do not wait long for a slow node: the other reports cover its shards.
-        let mut patience = self.0.options.call_timeout();
-        while let Ok(Some(answer)) = tokio::time::timeout(patience, asked.next()).await {
-            let Some(answer) = answer else { continue };
-            patience = patience.min(PATIENCE.max(self.0.raft.round_trips(2)));
+        let mut timeout = self.0.options.call_timeout();
+        while let Ok(Some(response)) = tokio::time::timeout(timeout, requests.next()).await {
+            let Some(response) = response else { continue };
+            timeout = timeout.min(STRAGGLER_TIMEOUT.max(self.0.raft.round_trips(2)));
             let survey = &self.0.health.survey;
-            if answer.removed {
+            if response.removed {
                 *survey.removed.lock().unwrap_or_else(PoisonError::into_inner) = Some(disk);
             }
-            let report = (Instant::now(), Arc::new(answer));
+            let report = (Instant::now(), Arc::new(response));
             let mut reports = survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
             reports.insert(NodeId(report.1.node_id), report);
         }
     }
 
     /// Whether a peer has reported that this node, with its current disk, was removed.
-    pub(crate) fn was_told_to_leave(&self) -> bool {
+    pub(crate) fn is_reported_removed(&self) -> bool {
         let removed = &self.0.health.survey.removed;
         *removed.lock().unwrap_or_else(PoisonError::into_inner) == Some(self.disk())
     }
 
     /// Whether the catalog leader's report on its own replica satisfies the predicate.
-    pub(crate) fn word_of_catalog_leader(
+    pub(crate) fn catalog_leader_reports(
         &self,
         is: impl FnOnce(&status_response::Shard) -> bool,
     ) -> bool {
-        let around = self.around();
-        let leaders = super::leaders::leaders(&around.reports);
-        leaders.get(&ShardId::CATALOG).and_then(|led| led.word).is_some_and(is)
+        let view = self.view();
+        let leaders = super::leaders::leaders(&view.reports);
+        leaders.get(&ShardId::CATALOG).and_then(|leadership| leadership.status).is_some_and(is)
     }
 
     /// Whether a peer has reported that the catalog lists this node with a different disk.
     pub(crate) fn is_reported_with_other_disk(&self) -> bool {
-        self.around().reports.values().any(|report| report.other_disk)
+        self.view().reports.values().any(|report| report.other_disk)
     }
 
     /// Returns the current view from the cached reports.
-    pub(super) fn around(&self) -> Around {
+    pub(super) fn view(&self) -> ClusterView {
         let survey = &self.0.health.survey;
-        let (now, by) = (Instant::now(), self.0.node);
+        let (now, observer) = (Instant::now(), self.0.node);
         let mut reports: Reports = {
             let mut all = survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
             all.retain(|node, (at, _)| {
-                now.saturating_duration_since(*at) < VALID && self.0.raft.reachable(*node)
+                now.saturating_duration_since(*at) < REPORT_TTL && self.0.raft.reachable(*node)
             });
             all.iter().map(|(node, (_, report))| (*node, Arc::clone(report))).collect()
         };
-        reports.insert(by, Arc::new(self.own_report()));
+        reports.insert(observer, Arc::new(self.own_report()));
         let (known, time_ms) = (self.known_nodes(), self.0.raft.time_ms());
-        let mut away = survey.away.lock().unwrap_or_else(PoisonError::into_inner);
-        away.retain(|node, _| known.contains_key(node) && !reports.contains_key(node));
+        let mut unreachable = survey.unreachable.lock().unwrap_or_else(PoisonError::into_inner);
+        unreachable.retain(|node, _| known.contains_key(node) && !reports.contains_key(node));
         for node in known.into_keys().filter(|node| !reports.contains_key(node)) {
-            away.entry(node).or_insert(time_ms);
+            unreachable.entry(node).or_insert(time_ms);
         }
-        Around { by, reports, away: away.clone() }
+        ClusterView { observer, reports, unreachable: unreachable.clone() }
     }
 
     /// Handles a peer's status request: returns the state of this node and its replicas.
@@ -135,7 +135,7 @@ impl Cluster {
         StatusResponse {
             node_id: self.0.node.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            shards: self.0.raft.shards().iter().map(Shard::status).map(of_shard).collect(),
+            shards: self.0.raft.shards().iter().map(Shard::status).map(shard_report).collect(),
             free_bytes: known(disk.free.min(stats.free_bytes)),
             total_bytes: known(stats.total_bytes),
             low_disk: disk.low,
@@ -146,7 +146,7 @@ impl Cluster {
     }
 }
 
-fn of_shard(status: Status) -> status_response::Shard {
+fn shard_report(status: Status) -> status_response::Shard {
     let leads = status.leader == Some(status.replica) && status.ready;
     let role = match (leads, status.has_quorum) {
         (false, _) => Role::Follower,

@@ -4,15 +4,16 @@ use proptest::prelude::*;
 
 use super::Group;
 use crate::{
-    About, Answer, Ask, Assigned, Beat, Committer, Heartbeat, Join, Joined, Leaver, Partitions,
-    Protocol, Refusal, Sync, Token,
+    ClassicHeartbeat, Committer, CoordinatorRequest, CoordinatorResponse, GroupRejection,
+    Heartbeat, JoinRequest, JoinResponse, LeavingMember, MemberInfo, Partitions, Protocol,
+    SyncAssignment, SyncRequest, Token,
 };
 
-fn join(member: &str, instance: Option<&str>) -> Join {
-    Join {
+fn join(member: &str, instance: Option<&str>) -> JoinRequest {
+    JoinRequest {
         member: member.to_owned(),
-        about: About { instance: instance.map(str::to_owned), ..About::default() },
-        id_first: false,
+        info: MemberInfo { instance: instance.map(str::to_owned), ..MemberInfo::default() },
+        require_member_id: false,
         session_ms: 10_000,
         rebalance_ms: 30_000,
         protocol_type: "consumer".to_owned(),
@@ -20,12 +21,12 @@ fn join(member: &str, instance: Option<&str>) -> Join {
     }
 }
 
-fn sync(joined: &Joined) -> Sync {
-    let assigned = |member: &crate::Peer| Assigned {
+fn sync(joined: &JoinResponse) -> SyncRequest {
+    let assigned = |member: &crate::JoinedMember| SyncAssignment {
         member: member.member.clone(),
         assignment: member.member.clone().into_bytes(),
     };
-    Sync {
+    SyncRequest {
         member: joined.member.clone(),
         instance: None,
         generation: joined.generation,
@@ -35,31 +36,35 @@ fn sync(joined: &Joined) -> Sync {
     }
 }
 
-fn joined(group: &mut Group, token: Token) -> Joined {
-    match group.answers.remove(&token) {
-        Some(Ok(Answer::Joined(joined))) => joined,
+fn joined(group: &mut Group, token: Token) -> JoinResponse {
+    match group.responses.remove(&token) {
+        Some(Ok(CoordinatorResponse::Joined(joined))) => joined,
         other => panic!("{other:?}"),
     }
 }
 
-fn beat(joined: &Joined) -> Ask {
+fn heartbeat(joined: &JoinResponse) -> CoordinatorRequest {
     let (member, generation) = (joined.member.clone(), joined.generation);
-    Ask::Beat(Beat { member, generation, instance: None })
+    CoordinatorRequest::ClassicHeartbeat(ClassicHeartbeat { member, generation, instance: None })
 }
 
 /// Returns a stable group with two members, and their join responses.
-fn two() -> (Group, Joined, Joined) {
+fn stable_pair() -> (Group, JoinResponse, JoinResponse) {
     let mut group = Group::new();
-    let (first, second) =
-        (group.ask(Ask::Join(join("", None))), group.ask(Ask::Join(join("", None))));
-    assert!(group.answers.is_empty(), "the initial rebalance is delayed");
-    group.pass(1_000);
+    let (first, second) = (
+        group.submit(CoordinatorRequest::Join(join("", None))),
+        group.submit(CoordinatorRequest::Join(join("", None))),
+    );
+    assert!(group.responses.is_empty(), "the initial rebalance is delayed");
+    group.advance(1_000);
     let (first, second) = (joined(&mut group, first), joined(&mut group, second));
     assert_eq!((first.members.len(), second.members.len()), (2, 0));
-    let waits = group.ask(Ask::Sync(sync(&second)));
-    assert!(!group.answers.contains_key(&waits), "the leader has not synced yet");
-    for (token, of) in [(group.ask(Ask::Sync(sync(&first))), &first), (waits, &second)] {
-        let Some(Ok(Answer::Synced(synced))) = group.answers.remove(&token) else {
+    let pending = group.submit(CoordinatorRequest::Sync(sync(&second)));
+    assert!(!group.responses.contains_key(&pending), "the leader has not synced yet");
+    for (token, of) in
+        [(group.submit(CoordinatorRequest::Sync(sync(&first))), &first), (pending, &second)]
+    {
+        let Some(Ok(CoordinatorResponse::Synced(synced))) = group.responses.remove(&token) else {
             panic!("expected a sync response")
         };
         assert_eq!(synced.assignment, of.member.as_bytes());
@@ -70,93 +75,96 @@ fn two() -> (Group, Joined, Joined) {
 #[test]
 fn members_outlive_a_leader_that_dies_before_it_assigns() {
     let mut group = Group::new();
-    let tokens = [(); 2].map(|()| group.ask(Ask::Join(join("", None))));
-    group.pass(1_000);
+    let tokens = [(); 2].map(|()| group.submit(CoordinatorRequest::Join(join("", None))));
+    group.advance(1_000);
     let follower = joined(&mut group, tokens[1]);
-    group.ask(Ask::Sync(sync(&follower)));
-    group.pass(12_000);
-    assert_eq!(group.hear(beat(&follower)), Err(Refusal::Rebalancing));
+    group.submit(CoordinatorRequest::Sync(sync(&follower)));
+    group.advance(12_000);
+    assert_eq!(group.call(heartbeat(&follower)), Err(GroupRejection::Rebalancing));
 }
 
 #[test]
 fn an_id_that_is_never_used_delays_a_rebalance_only_briefly() {
-    let (mut group, first, _) = two();
+    let (mut group, first, _) = stable_pair();
     group
-        .hear(Ask::Join(Join { id_first: true, ..join("", None) }))
+        .call(CoordinatorRequest::Join(JoinRequest { require_member_id: true, ..join("", None) }))
         .expect("a member id is issued");
-    let again = group.ask(Ask::Join(join(&first.member, None)));
-    group.pass(10_000);
+    let again = group.submit(CoordinatorRequest::Join(join(&first.member, None)));
+    group.advance(10_000);
     assert_eq!(joined(&mut group, again).members.len(), 1);
 }
 
 #[test]
 fn unused_ids_have_a_limit() {
     let mut group = Group::new();
-    let ask = Ask::Join(Join { id_first: true, ..join("", None) });
-    assert!((0..200).all(|_| group.hear(ask.clone()).is_ok()));
-    assert_eq!(group.hear(ask.clone()), Err(Refusal::Full));
-    group.pass(10_000);
-    assert!(group.hear(ask).is_ok());
+    let request =
+        CoordinatorRequest::Join(JoinRequest { require_member_id: true, ..join("", None) });
+    assert!((0..200).all(|_| group.call(request.clone()).is_ok()));
+    assert_eq!(group.call(request.clone()), Err(GroupRejection::Full));
+    group.advance(10_000);
+    assert!(group.call(request).is_ok());
 }
 
 #[test]
-fn members_meet_and_the_leader_says_who_gets_what() {
-    let (mut group, first, second) = two();
+fn members_join_and_receive_the_leaders_assignments() {
+    let (mut group, first, second) = stable_pair();
     assert_eq!(
-        (group.hear(beat(&first)), group.hear(beat(&second))),
-        (Ok(Answer::Done), Ok(Answer::Done))
+        (group.call(heartbeat(&first)), group.call(heartbeat(&second))),
+        (Ok(CoordinatorResponse::Done), Ok(CoordinatorResponse::Done))
     );
-    let third = group.ask(Ask::Join(join("", None)));
-    assert_eq!(group.hear(beat(&first)), Err(Refusal::Rebalancing));
+    let third = group.submit(CoordinatorRequest::Join(join("", None)));
+    assert_eq!(group.call(heartbeat(&first)), Err(GroupRejection::Rebalancing));
     // A member may still commit before it rejoins.
-    let by = |of: &Joined| Committer {
+    let by = |of: &JoinResponse| Committer {
         member: of.member.clone(),
         epoch: Some(of.generation),
         ..Committer::default()
     };
-    let commit = |by| Ask::Commit { by, partitions: Partitions::default() };
-    assert_eq!(group.hear(commit(by(&second))), Ok(Answer::Done));
-    let again = [&first, &second].map(|of| group.ask(Ask::Join(join(&of.member, None))));
+    let commit = |by| CoordinatorRequest::Commit { by, partitions: Partitions::default() };
+    assert_eq!(group.call(commit(by(&second))), Ok(CoordinatorResponse::Done));
+    let again =
+        [&first, &second].map(|of| group.submit(CoordinatorRequest::Join(join(&of.member, None))));
     let third = joined(&mut group, third);
     assert_eq!(third.generation, first.generation + 1);
     assert_eq!(joined(&mut group, again[0]).members.len(), 3);
-    assert_eq!(group.hear(commit(by(&second))), Err(Refusal::OldGeneration));
+    assert_eq!(group.call(commit(by(&second))), Err(GroupRejection::IllegalGeneration));
 }
 
 #[test]
-fn another_leader_of_the_shard_goes_on_without_a_rebalance() {
-    let (mut group, first, second) = two();
+fn failover_does_not_cause_a_rebalance() {
+    let (mut group, first, second) = stable_pair();
     group.fail_over();
     for member in [&first, &second] {
-        assert_eq!(group.hear(beat(member)), Ok(Answer::Done));
-        let token = group.ask(Ask::Sync(sync(member)));
-        assert!(matches!(group.answers.remove(&token), Some(Ok(Answer::Synced(_)))));
+        assert_eq!(group.call(heartbeat(member)), Ok(CoordinatorResponse::Done));
+        let token = group.submit(CoordinatorRequest::Sync(sync(member)));
+        assert!(matches!(group.responses.remove(&token), Some(Ok(CoordinatorResponse::Synced(_)))));
     }
 }
 
 #[test]
-fn another_leader_in_the_middle_of_a_rebalance_begins_it_again() {
-    let (mut group, first, second) = two();
-    let leaver = Leaver { member: second.member, instance: None };
-    group.hear(Ask::Leave(vec![leaver])).expect("the member can leave");
+fn failover_during_a_rebalance_restarts_it() {
+    let (mut group, first, second) = stable_pair();
+    let leaving = LeavingMember { member: second.member, instance: None };
+    group.call(CoordinatorRequest::Leave(vec![leaving])).expect("the member can leave");
     group.fail_over();
     // The partitions of the member that left are still unassigned.
-    assert_eq!(group.hear(beat(&first)), Err(Refusal::Rebalancing));
-    let again = group.ask(Ask::Join(join(&first.member, None)));
+    assert_eq!(group.call(heartbeat(&first)), Err(GroupRejection::Rebalancing));
+    let again = group.submit(CoordinatorRequest::Join(join(&first.member, None)));
     assert_eq!(joined(&mut group, again).generation, first.generation + 1);
 }
 
 #[test]
-fn who_has_an_instance_comes_back_without_a_rebalance() {
+fn static_member_rejoins_without_a_rebalance() {
     let mut group = Group::new();
-    let tokens = ["one", "two"].map(|name| group.ask(Ask::Join(join("", Some(name)))));
-    group.pass(1_000);
+    let tokens =
+        ["one", "two"].map(|name| group.submit(CoordinatorRequest::Join(join("", Some(name)))));
+    group.advance(1_000);
     let [first, second] = tokens.map(|token| joined(&mut group, token));
     for member in [&second, &first] {
-        group.ask(Ask::Sync(sync(member)));
+        group.submit(CoordinatorRequest::Sync(sync(member)));
     }
-    let back = match group.hear(Ask::Join(join("", Some("one")))) {
-        Ok(Answer::Joined(joined)) => joined,
+    let back = match group.call(CoordinatorRequest::Join(join("", Some("one")))) {
+        Ok(CoordinatorResponse::Joined(joined)) => joined,
         other => panic!("{other:?}"),
     };
     assert_eq!(back.generation, first.generation);
@@ -164,42 +172,65 @@ fn who_has_an_instance_comes_back_without_a_rebalance() {
         back.leader != back.member && back.members.is_empty(),
         "the member must not be made the leader"
     );
-    let Ok(Answer::Synced(synced)) = group.hear(Ask::Sync(sync(&back))) else {
+    let Ok(CoordinatorResponse::Synced(synced)) = group.call(CoordinatorRequest::Sync(sync(&back)))
+    else {
         panic!("no sync response")
     };
     assert_eq!(synced.assignment, first.member.as_bytes());
-    let former = Beat {
+    let previous = ClassicHeartbeat {
         member: first.member,
         generation: first.generation,
         instance: Some("one".to_owned()),
     };
-    assert_eq!(group.hear(Ask::Beat(former)), Err(Refusal::InstanceFenced));
+    assert_eq!(
+        group.call(CoordinatorRequest::ClassicHeartbeat(previous)),
+        Err(GroupRejection::InstanceFenced)
+    );
 }
 
 #[test]
-fn an_id_is_given_out_before_anybody_waits() {
+fn member_id_is_issued_before_the_join_blocks() {
     let mut group = Group::new();
-    let ask = Join { id_first: true, ..join("", None) };
-    let Ok(Answer::TakeId(id)) = group.hear(Ask::Join(ask)) else { panic!("no member id") };
+    let request = JoinRequest { require_member_id: true, ..join("", None) };
+    let Ok(CoordinatorResponse::MemberIdRequired(id)) =
+        group.call(CoordinatorRequest::Join(request))
+    else {
+        panic!("no member id")
+    };
     assert!(group.coordinator.is_empty());
-    let token = group.ask(Ask::Join(join(&id, None)));
-    group.pass(100);
+    let token = group.submit(CoordinatorRequest::Join(join(&id, None)));
+    group.advance(100);
     assert_eq!(joined(&mut group, token).member, id);
-    assert_eq!(group.hear(Ask::Join(join("nobody", None))), Err(Refusal::UnknownMember));
+    assert_eq!(
+        group.call(CoordinatorRequest::Join(join("nobody", None))),
+        Err(GroupRejection::UnknownMember)
+    );
 }
 
 #[test]
-fn what_does_not_fit_the_others_is_refused() {
-    let (mut group, ..) = two();
-    let other = Join { protocol_type: "connect".to_owned(), ..join("", None) };
-    assert_eq!(group.hear(Ask::Join(other)), Err(Refusal::OtherProtocol));
+fn incompatible_requests_are_rejected() {
+    let (mut group, ..) = stable_pair();
+    let other = JoinRequest { protocol_type: "connect".to_owned(), ..join("", None) };
+    assert_eq!(
+        group.call(CoordinatorRequest::Join(other)),
+        Err(GroupRejection::InconsistentProtocol)
+    );
     let protocols = vec![Protocol { name: "sticky".to_owned(), metadata: Vec::new() }];
-    let other = Join { protocols, ..join("", None) };
-    assert_eq!(group.hear(Ask::Join(other)), Err(Refusal::OtherProtocol));
-    let short = Join { session_ms: 10, ..join("", None) };
-    assert_eq!(group.hear(Ask::Join(short)), Err(Refusal::SessionTime));
-    assert_eq!(group.hear(Ask::Heartbeat(Heartbeat::default())), Err(Refusal::OtherProtocol));
-    assert_eq!(group.hear(Ask::Change), Err(Refusal::NotEmpty));
+    let other = JoinRequest { protocols, ..join("", None) };
+    assert_eq!(
+        group.call(CoordinatorRequest::Join(other)),
+        Err(GroupRejection::InconsistentProtocol)
+    );
+    let short = JoinRequest { session_ms: 10, ..join("", None) };
+    assert_eq!(
+        group.call(CoordinatorRequest::Join(short)),
+        Err(GroupRejection::InvalidSessionTimeout)
+    );
+    assert_eq!(
+        group.call(CoordinatorRequest::Heartbeat(Heartbeat::default())),
+        Err(GroupRejection::InconsistentProtocol)
+    );
+    assert_eq!(group.call(CoordinatorRequest::CheckEmpty), Err(GroupRejection::NotEmpty));
 }
 
 /// A client that behaves like a Kafka consumer.
@@ -208,42 +239,42 @@ struct Client {
     id: String,
     joining: Option<Token>,
     syncing: Option<Token>,
-    generation: Option<Joined>,
+    generation: Option<JoinResponse>,
     stable: bool,
 }
 
 impl Client {
     fn step(&mut self, group: &mut Group) {
         if let Some(token) = self.joining {
-            match group.answers.remove(&token) {
-                Some(Ok(Answer::Joined(joined))) => {
+            match group.responses.remove(&token) {
+                Some(Ok(CoordinatorResponse::Joined(joined))) => {
                     self.joining = None;
                     self.id.clone_from(&joined.member);
-                    self.syncing = Some(group.ask(Ask::Sync(sync(&joined))));
+                    self.syncing = Some(group.submit(CoordinatorRequest::Sync(sync(&joined))));
                     self.generation = Some(joined);
                 }
                 Some(_) => *self = Self::default(),
                 None => {}
             }
         } else if let Some(token) = self.syncing {
-            match group.answers.remove(&token) {
+            match group.responses.remove(&token) {
                 Some(Ok(_)) => (self.syncing, self.stable) = (None, true),
-                Some(Err(_)) => self.again(group),
+                Some(Err(_)) => self.rejoin(group),
                 None => {}
             }
         } else if let (true, Some(joined)) = (self.stable, &self.generation) {
-            match group.hear(beat(joined)) {
+            match group.call(heartbeat(joined)) {
                 Ok(_) => {}
-                Err(Refusal::UnknownMember) => *self = Self::default(),
-                Err(_) => self.again(group),
+                Err(GroupRejection::UnknownMember) => *self = Self::default(),
+                Err(_) => self.rejoin(group),
             }
         } else {
-            self.again(group);
+            self.rejoin(group);
         }
     }
 
-    fn again(&mut self, group: &mut Group) {
-        let joining = Some(group.ask(Ask::Join(join(&self.id, None))));
+    fn rejoin(&mut self, group: &mut Group) {
+        let joining = Some(group.submit(CoordinatorRequest::Join(join(&self.id, None))));
         *self = Self { id: std::mem::take(&mut self.id), joining, ..Self::default() };
     }
 }
@@ -254,28 +285,28 @@ proptest! {
     /// After any sequence of joins, restarts, timeouts and failovers, the remaining members
     /// converge on one generation.
     #[test]
-    fn members_agree_once_they_are_left_alone(
+    fn members_converge_once_faults_stop(
         steps in prop::collection::vec((0_usize..6, 0_u64..3_000, 0_u8..20), 1..100),
     ) {
         let mut group = Group::new();
         let mut clients = vec![Client::default(); 4];
-        for (who, ms, what) in steps {
-            match (clients.get_mut(who), what) {
+        for (index, ms, action) in steps {
+            match (clients.get_mut(index), action) {
                 // The client restarts, and its previous member id stops sending heartbeats.
                 (Some(client), 0) => *client = Client::default(),
                 (_, 1) => {
                     group.fail_over();
-                    group.answers.clear();
+                    group.responses.clear();
                     for client in &mut clients {
                         (client.joining, client.syncing) = (None, None);
                     }
                 }
                 (Some(client), _) => client.step(&mut group),
-                (None, _) => group.pass(ms),
+                (None, _) => group.advance(ms),
             }
         }
         for _ in 0..40 {
-            group.pass(2_000);
+            group.advance(2_000);
             clients.iter_mut().for_each(|client| client.step(&mut group));
         }
         let generations: Vec<Option<u32>> = clients

@@ -1,8 +1,8 @@
 //! Test fixtures that drive a coordinator with simulated clients, including faulty ones.
 
+mod assignors;
 mod classic;
 mod consumer;
-mod shares;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -10,21 +10,22 @@ use std::collections::BTreeMap;
 use kontiki_storage::id::TopicId;
 
 use crate::{
-    Answer, Ask, Coordinator, Limits, Moment, Pattern, PatternSyntax, Refusal, Saved, Token, Topics,
+    Coordinator, CoordinatorRequest, CoordinatorResponse, Environment, GroupRejection, Limits,
+    Pattern, PatternSyntax, StoredGroup, Token, Topics,
 };
 
 /// Test topics: id and partition count by name, and the metadata version.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Known(pub(crate) BTreeMap<String, (TopicId, u32)>, pub(crate) u64);
+pub(crate) struct TestTopics(pub(crate) BTreeMap<String, (TopicId, u32)>, pub(crate) u64);
 
-impl Known {
+impl TestTopics {
     pub(crate) fn set(&mut self, name: &str, topic: u64, partitions: u32) {
         self.0.insert(name.to_owned(), (TopicId(topic), partitions));
         self.1 += 1;
     }
 }
 
-impl Topics for Known {
+impl Topics for TestTopics {
     fn version(&self) -> u64 {
         self.1
     }
@@ -45,10 +46,10 @@ impl Topics for Known {
 /// A coordinator with a simulated clock, topics and storage.
 pub(crate) struct Group {
     pub(crate) coordinator: Coordinator,
-    pub(crate) topics: Known,
+    pub(crate) topics: TestTopics,
     pub(crate) now_ms: u64,
-    pub(crate) answers: BTreeMap<Token, Result<Answer, Refusal>>,
-    pub(crate) saved: Option<Saved>,
+    pub(crate) responses: BTreeMap<Token, Result<CoordinatorResponse, GroupRejection>>,
+    pub(crate) saved: Option<StoredGroup>,
     /// Number of times that the group was stored.
     pub(crate) saves: usize,
     names: Cell<u32>,
@@ -61,9 +62,9 @@ impl Group {
     pub(crate) fn new() -> Self {
         Self {
             coordinator: Coordinator::new(LIMITS()),
-            topics: Known::default(),
+            topics: TestTopics::default(),
             now_ms: 1_000,
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             saved: None,
             saves: 0,
             names: Cell::new(0),
@@ -71,47 +72,50 @@ impl Group {
         }
     }
 
-    fn with<T>(&mut self, act: impl FnOnce(&mut Coordinator, &Moment<'_>) -> T) -> T {
+    fn with<T>(&mut self, act: impl FnOnce(&mut Coordinator, &Environment<'_>) -> T) -> T {
         let names = &self.names;
         let new_name = || {
             names.set(names.get() + 1);
             names.get().to_string()
         };
-        let moment = Moment { now_ms: self.now_ms, topics: &self.topics, new_name: &new_name };
-        let done = act(&mut self.coordinator, &moment);
-        let step = self.coordinator.take();
+        let env = Environment { now_ms: self.now_ms, topics: &self.topics, new_name: &new_name };
+        let done = act(&mut self.coordinator, &env);
+        let step = self.coordinator.take_step();
         if let Some(saved) = step.save {
-            let epoch = self.saved.as_ref().map_or(0, |former| former.epoch);
+            let epoch = self.saved.as_ref().map_or(0, |previous| previous.epoch);
             assert!(saved.epoch >= epoch, "the epoch decreased from {epoch} to {}", saved.epoch);
             self.saved = Some(saved);
             self.saves += 1;
         }
-        for (token, answer) in step.answers {
-            assert!(self.answers.insert(token, answer).is_none(), "duplicate response");
+        for (token, response) in step.responses {
+            assert!(self.responses.insert(token, response).is_none(), "duplicate response");
         }
         done
     }
 
     /// Sends a request and returns its token; the response may come later.
-    pub(crate) fn ask(&mut self, ask: Ask) -> Token {
+    pub(crate) fn submit(&mut self, request: CoordinatorRequest) -> Token {
         self.tokens += 1;
         let token = self.tokens;
-        self.with(|coordinator, moment| coordinator.ask(moment, token, ask));
+        self.with(|coordinator, env| coordinator.handle(env, token, request));
         token
     }
 
     /// Sends a request that completes immediately, and returns the response.
-    pub(crate) fn hear(&mut self, ask: Ask) -> Result<Answer, Refusal> {
-        let token = self.ask(ask);
-        self.answers.remove(&token).expect("the request completes immediately")
+    pub(crate) fn call(
+        &mut self,
+        request: CoordinatorRequest,
+    ) -> Result<CoordinatorResponse, GroupRejection> {
+        let token = self.submit(request);
+        self.responses.remove(&token).expect("the request completes immediately")
     }
 
     /// Advances the clock by `ms`, and ticks the coordinator at each deadline on the way.
-    pub(crate) fn pass(&mut self, ms: u64) {
+    pub(crate) fn advance(&mut self, ms: u64) {
         let until = self.now_ms + ms;
         while let Some(due) = self.coordinator.due_ms().filter(|due| *due <= until) {
             self.now_ms = self.now_ms.max(due);
-            self.with(|coordinator, moment| coordinator.tick(moment));
+            self.with(|coordinator, env| coordinator.tick(env));
             let next = self.coordinator.due_ms();
             assert!(
                 next.is_none_or(|next| next > self.now_ms),
@@ -129,6 +133,6 @@ impl Group {
         };
         let loaded = Coordinator::load(LIMITS(), saved.epoch, &saved.state, self.now_ms);
         self.coordinator = loaded.expect("the stored state decodes");
-        assert_eq!(self.coordinator.saved(), *saved, "the loaded state equals the stored one");
+        assert_eq!(self.coordinator.to_stored(), *saved, "the loaded state equals the stored one");
     }
 }

@@ -2,16 +2,16 @@
 
 /// The number of bytes that a fetch may return from one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Allowed {
+pub struct ByteAllowance {
     /// Limit on the total size of the batches.
     pub bytes: u64,
     /// Size up to which the first batch is allowed, even if it exceeds `bytes`.
     pub first: u64,
 }
 
-impl Allowed {
+impl ByteAllowance {
     /// No limit.
-    pub const ALL: Self = Self { bytes: u64::MAX, first: u64::MAX };
+    pub const UNLIMITED: Self = Self { bytes: u64::MAX, first: u64::MAX };
 
     /// Whether a batch of `more` bytes fits after `taken` bytes.
     #[must_use]
@@ -35,48 +35,48 @@ impl Allowed {
 /// Divides a fetch's byte limit equally among the partitions that have records. Bytes that one
 /// partition does not use go to the others. The very first batch is allowed regardless of its size.
 #[derive(Debug)]
-pub struct Shares {
+pub struct ByteBudget {
     left: u64,
     taken: u64,
     wanted: Vec<u32>,
     /// Number of partitions that have records and have not been visited yet.
-    others: u64,
-    begin: usize,
+    unvisited: u64,
+    first_index: usize,
     at: usize,
 }
 
-impl Shares {
+impl ByteBudget {
     /// Creates a budget of `total` bytes. `wanted` holds each partition's byte limit, or 0 if it
     /// has no records. `turn` selects the first partition, so that callers can rotate it.
     pub fn new(total: u64, wanted: Vec<u32>, turn: usize) -> Self {
-        let others = wanted.iter().filter(|wanted| **wanted > 0).count() as u64;
-        let begin = turn.checked_rem(wanted.len()).unwrap_or(0);
-        Self { left: total, taken: 0, wanted, others, begin, at: 0 }
+        let unvisited = wanted.iter().filter(|wanted| **wanted > 0).count() as u64;
+        let first_index = turn.checked_rem(wanted.len()).unwrap_or(0);
+        Self { left: total, taken: 0, wanted, unvisited, first_index, at: 0 }
     }
 
     /// Subtracts the bytes that were read from the budget.
-    pub fn took(&mut self, bytes: u64) {
+    pub fn consume(&mut self, bytes: u64) {
         self.taken += bytes;
         self.left = self.left.saturating_sub(bytes);
     }
 }
 
-impl Iterator for Shares {
-    type Item = (usize, Allowed);
+impl Iterator for ByteBudget {
+    type Item = (usize, ByteAllowance);
 
     /// Returns the index of the next partition and its allowance.
     fn next(&mut self) -> Option<Self::Item> {
-        let place =
-            (self.at < self.wanted.len()).then(|| (self.begin + self.at) % self.wanted.len())?;
+        let index = (self.at < self.wanted.len())
+            .then(|| (self.first_index + self.at) % self.wanted.len())?;
         self.at += 1;
-        let wanted = u64::from(self.wanted[place]);
+        let wanted = u64::from(self.wanted[index]);
         if wanted == 0 || self.left == 0 {
-            return Some((place, Allowed { bytes: 0, first: 0 }));
+            return Some((index, ByteAllowance { bytes: 0, first: 0 }));
         }
-        let share = self.left.div_ceil(self.others.max(1));
-        self.others = self.others.saturating_sub(1);
+        let share = self.left.div_ceil(self.unvisited.max(1));
+        self.unvisited = self.unvisited.saturating_sub(1);
         let first = if self.taken == 0 { u64::MAX } else { self.left };
-        Some((place, Allowed { bytes: wanted.min(share), first }))
+        Some((index, ByteAllowance { bytes: wanted.min(share), first }))
     }
 }
 

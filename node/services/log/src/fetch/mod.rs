@@ -1,6 +1,6 @@
 //! Fetches records from the leader of each partition, with long polling.
 
-mod gather;
+mod fan_out;
 mod limits;
 mod reader;
 
@@ -12,10 +12,10 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Routing};
 use tokio::time::Instant;
 
-pub use self::limits::{Allowed, Shares};
+pub use self::limits::{ByteAllowance, ByteBudget};
 pub use self::reader::{MayRead, ReaderControl, ReaderOutput};
 use crate::Log;
-use crate::serve::Part;
+use crate::serve::PartitionBatches;
 
 /// One partition of a fetch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub struct Request {
 
 /// The batches fetched from one partition, and the partition's offsets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Fetched {
+pub struct FetchedRecords {
     /// Offset below which all records are durable on a quorum.
     pub high_watermark: u64,
     /// Offset of the oldest retained record.
@@ -69,13 +69,13 @@ pub struct FetchedPartition {
     /// Partition number.
     pub partition: u32,
     /// The fetched records, or the partition's error.
-    pub outcome: Result<Fetched, Error>,
+    pub outcome: Result<FetchedRecords, Error>,
 }
 
-impl Fetched {
+impl FetchedRecords {
     /// Keeps the first `count` batches and moves `next_offset` back to the first removed one, but
     /// not below `from`.
-    pub fn keep(&mut self, count: usize, from: u64) {
+    pub fn truncate(&mut self, count: usize, from: u64) {
         if let Some(next) = self.batches.get(count) {
             // The first batch may start before the requested offset.
             self.next_offset = base_offset(next).max(from);
@@ -98,18 +98,19 @@ impl Log {
     /// # Errors
     /// A request field is out of range, or the node has reached a limit.
     pub async fn fetch(self: &Arc<Self>, request: Request) -> Result<Vec<FetchedPartition>, Error> {
-        let begun = Instant::now();
-        let outcomes = gather::fetch(self, &request).await?;
+        let started = Instant::now();
+        let outcomes = fan_out::fetch(self, &request).await?;
         let metrics = &self.metrics;
-        metrics.fetch_seconds.observe(begun.elapsed().as_secs_f64());
-        for (asked, outcome) in request.partitions.iter().zip(&outcomes) {
-            self.count(&asked.topic, outcome);
+        metrics.fetch_seconds.observe(started.elapsed().as_secs_f64());
+        for (requested, outcome) in request.partitions.iter().zip(&outcomes) {
+            self.record_fetch_metrics(&requested.topic, outcome);
         }
         let named = request.partitions.into_iter().zip(outcomes);
-        let answer = |(asked, outcome): (FetchPartition, Result<Fetched, Error>)| {
-            FetchedPartition { topic: asked.topic, partition: asked.partition, outcome }
-        };
-        Ok(named.map(answer).collect())
+        let to_partition =
+            |(requested, outcome): (FetchPartition, Result<FetchedRecords, Error>)| {
+                FetchedPartition { topic: requested.topic, partition: requested.partition, outcome }
+            };
+        Ok(named.map(to_partition).collect())
     }
 
     /// Creates a streaming reader, restricted to the topics that `may_read` allows. Nothing is read
@@ -121,7 +122,7 @@ impl Log {
 }
 
 impl Log {
-    fn count(&self, topic: &str, outcome: &Result<Fetched, Error>) {
+    fn record_fetch_metrics(&self, topic: &str, outcome: &Result<FetchedRecords, Error>) {
         match outcome {
             Ok(fetched) => {
                 let bytes: usize = fetched.batches.iter().map(Bytes::len).sum();
@@ -151,8 +152,8 @@ impl FetchPartition {
     }
 }
 
-impl From<Part> for Fetched {
-    fn from(Part { fetched, batches }: Part) -> Self {
+impl From<PartitionBatches> for FetchedRecords {
+    fn from(PartitionBatches { fetched, batches }: PartitionBatches) -> Self {
         Self {
             high_watermark: fetched.high_watermark,
             log_start_offset: fetched.log_start_offset,

@@ -18,12 +18,12 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{FetchPartition, Fetched, FetchedPartition};
+use super::{FetchPartition, FetchedPartition, FetchedRecords};
 use crate::Log;
-use crate::serve::Part;
+use crate::serve::PartitionBatches;
 
 pub(super) fn new(log: Arc<Log>, may_read: MayRead) -> (ReaderControl, ReaderOutput) {
-    let shared = Arc::new(Shared { state: Mutex::default(), news: Notify::new() });
+    let shared = Arc::new(Shared { state: Mutex::default(), changed: Notify::new() });
     let control = ReaderControl { log: Arc::clone(&log), shared: Arc::clone(&shared), may_read };
     (control, ReaderOutput { log, shared, probes: FuturesUnordered::new(), reading: None })
 }
@@ -42,18 +42,18 @@ pub type MayRead = Box<dyn Fn(&str) -> Result<(), Error> + Send + Sync>;
 pub struct ReaderOutput {
     log: Arc<Log>,
     shared: Arc<Shared>,
-    probes: FuturesUnordered<BoxFuture<'static, Result<Probed, Aborted>>>,
-    reading: Option<BoxFuture<'static, Read>>,
+    probes: FuturesUnordered<BoxFuture<'static, Result<ProbeResult, Aborted>>>,
+    reading: Option<BoxFuture<'static, ReadResult>>,
 }
 
 struct Shared {
-    state: Mutex<State>,
-    news: Notify,
+    state: Mutex<ReaderState>,
+    changed: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    open: HashMap<u64, Open>,
+struct ReaderState {
+    open: HashMap<u64, Cursor>,
     names: HashMap<(String, u32), u64>,
     /// Cursors that have, or may have, unread records.
     ready: VecDeque<u64>,
@@ -62,14 +62,14 @@ struct State {
     /// Abort handles of the probes in flight, by cursor id.
     probes: HashMap<u64, AbortHandle>,
     /// Id of the most recently opened cursor.
-    last: u64,
+    last_cursor_id: u64,
     credit: u64,
     closed: bool,
 }
 
 /// A read position in an open partition. Reopening the partition creates a new cursor.
 #[derive(Debug, Clone)]
-struct Open {
+struct Cursor {
     topic: String,
     partition: u32,
     offset: u64,
@@ -77,19 +77,19 @@ struct Open {
 }
 
 /// The result of a probe, or the end of a retry backoff.
-struct Probed {
-    number: u64,
-    outcome: Result<Fetched, Error>,
+struct ProbeResult {
+    cursor_id: u64,
+    outcome: Result<FetchedRecords, Error>,
 }
 
 /// The result of a read.
-struct Read {
-    number: u64,
-    outcome: Result<Fetched, Error>,
+struct ReadResult {
+    cursor_id: u64,
+    outcome: Result<FetchedRecords, Error>,
 }
 
-impl State {
-    fn open(&mut self, open: Open, limit: usize) -> Result<(), Error> {
+impl ReaderState {
+    fn open(&mut self, open: Cursor, limit: usize) -> Result<(), Error> {
         let name = (open.topic.clone(), open.partition);
         if !self.names.contains_key(&name) && self.names.len() >= limit {
             let name = "broker.fetch.stream_partitions_max";
@@ -99,29 +99,29 @@ impl State {
             );
             return Err(Error::new(Kind::Invalid, kontiki_shards::Code::THROTTLED, detail));
         }
-        self.last += 1;
+        self.last_cursor_id += 1;
         // Remove the previous cursor, so that its in-flight results are discarded.
-        if let Some(former) = self.names.insert(name, self.last) {
-            self.forget(former);
+        if let Some(previous) = self.names.insert(name, self.last_cursor_id) {
+            self.remove_cursor(previous);
         }
-        self.open.insert(self.last, open);
-        self.ready.push_back(self.last);
+        self.open.insert(self.last_cursor_id, open);
+        self.ready.push_back(self.last_cursor_id);
         Ok(())
     }
 
     fn close(&mut self, topic: String, partition: u32) {
-        if let Some(number) = self.names.remove(&(topic, partition)) {
-            self.forget(number);
+        if let Some(cursor_id) = self.names.remove(&(topic, partition)) {
+            self.remove_cursor(cursor_id);
         }
     }
 
-    fn forget(&mut self, number: u64) {
-        if let Some(probe) = self.probes.remove(&number) {
+    fn remove_cursor(&mut self, cursor_id: u64) {
+        if let Some(probe) = self.probes.remove(&cursor_id) {
             probe.abort();
         }
-        self.open.remove(&number);
-        self.ready.retain(|ready| *ready != number);
-        self.idle.retain(|idle| *idle != number);
+        self.open.remove(&cursor_id);
+        self.ready.retain(|ready| *ready != cursor_id);
+        self.idle.retain(|idle| *idle != cursor_id);
     }
 
     fn add_credit(&mut self, bytes: u32) -> Result<(), Error> {
@@ -139,47 +139,47 @@ impl State {
     }
 
     /// Returns the next cursor to read and its byte limit, if there is credit.
-    fn next_read(&mut self, message_bytes: u32) -> Option<(u64, Open, u32)> {
+    fn next_read(&mut self, message_bytes: u32) -> Option<(u64, Cursor, u32)> {
         if self.credit == 0 {
             return None;
         }
         let credit = u32::try_from(self.credit).unwrap_or(u32::MAX);
-        let number = self.ready.pop_front()?;
+        let cursor_id = self.ready.pop_front()?;
         let open =
-            self.open.get(&number).cloned().expect("removed cursors are not in the ready queue");
+            self.open.get(&cursor_id).cloned().expect("removed cursors are not in the ready queue");
         let bytes = message_bytes.min(open.max_bytes).min(credit);
-        Some((number, open, bytes))
+        Some((cursor_id, open, bytes))
     }
 
     /// Advances the cursor past the fetched records and deducts their size from the credit. Returns
     /// that size.
-    fn deliver(&mut self, number: u64, fetched: &Fetched) -> u32 {
+    fn deliver(&mut self, cursor_id: u64, fetched: &FetchedRecords) -> u32 {
         let used: u64 = fetched.batches.iter().map(|batch| batch.len() as u64).sum();
         self.credit = self.credit.saturating_sub(used);
-        self.moved(number, fetched);
+        self.advance(cursor_id, fetched);
         u32::try_from(used).unwrap_or(u32::MAX)
     }
 
     /// Updates a cursor's offset, and marks it as ready or idle depending on the high watermark.
-    fn moved(&mut self, number: u64, fetched: &Fetched) {
-        let Some(open) = self.open.get_mut(&number) else { return };
+    fn advance(&mut self, cursor_id: u64, fetched: &FetchedRecords) {
+        let Some(open) = self.open.get_mut(&cursor_id) else { return };
         open.offset = fetched.next_offset;
         if fetched.high_watermark > open.offset {
-            self.ready.push_back(number);
+            self.ready.push_back(cursor_id);
         } else {
-            self.idle.push(number);
+            self.idle.push(cursor_id);
         }
     }
 
-    fn take_failed(&mut self, number: u64) -> Option<Open> {
-        let open = self.open.get(&number)?.clone();
+    fn take_failed(&mut self, cursor_id: u64) -> Option<Cursor> {
+        let open = self.open.get(&cursor_id)?.clone();
         self.close(open.topic.clone(), open.partition);
         Some(open)
     }
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ReaderState> {
         self.state.lock().expect("the lock is not poisoned")
     }
 }
@@ -193,10 +193,10 @@ impl ReaderControl {
         (self.may_read)(&partition.topic)?;
         let max_bytes = partition.bytes_max()?;
         let FetchPartition { topic, partition, offset, max_bytes: _ } = partition;
-        let open = Open { topic, partition, offset, max_bytes };
+        let open = Cursor { topic, partition, offset, max_bytes };
         let limit = self.log.node.options.fetch.stream_partitions_max;
         self.shared.state().open(open, limit)?;
-        self.shared.news.notify_one();
+        self.shared.changed.notify_one();
         Ok(())
     }
 
@@ -211,7 +211,7 @@ impl ReaderControl {
     /// The total credit would exceed [`bounds::CREDIT_BYTES_MAX`].
     pub fn credit(&self, bytes: u32) -> Result<(), Error> {
         self.shared.state().add_credit(bytes)?;
-        self.shared.news.notify_one();
+        self.shared.changed.notify_one();
         Ok(())
     }
 }
@@ -219,7 +219,7 @@ impl ReaderControl {
 impl Drop for ReaderControl {
     fn drop(&mut self) {
         self.shared.state().closed = true;
-        self.shared.news.notify_one();
+        self.shared.changed.notify_one();
     }
 }
 
@@ -234,7 +234,7 @@ impl ReaderOutput {
         let stopped = log.node.stopped();
         tokio::pin!(stopped);
         loop {
-            self.begin();
+            self.start_requests();
             if self.shared.state().closed || log.node.is_stopping() {
                 return None;
             }
@@ -242,143 +242,161 @@ impl ReaderOutput {
                 biased;
                 read = wait_for(&mut self.reading), if self.reading.is_some() => {
                     self.reading = None;
-                    if let Some(output) = self.read(read) {
+                    if let Some(output) = self.handle_read(read) {
                         return Some(output);
                     }
                 }
                 Some(probed) = self.probes.next(), if !self.probes.is_empty() => {
-                    if let Some(output) = probed.ok().and_then(|probed| self.probed(probed)) {
+                    if let Some(output) = probed.ok().and_then(|probed| self.handle_probe(probed)) {
                         return Some(output);
                     }
                 }
-                () = self.shared.news.notified() => {}
+                () = self.shared.changed.notified() => {}
                 () = &mut stopped => return None,
             }
         }
     }
 
     /// Starts the next read if none is in flight, and a probe for each idle cursor.
-    fn begin(&mut self) {
+    fn start_requests(&mut self) {
         let mut state = self.shared.state();
         if self.reading.is_none() {
             let message_bytes =
-                self.log.node.memory.portion(self.log.node.options.fetch.stream_message_bytes);
-            if let Some((number, open, bytes)) = state.next_read(message_bytes) {
-                self.reading = Some(Box::pin(read(Arc::clone(&self.log), number, open, bytes)));
+                self.log.node.memory.read_size(self.log.node.options.fetch.stream_message_bytes);
+            if let Some((cursor_id, open, bytes)) = state.next_read(message_bytes) {
+                self.reading = Some(Box::pin(read(Arc::clone(&self.log), cursor_id, open, bytes)));
             }
         }
-        while let Some(number) = state.idle.pop() {
-            let open =
-                state.open.get(&number).cloned().expect("removed cursors are not in the idle list");
-            let (probe, handle) = abortable(probe(Arc::clone(&self.log), number, open));
-            state.probes.insert(number, handle);
+        while let Some(cursor_id) = state.idle.pop() {
+            let open = state
+                .open
+                .get(&cursor_id)
+                .cloned()
+                .expect("removed cursors are not in the idle list");
+            let (probe, handle) = abortable(probe(Arc::clone(&self.log), cursor_id, open));
+            state.probes.insert(cursor_id, handle);
             self.probes.push(Box::pin(probe));
         }
     }
 
-    fn read(&mut self, Read { number, outcome }: Read) -> Option<(FetchedPartition, u32)> {
+    fn handle_read(
+        &mut self,
+        ReadResult { cursor_id, outcome }: ReadResult,
+    ) -> Option<(FetchedPartition, u32)> {
         let fetched = match outcome {
             Ok(fetched) => fetched,
-            Err(error) => return self.failed(number, error),
+            Err(error) => return self.handle_error(cursor_id, error),
         };
         let mut state = self.shared.state();
         // Discard the result if the partition was closed or reopened meanwhile.
-        let open = state.open.get(&number)?.clone();
-        let used = state.deliver(number, &fetched);
+        let open = state.open.get(&cursor_id)?.clone();
+        let used = state.deliver(cursor_id, &fetched);
         drop(state);
         if fetched.batches.is_empty() {
             return None;
         }
         let outcome = Ok(fetched);
-        self.log.count(&open.topic, &outcome);
+        self.log.record_fetch_metrics(&open.topic, &outcome);
         Some((FetchedPartition { topic: open.topic, partition: open.partition, outcome }, used))
     }
 
-    fn probed(&mut self, Probed { number, outcome }: Probed) -> Option<(FetchedPartition, u32)> {
-        self.shared.state().probes.remove(&number);
+    fn handle_probe(
+        &mut self,
+        ProbeResult { cursor_id, outcome }: ProbeResult,
+    ) -> Option<(FetchedPartition, u32)> {
+        self.shared.state().probes.remove(&cursor_id);
         match outcome {
             Ok(fetched) => {
-                self.shared.state().moved(number, &fetched);
+                self.shared.state().advance(cursor_id, &fetched);
                 None
             }
-            Err(error) => self.failed(number, error),
+            Err(error) => self.handle_error(cursor_id, error),
         }
     }
 
     /// Schedules a retry after a transient error. Otherwise closes the partition and returns the
     /// error.
-    fn failed(&mut self, number: u64, error: Error) -> Option<(FetchedPartition, u32)> {
+    fn handle_error(&mut self, cursor_id: u64, error: Error) -> Option<(FetchedPartition, u32)> {
         let mut state = self.shared.state();
         if error.is_retryable() {
-            let open = state.open.get(&number)?.clone();
+            let open = state.open.get(&cursor_id)?.clone();
             tracing::debug!(%error, topic = open.topic, "retrying streaming fetch");
-            let pause = error.retry_after().unwrap_or_else(|| self.pause());
-            let (paused, handle) = abortable(paused(number, open, pause));
-            state.probes.insert(number, handle);
+            let pause = error.retry_after().unwrap_or_else(|| self.retry_backoff());
+            let (paused, handle) = abortable(retry_after_backoff(cursor_id, open, pause));
+            state.probes.insert(cursor_id, handle);
             self.probes.push(Box::pin(paused));
             return None;
         }
-        let open = state.take_failed(number)?;
+        let open = state.take_failed(cursor_id)?;
         drop(state);
         let outcome = Err(error.about(format_args!("{}/{}", open.topic, open.partition)));
-        self.log.count(&open.topic, &outcome);
+        self.log.record_fetch_metrics(&open.topic, &outcome);
         Some((FetchedPartition { topic: open.topic, partition: open.partition, outcome }, 0))
     }
 
-    fn pause(&self) -> Duration {
+    fn retry_backoff(&self) -> Duration {
         Duration::from_millis(self.log.node.options.route.retry_ms)
     }
 }
 
 /// Awaits the read in place, so that it survives if this future is dropped.
-async fn wait_for(reading: &mut Option<BoxFuture<'static, Read>>) -> Read {
+async fn wait_for(reading: &mut Option<BoxFuture<'static, ReadResult>>) -> ReadResult {
     reading.as_mut().expect("only polled while a read is in flight").await
 }
 
-async fn read(log: Arc<Log>, number: u64, open: Open, bytes: u32) -> Read {
+async fn read(log: Arc<Log>, cursor_id: u64, open: Cursor, bytes: u32) -> ReadResult {
     let timeout = Duration::from_millis(log.node.options.route.timeout_ms);
-    Read { number, outcome: ask(&log, &open, bytes, Duration::ZERO, timeout).await }
+    ReadResult {
+        cursor_id,
+        outcome: fetch_cursor(&log, &open, bytes, Duration::ZERO, timeout).await,
+    }
 }
 
-async fn probe(log: Arc<Log>, number: u64, open: Open) -> Probed {
+async fn probe(log: Arc<Log>, cursor_id: u64, open: Cursor) -> ProbeResult {
     let timeout = Duration::from_millis(log.node.options.route.timeout_ms);
-    Probed { number, outcome: ask(&log, &open, 0, log.node.reads.check(), timeout).await }
+    ProbeResult {
+        cursor_id,
+        outcome: fetch_cursor(&log, &open, 0, log.node.reads.recheck_interval(), timeout).await,
+    }
 }
 
 /// Sleeps for the retry backoff, and then reports the partition as ready.
-async fn paused(number: u64, open: Open, pause: Duration) -> Probed {
+async fn retry_after_backoff(cursor_id: u64, open: Cursor, pause: Duration) -> ProbeResult {
     tokio::time::sleep(pause).await;
-    let unknown =
-        Fetched { next_offset: open.offset, high_watermark: u64::MAX, ..Fetched::default() };
-    Probed { number, outcome: Ok(unknown) }
+    let unknown = FetchedRecords {
+        next_offset: open.offset,
+        high_watermark: u64::MAX,
+        ..FetchedRecords::default()
+    };
+    ProbeResult { cursor_id, outcome: Ok(unknown) }
 }
 
-async fn ask(
+async fn fetch_cursor(
     log: &Arc<Log>,
-    open: &Open,
+    open: &Cursor,
     max_bytes: u32,
     wait: Duration,
     timeout: Duration,
-) -> Result<Fetched, Error> {
-    let place = log.node.catalog.place(&open.topic, open.partition)?;
+) -> Result<FetchedRecords, Error> {
+    let place = log.node.catalog.locate(&open.topic, open.partition)?;
     let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(bounds::WAIT_MS_MAX);
     let fetch = fetch(place.partition, open, max_bytes, wait_ms.min(bounds::WAIT_MS_MAX));
     let deadline = Instant::now() + wait + timeout;
-    let part = asked(log, place.shard, fetch, deadline).await?;
+    let part = fetch_from_shard(log, place.shard, fetch, deadline).await?;
     Ok(part.into())
 }
 
-fn fetch(partition: PartitionId, open: &Open, max_bytes: u32, wait_ms: u32) -> Fetch {
+fn fetch(partition: PartitionId, open: &Cursor, max_bytes: u32, wait_ms: u32) -> Fetch {
     let part = FetchPart { partition: partition.0, offset: open.offset, max_bytes: open.max_bytes };
     Fetch { partitions: vec![part], min_bytes: 1, max_bytes, wait_ms }
 }
 
-async fn asked(
+async fn fetch_from_shard(
     log: &Arc<Log>,
     shard: ShardId,
     fetch: Fetch,
     deadline: Instant,
-) -> Result<Part, Error> {
+) -> Result<PartitionBatches, Error> {
     let mut parts = log.read_records(shard, fetch, deadline, Routing::Forward).await?;
     parts.pop().expect("one part per requested partition")
 }

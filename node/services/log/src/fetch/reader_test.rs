@@ -4,18 +4,18 @@ use bytes::Bytes;
 
 use super::*;
 
-fn open(topic: &str, offset: u64) -> Open {
-    Open { topic: topic.to_owned(), partition: 0, offset, max_bytes: 1_000 }
+fn open(topic: &str, offset: u64) -> Cursor {
+    Cursor { topic: topic.to_owned(), partition: 0, offset, max_bytes: 1_000 }
 }
 
-fn fetched(length: usize, next_offset: u64, high_watermark: u64) -> Fetched {
+fn fetched(length: usize, next_offset: u64, high_watermark: u64) -> FetchedRecords {
     let batches = vec![Bytes::from(vec![0; length])];
-    Fetched { batches, next_offset, high_watermark, ..Fetched::default() }
+    FetchedRecords { batches, next_offset, high_watermark, ..FetchedRecords::default() }
 }
 
 #[test]
-fn credit_is_used_and_never_owed() {
-    let mut state = State::default();
+fn credit_is_consumed_and_never_negative() {
+    let mut state = ReaderState::default();
     state.open(open("a", 0), 2).expect("below the partition limit");
     assert!(state.next_read(500).is_none(), "nothing is read without credit");
     state.add_credit(10).expect("within the limit");
@@ -34,8 +34,8 @@ fn credit_is_used_and_never_owed() {
 }
 
 #[test]
-fn credit_has_a_bound() {
-    let mut state = State::default();
+fn credit_has_a_limit() {
+    let mut state = ReaderState::default();
     state
         .add_credit(u32::try_from(bounds::CREDIT_BYTES_MAX).expect("the limit fits in u32"))
         .expect("within the limit");
@@ -45,8 +45,8 @@ fn credit_has_a_bound() {
 }
 
 #[test]
-fn partitions_are_read_by_turns() {
-    let mut state = State::default();
+fn partitions_are_read_round_robin() {
+    let mut state = ReaderState::default();
     state.add_credit(100_000).expect("within the limit");
     state.open(open("a", 0), 2).expect("below the partition limit");
     state.open(open("b", 0), 2).expect("below the partition limit");
@@ -60,15 +60,15 @@ fn partitions_are_read_by_turns() {
 }
 
 #[test]
-fn a_partition_that_is_opened_again_is_another_one() {
-    let mut state = State::default();
+fn reopening_a_partition_creates_a_new_cursor() {
+    let mut state = ReaderState::default();
     state.add_credit(100).expect("within the limit");
     state.open(open("a", 0), 1).expect("below the partition limit");
-    let (former, _, _) = state.next_read(500).expect("credit is available");
+    let (previous, _, _) = state.next_read(500).expect("credit is available");
     state.open(open("a", 50), 1).expect("reopening only seeks");
-    state.moved(former, &fetched(0, 9, 100));
+    state.advance(previous, &fetched(0, 9, 100));
     let (number, now, _) = state.next_read(500).expect("the new cursor is ready");
-    assert_ne!(number, former);
+    assert_ne!(number, previous);
     assert_eq!(now.offset, 50);
     assert!(state.next_read(500).is_none());
     let error = state.open(open("b", 0), 1).expect_err("the partition limit is 1");

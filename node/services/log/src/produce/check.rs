@@ -19,10 +19,10 @@ impl Log {
     pub(super) fn checked_batch(&self, data: Data, settings: &Settings) -> Result<Batch, Error> {
         let limits = batch::limits(&self.node.options.produce, settings);
         let batch = match data {
-            Data::Batch(bytes) => sound(bytes, settings, &limits),
-            Data::Records(set) => self.encoded(set, settings, limits),
+            Data::Batch(bytes) => validate_batch(bytes, settings, &limits),
+            Data::Records(set) => self.encode_records(set, settings, limits),
         };
-        let batch = batch.map_err(|error| batch::too_large(error, settings))?;
+        let batch = batch.map_err(|error| batch::explain_too_large(error, settings))?;
         Ok(match settings.timestamp_type {
             settings::TimestampType::Create => batch,
             // Consumers see the log append time instead of the producer's timestamps.
@@ -30,14 +30,19 @@ impl Log {
         })
     }
 
-    fn encoded(&self, set: RecordSet, settings: &Settings, limits: Limits) -> Result<Batch, Error> {
+    fn encode_records(
+        &self,
+        set: RecordSet,
+        settings: &Settings,
+        limits: Limits,
+    ) -> Result<Batch, Error> {
         let RecordSet { records, compression, producer } = set;
         if records.is_empty() {
             return Err(Error::invalid("the number of records", 0, "1 or more"));
         }
         let compression = match settings.compression {
             CompressionPolicy::Producer => compression,
-            CompressionPolicy::Only(wanted) => batch::codec(wanted),
+            CompressionPolicy::Only(required) => batch::codec(required),
         };
         let now = self.node.timestamp_ms();
         let mut builder = BatchBuilder::new(limits);
@@ -58,14 +63,14 @@ thread_local! {
 
 /// Validates a batch that the client encoded: all records must decode, and none may use a reserved
 /// header name.
-fn sound(bytes: Bytes, settings: &Settings, limits: &Limits) -> Result<Batch, Error> {
+fn validate_batch(bytes: Bytes, settings: &Settings, limits: &Limits) -> Result<Batch, Error> {
     let batch = Batch::parse(bytes, limits)?;
-    refuse_control(&batch)?;
+    reject_control(&batch)?;
     let mut reserved = None;
     let largest = DECOMPRESSOR.with_borrow_mut(|decompressor| {
         inspect_records(&batch, limits, decompressor, |name| {
             if is_reserved(name) && reserved.is_none() {
-                reserved = Some(reserved_name(name));
+                reserved = Some(reserved_name_error(name));
             }
         })
     })?;
@@ -83,7 +88,7 @@ fn sound(bytes: Bytes, settings: &Settings, limits: &Limits) -> Result<Batch, Er
 }
 
 /// Validates a record set on its own, before it is coalesced with others.
-pub(super) fn set(
+pub(super) fn record_set(
     set: &RecordSet,
     settings: &Settings,
     options: &ProduceOptions,
@@ -124,7 +129,7 @@ fn check_record(record: &Record, timestamp: i64) -> Result<(), Error> {
             return Err(Error::invalid("the length of a header name", name.len(), &expected));
         }
         if is_reserved(name) {
-            return Err(reserved_name(name));
+            return Err(reserved_name_error(name));
         }
     }
     Ok(())
@@ -134,12 +139,12 @@ fn is_reserved(name: &[u8]) -> bool {
     name.starts_with(bounds::RESERVED_PREFIX.as_bytes())
 }
 
-fn reserved_name(name: &[u8]) -> Error {
+fn reserved_name_error(name: &[u8]) -> Error {
     let expected = format!("a name without the reserved prefix {}", bounds::RESERVED_PREFIX);
     Error::invalid("header name", String::from_utf8_lossy(name), &expected)
 }
 
-fn refuse_control(batch: &Batch) -> Result<(), Error> {
+fn reject_control(batch: &Batch) -> Result<(), Error> {
     if batch.header().control {
         let detail = "record batch: clients cannot produce control batches: send ordinary records";
         return Err(Error::new(Kind::Invalid, Code::INVALID_BATCH, detail));
@@ -149,11 +154,11 @@ fn refuse_control(batch: &Batch) -> Result<(), Error> {
 
 /// Re-encodes a batch if the topic requires a different compression codec.
 fn recompressed(batch: Batch, settings: &Settings, limits: &Limits) -> Result<Batch, Error> {
-    let wanted = match settings.compression {
+    let required = match settings.compression {
         CompressionPolicy::Producer => return Ok(batch),
-        CompressionPolicy::Only(wanted) => batch::codec(wanted),
+        CompressionPolicy::Only(required) => batch::codec(required),
     };
-    if wanted == batch.header().compression {
+    if required == batch.header().compression {
         return Ok(batch);
     }
     let mut builder = BatchBuilder::new(*limits);
@@ -163,7 +168,7 @@ fn recompressed(batch: Batch, settings: &Settings, limits: &Limits) -> Result<Ba
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         builder.push(record.timestamp, key, value, &headers)?;
     }
-    Ok(builder.finish(wanted, batch.header().producer)?)
+    Ok(builder.finish(required, batch.header().producer)?)
 }
 
 /// Estimates the memory that a buffered record uses, in bytes.

@@ -1,8 +1,8 @@
 //! Appends records: validates them, builds one record batch per partition, proposes it to the shard
 //! leader and returns the result.
 
+mod batcher;
 mod check;
-mod gather;
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,14 +12,16 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use kontiki_records::{Batch, Compression, Producer};
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Ack, Error, Place, ProposeOptions, Proposed, Retries, Routing, Share, batch};
-use kontiki_state::partition::{self, Append, Appended, BatchHeader};
+use kontiki_shards::{
+    Ack, Error, PartitionLocation, ProposalFuture, ProposeOptions, Retries, Routing, Share, batch,
+};
+use kontiki_state::partition::{self, Append, BatchAppendReply, BatchHeader};
 use kontiki_state::settings::{Settings, TimestampType};
 use kontiki_state::shard::{self, decode_outcome};
 use tokio::time::Instant;
 
-pub(crate) use self::gather::Gatherer;
-use self::gather::{Gathered, Small, UnderWay};
+pub(crate) use self::batcher::Batcher;
+use self::batcher::{CoalescedWrite, InFlightGuard, SmallWrite};
 use crate::Log;
 pub use kontiki_shards::batch::Record;
 
@@ -93,7 +95,7 @@ pub struct Request {
 
 /// The result of a successful write to one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Produced {
+pub struct ProduceAck {
     /// Offset of the first record, if known.
     pub base_offset: Option<u64>,
     /// Append time in milliseconds since the Unix epoch; 0 if unknown.
@@ -103,7 +105,7 @@ pub struct Produced {
     /// Whether the batch was a duplicate of one that is already stored.
     pub duplicate: bool,
     /// Whether the append time replaced the records' own timestamps.
-    pub restamped: bool,
+    pub uses_append_time: bool,
     /// The durability that this result guarantees.
     pub durability: Durability,
 }
@@ -120,20 +122,20 @@ impl Log {
     pub fn produce(
         self: &Arc<Self>,
         request: Request,
-    ) -> Result<impl Future<Output = Vec<Result<Produced, Error>>> + Send + use<>, Error> {
+    ) -> Result<impl Future<Output = Vec<Result<ProduceAck, Error>>> + Send + use<>, Error> {
         let log = Arc::clone(self);
-        let begun = Instant::now();
+        let started = Instant::now();
         let share = log.admit(&request)?;
         let Request { acks, timeout, routing, partitions } = request;
-        let deadline = begun + timeout;
-        let written: Vec<Write> = partitions
+        let deadline = started + timeout;
+        let written: Vec<PartitionWrite> = partitions
             .into_iter()
             .map(|records| log.write(records, acks, routing, deadline))
             .collect();
         Ok(async move {
             let _share = share;
             let results = join_all(written.into_iter().map(|write| write.outcome(deadline))).await;
-            log.metrics.produce_seconds.observe(begun.elapsed().as_secs_f64());
+            log.metrics.produce_seconds.observe(started.elapsed().as_secs_f64());
             let failures = results.iter().filter(|result| result.is_err()).count();
             log.metrics.produce_failures.inc_by(failures as u64);
             results
@@ -153,7 +155,7 @@ impl Log {
             let expected = format!("1 to {}", bounds::TIMEOUT_MS_MAX);
             return Err(Error::invalid("timeout_ms", timeout, &expected));
         }
-        self.node.take_write(request.partitions.iter().map(|records| records.data.bytes()).sum())
+        self.node.reserve_write(request.partitions.iter().map(|records| records.data.bytes()).sum())
     }
 
     fn write(
@@ -162,32 +164,32 @@ impl Log {
         acks: Acks,
         routing: Routing,
         deadline: Instant,
-    ) -> Write {
-        let name = Name { topic: records.topic, number: records.partition };
+    ) -> PartitionWrite {
+        let name = PartitionName { topic: records.topic, number: records.partition };
         let written = self.begin_write(&name, records.data, acks, routing, deadline);
-        written.unwrap_or_else(Write::Refused)
+        written.unwrap_or_else(PartitionWrite::Rejected)
     }
 
     fn begin_write(
         self: &Arc<Self>,
-        name: &Name,
+        name: &PartitionName,
         data: Data,
         acks: Acks,
         routing: Routing,
         deadline: Instant,
-    ) -> Result<Write, Error> {
-        let place = self.node.catalog.place(&name.topic, name.number)?;
+    ) -> Result<PartitionWrite, Error> {
+        let place = self.node.catalog.locate(&name.topic, name.number)?;
         let settings = self.node.catalog.settings_of(place.topic);
-        let about = |error: Error| error.about(name);
-        if self.is_small(&data, &settings, acks, routing)
+        let with_partition = |error: Error| error.about(name);
+        if self.can_coalesce(&data, &settings, acks, routing)
             && let Data::Records(set) = data
         {
             let name = name.clone();
-            let small = Small { place, name, settings, set, deadline };
-            return self.write_small(small).map_err(about);
+            let small = SmallWrite { place, name, settings, set, deadline };
+            return self.write_small(small).map_err(with_partition);
         }
         self.flush(place.partition);
-        let batch = self.checked_batch(data, &settings).map_err(about)?;
+        let batch = self.checked_batch(data, &settings).map_err(with_partition)?;
         let ack = match acks {
             Acks::None => Ack::Accepted,
             // Wait for `apply` regardless of the topic's `durability`: it can reject any batch.
@@ -199,31 +201,31 @@ impl Log {
             batch,
             ProposeOptions { ack, routing, ..ProposeOptions::applied_by(deadline) },
         );
-        Ok(Write::UnderWay { proposed, acks, name: name.clone(), _guard: None })
+        Ok(PartitionWrite::InFlight { proposed, acks, name: name.clone(), _guard: None })
     }
 
     fn propose_set(
         &self,
-        place: Place,
-        name: Name,
+        place: PartitionLocation,
+        name: PartitionName,
         settings: &Settings,
         set: RecordSet,
         deadline: Instant,
-        guard: Option<UnderWay>,
-    ) -> Result<Write, Error> {
+        guard: Option<InFlightGuard>,
+    ) -> Result<PartitionWrite, Error> {
         let batch = self.checked_batch(Data::Records(set), settings)?;
         let options = ProposeOptions::applied_by(deadline);
         let proposed = self.propose_batch(place, &name.topic, batch, options);
-        Ok(Write::UnderWay { proposed, acks: Acks::Quorum, name, _guard: guard })
+        Ok(PartitionWrite::InFlight { proposed, acks: Acks::Quorum, name, _guard: guard })
     }
 
     fn propose_batch(
         &self,
-        place: Place,
+        place: PartitionLocation,
         topic: &str,
         batch: Batch,
         options: ProposeOptions,
-    ) -> Proposed {
+    ) -> ProposalFuture {
         let header: BatchHeader = batch::header(&batch);
         let append = Append { partition: place.partition, payload: 0, header, leader_term: None };
         let command = shard::Command::from(self.node.append_command(append)).encode();
@@ -238,7 +240,7 @@ impl Log {
             place.shard,
             command,
             vec![batch.into_bytes()],
-            options.of(retries),
+            options.with_retries(retries),
         )
     }
 }
@@ -254,47 +256,52 @@ impl Data {
 
 /// A topic name and partition number, for error messages.
 #[derive(Debug, Clone)]
-struct Name {
+struct PartitionName {
     topic: String,
     number: u32,
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for PartitionName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.topic, self.number)
     }
 }
 
 /// The state of the write to one partition of a request.
-enum Write {
-    Refused(Error),
-    UnderWay { proposed: Proposed, acks: Acks, name: Name, _guard: Option<UnderWay> },
-    Gathered(Gathered),
+enum PartitionWrite {
+    Rejected(Error),
+    InFlight {
+        proposed: ProposalFuture,
+        acks: Acks,
+        name: PartitionName,
+        _guard: Option<InFlightGuard>,
+    },
+    Coalesced(CoalescedWrite),
 }
 
-impl Write {
-    async fn outcome(self, deadline: Instant) -> Result<Produced, Error> {
+impl PartitionWrite {
+    async fn outcome(self, deadline: Instant) -> Result<ProduceAck, Error> {
         match self {
-            Self::Refused(error) => Err(error),
-            Self::UnderWay { proposed, acks: Acks::None, .. } => {
+            Self::Rejected(error) => Err(error),
+            Self::InFlight { proposed, acks: Acks::None, .. } => {
                 // The write continues in the background, and the client never gets its result.
                 tokio::spawn(async move {
                     if let Ok(Err(error)) = tokio::time::timeout_at(deadline, proposed).await {
                         tracing::debug!(%error, "unacknowledged write failed");
                     }
                 });
-                Ok(Produced::unknown(Durability::None))
+                Ok(ProduceAck::unknown(Durability::None))
             }
-            Self::UnderWay { mut proposed, acks, name, _guard } => {
-                let answer = tokio::time::timeout_at(deadline, &mut proposed).await;
-                let answer = answer.unwrap_or_else(|_| Err(proposed.late()));
-                let reply = answer.map_err(|error| error.about(&name))?;
+            Self::InFlight { mut proposed, acks, name, _guard } => {
+                let result = tokio::time::timeout_at(deadline, &mut proposed).await;
+                let result = result.unwrap_or_else(|_| Err(proposed.timeout_error()));
+                let reply = result.map_err(|error| error.about(&name))?;
                 let outcome = decode_outcome(&reply)?;
                 match outcome.map_err(|rejection| Error::from(rejection).about(&name))? {
                     shard::Reply::Partition(partition::Reply::Appended(_))
                         if acks == Acks::Leader =>
                     {
-                        Ok(Produced::unknown(Durability::Leader))
+                        Ok(ProduceAck::unknown(Durability::Leader))
                     }
                     shard::Reply::Partition(partition::Reply::Appended(appended)) => {
                         Ok(appended.into())
@@ -308,32 +315,32 @@ impl Write {
                     }
                 }
             }
-            Self::Gathered(gathered) => gathered.outcome(deadline).await,
+            Self::Coalesced(gathered) => gathered.outcome(deadline).await,
         }
     }
 }
 
-impl Produced {
+impl ProduceAck {
     fn unknown(durability: Durability) -> Self {
         Self {
             base_offset: None,
             append_time_ms: 0,
             log_start_offset: 0,
             duplicate: false,
-            restamped: false,
+            uses_append_time: false,
             durability,
         }
     }
 }
 
-impl From<Appended> for Produced {
-    fn from(appended: Appended) -> Self {
+impl From<BatchAppendReply> for ProduceAck {
+    fn from(appended: BatchAppendReply) -> Self {
         Self {
             base_offset: Some(appended.base_offset.0),
             append_time_ms: appended.append_time_ms,
             log_start_offset: appended.log_start_offset.0,
             duplicate: appended.duplicate,
-            restamped: appended.timestamp_type == TimestampType::Append,
+            uses_append_time: appended.timestamp_type == TimestampType::Append,
             durability: Durability::QuorumFsync,
         }
     }

@@ -5,9 +5,9 @@ mod records;
 mod select;
 
 use bytes::Bytes;
-use kontiki_shards::reading::{Answer, Reading};
+use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{
-    self, At, Attach, Fetch, OffsetQuery, Positions, Request, Response, Select,
+    self, Attach, Fetch, OffsetQuery, OffsetSpec, Positions, Request, Response, Select,
 };
 use kontiki_shards::{Error, Node, Routing};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -17,7 +17,7 @@ use crate::Log;
 
 /// The batches fetched from one partition, with the partition's offsets.
 #[derive(Debug, Clone)]
-pub(crate) struct Part {
+pub(crate) struct PartitionBatches {
     pub(crate) fetched: wire::Fetched,
     pub(crate) batches: Vec<Bytes>,
 }
@@ -28,7 +28,10 @@ impl Log {
     ///
     /// # Errors
     /// This node does not lead the shard, or has reached a limit.
-    pub async fn serve_fetch(reading: &Reading<'_>, fetch: &Fetch) -> Result<Answer, Error> {
+    pub async fn serve_fetch(
+        reading: &ReadContext<'_>,
+        fetch: &Fetch,
+    ) -> Result<ReadOutput, Error> {
         records::fetch(reading, fetch).await
     }
 
@@ -37,9 +40,9 @@ impl Log {
     /// # Errors
     /// This node does not lead the shard.
     pub async fn serve_offsets(
-        reading: &Reading<'_>,
+        reading: &ReadContext<'_>,
         queries: &[OffsetQuery],
-    ) -> Result<Answer, Error> {
+    ) -> Result<ReadOutput, Error> {
         offsets::find(reading, queries).await
     }
 
@@ -49,9 +52,9 @@ impl Log {
     /// This node does not lead the shard or has reached a limit, or the filter is invalid.
     pub async fn serve_select(
         &self,
-        reading: &Reading<'_>,
+        reading: &ReadContext<'_>,
         select: &Select,
-    ) -> Result<Answer, Error> {
+    ) -> Result<ReadOutput, Error> {
         select::select(self, reading, select).await
     }
 
@@ -60,9 +63,9 @@ impl Log {
     /// # Errors
     /// This node does not lead the shard.
     pub async fn serve_positions(
-        reading: &Reading<'_>,
+        reading: &ReadContext<'_>,
         positions: &Positions,
-    ) -> Result<Answer, Error> {
+    ) -> Result<ReadOutput, Error> {
         select::positions(reading, positions).await
     }
 
@@ -73,9 +76,9 @@ impl Log {
     /// consumers.
     pub async fn serve_attach(
         &self,
-        reading: &Reading<'_>,
+        reading: &ReadContext<'_>,
         attach: Attach,
-    ) -> Result<Answer, Error> {
+    ) -> Result<ReadOutput, Error> {
         select::attach(self, reading, attach).await
     }
 
@@ -86,27 +89,27 @@ impl Log {
         fetch: Fetch,
         deadline: Instant,
         routing: Routing,
-    ) -> Result<Vec<Result<Part, Error>>, Error> {
-        let asked = fetch.partitions.len();
+    ) -> Result<Vec<Result<PartitionBatches, Error>>, Error> {
+        let requested = fetch.partitions.len();
         let read = self.node.read(shard, Request::Fetch(fetch), deadline, routing);
         let (response, payloads) = read.await?;
         let (Response::Fetched(parts), mut payloads) = (response, payloads?) else {
-            return Err(Node::misunderstood(shard));
+            return Err(Node::unexpected_response(shard));
         };
         let count = |part: &wire::FetchedPart| match part {
             wire::FetchedPart::Done(fetched) => fetched.batches as usize,
             wire::FetchedPart::Failed(_) => 0,
         };
         let batches: usize = parts.iter().map(count).sum();
-        if parts.len() != asked || batches != payloads.len() {
-            return Err(Node::misunderstood(shard));
+        if parts.len() != requested || batches != payloads.len() {
+            return Err(Node::unexpected_response(shard));
         }
         payloads.reverse();
         let outcome = |part: wire::FetchedPart| {
             let fetched = Result::from(part)?;
             let at = payloads.len() - fetched.batches as usize;
             let batches = payloads.drain(at..).rev().collect();
-            Ok(Part { fetched, batches })
+            Ok(PartitionBatches { fetched, batches })
         };
         Ok(parts.into_iter().map(outcome).collect())
     }
@@ -115,17 +118,20 @@ impl Log {
     pub(crate) async fn read_offsets(
         &self,
         shard: ShardId,
-        queries: Vec<(PartitionId, At)>,
+        queries: Vec<(PartitionId, OffsetSpec)>,
         deadline: Instant,
         routing: Routing,
     ) -> Result<Vec<Result<wire::Found, Error>>, Error> {
-        let asked = queries.len();
-        let query = |(partition, at): (PartitionId, At)| OffsetQuery { partition: partition.0, at };
+        let requested = queries.len();
+        let query =
+            |(partition, at): (PartitionId, OffsetSpec)| OffsetQuery { partition: partition.0, at };
         let request = Request::Offsets(queries.into_iter().map(query).collect());
         let (response, _) = self.node.read(shard, request, deadline, routing).await?;
-        let Response::Offsets(parts) = response else { return Err(Node::misunderstood(shard)) };
-        if parts.len() != asked {
-            return Err(Node::misunderstood(shard));
+        let Response::Offsets(parts) = response else {
+            return Err(Node::unexpected_response(shard));
+        };
+        if parts.len() != requested {
+            return Err(Node::unexpected_response(shard));
         }
         Ok(parts.into_iter().map(Result::from).collect())
     }

@@ -12,14 +12,14 @@ use bytes::Bytes;
 use kontiki_filter::{Evaluation, Filter, Meta};
 use kontiki_records::{BatchBuilder, Decompressor, Limits, RecordRef};
 use kontiki_shards::Error;
-use kontiki_shards::batch::ANY;
-use kontiki_shards::filters::{TURN_STEPS, Turn};
-use kontiki_shards::reading::Answer;
-use kontiki_shards::reading::{Looked, Reading, gone, is_forgotten};
+use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::filters::{YIELD_STEPS, YieldBudget};
+use kontiki_shards::leader_read::ReadOutput;
+use kontiki_shards::leader_read::{ReadContext, StorageResult, deleted_error, is_purged};
 use kontiki_shards::wire::{
-    Attach, Positions, Response, Select, SelectPart, Selected, SelectedPart,
+    Attach, Positions, Response, Select, SelectPart, SelectedPart, SelectedRecords,
 };
-use kontiki_state::partition::read::{self, Batch, Limit, Plan};
+use kontiki_state::partition::read::{self, Batch, BatchReadPlan, FetchLimit};
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId, SubscriptionId};
 use kontiki_storage::key::Space;
@@ -31,22 +31,22 @@ use crate::Log;
 const EXAMINED_MAX: Duration = Duration::from_millis(200);
 /// Cost of examining a record, excluding its filter, in filter steps. The task yields after at most
 /// 64 records.
-const RECORD_STEPS: u64 = TURN_STEPS / 64;
+const RECORD_STEPS: u64 = YIELD_STEPS / 64;
 /// Number of decompressed bytes that count as much work as examining one record.
 const RECORD_WORK_BYTES: usize = 16 << 10;
 
 /// The batches to examine in one partition, or the partition's error.
-enum Look {
+enum PartitionPlan {
     /// Batches starting at offset `from`; `end` is the log end offset.
     Read { from: Offset, end: Offset, batches: Vec<Batch> },
     /// The partition is deleted or belongs to a queue.
-    Refused(Error),
+    Failed(Error),
 }
 
 /// The batches to examine for a request, from one consistent view. Partitions without new records
 /// are omitted.
-struct Looks {
-    parts: Vec<(PartitionId, Look)>,
+struct SelectPlan {
+    parts: Vec<(PartitionId, PartitionPlan)>,
     bytes: u64,
     /// Limit for `bytes`; a single batch may exceed it.
     bytes_max: u64,
@@ -54,19 +54,19 @@ struct Looks {
 
 pub(super) async fn select(
     log: &Log,
-    reading: &Reading<'_>,
+    reading: &ReadContext<'_>,
     select: &Select,
-) -> Result<Answer, Error> {
-    let filter = select.filter.as_ref().map(|text| log.filters.compiled(text)).transpose()?;
+) -> Result<ReadOutput, Error> {
+    let filter = select.filter.as_ref().map(|text| log.filters.get_or_compile(text)).transpose()?;
     // Pin the payloads, which could otherwise be moved, or their segments removed, during the read.
     let _pin = log.node.payloads.pin();
-    let until = reading.begun + Duration::from_millis(select.wait_ms.into());
+    let until = reading.started + Duration::from_millis(select.wait_ms.into());
     let until = until.min(reading.deadline);
-    let turn = log.node.reads.turn();
+    let turn = log.node.reads.rotation();
     let (mut watch, mut ticket) = (None, None);
-    let looks = loop {
-        let look = |view: &dyn View, space: Space| look(log, view, space, select, turn);
-        let found = reading.current(look).await?;
+    let plan = loop {
+        let planned = |view: &dyn View, space: Space| plan_select(log, view, space, select, turn);
+        let found = reading.read_confirmed(planned).await?;
         let now = Instant::now();
         if !found.parts.is_empty() || now >= until || log.node.is_stopping() {
             break found;
@@ -77,114 +77,120 @@ pub(super) async fn select(
             continue;
         };
         if ticket.is_none() {
-            ticket = Some(log.node.reads.wait()?);
+            ticket = Some(log.node.reads.wait_permit()?);
         }
-        reading.wait(watch, (now + log.node.reads.check()).min(until)).await;
+        reading.wait(watch, (now + log.node.reads.recheck_interval()).min(until)).await;
     };
     drop(ticket);
-    answer(log, reading, filter.as_ref(), looks).await
+    respond(log, reading, filter.as_ref(), plan).await
 }
 
-fn look(log: &Log, view: &dyn View, space: Space, select: &Select, turn: usize) -> Looked<Looks> {
+fn plan_select(
+    log: &Log,
+    view: &dyn View,
+    space: Space,
+    select: &Select,
+    turn: usize,
+) -> StorageResult<SelectPlan> {
     let bytes_max = u64::from(select.max_bytes.min(log.node.options.subscribe.examined_bytes));
-    let mut looks = Looks { parts: Vec::new(), bytes: 0, bytes_max };
+    let mut plan = SelectPlan { parts: Vec::new(), bytes: 0, bytes_max };
     let begin = turn.checked_rem(select.partitions.len()).unwrap_or(0);
     let (before, after) = select.partitions.split_at(begin);
     for part in after.iter().chain(before) {
         let id = PartitionId(part.partition);
-        let left = bytes_max.saturating_sub(looks.bytes);
-        let at_most = if looks.bytes == 0 { left.max(1) } else { left };
-        if let Some(found) = look_at(log, view, space, *part, at_most)? {
-            if let Look::Read { batches, .. } = &found {
+        let left = bytes_max.saturating_sub(plan.bytes);
+        let at_most = if plan.bytes == 0 { left.max(1) } else { left };
+        if let Some(found) = plan_partition(log, view, space, *part, at_most)? {
+            if let PartitionPlan::Read { batches, .. } = &found {
                 let bytes = batches.iter().map(|batch| batch.row.payload.len() as u64);
-                looks.bytes += bytes.sum::<u64>();
+                plan.bytes += bytes.sum::<u64>();
             }
-            looks.parts.push((id, found));
+            plan.parts.push((id, found));
         }
     }
-    Ok(looks)
+    Ok(plan)
 }
 
 /// Returns the batches to examine in a partition, or its error; `None` if there is nothing to
 /// report.
-fn look_at(
+fn plan_partition(
     log: &Log,
     view: &dyn View,
     space: Space,
     part: SelectPart,
     bytes_max: u64,
-) -> Looked<Option<Look>> {
+) -> StorageResult<Option<PartitionPlan>> {
     let id = PartitionId(part.partition);
     let Some(state) = read::partition(view, space, id)? else {
         // The partition may still be being created.
-        let known = log.node.catalog.look(|catalog| catalog.partition(id).is_some());
-        let is_gone = !known || is_forgotten(view, space, id)?;
-        return Ok(is_gone.then(|| Look::Refused(gone())));
+        let known = log.node.catalog.read(|catalog| catalog.partition(id).is_some());
+        let is_deleted = !known || is_purged(view, space, id)?;
+        return Ok(is_deleted.then(|| PartitionPlan::Failed(deleted_error())));
     };
     if !state.is_live() {
-        return Ok(Some(Look::Refused(gone())));
+        return Ok(Some(PartitionPlan::Failed(deleted_error())));
     }
     if state.kind.is_queue() {
-        return Ok(Some(Look::Refused(kontiki_state::Rejection::IsAQueue(id).into())));
+        return Ok(Some(PartitionPlan::Failed(kontiki_state::Rejection::IsAQueue(id).into())));
     }
     let (start, end) = (state.log_start_offset, state.log_end_offset);
     let from = Offset(part.offset).max(start).min(end);
     let mut batches = Vec::new();
     if from < end && bytes_max > 0 {
         let rows_max = log.node.options.fetch.rows_max;
-        let limit = Limit { bytes_max, rows_max };
+        let limit = FetchLimit { bytes_max, rows_max };
         match read::batches_from(view, space, id, &state, from, limit)? {
-            Plan::Batches(found) => batches = found,
+            BatchReadPlan::Batches(found) => batches = found,
             // The log bounds have changed meanwhile; the next request sees the new ones.
-            Plan::BelowStart | Plan::AboveEnd => {}
+            BatchReadPlan::BelowStart | BatchReadPlan::AboveEnd => {}
         }
     }
     let moved = from.0 != part.offset || !batches.is_empty();
-    Ok(moved.then_some(Look::Read { from, end, batches }))
+    Ok(moved.then_some(PartitionPlan::Read { from, end, batches }))
 }
 
-async fn answer(
+async fn respond(
     log: &Log,
-    reading: &Reading<'_>,
+    reading: &ReadContext<'_>,
     filter: Option<&Filter>,
-    looks: Looks,
-) -> Result<Answer, Error> {
-    let share = log.node.reads.take(looks.bytes)?;
+    plan: SelectPlan,
+) -> Result<ReadOutput, Error> {
+    let share = log.node.reads.reserve(plan.bytes)?;
     let mut payloads = Vec::new();
-    let mut parts = Vec::with_capacity(looks.parts.len());
+    let mut parts = Vec::with_capacity(plan.parts.len());
     let mut budget = Budget {
         records: log.node.options.subscribe.examined_records,
-        bytes: usize::try_from(looks.bytes_max).unwrap_or(usize::MAX),
-        chosen: false,
+        bytes: usize::try_from(plan.bytes_max).unwrap_or(usize::MAX),
+        has_selection: false,
         until: Instant::now() + EXAMINED_MAX,
-        turn: Turn::default(),
+        turn: YieldBudget::default(),
         decompressor: Decompressor::default(),
         decompressed_bytes_max: log.node.options.produce.decompressed_bytes_max,
     };
-    for (id, look) in looks.parts {
-        let (from, end, batches) = match look {
-            Look::Read { from, end, batches } => (from, end, batches),
-            Look::Refused(error) => {
+    for (id, planned) in plan.parts {
+        let (from, end, batches) = match planned {
+            PartitionPlan::Read { from, end, batches } => (from, end, batches),
+            PartitionPlan::Failed(error) => {
                 parts.push(SelectedPart::Failed { partition: id.0, failed: error.into() });
                 continue;
             }
         };
-        let name = log.node.catalog.look(|catalog| {
+        let name = log.node.catalog.read(|catalog| {
             let place = catalog.partition(id)?;
             Some((catalog.topic(place.topic)?.name.clone(), place.index))
         });
         // This node's catalog copy or the requester's is stale. The requester retries after it has
         // checked its own copy; an immediate retry would fail the same way.
         let Some((topic, partition)) = name else {
-            parts.push(SelectedPart::Failed { partition: id.0, failed: gone().into() });
+            parts.push(SelectedPart::Failed { partition: id.0, failed: deleted_error().into() });
             continue;
         };
         let meta = Meta { topic: &topic, partition, ..Meta::default() };
-        let mut selected = Selected {
+        let mut selected = SelectedRecords {
             partition: id.0,
             next_offset: from.0,
             end_offset: end.0,
-            ..Selected::default()
+            ..SelectedRecords::default()
         };
         for batch in batches {
             if budget.is_spent() {
@@ -192,9 +198,9 @@ async fn answer(
             }
             let next = batch.next_offset();
             let stored = reading.batch(batch).await?;
-            let chosen = budget.choose(&stored, filter, meta, &mut selected).await?;
+            let chosen = budget.filter_batch(&stored, filter, meta, &mut selected).await?;
             if let Some((bytes, offsets)) = chosen {
-                payloads.push(share.hold(bytes));
+                payloads.push(share.attach(bytes));
                 selected.batches.push(offsets);
             }
             if budget.is_spent() {
@@ -204,7 +210,7 @@ async fn answer(
         }
         parts.push(SelectedPart::Done(selected));
     }
-    Ok(Answer { response: Response::Selected(parts), payloads })
+    Ok(ReadOutput { response: Response::Selected(parts), payloads })
 }
 
 /// The work that one request may still do.
@@ -214,9 +220,9 @@ struct Budget {
     /// Remaining bytes for records that are copied out of batches.
     bytes: usize,
     /// Whether any record has been selected.
-    chosen: bool,
+    has_selection: bool,
     until: Instant,
-    turn: Turn,
+    turn: YieldBudget,
     decompressor: Decompressor,
     decompressed_bytes_max: u32,
 }
@@ -229,12 +235,12 @@ impl Budget {
     /// Returns a batch of the matching records at or after `selected.next_offset`, with their
     /// offsets (empty if the whole batch is returned). If the budget runs out, `next_offset` is
     /// left inside the batch.
-    async fn choose(
+    async fn filter_batch(
         &mut self,
         batch: &kontiki_records::Batch,
         filter: Option<&Filter>,
         meta: Meta<'_>,
-        selected: &mut Selected,
+        selected: &mut SelectedRecords,
     ) -> Result<Option<(Bytes, Vec<u64>)>, Error> {
         let header = batch.header();
         let base = u64::try_from(header.base_offset).unwrap_or(0);
@@ -247,9 +253,10 @@ impl Budget {
             self.records = self.records.saturating_sub(count).max(1);
             return Ok(Some((batch.bytes().clone(), Vec::new())));
         }
-        let limits = Limits { decompressed_bytes_max: self.decompressed_bytes_max, ..ANY };
+        let limits =
+            Limits { decompressed_bytes_max: self.decompressed_bytes_max, ..STORED_LIMITS };
         let bytes = batch.decompressed(&limits, &mut self.decompressor)?;
-        let mut builder = BatchBuilder::new(ANY);
+        let mut builder = BatchBuilder::new(STORED_LIMITS);
         let mut offsets = Vec::new();
         for record in batch.record_refs(&bytes, &limits) {
             let record = record?;
@@ -257,17 +264,17 @@ impl Budget {
             if offset < selected.next_offset {
                 continue;
             }
-            self.pause(RECORD_STEPS).await;
+            self.account_work(RECORD_STEPS).await;
             if self.is_spent() {
                 break;
             }
-            let asked = filter.map(|filter| evaluate(filter, &record, meta));
-            let (matches, steps) = asked.map_or((Ok(true), 0), |it| (it.matches, it.steps));
+            let evaluation = filter.map(|filter| evaluate(filter, &record, meta));
+            let (matches, steps) = evaluation.map_or((Ok(true), 0), |it| (it.matches, it.steps));
             match matches {
                 Ok(true) => {
                     let headers = record.headers.iter();
                     let headers: Vec<_> = headers.collect();
-                    if !self.has_room(&record, &headers) {
+                    if !self.reserve_bytes(&record, &headers) {
                         break;
                     }
                     let headers = headers.iter().copied();
@@ -279,10 +286,10 @@ impl Budget {
             }
             self.records -= 1;
             selected.next_offset = offset + 1;
-            self.pause(steps).await;
+            self.account_work(steps).await;
         }
         let work = (bytes.len() / RECORD_WORK_BYTES) as u64;
-        self.pause(RECORD_STEPS * work).await;
+        self.account_work(RECORD_STEPS * work).await;
         if offsets.is_empty() {
             return Ok(None);
         }
@@ -292,35 +299,39 @@ impl Budget {
 
     /// Reserves bytes for a selected record. If the record does not fit, marks the budget as spent
     /// and returns false.
-    fn has_room(&mut self, record: &RecordRef<'_>, headers: &[(&[u8], Option<&[u8]>)]) -> bool {
+    fn reserve_bytes(
+        &mut self,
+        record: &RecordRef<'_>,
+        headers: &[(&[u8], Option<&[u8]>)],
+    ) -> bool {
         let of = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
         let headers = headers.iter().map(|(name, value)| name.len() + of(*value));
         let bytes = of(record.key) + of(record.value) + headers.sum::<usize>();
-        if self.chosen && bytes > self.bytes {
+        if self.has_selection && bytes > self.bytes {
             self.records = 0;
             return false;
         }
-        self.chosen = true;
+        self.has_selection = true;
         self.bytes = self.bytes.saturating_sub(bytes);
         true
     }
 
     /// Accounts for `steps` of work and yields periodically. Marks the budget as spent once the
     /// time limit has passed.
-    async fn pause(&mut self, steps: u64) {
-        if self.turn.worked(steps).await && Instant::now() >= self.until {
+    async fn account_work(&mut self, steps: u64) {
+        if self.turn.consume(steps).await && Instant::now() >= self.until {
             self.records = 0;
         }
     }
 }
 
-struct Names<'r>(&'r RecordRef<'r>);
+struct RecordHeaders<'r>(&'r RecordRef<'r>);
 
-impl kontiki_filter::Headers for Names<'_> {
-    fn visit<'a>(&'a self, see: &mut dyn FnMut(&'a str, &'a [u8])) {
+impl kontiki_filter::Headers for RecordHeaders<'_> {
+    fn visit<'a>(&'a self, visitor: &mut dyn FnMut(&'a str, &'a [u8])) {
         for (name, value) in self.0.headers.iter() {
             if let Ok(name) = std::str::from_utf8(name) {
-                see(name, value.unwrap_or_default());
+                visitor(name, value.unwrap_or_default());
             }
         }
     }
@@ -329,35 +340,38 @@ impl kontiki_filter::Headers for Names<'_> {
 fn evaluate(filter: &Filter, record: &RecordRef<'_>, meta: Meta<'_>) -> Evaluation {
     let offset = u64::try_from(record.offset).unwrap_or(0);
     let meta = Meta { offset, timestamp_ms: record.timestamp, ..meta };
-    let names = Names(record);
+    let headers = RecordHeaders(record);
     let body = record.value.unwrap_or_default();
-    let message = kontiki_filter::Message::new(&names, record.key, body, meta);
-    filter.evaluate_counted(&message)
+    let message = kontiki_filter::Message::new(&headers, record.key, body, meta);
+    filter.evaluate_with_cost(&message)
 }
 
 /// Returns a durable subscription's committed positions in the requested partitions.
-pub(super) async fn positions(reading: &Reading<'_>, asked: &Positions) -> Result<Answer, Error> {
-    let subscription = SubscriptionId(asked.subscription);
-    let look = |view: &dyn View, space: Space| {
+pub(super) async fn positions(
+    reading: &ReadContext<'_>,
+    request: &Positions,
+) -> Result<ReadOutput, Error> {
+    let subscription = SubscriptionId(request.subscription);
+    let planned = |view: &dyn View, space: Space| {
         let one = |id: &u64| {
             let position = read::position(view, space, PartitionId(*id), subscription)?;
             Ok(position.map(|position| position.offset.0))
         };
-        asked.partitions.iter().map(one).collect::<Looked<Vec<_>>>()
+        request.partitions.iter().map(one).collect::<StorageResult<Vec<_>>>()
     };
-    let found = reading.current(look).await?;
+    let found = reading.read_confirmed(planned).await?;
     Ok(Response::Positions(found).into())
 }
 
 /// Handles an attach request for a durable subscription, on the catalog's leader.
 pub(super) async fn attach(
     log: &Log,
-    reading: &Reading<'_>,
+    reading: &ReadContext<'_>,
     attach: Attach,
-) -> Result<Answer, Error> {
-    reading.current(|_, _| Ok(())).await?;
+) -> Result<ReadOutput, Error> {
+    reading.read_confirmed(|_, _| Ok(())).await?;
     let term = reading.replica.role().term;
-    let attached = log.attachments.decide(term, attach, Instant::now())?;
+    let attached = log.attachments.handle(term, attach, Instant::now())?;
     Ok(Response::Attached(attached).into())
 }
 

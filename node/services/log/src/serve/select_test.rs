@@ -6,7 +6,7 @@ use super::*;
 
 /// Returns a batch of `count` records with this value.
 fn batch(count: usize, value: &str) -> kontiki_records::Batch {
-    let mut builder = BatchBuilder::new(ANY);
+    let mut builder = BatchBuilder::new(STORED_LIMITS);
     for _ in 0..count {
         let none = std::iter::empty();
         builder
@@ -17,20 +17,20 @@ fn batch(count: usize, value: &str) -> kontiki_records::Batch {
 }
 
 /// Returns the numbers of matched, unmatched and failed records, and the number of yields.
-async fn choose(filter: &str, count: usize, value: &str) -> ([u64; 3], u64) {
+async fn run_filter(filter: &str, count: usize, value: &str) -> ([u64; 3], u64) {
     let filter = Filter::cel(filter).expect("the filter compiles");
     let mut budget = Budget {
         records: 10_000,
         bytes: 64 << 20,
-        chosen: false,
+        has_selection: false,
         until: Instant::now() + Duration::from_secs(3_600),
-        turn: Turn::default(),
+        turn: YieldBudget::default(),
         decompressor: Decompressor::default(),
         decompressed_bytes_max: 64 << 20,
     };
     let batch = batch(count, value);
-    let mut selected = Selected::default();
-    let choosing = budget.choose(&batch, Some(&filter), Meta::default(), &mut selected);
+    let mut selected = SelectedRecords::default();
+    let choosing = budget.filter_batch(&batch, Some(&filter), Meta::default(), &mut selected);
     let (chosen, yields) = counting_yields(choosing).await;
     let matched = chosen.expect("a valid batch").map_or(0, |(_, offsets)| offsets.len() as u64);
     assert_eq!(selected.next_offset, count as u64, "all records were examined");
@@ -38,32 +38,36 @@ async fn choose(filter: &str, count: usize, value: &str) -> ([u64; 3], u64) {
 }
 
 #[tokio::test]
-async fn others_have_their_turn_by_what_filters_cost() {
+async fn yields_are_proportional_to_filter_cost() {
     let body = |count: usize| format!("{{\"l\": [{}]}}", vec!["1"; count].join(","));
     let costly = "body.l.all(x, body.l.all(y, x + y > 0))";
-    assert_eq!(choose("key == null", 60, "").await, ([60, 0, 0], 0));
-    assert_eq!(choose("key == null", 640, "").await, ([640, 0, 0], 10));
-    assert_eq!(choose(costly, 30, &body(80)).await, ([30, 0, 0], 30));
-    assert_eq!(choose(costly, 3, &body(800)).await, ([0, 0, 3], 3), "the cost limit is exceeded");
+    assert_eq!(run_filter("key == null", 60, "").await, ([60, 0, 0], 0));
+    assert_eq!(run_filter("key == null", 640, "").await, ([640, 0, 0], 10));
+    assert_eq!(run_filter(costly, 30, &body(80)).await, ([30, 0, 0], 30));
+    assert_eq!(
+        run_filter(costly, 3, &body(800)).await,
+        ([0, 0, 3], 3),
+        "the cost limit is exceeded"
+    );
 }
 
 #[tokio::test]
-async fn a_request_ends_soon_after_its_time_however_costly_its_filter_is() {
+async fn expensive_filter_stops_soon_after_the_time_limit() {
     let filter =
         Filter::cel("body.l.all(x, body.l.all(y, x + y > 0))").expect("the filter compiles");
     let body = format!("{{\"l\": [{}]}}", vec!["1"; 80].join(","));
     let mut budget = Budget {
         records: 10_000,
         bytes: 64 << 20,
-        chosen: false,
+        has_selection: false,
         until: Instant::now(),
-        turn: Turn::default(),
+        turn: YieldBudget::default(),
         decompressor: Decompressor::default(),
         decompressed_bytes_max: 64 << 20,
     };
-    let mut selected = Selected::default();
+    let mut selected = SelectedRecords::default();
     let batch = batch(60, &body);
-    let chosen = budget.choose(&batch, Some(&filter), Meta::default(), &mut selected).await;
+    let chosen = budget.filter_batch(&batch, Some(&filter), Meta::default(), &mut selected).await;
     let (_, offsets) = chosen.expect("a valid batch").expect("the first record was examined");
     assert_eq!((offsets, selected.next_offset), (vec![0], 1));
     assert!(budget.is_spent());

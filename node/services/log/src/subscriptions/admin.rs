@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use kontiki_proto::node::SubscriptionsRequest;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::Size;
-use kontiki_shards::{Asked, Code, Error, Repeat, Seen};
+use kontiki_shards::{Code, Error, NameFilter, RetryOutcome, RetryPolicy};
 use kontiki_state::catalog::{
     Command, CreateSubscription, NodeState, Reply, RequestId, Start, Subscription,
 };
@@ -18,16 +18,16 @@ use kontiki_storage::id::{NodeId, PartitionId, ShardId};
 use tokio::time::Instant;
 
 use super::commit::{self, ByShard};
-use super::parts::Parts;
-use super::{Open, filters, new_pattern, pattern, start};
+use super::cursors::Cursors;
+use super::{OpenSubscription, compile_new_pattern, compile_pattern, filters, start};
 use crate::Log;
 
 /// Timeout for requesting the open subscriptions of another node.
-const ASK: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parameters for creating a durable subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Create {
+pub struct NewSubscription {
     /// Subscription name.
     pub name: String,
     /// Pattern that selects topics by name.
@@ -44,7 +44,7 @@ pub struct Create {
 
 /// A durable subscription's definition and current state.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Description {
+pub struct SubscriptionDescription {
     /// Subscription name.
     pub name: String,
     /// Pattern that selects topics by name.
@@ -58,7 +58,7 @@ pub struct Description {
     /// Creation time, in milliseconds since the Unix epoch.
     pub created_ms: i64,
     /// The attached consumer, if there is one.
-    pub attached: Option<Open>,
+    pub attached: Option<OpenSubscription>,
     /// Lag per partition; empty unless it was requested.
     pub lag: Vec<Lag>,
 }
@@ -76,15 +76,15 @@ pub struct Lag {
 
 /// One page of a list of subscriptions.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Listed {
+pub struct SubscriptionPage {
     /// Durable subscriptions, sorted by name.
-    pub durable: Vec<Description>,
+    pub durable: Vec<SubscriptionDescription>,
     /// Whether more durable subscriptions follow this page.
     pub more: bool,
     /// Open ephemeral subscriptions on all nodes that responded.
-    pub ephemeral: Vec<Open>,
+    pub ephemeral: Vec<OpenSubscription>,
     /// Nodes that did not respond.
-    pub silent: Vec<u32>,
+    pub unavailable: Vec<u32>,
 }
 
 impl Log {
@@ -93,13 +93,16 @@ impl Log {
     /// # Errors
     /// The subscription already exists; its name, pattern or filter is invalid; a limit is reached;
     /// or the catalog or a partition leader does not respond in time.
-    pub async fn create_subscription(self: &Arc<Self>, create: Create) -> Result<(), Error> {
+    pub async fn create_subscription(
+        self: &Arc<Self>,
+        create: NewSubscription,
+    ) -> Result<(), Error> {
         let deadline = self.node.default_deadline();
-        let compiled = new_pattern(&create.pattern, create.syntax)?;
+        let compiled = compile_new_pattern(&create.pattern, create.syntax)?;
         if let Some(filter) = &create.filter {
             filters::compile(filter)?;
         }
-        let Create { name, pattern, syntax, filter, start, if_not_exists } = create;
+        let NewSubscription { name, pattern, syntax, filter, start, if_not_exists } = create;
         let command = Command::CreateSubscription(CreateSubscription {
             name: name.clone(),
             pattern: pattern.clone(),
@@ -108,9 +111,13 @@ impl Log {
             start,
             request: Some(RequestId(self.node.random())),
         });
-        let asked = self.node.propose_to_catalog(command, Repeat::Always, deadline).await.done();
+        let result = self
+            .node
+            .propose_to_catalog(command, RetryPolicy::Always, deadline)
+            .await
+            .into_result();
         let exists = Code(Rejection::SubscriptionExists(String::new()).code().into());
-        match asked {
+        match result {
             Ok(Reply::SubscriptionCreated { .. }) => {}
             Ok(other) => {
                 let detail = format!("unexpected reply to creating a subscription: {other:?}");
@@ -119,7 +126,7 @@ impl Log {
             Err(error) if !(if_not_exists && error.code == exists) => return Err(error),
             Err(error) => {
                 self.node.catalog_barrier(deadline).await?;
-                let known = self.node.catalog.look(|c| c.subscription_named(&name).cloned());
+                let known = self.node.catalog.read(|c| c.subscription_named(&name).cloned());
                 let is_same = |row: &Subscription| {
                     (&row.pattern, row.syntax, &row.filter) == (&pattern, syntax, &filter)
                 };
@@ -128,18 +135,18 @@ impl Log {
                 }
             }
         }
-        let begun = async {
+        let initialized = async {
             self.node.catalog_barrier(deadline).await?;
-            let mut parts = Parts::new(compiled, Seen::all());
-            let (row, there) = self.node.catalog.look(|catalog| {
-                (catalog.subscription_named(&name).cloned(), parts.look(catalog).joined)
+            let mut parts = Cursors::new(compiled, NameFilter::all());
+            let (row, partitions) = self.node.catalog.read(|catalog| {
+                (catalog.subscription_named(&name).cloned(), parts.refresh(catalog).joined)
             });
             // The subscription may have been deleted already.
             let Some(row) = row else { return Ok(()) };
-            start::of_durable(self, &row, 0, &there, deadline).await.map(drop)
+            start::durable_positions(self, &row, 0, &partitions, deadline).await.map(drop)
         };
-        let (begun, ()) = tokio::join!(begun, self.node.catalog_everywhere());
-        begun.map_err(|error| {
+        let (initialized, ()) = tokio::join!(initialized, self.node.sync_catalog_all());
+        initialized.map_err(|error| {
             let detail = format!(
                 "subscription {name} was created, but its start offsets are not set in all \
                  partitions; attach a consumer to set them, or delete the subscription and retry: \
@@ -157,16 +164,16 @@ impl Log {
     pub async fn delete_subscription(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         let command = Command::DeleteSubscription { name: name.to_owned() };
         let deadline = self.node.default_deadline();
-        let Asked { outcome, maybe_before } =
-            self.node.propose_to_catalog(command, Repeat::Always, deadline).await;
-        let forgotten = Code(Rejection::UnknownSubscription(String::new()).code().into());
+        let RetryOutcome { outcome, maybe_applied: maybe_before } =
+            self.node.propose_to_catalog(command, RetryPolicy::Always, deadline).await;
+        let not_found = Code(Rejection::UnknownSubscription(String::new()).code().into());
         match outcome {
             Ok(_) => {}
             // An earlier attempt already deleted the subscription.
-            Err(error) if maybe_before && error.code == forgotten => {}
+            Err(error) if maybe_before && error.code == not_found => {}
             Err(error) => return Err(error),
         }
-        self.node.catalog_everywhere().await;
+        self.node.sync_catalog_all().await;
         Ok(())
     }
 
@@ -181,35 +188,35 @@ impl Log {
         after: &str,
         limit: u32,
         with_lag: bool,
-        seen: &Seen,
-    ) -> Result<Listed, Error> {
-        let limit = bounds::LIST_ASKED.size(limit)? as usize;
+        visible: &NameFilter,
+    ) -> Result<SubscriptionPage, Error> {
+        let limit = bounds::LIST_REMOTE.size(limit)? as usize;
         let deadline = self.node.default_deadline();
         self.node
             .catalog
-            .look(|catalog| catalog.cluster().map(drop).ok_or_else(Error::not_ready))?;
+            .read(|catalog| catalog.cluster().map(drop).ok_or_else(Error::not_ready))?;
         self.node.catalog_barrier(deadline).await?;
-        let (rows, more) = self.node.catalog.look(|catalog| {
+        let (rows, more) = self.node.catalog.read(|catalog| {
             let first = catalog.subscription_named(prefix).filter(|_| after < prefix);
             let rest = catalog.subscriptions_after(after.max(prefix));
             let matching = first.into_iter().chain(rest);
             let matching = matching.take_while(|row| row.name.starts_with(prefix));
-            let mut matching = matching.filter(|row| seen.has(&row.name));
+            let mut matching = matching.filter(|row| visible.allows(&row.name));
             let rows: Vec<Subscription> = matching.by_ref().take(limit).cloned().collect();
             (rows, matching.next().is_some())
         });
-        let (open, silent) = self.open_everywhere().await;
+        let (open, unavailable) = self.open_on_all_nodes().await;
         // Ephemeral subscriptions have no name, so only users who may see all names see them.
-        let open = open.into_iter().filter(|open| seen.has(&open.name));
-        let (ephemeral, attached): (Vec<Open>, Vec<Open>) =
+        let open = open.into_iter().filter(|open| visible.allows(&open.name));
+        let (ephemeral, attached): (Vec<OpenSubscription>, Vec<OpenSubscription>) =
             open.partition(|open| open.name.is_empty());
         let mut durable = Vec::with_capacity(rows.len());
         for row in rows {
             let lag = if with_lag { self.lag(&row, deadline).await } else { Vec::new() };
             // Just after a takeover, two consumers may be listed: use the newer one.
-            let mine = attached.iter().filter(|open| open.name == row.name);
-            durable.push(Description {
-                attached: mine.max_by_key(|open| open.since_ms).cloned(),
+            let consumers = attached.iter().filter(|open| open.name == row.name);
+            durable.push(SubscriptionDescription {
+                attached: consumers.max_by_key(|open| open.since_ms).cloned(),
                 name: row.name,
                 pattern: row.pattern,
                 syntax: row.syntax,
@@ -219,51 +226,54 @@ impl Log {
                 lag,
             });
         }
-        Ok(Listed { durable, more, ephemeral, silent })
+        Ok(SubscriptionPage { durable, more, ephemeral, unavailable })
     }
 }
 
 impl Log {
     /// Returns the open subscriptions of all nodes, and the nodes that did not respond.
-    pub(super) async fn open_everywhere(&self) -> (Vec<Open>, Vec<u32>) {
-        let nodes: Vec<NodeId> = self.node.catalog.look(|catalog| {
+    pub(super) async fn open_on_all_nodes(&self) -> (Vec<OpenSubscription>, Vec<u32>) {
+        let nodes: Vec<NodeId> = self.node.catalog.read(|catalog| {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             nodes.map(|node| node.spec.node).filter(|node| *node != self.node.id).collect()
         });
-        let asked = nodes.into_iter().map(|node| async move {
+        let requests = nodes.into_iter().map(|node| async move {
             let reachable = self.node.raft.reachable(node);
             let client = self.node.router.peer(node).filter(|_| reachable);
             let Some(mut client) = client else { return (node, None) };
-            let asked = tokio::time::timeout(ASK, client.subscriptions(SubscriptionsRequest {}));
-            let answer = asked.await.ok().and_then(Result::ok);
-            (node, answer.map(|answer| answer.into_inner().subscriptions))
+            let requests =
+                tokio::time::timeout(PEER_TIMEOUT, client.subscriptions(SubscriptionsRequest {}));
+            let response = requests.await.ok().and_then(Result::ok);
+            (node, response.map(|response| response.into_inner().subscriptions))
         });
-        let (mut open, mut silent) = (self.sessions.all(), Vec::new());
-        for (node, there) in join_all(asked).await {
-            match there {
-                Some(there) => open.extend(there.into_iter().map(|one| Open::of(node.0, one))),
-                None => silent.push(node.0),
+        let (mut open, mut unavailable) = (self.sessions.all(), Vec::new());
+        for (node, partitions) in join_all(requests).await {
+            match partitions {
+                Some(partitions) => open.extend(
+                    partitions.into_iter().map(|one| OpenSubscription::from_peer(node.0, one)),
+                ),
+                None => unavailable.push(node.0),
             }
         }
-        (open, silent)
+        (open, unavailable)
     }
 
     /// Returns a durable subscription's lag in every matching partition.
     async fn lag(self: &Arc<Self>, row: &Subscription, deadline: Instant) -> Vec<Lag> {
-        let Ok(compiled) = pattern(&row.pattern, row.syntax) else { return Vec::new() };
-        let mut parts = Parts::new(compiled, Seen::all());
-        let there = self.node.catalog.look(|catalog| parts.look(catalog).joined);
-        let noted = commit::noted(self, row.id, &there, deadline).await;
-        let sizes = self.sizes(&there, deadline).await;
-        let one = |(id, part): (&PartitionId, &super::parts::Part)| {
-            let outcome = match (&noted, sizes.get(id)) {
+        let Ok(compiled) = compile_pattern(&row.pattern, row.syntax) else { return Vec::new() };
+        let mut parts = Cursors::new(compiled, NameFilter::all());
+        let partitions = self.node.catalog.read(|catalog| parts.refresh(catalog).joined);
+        let committed = commit::read_committed(self, row.id, &partitions, deadline).await;
+        let sizes = self.sizes(&partitions, deadline).await;
+        let one = |(id, part): (&PartitionId, &super::cursors::PartitionCursor)| {
+            let outcome = match (&committed, sizes.get(id)) {
                 (Err(error), _) | (Ok(_), Some(Err(error))) => Err(error.clone()),
-                (Ok(_), None) => Err(Error::not_done_in_time(&format!("shard {}", part.shard))),
-                (Ok(noted), Some(Ok(size))) => {
+                (Ok(_), None) => Err(Error::leader_timeout(&format!("shard {}", part.shard))),
+                (Ok(committed), Some(Ok(size))) => {
                     let (first, end) = (size.log_start_offset, size.high_watermark);
                     let is_new = id.0 >= row.next_partition.0;
                     let from = if is_new || row.start == Start::Earliest { first } else { end };
-                    let position = noted.get(id).copied().unwrap_or(from);
+                    let position = committed.get(id).copied().unwrap_or(from);
                     Ok((position.clamp(first, end), end))
                 }
             };
@@ -282,23 +292,23 @@ impl Log {
         let chunks = partitions.iter().flat_map(|(shard, ids)| {
             ids.chunks(bounds::PARTITIONS_MAX).map(move |some| (*shard, some))
         });
-        let asked = chunks.map(|(shard, some): (ShardId, &[(PartitionId, ())])| async move {
+        let requests = chunks.map(|(shard, some): (ShardId, &[(PartitionId, ())])| async move {
             let ids: Vec<PartitionId> = some.iter().map(|(id, ())| *id).collect();
             match self.topics.read_sizes(shard, &ids, deadline).await {
                 Ok(sizes) => ids.into_iter().zip(sizes).collect::<Vec<_>>(),
                 Err(error) => ids.into_iter().map(|id| (id, Err(error.clone()))).collect(),
             }
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Deletes the positions of deleted subscriptions from one page of a shard's rows. Returns the
     /// key to continue after, if more rows may follow.
-    pub(crate) async fn forget_positions(
+    pub(crate) async fn delete_orphaned_positions(
         self: &Arc<Self>,
         replica: &kontiki_raft::Shard,
-        after: Option<partition::PositionOf>,
-    ) -> Result<Option<partition::PositionOf>, Error> {
+        after: Option<partition::PositionKey>,
+    ) -> Result<Option<partition::PositionKey>, Error> {
         let (view, space) = replica.view();
         let limit = partition::POSITIONS_MAX;
         let found = partition::read::positions(view.as_ref(), space, after, limit)?;
@@ -312,14 +322,14 @@ impl Log {
         // A subscription is created before its positions. After this barrier, one that is missing
         // from the catalog copy has therefore been deleted.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        let gone: Vec<partition::PositionOf> = self.node.catalog.look(|catalog| {
-            let is_gone =
-                |of: &partition::PositionOf| catalog.subscription(of.subscription).is_none();
-            found.into_iter().filter(is_gone).collect()
+        let orphaned: Vec<partition::PositionKey> = self.node.catalog.read(|catalog| {
+            let is_orphaned =
+                |of: &partition::PositionKey| catalog.subscription(of.subscription).is_none();
+            found.into_iter().filter(is_orphaned).collect()
         });
-        if !gone.is_empty() {
-            let command = partition::Command::ForgetPositions(gone);
-            self.node.ask_partitions(replica.id(), command, self.node.default_deadline()).await?;
+        if !orphaned.is_empty() {
+            let command = partition::Command::DeletePositions(orphaned);
+            self.node.call_partitions(replica.id(), command, self.node.default_deadline()).await?;
         }
         Ok(last)
     }

@@ -13,48 +13,48 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use kontiki_shards::wire::{Attach, Attached, Holding};
+use kontiki_shards::wire::{Attach, AttachAction, AttachResponse};
 use kontiki_shards::{Code, Error, Kind};
 use tokio::time::Instant;
 
 /// The consumers that are attached to durable subscriptions, as known to the catalog's leader.
 #[derive(Debug)]
 pub(crate) struct Attachments {
-    state: Mutex<State>,
-    kept: Duration,
+    state: Mutex<AttachState>,
+    ttl: Duration,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct AttachState {
     /// The term in which this node leads, and the time until which new consumers are rejected.
-    leads: Option<(u64, Instant)>,
+    leadership: Option<(u64, Instant)>,
     holders: HashMap<u64, Holder>,
     /// Number of consumers that have attached or taken over in this term.
-    begun: u32,
+    attach_count: u32,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Holder {
     session: [u8; 16],
     node: u32,
-    heard: Instant,
+    renewed_at: Instant,
 }
 
 impl Attachments {
-    pub(crate) fn new(kept: Duration) -> Self {
-        Self { state: Mutex::default(), kept }
+    pub(crate) fn new(ttl: Duration) -> Self {
+        Self { state: Mutex::default(), ttl }
     }
 
     /// Records that this node leads the catalog in `term`. A new term resets the state.
-    pub(crate) fn lead(&self, term: u64, now: Instant) {
+    pub(crate) fn record_leadership(&self, term: u64, now: Instant) {
         drop(self.lock(term, now));
     }
 
-    fn lock(&self, term: u64, now: Instant) -> std::sync::MutexGuard<'_, State> {
+    fn lock(&self, term: u64, now: Instant) -> std::sync::MutexGuard<'_, AttachState> {
         let mut state = self.state.lock().expect("the lock is not poisoned");
-        if state.leads.is_none_or(|(known, _)| known != term) {
-            let leads = Some((term, now + self.kept));
-            *state = State { leads, ..State::default() };
+        if state.leadership.is_none_or(|(known, _)| known != term) {
+            let leadership = Some((term, now + self.ttl));
+            *state = AttachState { leadership, ..AttachState::default() };
         }
         state
     }
@@ -63,53 +63,53 @@ impl Attachments {
     ///
     /// # Errors
     /// Unavailable: this node has not been the leader long enough to know the attached consumers.
-    pub(crate) fn decide(
+    pub(crate) fn handle(
         &self,
         term: u64,
         attach: Attach,
         now: Instant,
-    ) -> Result<Attached, Error> {
+    ) -> Result<AttachResponse, Error> {
         let mut state = self.lock(term, now);
-        let begin_at = state.leads.map_or(now, |(_, at)| at);
+        let begin_at = state.leadership.map_or(now, |(_, at)| at);
         let known = state.holders.get(&attach.subscription).copied();
-        let known = known.filter(|holder| holder.heard + self.kept > now);
+        let known = known.filter(|holder| holder.renewed_at + self.ttl > now);
         let other = known.filter(|holder| holder.session != attach.session);
-        match (attach.holding, other) {
-            (Holding::End, None) => {
+        match (attach.action, other) {
+            (AttachAction::End, None) => {
                 state.holders.remove(&attach.subscription);
-                return Ok(Attached::default());
+                return Ok(AttachResponse::default());
             }
-            (Holding::End, Some(_)) => return Ok(Attached::default()),
-            (Holding::Begin | Holding::Renew, Some(other)) => {
-                return Ok(Attached { other: Some(other.node), generation: None });
+            (AttachAction::End, Some(_)) => return Ok(AttachResponse::default()),
+            (AttachAction::Begin | AttachAction::Renew, Some(other)) => {
+                return Ok(AttachResponse { other: Some(other.node), generation: None });
             }
-            (Holding::Begin, None) if known.is_none() && now < begin_at => {
-                return Err(too_early(begin_at.saturating_duration_since(now)));
+            (AttachAction::Begin, None) if known.is_none() && now < begin_at => {
+                return Err(leader_too_new(begin_at.saturating_duration_since(now)));
             }
-            (Holding::Begin | Holding::Renew, None) | (Holding::TakeOver, _) => {}
+            (AttachAction::Begin | AttachAction::Renew, None) | (AttachAction::TakeOver, _) => {}
         }
         let Attach { session, node, .. } = attach;
-        state.holders.insert(attach.subscription, Holder { session, node, heard: now });
+        state.holders.insert(attach.subscription, Holder { session, node, renewed_at: now });
         if state.holders.len().is_power_of_two() {
-            let kept = self.kept;
-            state.holders.retain(|_, holder| holder.heard + kept > now);
+            let ttl = self.ttl;
+            state.holders.retain(|_, holder| holder.renewed_at + ttl > now);
         }
-        let begins = attach.holding != Holding::Renew;
+        let begins = attach.action != AttachAction::Renew;
         let generation = begins.then(|| {
-            state.begun = state.begun.saturating_add(1);
-            generation(term, state.begun)
+            state.attach_count = state.attach_count.saturating_add(1);
+            generation(term, state.attach_count)
         });
-        Ok(Attached { other: None, generation })
+        Ok(AttachResponse { other: None, generation })
     }
 }
 
 /// Returns a generation that is higher than all earlier ones, of this term and of previous terms.
-fn generation(term: u64, begun: u32) -> u64 {
+fn generation(term: u64, attach_count: u32) -> u64 {
     let term = u32::try_from(term).unwrap_or(u32::MAX);
-    u64::from(term) << 32 | u64::from(begun)
+    u64::from(term) << 32 | u64::from(attach_count)
 }
 
-fn too_early(wait: Duration) -> Error {
+fn leader_too_new(wait: Duration) -> Error {
     let detail =
         "the new catalog leader is still recovering the list of attached consumers: retry shortly";
     let error = Error::new(Kind::Unavailable, Code::NOT_READY, detail);
@@ -121,90 +121,94 @@ fn too_early(wait: Duration) -> Error {
 mod tests {
     use super::*;
 
-    const KEPT: Duration = Duration::from_secs(5);
+    const TTL: Duration = Duration::from_secs(5);
 
-    fn request(session: u8, holding: Holding) -> Attach {
-        Attach { subscription: 7, session: [session; 16], node: session.into(), holding }
+    fn request(session: u8, holding: AttachAction) -> Attach {
+        Attach { subscription: 7, session: [session; 16], node: session.into(), action: holding }
     }
 
     /// Returns the state of a leader whose initial waiting period is over, and the current time.
-    fn settled() -> (Attachments, Instant) {
-        let attachments = Attachments::new(KEPT);
+    fn established_leader() -> (Attachments, Instant) {
+        let attachments = Attachments::new(TTL);
         let begin = Instant::now();
-        attachments.lead(1, begin);
-        (attachments, begin + KEPT)
+        attachments.record_leadership(1, begin);
+        (attachments, begin + TTL)
     }
 
     /// Handles a request, and returns the node of the other consumer if one is attached.
     fn other(
-        held: &Attachments,
+        attachments: &Attachments,
         term: u64,
         attach: Attach,
         now: Instant,
     ) -> Result<Option<u32>, Error> {
-        held.decide(term, attach, now).map(|attached| attached.other)
+        attachments.handle(term, attach, now).map(|attached| attached.other)
     }
 
     #[test]
-    fn one_at_a_time_until_it_goes_or_is_silent() {
-        let (held, now) = settled();
-        assert_eq!(other(&held, 1, request(1, Holding::Begin), now), Ok(None));
-        assert_eq!(other(&held, 1, request(2, Holding::Begin), now), Ok(Some(1)));
-        let now = now + KEPT / 2;
-        assert_eq!(other(&held, 1, request(1, Holding::Renew), now), Ok(None));
-        let now = now + KEPT / 2;
-        assert_eq!(other(&held, 1, request(2, Holding::Begin), now), Ok(Some(1)));
-        assert_eq!(other(&held, 1, request(2, Holding::End), now), Ok(None));
+    fn only_one_consumer_is_attached_until_it_detaches_or_expires() {
+        let (attachments, now) = established_leader();
+        assert_eq!(other(&attachments, 1, request(1, AttachAction::Begin), now), Ok(None));
+        assert_eq!(other(&attachments, 1, request(2, AttachAction::Begin), now), Ok(Some(1)));
+        let now = now + TTL / 2;
+        assert_eq!(other(&attachments, 1, request(1, AttachAction::Renew), now), Ok(None));
+        let now = now + TTL / 2;
+        assert_eq!(other(&attachments, 1, request(2, AttachAction::Begin), now), Ok(Some(1)));
+        assert_eq!(other(&attachments, 1, request(2, AttachAction::End), now), Ok(None));
         assert_eq!(
-            other(&held, 1, request(2, Holding::Begin), now),
+            other(&attachments, 1, request(2, AttachAction::Begin), now),
             Ok(Some(1)),
             "only the attached consumer can detach"
         );
-        assert_eq!(other(&held, 1, request(1, Holding::End), now), Ok(None));
-        assert_eq!(other(&held, 1, request(2, Holding::Begin), now), Ok(None));
-        let now = now + KEPT;
+        assert_eq!(other(&attachments, 1, request(1, AttachAction::End), now), Ok(None));
+        assert_eq!(other(&attachments, 1, request(2, AttachAction::Begin), now), Ok(None));
+        let now = now + TTL;
         assert_eq!(
-            other(&held, 1, request(1, Holding::Begin), now),
+            other(&attachments, 1, request(1, AttachAction::Begin), now),
             Ok(None),
             "consumer 2 has expired"
         );
     }
 
     #[test]
-    fn who_takes_over_is_the_one_and_the_other_hears_of_it() {
-        let (held, now) = settled();
-        assert_eq!(other(&held, 1, request(1, Holding::Begin), now), Ok(None));
-        assert_eq!(other(&held, 1, request(2, Holding::TakeOver), now), Ok(None));
-        assert_eq!(other(&held, 1, request(1, Holding::Renew), now), Ok(Some(2)));
+    fn takeover_wins_and_the_previous_consumer_is_notified() {
+        let (attachments, now) = established_leader();
+        assert_eq!(other(&attachments, 1, request(1, AttachAction::Begin), now), Ok(None));
+        assert_eq!(other(&attachments, 1, request(2, AttachAction::TakeOver), now), Ok(None));
+        assert_eq!(other(&attachments, 1, request(1, AttachAction::Renew), now), Ok(Some(2)));
     }
 
     #[test]
-    fn a_new_leader_waits_for_those_that_are_attached() {
-        let (held, now) = settled();
-        assert_eq!(other(&held, 1, request(1, Holding::Begin), now), Ok(None));
-        let early =
-            other(&held, 2, request(2, Holding::Begin), now).expect_err("the leader is too new");
+    fn new_leader_waits_for_attached_consumers_to_renew() {
+        let (attachments, now) = established_leader();
+        assert_eq!(other(&attachments, 1, request(1, AttachAction::Begin), now), Ok(None));
+        let early = other(&attachments, 2, request(2, AttachAction::Begin), now)
+            .expect_err("the leader is too new");
         assert_eq!((early.kind, early.retry_after_ms), (Kind::Unavailable, 5_000));
-        assert_eq!(other(&held, 2, request(1, Holding::Renew), now), Ok(None));
-        assert_eq!(other(&held, 2, request(2, Holding::Begin), now + KEPT / 2), Ok(Some(1)));
+        assert_eq!(other(&attachments, 2, request(1, AttachAction::Renew), now), Ok(None));
+        assert_eq!(
+            other(&attachments, 2, request(2, AttachAction::Begin), now + TTL / 2),
+            Ok(Some(1))
+        );
     }
 
     #[test]
-    fn who_begins_later_has_a_higher_generation() {
-        let (held, now) = settled();
+    fn later_attachment_has_a_higher_generation() {
+        let (attachments, now) = established_leader();
         let mut last = 0;
         let mut later = |term, session, holding| {
-            let attached =
-                held.decide(term, request(session, holding), now).expect("the request succeeds");
+            let attached = attachments
+                .handle(term, request(session, holding), now)
+                .expect("the request succeeds");
             let generation = attached.generation.expect("a new attachment has a generation");
             assert!(generation > std::mem::replace(&mut last, generation), "{generation}");
         };
-        later(1, 1, Holding::Begin);
-        later(1, 2, Holding::TakeOver);
-        later(1, 2, Holding::Begin);
-        later(2, 3, Holding::TakeOver);
-        later(3, 1, Holding::TakeOver);
-        let renewed = held.decide(3, request(1, Holding::Renew), now);
-        assert_eq!(renewed, Ok(Attached::default()));
+        later(1, 1, AttachAction::Begin);
+        later(1, 2, AttachAction::TakeOver);
+        later(1, 2, AttachAction::Begin);
+        later(2, 3, AttachAction::TakeOver);
+        later(3, 1, AttachAction::TakeOver);
+        let renewed = attachments.handle(3, request(1, AttachAction::Renew), now);
+        assert_eq!(renewed, Ok(AttachResponse::default()));
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::Log;
 
 /// Maximum number of partitions per request.
-const ASKED_MAX: usize = 1_024;
+const REQUEST_PARTITIONS_MAX: usize = 1_024;
 
 /// Partitions grouped by shard, each with a value.
 pub(super) type ByShard<T> = BTreeMap<ShardId, Vec<(PartitionId, T)>>;
@@ -42,8 +42,8 @@ pub(super) async fn commit(
 ) -> Result<(), Error> {
     let Committer { subscription, generation, reset } = committer;
     let chunks = positions.into_iter().flat_map(|(shard, positions)| {
-        let commands = positions.chunks(POSITIONS_MAX).map(|some| {
-            let commits = some.iter().map(|(partition, offset)| CommitPosition {
+        let commands = positions.chunks(POSITIONS_MAX).map(|chunk| {
+            let commits = chunk.iter().map(|(partition, offset)| CommitPosition {
                 partition: *partition,
                 subscription,
                 offset: Offset(*offset),
@@ -54,9 +54,9 @@ pub(super) async fn commit(
         });
         commands.map(move |command| (shard, command)).collect::<Vec<_>>()
     });
-    let asked =
+    let requests =
         chunks.map(|(shard, command)| log.node.propose_to_partition(shard, command, deadline));
-    for done in join_all(asked).await {
+    for done in join_all(requests).await {
         done?;
     }
     Ok(())
@@ -66,30 +66,30 @@ pub(super) async fn commit(
 ///
 /// # Errors
 /// The error of the first shard that failed.
-pub(super) async fn noted(
+pub(super) async fn read_committed(
     log: &Arc<Log>,
     subscription: SubscriptionId,
     partitions: &ByShard<()>,
     deadline: Instant,
 ) -> Result<BTreeMap<PartitionId, u64>, Error> {
     let chunks = partitions.iter().flat_map(|(shard, partitions)| {
-        partitions.chunks(ASKED_MAX).map(move |some| (*shard, some))
+        partitions.chunks(REQUEST_PARTITIONS_MAX).map(move |chunk| (*shard, chunk))
     });
-    let asked = chunks.map(|(shard, some)| async move {
-        let partitions: Vec<u64> = some.iter().map(|(id, ())| id.0).collect();
+    let requests = chunks.map(|(shard, chunk)| async move {
+        let partitions: Vec<u64> = chunk.iter().map(|(id, ())| id.0).collect();
         let request = Request::Positions(Positions { subscription: subscription.0, partitions });
         let (response, _) = log.node.read_shard(shard, request, deadline).await?;
         let Response::Positions(found) = response else {
             return Err(Error::internal("unexpected response to a positions request"));
         };
-        if found.len() != some.len() {
+        if found.len() != chunk.len() {
             return Err(Error::internal("positions response has the wrong number of entries"));
         }
-        let found = some.iter().zip(found);
+        let found = chunk.iter().zip(found);
         Ok(found.filter_map(|((id, ()), at)| Some((*id, at?))).collect::<Vec<_>>())
     });
     let mut all = BTreeMap::new();
-    for found in join_all(asked).await {
+    for found in join_all(requests).await {
         all.extend(found?);
     }
     Ok(all)

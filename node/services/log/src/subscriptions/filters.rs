@@ -12,19 +12,20 @@ use kontiki_state::filter::FilterText;
 /// # Errors
 /// The filter is invalid; the message gives the reason and the position.
 pub(crate) fn compile(filter: &FilterText) -> Result<Filter, Error> {
-    let wrong = |error| Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("filter: {error}"));
-    kontiki_shards::filters::compile(filter).map_err(wrong)
+    let to_error =
+        |error| Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("filter: {error}"));
+    kontiki_shards::filters::compile(filter).map_err(to_error)
 }
 
 /// Cache of compiled filters in two generations. When the newer one reaches half the limit, the
 /// filters that remain in the older one are evicted.
 #[derive(Debug)]
-pub(crate) struct Filters {
+pub(crate) struct FilterCache {
     generations: Mutex<[HashMap<FilterText, Filter>; 2]>,
     limit: usize,
 }
 
-impl Filters {
+impl FilterCache {
     pub(crate) fn new(limit: usize) -> Self {
         Self { generations: Mutex::default(), limit }
     }
@@ -33,25 +34,25 @@ impl Filters {
     ///
     /// # Errors
     /// The filter is invalid.
-    pub(crate) fn compiled(&self, text: &FilterText) -> Result<Filter, Error> {
-        let known = |generations: &mut [HashMap<FilterText, Filter>; 2]| {
-            let [recent, former] = generations;
+    pub(crate) fn get_or_compile(&self, text: &FilterText) -> Result<Filter, Error> {
+        let lookup = |generations: &mut [HashMap<FilterText, Filter>; 2]| {
+            let [recent, older] = generations;
             if let Some(filter) = recent.get(text) {
                 return Some(filter.clone());
             }
-            let (text, filter) = former.remove_entry(text)?;
+            let (text, filter) = older.remove_entry(text)?;
             recent.insert(text, filter.clone());
             Some(filter)
         };
-        if let Some(filter) = known(&mut self.lock()) {
+        if let Some(filter) = lookup(&mut self.lock()) {
             return Ok(filter);
         }
         let filter = compile(text)?;
         let mut generations = self.lock();
-        let [recent, former] = &mut *generations;
+        let [recent, older] = &mut *generations;
         recent.insert(text.clone(), filter.clone());
         if recent.len() >= self.limit.div_ceil(2) {
-            *former = std::mem::take(recent);
+            *older = std::mem::take(recent);
         }
         Ok(filter)
     }
@@ -72,21 +73,22 @@ mod tests {
     }
 
     #[test]
-    fn what_is_used_stays_and_there_are_never_more_than_the_limit() {
-        let filters = Filters::new(8);
+    fn used_filters_stay_cached_and_the_limit_holds() {
+        let filters = FilterCache::new(8);
         for number in 0..100 {
-            filters.compiled(&text(0)).expect("the filter compiles");
-            filters.compiled(&text(number)).expect("the filter compiles");
-            let [recent, former] = &*filters.lock();
-            assert!(recent.contains_key(&text(0)) || former.contains_key(&text(0)));
-            assert!(recent.len() + former.len() <= 8);
+            filters.get_or_compile(&text(0)).expect("the filter compiles");
+            filters.get_or_compile(&text(number)).expect("the filter compiles");
+            let [recent, older] = &*filters.lock();
+            assert!(recent.contains_key(&text(0)) || older.contains_key(&text(0)));
+            assert!(recent.len() + older.len() <= 8);
         }
     }
 
     #[test]
-    fn what_does_not_compile_says_where() {
+    fn invalid_filter_error_names_the_field() {
         let wrong = FilterText { language: Language::Cel, text: "headers.a ==".to_owned() };
-        let error = Filters::new(8).compiled(&wrong).expect_err("the expression is incomplete");
+        let error =
+            FilterCache::new(8).get_or_compile(&wrong).expect_err("the expression is incomplete");
         assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
         assert!(error.detail.starts_with("filter: "), "{error}");
     }

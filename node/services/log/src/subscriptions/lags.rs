@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use kontiki_raft::Shard;
-use kontiki_shards::leads;
-use kontiki_state::partition::read::{self, Limit, Plan};
-use kontiki_state::partition::{PartitionState, Position, PositionOf};
+use kontiki_shards::is_ready_leader;
+use kontiki_state::partition::read::{self, BatchReadPlan, FetchLimit};
+use kontiki_state::partition::{PartitionState, Position, PositionKey};
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
 use kontiki_storage::{Error, View};
 use prometheus_client::collector::Collector;
@@ -25,43 +25,43 @@ use tokio::time::Instant;
 use crate::Log;
 
 /// Minimum interval between two scans.
-const EVERY: Duration = Duration::from_secs(10);
+const INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// Minimum pause after a scan, as a multiple of the scan's duration.
-const REST: u32 = 50;
+const PAUSE_FACTOR: u32 = 50;
 /// Number of positions to read before yielding to other tasks.
 const PAGE: usize = 500;
 
 /// A subscription's lag over a set of partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Behind {
+pub struct SubscriptionLag {
     /// Number of unacknowledged records.
     pub records: u64,
     /// Append time of the oldest unacknowledged record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
     /// Time of the subscription's last commit.
-    noted_ms: i64,
+    committed_ms: i64,
 }
 
-impl Behind {
+impl SubscriptionLag {
     fn add(&mut self, other: Self) {
         self.records += other.records;
-        self.noted_ms = self.noted_ms.max(other.noted_ms);
+        self.committed_ms = self.committed_ms.max(other.committed_ms);
         self.oldest_ms = self.oldest_ms.into_iter().chain(other.oldest_ms).min();
     }
 }
 
-type ByShard = BTreeMap<ShardId, BTreeMap<SubscriptionId, Behind>>;
+type ByShard = BTreeMap<ShardId, BTreeMap<SubscriptionId, SubscriptionLag>>;
 
 /// The results of the last lag scan.
 #[derive(Debug, Default)]
-pub(crate) struct Lags {
+pub(crate) struct LagCache {
     found: Mutex<ByShard>,
     /// Names of the subscriptions with a consumer on any node. Collected only while there are too
     /// many subscriptions to export all.
     attached: Mutex<BTreeSet<String>>,
 }
 
-impl Lags {
+impl LagCache {
     fn lock(&self) -> MutexGuard<'_, ByShard> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -69,20 +69,20 @@ impl Lags {
 
 /// Recomputes the lag of subscriptions periodically. Never returns.
 pub(crate) async fn run(log: &Arc<Log>) {
-    let every = EVERY.min(Duration::from_millis(log.node.options.timers.expiry_check_ms));
+    let interval = INTERVAL_MIN.min(Duration::from_millis(log.node.options.timers.expiry_check_ms));
     loop {
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut found = ByShard::new();
-        if log.node.catalog.look(|catalog| catalog.subscriptions_after("").next().is_some()) {
-            for shard in log.node.led() {
-                found.insert(shard.id(), of_shard(&shard).await);
+        if log.node.catalog.read(|catalog| catalog.subscriptions_after("").next().is_some()) {
+            for shard in log.node.led_shards() {
+                found.insert(shard.id(), scan_shard(&shard).await);
             }
         }
         *log.lags.lock() = found;
-        let pause = every.max(begun.elapsed() * REST);
+        let pause = interval.max(started.elapsed() * PAUSE_FACTOR);
         let mut attached = BTreeSet::new();
-        if led_here(log).len() > log.node.options.subscribe.gauges_max {
-            let (open, _) = log.open_everywhere().await;
+        if local_lags(log).len() > log.node.options.subscribe.gauges_max {
+            let (open, _) = log.open_on_all_nodes().await;
             attached.extend(open.into_iter().map(|open| open.name));
         }
         *log.lags.attached.lock().unwrap_or_else(PoisonError::into_inner) = attached;
@@ -90,11 +90,11 @@ pub(crate) async fn run(log: &Arc<Log>) {
     }
 }
 
-async fn of_shard(shard: &Shard) -> BTreeMap<SubscriptionId, Behind> {
-    let mut all: BTreeMap<SubscriptionId, Behind> = BTreeMap::new();
+async fn scan_shard(shard: &Shard) -> BTreeMap<SubscriptionId, SubscriptionLag> {
+    let mut all: BTreeMap<SubscriptionId, SubscriptionLag> = BTreeMap::new();
     let mut after = None;
-    while leads(shard) {
-        let (found, last) = match page(shard, after) {
+    while is_ready_leader(shard) {
+        let (found, last) = match scan_page(shard, after) {
             Ok(found) => found,
             Err(error) => {
                 tracing::debug!(shard = %shard.id(), %error, "failed to read subscription \
@@ -102,8 +102,8 @@ async fn of_shard(shard: &Shard) -> BTreeMap<SubscriptionId, Behind> {
                 return all;
             }
         };
-        for (subscription, behind) in found {
-            all.entry(subscription).or_default().add(behind);
+        for (subscription, lag) in found {
+            all.entry(subscription).or_default().add(lag);
         }
         if last.is_none() {
             return all;
@@ -114,13 +114,13 @@ async fn of_shard(shard: &Shard) -> BTreeMap<SubscriptionId, Behind> {
     all
 }
 
-type Page = (Vec<(SubscriptionId, Behind)>, Option<PositionOf>);
+type Page = (Vec<(SubscriptionId, SubscriptionLag)>, Option<PositionKey>);
 
 /// Returns the lag for the next page of positions, and the last key if more may follow.
-fn page(shard: &Shard, after: Option<PositionOf>) -> Result<Page, Error> {
+fn scan_page(shard: &Shard, after: Option<PositionKey>) -> Result<Page, Error> {
     let (view, space) = shard.view();
     let view = view.as_ref();
-    let rows = read::noted_positions(view, space, after, PAGE)?;
+    let rows = read::committed_positions(view, space, after, PAGE)?;
     let last = rows.last().map(|(of, _)| *of).filter(|_| rows.len() == PAGE);
     let mut known: Option<(PartitionId, Option<PartitionState>)> = None;
     let mut found = Vec::with_capacity(rows.len());
@@ -130,92 +130,91 @@ fn page(shard: &Shard, after: Option<PositionOf>) -> Result<Page, Error> {
         }
         let state = known.as_ref().and_then(|(_, state)| state.as_ref());
         if let Some(state) = state.filter(|state| state.is_live()) {
-            let behind = behind(view, shard, of.partition, state, position)?;
-            found.push((of.subscription, behind));
+            let lag = partition_lag(view, shard, of.partition, state, position)?;
+            found.push((of.subscription, lag));
         }
     }
     Ok((found, last))
 }
 
-fn behind(
+fn partition_lag(
     view: &dyn View,
     shard: &Shard,
     partition: PartitionId,
     state: &PartitionState,
     position: Position,
-) -> Result<Behind, Error> {
+) -> Result<SubscriptionLag, Error> {
     let from = position.offset.max(state.log_start_offset);
     let records = state.log_end_offset.0.saturating_sub(from.0);
-    let noted_ms = position.noted_ms;
+    let committed_ms = position.committed_ms;
     if records == 0 {
-        return Ok(Behind { noted_ms, ..Behind::default() });
+        return Ok(SubscriptionLag { committed_ms, ..SubscriptionLag::default() });
     }
-    let one = Limit { bytes_max: 1, rows_max: 1 };
+    let one = FetchLimit { bytes_max: 1, rows_max: 1 };
     let (_, space) = shard.view();
     let oldest_ms = match read::batches_from(view, space, partition, state, from, one)? {
-        Plan::Batches(batches) => batches.first().map(|batch| batch.row.append_time),
-        Plan::BelowStart | Plan::AboveEnd => None,
+        BatchReadPlan::Batches(batches) => batches.first().map(|batch| batch.row.append_time),
+        BatchReadPlan::BelowStart | BatchReadPlan::AboveEnd => None,
     };
-    Ok(Behind { records, oldest_ms, noted_ms })
+    Ok(SubscriptionLag { records, oldest_ms, committed_ms })
 }
 
 /// Returns the lag from the last scan, summed over the shards that this node still leads.
-pub(crate) fn led_here(log: &Log) -> BTreeMap<SubscriptionId, Behind> {
-    let mut all: BTreeMap<SubscriptionId, Behind> = BTreeMap::new();
+pub(crate) fn local_lags(log: &Log) -> BTreeMap<SubscriptionId, SubscriptionLag> {
+    let mut all: BTreeMap<SubscriptionId, SubscriptionLag> = BTreeMap::new();
     for (shard, found) in log.lags.lock().iter() {
         // A shard that has a new leader is reported by that node.
-        if log.node.raft.shard(*shard).is_some_and(|shard| leads(&shard)) {
-            found.iter().for_each(|(id, behind)| all.entry(*id).or_default().add(*behind));
+        if log.node.raft.shard(*shard).is_some_and(|shard| is_ready_leader(&shard)) {
+            found.iter().for_each(|(id, lag)| all.entry(*id).or_default().add(*lag));
         }
     }
     all
 }
 
 /// Collector that exports subscription lag on `/metrics`.
-pub(crate) struct ShowLags(pub(crate) Weak<Log>);
+pub(crate) struct LagCollector(pub(crate) Weak<Log>);
 
-impl fmt::Debug for ShowLags {
+impl fmt::Debug for LagCollector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ShowLags").finish_non_exhaustive()
     }
 }
 
-impl ShowLags {
+impl LagCollector {
     /// Returns the name, lag in records and lag in seconds of each exported subscription, and the
     /// number omitted. Subscriptions with a consumer take priority, by descending lag; then come
     /// the most recently committed ones.
-    fn figures(log: &Log) -> (Vec<(String, u64, u64)>, usize) {
-        let found = led_here(log);
-        let mut all: Vec<(String, Behind)> = log.node.catalog.look(|catalog| {
+    fn samples(log: &Log) -> (Vec<(String, u64, u64)>, usize) {
+        let found = local_lags(log);
+        let mut all: Vec<(String, SubscriptionLag)> = log.node.catalog.read(|catalog| {
             let name = |id: SubscriptionId| catalog.subscription(id).map(|row| row.name.clone());
-            found.into_iter().filter_map(|(id, behind)| Some((name(id)?, behind))).collect()
+            found.into_iter().filter_map(|(id, lag)| Some((name(id)?, lag))).collect()
         });
         let attached = log.lags.attached.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        all.sort_by_cached_key(|(name, behind)| {
-            Reverse((attached.contains(name).then_some(behind.records), behind.noted_ms))
+        all.sort_by_cached_key(|(name, lag)| {
+            Reverse((attached.contains(name).then_some(lag.records), lag.committed_ms))
         });
         let omitted = all.len().saturating_sub(log.node.options.subscribe.gauges_max);
         all.truncate(log.node.options.subscribe.gauges_max);
         let now_ms = log.node.time_ms();
-        let figures = all.into_iter().map(|(name, behind)| {
-            let age_ms = behind.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
-            (name, behind.records, u64::try_from(age_ms / 1_000).unwrap_or(0))
+        let rows = all.into_iter().map(|(name, lag)| {
+            let age_ms = lag.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
+            (name, lag.records, u64::try_from(age_ms / 1_000).unwrap_or(0))
         });
-        let mut figures: Vec<_> = figures.collect();
-        figures.sort();
-        (figures, omitted)
+        let mut rows: Vec<_> = rows.collect();
+        rows.sort();
+        (rows, omitted)
     }
 }
 
-impl Collector for ShowLags {
+impl Collector for LagCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let (figures, omitted) =
-            self.0.upgrade().map(|log| Self::figures(&log)).unwrap_or_default();
+        let (rows, omitted) = self.0.upgrade().map(|log| Self::samples(&log)).unwrap_or_default();
         let help = "Unacknowledged records of a durable subscription on the shards that this node \
                     leads; sum over all nodes";
         let name = "broker_subscription_behind_records";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (subscription, records, _) in &figures {
+        for (subscription, records, _) in &rows {
             let labels = [("subscription", subscription.as_str())];
             ConstGauge::new(*records).encode(family.encode_family(&labels)?)?;
         }
@@ -223,7 +222,7 @@ impl Collector for ShowLags {
                     the maximum over all nodes";
         let name = "broker_subscription_behind_seconds";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (subscription, _, seconds) in &figures {
+        for (subscription, _, seconds) in &rows {
             let labels = [("subscription", subscription.as_str())];
             ConstGauge::new(*seconds).encode(family.encode_family(&labels)?)?;
         }

@@ -14,17 +14,17 @@
 
 mod admin;
 mod attach;
+mod attachment;
 mod commit;
+mod cursors;
 mod filters;
-mod keep;
 pub(crate) mod lags;
+pub(crate) mod maintenance;
 mod open;
-mod parts;
-mod ready;
+mod prefetch;
 mod sessions;
 mod start;
 mod stream;
-pub(crate) mod upkeep;
 
 use std::sync::Arc;
 
@@ -33,12 +33,12 @@ use kontiki_shards::{Code, Error, Kind};
 pub use kontiki_state::catalog::Start;
 pub use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
-pub use self::admin::{Create, Description, Lag, Listed};
+pub use self::admin::{Lag, NewSubscription, SubscriptionDescription, SubscriptionPage};
 pub(crate) use self::attach::Attachments;
-pub(crate) use self::filters::Filters;
+pub(crate) use self::filters::FilterCache;
 pub(crate) use self::sessions::Sessions;
-pub use self::sessions::{Counts, Open};
-pub use self::stream::Subscribed;
+pub use self::sessions::{MatchCounts, OpenSubscription};
+pub use self::stream::SubscriptionStream;
 
 /// Maximum outstanding credit of a client, in messages.
 pub const CREDIT_MAX: u32 = 10_000;
@@ -47,7 +47,7 @@ pub const POSITIONS_MAX: usize = 10_000;
 
 /// A client's request to open a subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Subscribe {
+pub struct SubscribeParams {
     /// Pattern that selects topics by name. For a durable subscription: empty, or its stored
     /// pattern.
     pub pattern: String,
@@ -65,12 +65,12 @@ pub struct Subscribe {
     pub reset: bool,
     /// Positions at which an ephemeral subscription resumes. Partitions that are not listed count
     /// as new and start at their log start offset.
-    pub positions: Vec<PositionAt>,
+    pub positions: Vec<PartitionPosition>,
 }
 
 /// A subscription's position in one partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PositionAt {
+pub struct PartitionPosition {
     /// Topic name.
     pub topic: Arc<str>,
     /// Partition number.
@@ -81,31 +81,32 @@ pub struct PositionAt {
 
 /// An item that a subscription sends to its client.
 #[derive(Debug, Clone)]
-pub enum Output {
+pub enum SubscriptionOutput {
     /// Matching records of one partition, with their offsets, in order.
     Records {
         /// Position after these records: all earlier records were delivered or do not match.
-        position: PositionAt,
+        position: PartitionPosition,
         /// The records, each with its offset.
         records: Vec<(u64, kontiki_records::Record)>,
     },
     /// Position updates: initially for all partitions, later for new partitions and those that
     /// advanced over non-matching records.
-    Positions(Vec<PositionAt>),
+    Positions(Vec<PartitionPosition>),
 }
 
 /// Compiles a topic pattern.
 ///
 /// # Errors
 /// The pattern is empty or invalid.
-pub(crate) fn pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Error> {
+pub(crate) fn compile_pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Error> {
     if text.is_empty() {
         let expected = "a topic pattern, such as orders.*";
         return Err(Error::invalid("pattern", "empty", expected));
     }
     let syntax = kontiki_shards::filters::syntax(syntax);
-    let wrong = |error| Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("pattern: {error}"));
-    Pattern::compile(text, syntax).map_err(wrong)
+    let to_error =
+        |error| Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("pattern: {error}"));
+    Pattern::compile(text, syntax).map_err(to_error)
 }
 
 /// Compiles the pattern of a new subscription, and checks that some valid topic name can match it.
@@ -113,8 +114,8 @@ pub(crate) fn pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Erro
 ///
 /// # Errors
 /// The pattern is invalid, or no topic name can match it.
-pub(crate) fn new_pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Error> {
-    let compiled = pattern(text, syntax)?;
+pub(crate) fn compile_new_pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Error> {
+    let compiled = compile_pattern(text, syntax)?;
     let (wildcard, hint) = match syntax {
         PatternSyntax::Amqp => (
             "#",
@@ -127,17 +128,17 @@ pub(crate) fn new_pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, 
              trailing `>` to match one or more words",
         ),
     };
-    let in_names = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
-    let can_be = |word: &str| word == "*" || word == wildcard || word.bytes().all(in_names);
-    let Some(word) = text.split('.').find(|word| !can_be(word)) else { return Ok(compiled) };
+    let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
+    let can_match = |word: &str| word == "*" || word == wildcard || word.bytes().all(is_name_byte);
+    let Some(word) = text.split('.').find(|word| !can_match(word)) else { return Ok(compiled) };
     let hint = if matches!(word, "#" | ">") { format!(": {hint}") } else { String::new() };
-    let why = format!(
+    let detail = format!(
         "pattern {text:?} matches no topic, because the dot-separated words of a topic name \
          contain only a-z A-Z 0-9 _ - and cannot be {word:?}{hint}"
     );
-    Err(Error::new(Kind::Invalid, Code::INVALID_FIELD, why))
+    Err(Error::new(Kind::Invalid, Code::INVALID_FIELD, detail))
 }
 
-fn unknown(name: &str) -> Error {
+fn unknown_subscription(name: &str) -> Error {
     kontiki_state::Rejection::UnknownSubscription(name.to_owned()).into()
 }

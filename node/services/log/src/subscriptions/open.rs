@@ -4,17 +4,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_shards::{Error, Seen};
+use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::Subscription;
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;
 
+use super::attachment::Attachment;
 use super::commit::{ByShard, Committer};
-use super::keep::Attachment;
-use super::parts::Parts;
-use super::sessions::Counts;
-use super::stream::{Begun, few};
-use super::{Open, POSITIONS_MAX, Subscribe, Subscribed, new_pattern, pattern, start, unknown};
+use super::cursors::Cursors;
+use super::sessions::MatchCounts;
+use super::stream::{StreamSetup, check_partition_limit};
+use super::{
+    OpenSubscription, POSITIONS_MAX, SubscribeParams, SubscriptionStream, compile_new_pattern,
+    compile_pattern, start, unknown_subscription,
+};
 use crate::Log;
 
 impl Log {
@@ -26,45 +29,48 @@ impl Log {
     /// consumer; there are too many partitions or subscriptions; or no leader responds in time.
     pub async fn subscribe(
         self: &Arc<Self>,
-        subscribe: Subscribe,
-        readable: Seen,
-    ) -> Result<Subscribed, Error> {
+        subscribe: SubscribeParams,
+        readable: NameFilter,
+    ) -> Result<SubscriptionStream, Error> {
         let deadline = self.node.default_deadline();
         self.node
             .catalog
-            .look(|catalog| catalog.cluster().map(drop).ok_or_else(Error::not_ready))?;
+            .read(|catalog| catalog.cluster().map(drop).ok_or_else(Error::not_ready))?;
         // After the barrier, any topic that appears is really new, so all its records are
         // delivered.
         let catalog = self.node.catalog.watch_streams();
         self.node.catalog_barrier(deadline).await?;
-        let row = checked(self, &subscribe)?;
+        let row = validate(self, &subscribe)?;
         let (text, syntax, filter) = match &row {
             Some(row) => (row.pattern.clone(), row.syntax, row.filter.clone()),
             None => (subscribe.pattern.clone(), subscribe.syntax, subscribe.filter.clone()),
         };
         // A stored pattern is exempt from the checks for new patterns.
-        let compile = if row.is_some() { pattern } else { new_pattern };
+        let compile = if row.is_some() { compile_pattern } else { compile_new_pattern };
         let compiled = compile(&text, syntax)?;
         if let Some(filter) = &filter {
-            self.filters.compiled(filter)?;
+            self.filters.get_or_compile(filter)?;
         }
-        let open = Open {
+        let open = OpenSubscription {
             node: self.node.id.0,
             name: subscribe.name.clone(),
             pattern: text,
             syntax,
             filter: filter.clone(),
             since_ms: self.node.time_ms(),
-            counts: Counts::default(),
+            counts: MatchCounts::default(),
         };
         let options = &self.node.options;
         let retry_ms = options.fetch.retry_after_ms;
         let session = self.sessions.open(open, options.subscribe.open_max, retry_ms)?;
-        let mut parts = Parts::new(compiled, readable);
-        let joined = self.node.catalog.look(|catalog| parts.look(catalog)).joined;
-        few(parts.all.len(), options.subscribe.partitions_max)?;
+        let mut cursors = Cursors::new(compiled, readable);
+        let joined = self.node.catalog.read(|catalog| cursors.refresh(catalog)).joined;
+        check_partition_limit(cursors.all.len(), options.subscribe.partitions_max)?;
         let (durable, starts) = match row {
-            None => (None, begin(self, &subscribe, &parts, &joined, deadline).await?),
+            None => (
+                None,
+                ephemeral_start_offsets(self, &subscribe, &cursors, &joined, deadline).await?,
+            ),
             Some(row) => {
                 let named = (row.id, row.name.as_str());
                 let attachment =
@@ -73,9 +79,9 @@ impl Log {
                 let starts = if subscribe.reset {
                     let start = subscribe.start.unwrap_or_default();
                     let committer = Committer { subscription: row.id, generation, reset: true };
-                    start::set(self, committer, start, &joined, deadline).await
+                    start::resolve_and_commit(self, committer, start, &joined, deadline).await
                 } else {
-                    start::of_durable(self, &row, generation, &joined, deadline).await
+                    start::durable_positions(self, &row, generation, &joined, deadline).await
                 };
                 match starts {
                     Ok(starts) => (Some((row, attachment)), starts),
@@ -87,14 +93,17 @@ impl Log {
             }
         };
         for (id, offset) in starts {
-            parts.begin(id, offset);
+            cursors.set_start(id, offset);
         }
-        Ok(Subscribed::new(self, Begun { filter, session, durable, parts, joined, catalog }))
+        Ok(SubscriptionStream::new(
+            self,
+            StreamSetup { filter, session, durable, cursors, joined, catalog },
+        ))
     }
 }
 
 /// Validates a request, and returns the durable subscription that it names, if any.
-fn checked(log: &Log, subscribe: &Subscribe) -> Result<Option<Subscription>, Error> {
+fn validate(log: &Log, subscribe: &SubscribeParams) -> Result<Option<Subscription>, Error> {
     if subscribe.positions.len() > POSITIONS_MAX {
         let expected = format!("at most {POSITIONS_MAX}");
         let count = subscribe.positions.len();
@@ -108,8 +117,8 @@ fn checked(log: &Log, subscribe: &Subscribe) -> Result<Option<Subscription>, Err
         return Ok(None);
     }
     let name = &subscribe.name;
-    let row = log.node.catalog.look(|catalog| catalog.subscription_named(name).cloned());
-    let row = row.ok_or_else(|| unknown(name))?;
+    let row = log.node.catalog.read(|catalog| catalog.subscription_named(name).cloned());
+    let row = row.ok_or_else(|| unknown_subscription(name))?;
     let other = !subscribe.pattern.is_empty() && subscribe.pattern != row.pattern;
     if other || (!subscribe.pattern.is_empty() && subscribe.syntax != row.syntax) {
         let expected =
@@ -135,17 +144,17 @@ fn checked(log: &Log, subscribe: &Subscribe) -> Result<Option<Subscription>, Err
 }
 
 /// Returns the start offsets of an ephemeral subscription.
-async fn begin(
+async fn ephemeral_start_offsets(
     log: &Arc<Log>,
-    subscribe: &Subscribe,
-    parts: &Parts,
+    subscribe: &SubscribeParams,
+    cursors: &Cursors,
     joined: &ByShard<()>,
     deadline: Instant,
 ) -> Result<BTreeMap<PartitionId, u64>, Error> {
     if subscribe.positions.is_empty() {
         let start = subscribe.start.unwrap_or_default();
-        return start::resolved(log, start, joined, deadline).await;
+        return start::resolve(log, start, joined, deadline).await;
     }
     let named = subscribe.positions.iter();
-    Ok(named.filter_map(|at| Some((parts.named(at)?, at.offset))).collect())
+    Ok(named.filter_map(|at| Some((cursors.partition_id(at)?, at.offset))).collect())
 }

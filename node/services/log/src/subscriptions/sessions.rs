@@ -15,7 +15,7 @@ const FILTER_SHOWN_MAX: usize = 1_024;
 
 /// Numbers of records that an open subscription has examined, by result.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct MatchCounts {
     /// Records that matched, including prefetched ones.
     pub matched: u64,
     /// Records that did not match.
@@ -26,7 +26,7 @@ pub struct Counts {
 
 /// An open subscription, as shown in listings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Open {
+pub struct OpenSubscription {
     /// The node that the client is connected to.
     pub node: u32,
     /// Name of a durable subscription; empty for an ephemeral one.
@@ -40,20 +40,20 @@ pub struct Open {
     /// Time at which the subscription was opened, in milliseconds since the Unix epoch.
     pub since_ms: i64,
     /// Records examined since the subscription was opened.
-    pub counts: Counts,
+    pub counts: MatchCounts,
 }
 
 /// Registry of the subscriptions that are open on this node.
 #[derive(Debug)]
 pub(crate) struct Sessions {
-    state: Mutex<State>,
+    state: Mutex<SessionTable>,
     metrics: SubscriptionMetrics,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct SessionTable {
     last: u64,
-    open: BTreeMap<u64, (Open, Arc<Counters>)>,
+    open: BTreeMap<u64, (OpenSubscription, Arc<Counters>)>,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +82,7 @@ impl Sessions {
     /// Throttled: this node already has `limit` open subscriptions.
     pub(crate) fn open(
         self: &Arc<Self>,
-        mut open: Open,
+        mut open: OpenSubscription,
         limit: usize,
         retry_after_ms: u32,
     ) -> Result<Session, Error> {
@@ -106,17 +106,17 @@ impl Sessions {
     }
 
     /// Returns all open subscriptions with their current counts.
-    pub(crate) fn all(&self) -> Vec<Open> {
+    pub(crate) fn all(&self) -> Vec<OpenSubscription> {
         let state = self.lock();
-        let shown = |(open, counters): &(Open, Arc<Counters>)| Open {
-            counts: Counts {
+        let with_counts = |(open, counters): &(OpenSubscription, Arc<Counters>)| OpenSubscription {
+            counts: MatchCounts {
                 matched: counters.matched.load(Ordering::Relaxed),
                 unmatched: counters.unmatched.load(Ordering::Relaxed),
                 failed: counters.failed.load(Ordering::Relaxed),
             },
             ..open.clone()
         };
-        state.open.values().map(shown).collect()
+        state.open.values().map(with_counts).collect()
     }
 
     /// Returns the names of the open durable subscriptions.
@@ -126,13 +126,13 @@ impl Sessions {
         names.filter(|name| !name.is_empty()).cloned().collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, SessionTable> {
         self.state.lock().expect("nothing panics under this lock")
     }
 }
 
 impl Session {
-    pub(crate) fn count(&self, counts: Counts) {
+    pub(crate) fn count(&self, counts: MatchCounts) {
         self.counters.matched.fetch_add(counts.matched, Ordering::Relaxed);
         self.counters.unmatched.fetch_add(counts.unmatched, Ordering::Relaxed);
         self.counters.failed.fetch_add(counts.failed, Ordering::Relaxed);
@@ -150,11 +150,11 @@ impl Drop for Session {
     }
 }
 
-impl From<Open> for subscriptions_response::Subscription {
-    fn from(open: Open) -> Self {
+impl From<OpenSubscription> for subscriptions_response::Subscription {
+    fn from(open: OpenSubscription) -> Self {
         let (language, filter) = match open.filter {
             None => (0, String::new()),
-            Some(FilterText { language, text }) => (number(language), text),
+            Some(FilterText { language, text }) => (language_code(language), text),
         };
         Self {
             name: open.name,
@@ -170,12 +170,12 @@ impl From<Open> for subscriptions_response::Subscription {
     }
 }
 
-impl Open {
+impl OpenSubscription {
     /// Converts an entry of another node's response.
-    pub(super) fn of(node: u32, one: subscriptions_response::Subscription) -> Self {
+    pub(super) fn from_peer(node: u32, one: subscriptions_response::Subscription) -> Self {
         let language = [Language::Cel, Language::PolicyOnHeaders, Language::PolicyOnBody]
             .into_iter()
-            .find(|language| number(*language) == one.language);
+            .find(|language| language_code(*language) == one.language);
         Self {
             node,
             name: one.name,
@@ -183,13 +183,17 @@ impl Open {
             syntax: if one.syntax == 1 { PatternSyntax::Amqp } else { PatternSyntax::Nats },
             filter: language.map(|language| FilterText { language, text: one.filter }),
             since_ms: one.since_ms,
-            counts: Counts { matched: one.matched, unmatched: one.unmatched, failed: one.failed },
+            counts: MatchCounts {
+                matched: one.matched,
+                unmatched: one.unmatched,
+                failed: one.failed,
+            },
         }
     }
 }
 
 /// Returns a filter language's code in messages between nodes, where 0 means no filter.
-fn number(language: Language) -> u32 {
+fn language_code(language: Language) -> u32 {
     match language {
         Language::Cel => 1,
         Language::PolicyOnHeaders => 2,

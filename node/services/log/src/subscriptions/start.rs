@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
-use kontiki_shards::wire::{At, Found};
+use kontiki_shards::wire::{Found, OffsetSpec};
 use kontiki_shards::{Error, Kind, Routing};
 use kontiki_state::catalog::{Start, Subscription};
 use kontiki_storage::id::PartitionId;
@@ -19,7 +19,7 @@ use crate::Log;
 ///
 /// # Errors
 /// A shard has no leader before the deadline.
-pub(super) async fn resolved(
+pub(super) async fn resolve(
     log: &Arc<Log>,
     start: Start,
     partitions: &ByShard<()>,
@@ -27,25 +27,25 @@ pub(super) async fn resolved(
 ) -> Result<BTreeMap<PartitionId, u64>, Error> {
     let at = match start {
         Start::Earliest => return Ok(BTreeMap::new()),
-        Start::Latest => At::Latest,
-        Start::Timestamp(time) => At::Timestamp(time),
+        Start::Latest => OffsetSpec::Latest,
+        Start::Timestamp(time) => OffsetSpec::Timestamp(time),
     };
     let chunks = partitions.iter().flat_map(|(shard, partitions)| {
-        partitions.chunks(bounds::PARTITIONS_MAX).map(move |some| (*shard, some))
+        partitions.chunks(bounds::PARTITIONS_MAX).map(move |chunk| (*shard, chunk))
     });
-    let asked = chunks.map(|(shard, some)| {
-        let read = move |at: At| {
-            let queries = some.iter().map(|(id, ())| (*id, at)).collect();
+    let requests = chunks.map(|(shard, chunk)| {
+        let read = move |at: OffsetSpec| {
+            let queries = chunk.iter().map(|(id, ())| (*id, at)).collect();
             log.read_offsets(shard, queries, deadline, Routing::Forward)
         };
         async move {
-            let starts = some.iter().zip(offsets_at(at, read).await?);
+            let starts = chunk.iter().zip(offsets_at(at, read).await?);
             let known = starts.filter_map(|((id, ()), start)| Some((*id, start?)));
             Ok::<_, Error>(known.collect::<Vec<_>>())
         }
     });
     let mut all = BTreeMap::new();
-    for starts in join_all(asked).await {
+    for starts in join_all(requests).await {
         all.extend(starts?);
     }
     Ok(all)
@@ -54,12 +54,15 @@ pub(super) async fn resolved(
 /// Returns the offset at `at` for each partition that `read` queries, or its end offset if no
 /// record is recent enough. The end offsets are read first: reading them later would skip the
 /// records that arrived in between.
-async fn offsets_at<F>(at: At, read: impl Fn(At) -> F) -> Result<Vec<Option<u64>>, Error>
+async fn offsets_at<F>(
+    at: OffsetSpec,
+    read: impl Fn(OffsetSpec) -> F,
+) -> Result<Vec<Option<u64>>, Error>
 where
     F: Future<Output = Result<Vec<Result<Found, Error>>, Error>>,
 {
-    let ends = read(At::Latest).await?;
-    let found = if at == At::Latest { ends.clone() } else { read(at).await? };
+    let ends = read(OffsetSpec::Latest).await?;
+    let found = if at == OffsetSpec::Latest { ends.clone() } else { read(at).await? };
     let start = |(found, end): (Result<Found, Error>, Result<Found, Error>)| match found
         .and_then(|found| if found.offset.is_some() { Ok(found) } else { end })
     {
@@ -75,23 +78,24 @@ where
 ///
 /// # Errors
 /// A shard has no leader before the deadline.
-pub(super) async fn of_durable(
+pub(super) async fn durable_positions(
     log: &Arc<Log>,
     subscription: &Subscription,
     generation: u64,
     partitions: &ByShard<()>,
     deadline: Instant,
 ) -> Result<BTreeMap<PartitionId, u64>, Error> {
-    let mut positions = commit::noted(log, subscription.id, partitions, deadline).await?;
+    let mut positions = commit::read_committed(log, subscription.id, partitions, deadline).await?;
     // Partitions created after the subscription are read from their beginning.
-    let is_open =
+    let needs_start =
         |id: &PartitionId| !positions.contains_key(id) && id.0 < subscription.next_partition.0;
-    let open = only(partitions, is_open);
-    if open.is_empty() {
+    let uninitialized = filter_partitions(partitions, needs_start);
+    if uninitialized.is_empty() {
         return Ok(positions);
     }
     let committer = Committer { subscription: subscription.id, generation, reset: false };
-    let starts = set(log, committer, subscription.start, &open, deadline).await?;
+    let starts =
+        resolve_and_commit(log, committer, subscription.start, &uninitialized, deadline).await?;
     positions.extend(starts);
     Ok(positions)
 }
@@ -100,14 +104,14 @@ pub(super) async fn of_durable(
 ///
 /// # Errors
 /// A shard has no leader before the deadline.
-pub(super) async fn set(
+pub(super) async fn resolve_and_commit(
     log: &Arc<Log>,
     committer: Committer,
     start: Start,
     partitions: &ByShard<()>,
     deadline: Instant,
 ) -> Result<BTreeMap<PartitionId, u64>, Error> {
-    let starts = resolved(log, start, partitions, deadline).await?;
+    let starts = resolve(log, start, partitions, deadline).await?;
     let mut positions = ByShard::new();
     for (shard, ids) in partitions {
         let of_shard = ids.iter().map(|(id, ())| (*id, starts.get(id).copied().unwrap_or(0)));
@@ -117,15 +121,18 @@ pub(super) async fn set(
     Ok(starts)
 }
 
-fn only(partitions: &ByShard<()>, wanted: impl Fn(&PartitionId) -> bool) -> ByShard<()> {
-    let mut some = ByShard::new();
+fn filter_partitions(
+    partitions: &ByShard<()>,
+    wanted: impl Fn(&PartitionId) -> bool,
+) -> ByShard<()> {
+    let mut chunk = ByShard::new();
     for (shard, ids) in partitions {
         let ids: Vec<_> = ids.iter().copied().filter(|(id, ())| wanted(id)).collect();
         if !ids.is_empty() {
-            some.insert(*shard, ids);
+            chunk.insert(*shard, ids);
         }
     }
-    some
+    chunk
 }
 
 #[cfg(test)]
@@ -137,11 +144,11 @@ mod tests {
     #[tokio::test]
     async fn a_record_that_arrives_after_the_search_by_time_is_not_skipped() {
         let end = Cell::new(5);
-        let read = |at: At| {
-            let offset = (at == At::Latest).then(|| end.get());
-            end.set(end.get() + u64::from(at != At::Latest));
+        let read = |at: OffsetSpec| {
+            let offset = (at == OffsetSpec::Latest).then(|| end.get());
+            end.set(end.get() + u64::from(at != OffsetSpec::Latest));
             std::future::ready(Ok(vec![Ok(Found { offset, timestamp_ms: None, leader_epoch: 1 })]))
         };
-        assert_eq!(offsets_at(At::Timestamp(1), read).await, Ok(vec![Some(5)]));
+        assert_eq!(offsets_at(OffsetSpec::Timestamp(1), read).await, Ok(vec![Some(5)]));
     }
 }

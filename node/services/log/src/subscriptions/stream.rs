@@ -3,7 +3,7 @@
 //! Partitions are polled in groups, with one request in flight per group. Each request waits on the
 //! shard's leader until there are records to examine. Responses are buffered, still encoded, up to
 //! `broker.subscribe.buffer_bytes`, and delivered as the client's credit allows. All work except
-//! renewing the attachment happens while [`Subscribed::next`] is polled.
+//! renewing the attachment happens while [`SubscriptionStream::next`] is polled.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_shards::wire::{Request, Response, Select, SelectPart, Selected, SelectedPart};
+use kontiki_shards::wire::{Request, Response, Select, SelectPart, SelectedPart, SelectedRecords};
 use kontiki_shards::{Error, Kind};
 use kontiki_state::catalog::{CatalogVersion, Subscription};
 use kontiki_state::filter::FilterText;
@@ -20,56 +20,56 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::attachment::{Attachment, taken_over};
 use super::commit::{self, ByShard, Committer};
-use super::keep::{Attachment, taken_over};
-use super::parts::{Change, Parts};
-use super::ready::Ready;
-use super::sessions::{Counts, Session};
-use super::{CREDIT_MAX, Output, PositionAt, unknown};
+use super::cursors::{Cursors, PartitionChanges};
+use super::prefetch::PrefetchBuffer;
+use super::sessions::{MatchCounts, Session};
+use super::{CREDIT_MAX, PartitionPosition, SubscriptionOutput, unknown_subscription};
 use crate::Log;
 
 /// Maximum number of partitions per request.
-const GROUP_MAX: usize = 1_024;
+const GROUP_PARTITIONS_MAX: usize = 1_024;
 /// Maximum number of records per output.
-const AT_ONCE: usize = 256;
+const OUTPUT_RECORDS_MAX: usize = 256;
 /// Maximum bytes per output; a single record may exceed it.
-const AT_ONCE_BYTES: usize = 1 << 20;
+const OUTPUT_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of positions per update, except for the initial one.
-const TOLD_AT_ONCE: usize = 1_000;
+const OUTPUT_POSITIONS_MAX: usize = 1_000;
 /// Interval of position updates for partitions that advanced over non-matching records.
-const TELL: Duration = Duration::from_secs(1);
+const POSITIONS_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between a catalog change and the refresh of the partitions, which coalesces changes.
-const LOOK: Duration = Duration::from_millis(250);
+const REFRESH_DELAY: Duration = Duration::from_millis(250);
 /// Minimum byte limit of one request.
-const SHARE_MIN: u32 = 64 << 10;
+const REQUEST_BYTES_MIN: u32 = 64 << 10;
 
 /// An open subscription. Call [`close`](Self::close), or the latest acknowledgments may be lost.
-pub struct Subscribed {
+pub struct SubscriptionStream {
     log: Arc<Log>,
     filter: Option<FilterText>,
     session: Session,
-    durable: Option<Durable>,
-    parts: Parts,
-    groups: Vec<Group>,
-    asks: FuturesUnordered<BoxFuture<'static, Result<Answered, Aborted>>>,
+    durable: Option<DurableState>,
+    cursors: Cursors,
+    groups: Vec<RequestGroup>,
+    in_flight: FuturesUnordered<BoxFuture<'static, Result<SelectResult, Aborted>>>,
     serial: u64,
-    ready: VecDeque<Ready>,
+    prefetched: VecDeque<PrefetchBuffer>,
     buffered: u64,
     credit: u32,
     catalog: watch::Receiver<CatalogVersion>,
-    look_at: Option<Instant>,
-    tell_at: Instant,
-    told: bool,
+    refresh_at: Option<Instant>,
+    positions_due: Instant,
+    positions_sent: bool,
 }
 
-struct Durable {
+struct DurableState {
     row: Subscription,
     attachment: Attachment,
     commit_at: Instant,
     committing: Option<BoxFuture<'static, Result<(), ByShard<u64>>>>,
 }
 
-impl Durable {
+impl DurableState {
     fn committer(&self) -> Committer {
         let generation = self.attachment.generation();
         Committer { subscription: self.row.id, generation, reset: false }
@@ -77,35 +77,35 @@ impl Durable {
 }
 
 /// Partitions of one shard that are polled in one request.
-struct Group {
+struct RequestGroup {
     shard: ShardId,
-    members: Vec<PartitionId>,
+    partitions: Vec<PartitionId>,
     /// Serial number and abort handle of the request in flight.
-    ask: Option<(u64, AbortHandle)>,
+    request: Option<(u64, AbortHandle)>,
 }
 
 /// The result of a request, or the end of a retry backoff.
-struct Answered {
+struct SelectResult {
     serial: u64,
     outcome: Result<(Vec<SelectedPart>, Vec<bytes::Bytes>), Error>,
     /// Whether the leader responded without waiting.
-    at_once: bool,
+    immediate: bool,
 }
 
 /// The components from which an open subscription is built.
-pub(super) struct Begun {
+pub(super) struct StreamSetup {
     pub(super) filter: Option<FilterText>,
     pub(super) session: Session,
     pub(super) durable: Option<(Subscription, Attachment)>,
     /// The partitions, with their start offsets set.
-    pub(super) parts: Parts,
+    pub(super) cursors: Cursors,
     pub(super) joined: ByShard<()>,
     /// Created before the catalog was read, so that no change is missed.
     pub(super) catalog: watch::Receiver<CatalogVersion>,
 }
 
 /// Checks that a subscription does not exceed its partition limit.
-pub(super) fn few(count: usize, limit: usize) -> Result<(), Error> {
+pub(super) fn check_partition_limit(count: usize, limit: usize) -> Result<(), Error> {
     if count <= limit {
         return Ok(());
     }
@@ -116,11 +116,11 @@ pub(super) fn few(count: usize, limit: usize) -> Result<(), Error> {
     Err(Error::invalid("pattern", "too broad", &expected))
 }
 
-impl Subscribed {
-    pub(super) fn new(log: &Arc<Log>, begun: Begun) -> Self {
-        let Begun { filter, session, durable, parts, joined, catalog } = begun;
+impl SubscriptionStream {
+    pub(super) fn new(log: &Arc<Log>, setup: StreamSetup) -> Self {
+        let StreamSetup { filter, session, durable, cursors, joined, catalog } = setup;
         let now = Instant::now();
-        let durable = durable.map(|(row, attachment)| Durable {
+        let durable = durable.map(|(row, attachment)| DurableState {
             row,
             attachment,
             commit_at: now,
@@ -131,19 +131,19 @@ impl Subscribed {
             filter,
             session,
             durable,
-            parts,
+            cursors,
             groups: Vec::new(),
-            asks: FuturesUnordered::new(),
+            in_flight: FuturesUnordered::new(),
             serial: 0,
-            ready: VecDeque::new(),
+            prefetched: VecDeque::new(),
             buffered: 0,
             credit: 0,
             catalog,
-            look_at: None,
-            tell_at: now,
-            told: false,
+            refresh_at: None,
+            positions_due: now,
+            positions_sent: false,
         };
-        subscribed.group(joined);
+        subscribed.add_to_groups(joined);
         subscribed
     }
 
@@ -163,8 +163,8 @@ impl Subscribed {
 
     /// Acknowledges all delivered records below a position. Positions of topics that do not match,
     /// or no longer match, are ignored.
-    pub fn acknowledge(&mut self, position: &PositionAt) {
-        self.parts.acknowledge(position);
+    pub fn acknowledge(&mut self, position: &PartitionPosition) {
+        self.cursors.acknowledge(position);
     }
 
     /// Returns the next records or position update, or `None` when the node stops.
@@ -174,7 +174,7 @@ impl Subscribed {
     /// # Errors
     /// The subscription has ended: another consumer took it over, it was deleted, or it matches too
     /// many partitions.
-    pub async fn next(&mut self) -> Result<Option<Output>, Error> {
+    pub async fn next(&mut self) -> Result<Option<SubscriptionOutput>, Error> {
         let log = Arc::clone(&self.log);
         let stopped = log.node.stopped();
         tokio::pin!(stopped);
@@ -185,22 +185,22 @@ impl Subscribed {
             if let Some(output) = self.output()? {
                 return Ok(Some(output));
             }
-            self.ask_all();
+            self.send_requests();
             self.begin_commit();
             let wake = self.wakes_at();
             tokio::select! {
-                Some(answered) = self.asks.next(), if !self.asks.is_empty() => {
-                    if let Ok(answered) = answered {
-                        self.settle(answered)?;
+                Some(result) = self.in_flight.next(), if !self.in_flight.is_empty() => {
+                    if let Ok(result) = result {
+                        self.handle_response(result)?;
                     }
                 }
-                changed = self.catalog.changed(), if self.look_at.is_none() => {
+                changed = self.catalog.changed(), if self.refresh_at.is_none() => {
                     if changed.is_ok() {
-                        self.look_at = Some(Instant::now() + LOOK);
+                        self.refresh_at = Some(Instant::now() + REFRESH_DELAY);
                     }
                 }
-                ended = kept(&mut self.durable) => self.kept(ended)?,
-                () = tokio::time::sleep_until(wake) => self.look()?,
+                event = next_durable_event(&mut self.durable) => self.handle_durable_event(event)?,
+                () = tokio::time::sleep_until(wake) => self.refresh_partitions()?,
                 () = &mut stopped => return Ok(None),
             }
         }
@@ -209,11 +209,11 @@ impl Subscribed {
     /// Buffers the responses of in-flight requests without sending new ones. Call it while the
     /// client is not reading, so that leaders are not blocked on their responses. Returns only if
     /// the subscription ends with an error.
-    pub async fn absorb(&mut self) -> Error {
+    pub async fn drain_in_flight(&mut self) -> Error {
         loop {
-            match self.asks.next().await {
-                Some(Ok(answered)) => {
-                    if let Err(error) = self.settle(answered) {
+            match self.in_flight.next().await {
+                Some(Ok(result)) => {
+                    if let Err(error) = self.handle_response(result) {
                         return error;
                     }
                 }
@@ -242,8 +242,8 @@ impl Subscribed {
 
     /// Commits the remaining positions, unless another consumer has taken over. That consumer keeps
     /// the positions that it started with.
-    async fn commit_last(&mut self, durable: &mut Durable) -> Result<(), Error> {
-        let Durable { row, attachment, committing, .. } = durable;
+    async fn commit_last(&mut self, durable: &mut DurableState) -> Result<(), Error> {
+        let DurableState { row, attachment, committing, .. } = durable;
         let committing = committing.take();
         if let (Some(node), Some(_)) = (attachment.lost_to(), &committing) {
             // The commit in flight is abandoned, and its outcome is unknown.
@@ -252,9 +252,9 @@ impl Subscribed {
         if let Some(committing) = committing
             && let Err(positions) = committing.await
         {
-            self.parts.put_back(&positions);
+            self.cursors.mark_uncommitted(&positions);
         }
-        let positions = self.parts.take_uncommitted();
+        let positions = self.cursors.take_uncommitted();
         if positions.is_empty() {
             return Ok(());
         }
@@ -266,133 +266,139 @@ impl Subscribed {
     }
 
     /// Returns the next output that is available without waiting.
-    fn output(&mut self) -> Result<Option<Output>, Error> {
-        while let Some(ready) = self.ready.front_mut() {
-            let (id, next) = (ready.partition, ready.next);
-            let Some(part) = self.parts.all.get(&id) else {
-                self.drop_ready();
+    fn output(&mut self) -> Result<Option<SubscriptionOutput>, Error> {
+        while let Some(prefetched) = self.prefetched.front_mut() {
+            let (id, next) = (prefetched.partition, prefetched.next);
+            let Some(part) = self.cursors.all.get(&id) else {
+                self.pop_prefetched();
                 continue;
             };
-            if ready.is_empty() {
-                self.drop_ready();
-                self.parts.deliver(id, next, None);
+            if prefetched.is_empty() {
+                self.pop_prefetched();
+                self.cursors.deliver(id, next, None);
                 continue;
             }
             // The initial positions are sent before any records.
-            if self.credit == 0 || !self.told {
+            if self.credit == 0 || !self.positions_sent {
                 break;
             }
             let mut position = part.position();
-            self.buffered -= ready.bytes();
-            let records = ready.take(AT_ONCE.min(self.credit as usize), AT_ONCE_BYTES)?;
-            self.buffered += ready.bytes();
+            self.buffered -= prefetched.bytes();
+            let records =
+                prefetched.take(OUTPUT_RECORDS_MAX.min(self.credit as usize), OUTPUT_BYTES_MAX)?;
+            self.buffered += prefetched.bytes();
             let Some((last, _)) = records.last() else { continue };
             let after = last + 1;
-            position.offset = if ready.is_empty() { next } else { after };
-            if ready.is_empty() {
-                self.drop_ready();
+            position.offset = if prefetched.is_empty() { next } else { after };
+            if prefetched.is_empty() {
+                self.pop_prefetched();
             }
             self.credit -= u32::try_from(records.len()).expect("at most OUTPUT_RECORDS_MAX");
             self.log.metrics.subscriptions.delivered.inc_by(records.len() as u64);
             let bytes = records.iter().filter_map(|(_, record)| record.value.as_ref());
             let bytes = bytes.map(|value| value.len() as u64).sum();
             self.log.traffic.fetched(&position.topic, records.len() as u64, bytes);
-            self.parts.deliver(id, position.offset, Some(after));
-            return Ok(Some(Output::Records { position, records }));
+            self.cursors.deliver(id, position.offset, Some(after));
+            return Ok(Some(SubscriptionOutput::Records { position, records }));
         }
-        if Instant::now() < self.tell_at {
+        if Instant::now() < self.positions_due {
             return Ok(None);
         }
         // Send the initial positions in one update: a client needs all of them to resume elsewhere.
-        let at_once = if self.told { TOLD_AT_ONCE } else { usize::MAX };
-        let positions = self.parts.take_moved(at_once);
-        if positions.len() < at_once {
-            let first = !std::mem::replace(&mut self.told, true);
-            self.tell_at = Instant::now() + TELL;
+        let limit = if self.positions_sent { OUTPUT_POSITIONS_MAX } else { usize::MAX };
+        let positions = self.cursors.take_moved(limit);
+        if positions.len() < limit {
+            let first = !std::mem::replace(&mut self.positions_sent, true);
+            self.positions_due = Instant::now() + POSITIONS_INTERVAL;
             if positions.is_empty() && !first {
                 return Ok(None);
             }
         }
-        Ok(Some(Output::Positions(positions)))
+        Ok(Some(SubscriptionOutput::Positions(positions)))
     }
 
-    fn drop_ready(&mut self) {
-        if let Some(ready) = self.ready.pop_front() {
-            self.buffered -= ready.bytes();
+    fn pop_prefetched(&mut self) {
+        if let Some(prefetched) = self.prefetched.pop_front() {
+            self.buffered -= prefetched.bytes();
         }
     }
 
     fn wakes_at(&self) -> Instant {
-        let look = self.look_at.map_or(self.tell_at, |at| at.min(self.tell_at));
+        let due = self.refresh_at.map_or(self.positions_due, |at| at.min(self.positions_due));
         match &self.durable {
-            Some(durable) if durable.committing.is_none() => look.min(durable.commit_at),
-            Some(_) | None => look,
+            Some(durable) if durable.committing.is_none() => due.min(durable.commit_at),
+            Some(_) | None => due,
         }
     }
 
     /// Updates the partitions from the catalog, if a refresh is due.
-    fn look(&mut self) -> Result<(), Error> {
-        if self.look_at.is_none_or(|at| Instant::now() < at) {
+    fn refresh_partitions(&mut self) -> Result<(), Error> {
+        if self.refresh_at.is_none_or(|at| Instant::now() < at) {
             return Ok(());
         }
-        self.look_at = None;
+        self.refresh_at = None;
         let log = Arc::clone(&self.log);
-        let (change, exists) = log.node.catalog.look(|catalog| {
+        let (change, exists) = log.node.catalog.read(|catalog| {
             let durable = self.durable.as_ref();
-            let exists = self.parts.is_ahead_of(catalog)
+            let exists = self.cursors.is_ahead_of(catalog)
                 || durable.is_none_or(|one| catalog.subscription(one.row.id).is_some());
-            (self.parts.look(catalog), exists)
+            (self.cursors.refresh(catalog), exists)
         });
         if let Some(durable) = self.durable.as_ref().filter(|_| !exists) {
-            return Err(unknown(&durable.row.name));
+            return Err(unknown_subscription(&durable.row.name));
         }
-        few(self.parts.all.len(), log.node.options.subscribe.partitions_max)?;
-        let Change { joined, left } = change;
+        check_partition_limit(self.cursors.all.len(), log.node.options.subscribe.partitions_max)?;
+        let PartitionChanges { joined, left } = change;
         if !left.is_empty() {
             for group in &mut self.groups {
-                group.members.retain(|id| !left.contains(id));
+                group.partitions.retain(|id| !left.contains(id));
             }
-            self.groups.retain(|group| !group.members.is_empty() || group.ask.is_some());
+            self.groups.retain(|group| !group.partitions.is_empty() || group.request.is_some());
         }
-        self.group(joined);
+        self.add_to_groups(joined);
         Ok(())
     }
 
     /// Adds partitions to request groups. A group's in-flight request is aborted, so that the next
     /// one includes the new partitions.
-    fn group(&mut self, joined: ByShard<()>) {
+    fn add_to_groups(&mut self, joined: ByShard<()>) {
         for (shard, ids) in joined {
             for (id, ()) in ids {
-                let fits =
-                    |group: &&mut Group| group.shard == shard && group.members.len() < GROUP_MAX;
+                let fits = |group: &&mut RequestGroup| {
+                    group.shard == shard && group.partitions.len() < GROUP_PARTITIONS_MAX
+                };
                 match self.groups.iter_mut().find(fits) {
                     Some(group) => {
-                        group.members.push(id);
-                        if let Some((_, handle)) = group.ask.take() {
+                        group.partitions.push(id);
+                        if let Some((_, handle)) = group.request.take() {
                             handle.abort();
                         }
                     }
-                    None => self.groups.push(Group { shard, members: vec![id], ask: None }),
+                    None => self.groups.push(RequestGroup {
+                        shard,
+                        partitions: vec![id],
+                        request: None,
+                    }),
                 }
             }
         }
     }
 
     /// Sends a request for each group that has none in flight, unless the prefetch buffer is full.
-    fn ask_all(&mut self) {
+    fn send_requests(&mut self) {
         let buffer_bytes =
-            self.log.node.memory.portion(self.log.node.options.subscribe.buffer_bytes);
+            self.log.node.memory.read_size(self.log.node.options.subscribe.buffer_bytes);
         if self.buffered >= u64::from(buffer_bytes) {
             return;
         }
         let count = u32::try_from(self.groups.len()).unwrap_or(u32::MAX).max(1);
-        let share = (buffer_bytes / count).max(SHARE_MIN);
+        let share = (buffer_bytes / count).max(REQUEST_BYTES_MIN);
         for group in &mut self.groups {
-            let wanted = group.members.iter().filter_map(|id| {
-                let part = self.parts.all.get(id).filter(|part| !part.refused)?;
+            let wanted = group.partitions.iter().filter_map(|id| {
+                let part = self.cursors.all.get(id).filter(|part| !part.failed)?;
                 Some(SelectPart { partition: id.0, offset: part.next })
             });
-            if group.ask.is_some() {
+            if group.request.is_some() {
                 continue;
             }
             let partitions: Vec<SelectPart> = wanted.collect();
@@ -400,100 +406,105 @@ impl Subscribed {
                 continue;
             }
             self.serial += 1;
-            let wait_ms =
-                u32::try_from(self.log.node.reads.check().as_millis()).unwrap_or(u32::MAX);
+            let wait_ms = u32::try_from(self.log.node.reads.recheck_interval().as_millis())
+                .unwrap_or(u32::MAX);
             let filter = self.filter.clone();
             let select = Select { partitions, filter, max_bytes: share, wait_ms };
-            let asked = ask(Arc::clone(&self.log), group.shard, select, self.serial);
-            let (asked, handle) = abortable(asked);
-            group.ask = Some((self.serial, handle));
-            self.asks.push(Box::pin(asked));
+            let select_future =
+                send_select(Arc::clone(&self.log), group.shard, select, self.serial);
+            let (select_future, handle) = abortable(select_future);
+            group.request = Some((self.serial, handle));
+            self.in_flight.push(Box::pin(select_future));
         }
     }
 
-    fn settle(&mut self, answered: Answered) -> Result<(), Error> {
-        let Answered { serial, outcome, at_once } = answered;
-        let is_it = |group: &Group| group.ask.as_ref().is_some_and(|ask| ask.0 == serial);
-        let Some(at) = self.groups.iter().position(is_it) else { return Ok(()) };
-        self.groups[at].ask = None;
+    fn handle_response(&mut self, result: SelectResult) -> Result<(), Error> {
+        let SelectResult { serial, outcome, immediate } = result;
+        let is_requester = |group: &RequestGroup| {
+            group.request.as_ref().is_some_and(|request| request.0 == serial)
+        };
+        let Some(at) = self.groups.iter().position(is_requester) else { return Ok(()) };
+        self.groups[at].request = None;
         let (selected, payloads) = match outcome {
-            Ok(answer) => answer,
+            Ok(response) => response,
             Err(error) if error.kind == Kind::Internal || error.kind == Kind::Invalid => {
                 return Err(error);
             }
             Err(error) => {
                 tracing::debug!(%error, "retrying subscription request");
-                self.pause(at, serial, error.retry_after());
+                self.back_off(at, serial, error.retry_after());
                 return Ok(());
             }
         };
         let mut payloads = payloads.into_iter();
-        let mut moves = !at_once;
+        let mut progressed = !immediate;
         for part in selected {
             match part {
-                SelectedPart::Done(selected) => moves |= self.take(selected, &mut payloads)?,
+                SelectedPart::Done(selected) => {
+                    progressed |= self.buffer_selected(selected, &mut payloads)?
+                }
                 SelectedPart::Failed { partition, failed } => {
                     let error = Error::from(failed);
                     tracing::debug!(partition, %error, "subscription skips failed partition");
-                    if let Some(part) = self.parts.all.get_mut(&PartitionId(partition)) {
-                        part.refused = true;
-                        moves = true;
+                    if let Some(part) = self.cursors.all.get_mut(&PartitionId(partition)) {
+                        part.failed = true;
+                        progressed = true;
                     }
                     // The partition was deleted, or the leader's catalog copy is stale.
-                    self.look_at.get_or_insert(Instant::now() + TELL);
+                    self.refresh_at.get_or_insert(Instant::now() + POSITIONS_INTERVAL);
                 }
             }
         }
-        if !moves {
+        if !progressed {
             // Back off: an immediate retry would get the same response.
-            self.pause(at, serial, None);
+            self.back_off(at, serial, None);
         }
         Ok(())
     }
 
     /// Delays a group's next request by a retry backoff.
-    fn pause(&mut self, at: usize, serial: u64, pause: Option<Duration>) {
+    fn back_off(&mut self, at: usize, serial: u64, pause: Option<Duration>) {
         let pause = pause.unwrap_or(Duration::from_millis(self.log.node.options.route.retry_ms));
         let paused = async move {
             tokio::time::sleep(pause).await;
-            Answered { serial, outcome: Ok((Vec::new(), Vec::new())), at_once: false }
+            SelectResult { serial, outcome: Ok((Vec::new(), Vec::new())), immediate: false }
         };
         let (paused, handle) = abortable(paused);
-        self.groups[at].ask = Some((serial, handle));
-        self.asks.push(Box::pin(paused));
+        self.groups[at].request = Some((serial, handle));
+        self.in_flight.push(Box::pin(paused));
     }
 
     /// Buffers the records selected from one partition. Returns whether the partition's next offset
     /// changed.
-    fn take(
+    fn buffer_selected(
         &mut self,
-        selected: Selected,
+        selected: SelectedRecords,
         payloads: &mut impl Iterator<Item = bytes::Bytes>,
     ) -> Result<bool, Error> {
         let id = PartitionId(selected.partition);
         let (next, mut matched) = (selected.next_offset, 0);
-        let mut ready = Ready::new(id, next);
+        let mut prefetched = PrefetchBuffer::new(id, next);
         for offsets in selected.batches {
             let payload = payloads
                 .next()
                 .ok_or_else(|| Error::internal("select response is missing a batch"))?;
-            matched += ready.push(payload, offsets)?;
+            matched += prefetched.push(payload, offsets)?;
         }
         if mutant::is(Mutant::SubscriptionSkips) && next % 5 == 2 {
-            (ready, matched) = (Ready::new(id, next), 0);
+            (prefetched, matched) = (PrefetchBuffer::new(id, next), 0);
         }
         let (unmatched, failed) = (selected.unmatched, selected.failed);
-        self.session.count(Counts { matched, unmatched, failed });
-        let Some(part) = self.parts.all.get_mut(&id) else { return Ok(false) };
-        let asked = part.next;
-        if next < asked {
-            self.parts.go_back(id, next);
+        self.session.count(MatchCounts { matched, unmatched, failed });
+        let Some(part) = self.cursors.all.get_mut(&id) else { return Ok(false) };
+        let requested_offset = part.next;
+        if next < requested_offset {
+            self.cursors.rewind(id, next);
             return Ok(true);
         }
         part.next = next;
-        self.buffered += ready.bytes();
-        self.ready.push_back(ready);
-        Ok(next > asked)
+        self.buffered += prefetched.bytes();
+        self.prefetched.push_back(prefetched);
+        Ok(next > requested_offset)
     }
 
     fn begin_commit(&mut self) {
@@ -502,9 +513,9 @@ impl Subscribed {
         if is_lost || durable.committing.is_some() || Instant::now() < durable.commit_at {
             return;
         }
-        let every = Duration::from_millis(self.log.node.options.subscribe.commit_ms);
-        durable.commit_at = Instant::now() + every;
-        let positions = self.parts.take_uncommitted();
+        let interval = Duration::from_millis(self.log.node.options.subscribe.commit_ms);
+        durable.commit_at = Instant::now() + interval;
+        let positions = self.cursors.take_uncommitted();
         if positions.is_empty() {
             return;
         }
@@ -519,18 +530,18 @@ impl Subscribed {
         }));
     }
 
-    fn kept(&mut self, ended: Kept) -> Result<(), Error> {
+    fn handle_durable_event(&mut self, event: DurableEvent) -> Result<(), Error> {
         let Some(durable) = &mut self.durable else { return Ok(()) };
-        match ended {
-            Kept::Lost(node) => {
+        match event {
+            DurableEvent::Lost(node) => {
                 self.log.metrics.subscriptions.taken_over.inc();
                 return Err(taken_over(&durable.row.name, node));
             }
-            Kept::Committed(done) => {
+            DurableEvent::Committed(done) => {
                 durable.committing = None;
                 if let Err(positions) = done {
                     self.log.metrics.subscriptions.commit_failures.inc();
-                    self.parts.put_back(&positions);
+                    self.cursors.mark_uncommitted(&positions);
                 }
             }
         }
@@ -539,13 +550,13 @@ impl Subscribed {
 }
 
 /// A background event of a durable subscription: a takeover, or a completed commit.
-enum Kept {
+enum DurableEvent {
     Lost(u32),
     Committed(Result<(), ByShard<u64>>),
 }
 
-async fn kept(durable: &mut Option<Durable>) -> Kept {
-    let Some(Durable { attachment, committing, .. }) = durable else {
+async fn next_durable_event(durable: &mut Option<DurableState>) -> DurableEvent {
+    let Some(DurableState { attachment, committing, .. }) = durable else {
         return std::future::pending().await;
     };
     let committed = async {
@@ -555,19 +566,19 @@ async fn kept(durable: &mut Option<Durable>) -> Kept {
         }
     };
     tokio::select! {
-        node = attachment.lost() => Kept::Lost(node),
-        done = committed => Kept::Committed(done),
+        node = attachment.lost() => DurableEvent::Lost(node),
+        done = committed => DurableEvent::Committed(done),
     }
 }
 
-async fn ask(log: Arc<Log>, shard: ShardId, select: Select, serial: u64) -> Answered {
+async fn send_select(log: Arc<Log>, shard: ShardId, select: Select, serial: u64) -> SelectResult {
     let wait = Duration::from_millis(select.wait_ms.into());
-    let begun = Instant::now();
-    let deadline = begun + wait + Duration::from_millis(log.node.options.route.timeout_ms);
+    let started = Instant::now();
+    let deadline = started + wait + Duration::from_millis(log.node.options.route.timeout_ms);
     let outcome = match log.node.read_shard(shard, Request::Select(select), deadline).await {
         Ok((Response::Selected(selected), payloads)) => Ok((selected, payloads)),
         Ok(_) => Err(Error::internal("unexpected response to a select request")),
         Err(error) => Err(error),
     };
-    Answered { serial, outcome, at_once: begun.elapsed() < wait / 2 }
+    SelectResult { serial, outcome, immediate: started.elapsed() < wait / 2 }
 }

@@ -11,13 +11,13 @@ use kontiki_state::queue::{Command, Demand};
 use kontiki_state::shard;
 use tokio::time::Instant;
 
-use super::{Dispatcher, IDLE, Looked};
-use crate::consumers::Plan;
-use crate::waiting::ReceiveWaiter;
+use super::{Dispatcher, IDLE_TIMEOUT, QueueSnapshot};
+use crate::consumers::DeliveryPlan;
+use crate::waiter::ReceiveWaiter;
 
 /// How long a consumer's unused credit counts while it has no pending receive. Equal to the
 /// dispatcher's idle timeout, so a dispatcher that exits leaves no demand behind.
-const GRACE: Duration = IDLE;
+const GRACE: Duration = IDLE_TIMEOUT;
 
 /// The unused credit of consumers that are between two receives.
 #[derive(Debug, Default)]
@@ -30,34 +30,39 @@ pub(super) struct Credits {
 
 impl Credits {
     /// Records the credit that remains after a receive is granted `granted` messages.
-    pub(super) fn keep(&mut self, waiter: &ReceiveWaiter, granted: usize) {
+    pub(super) fn record(&mut self, waiter: &ReceiveWaiter, granted: usize) {
         let unused = u64::from(waiter.wanted.max).saturating_sub(granted as u64);
-        let asks_again = !waiter.wanted.polls && !waiter.passing && !waiter.consumer.is_empty();
-        if self.is_needed && asks_again && unused > 0 && !waiter.answer.is_closed() {
+        let will_receive_again =
+            !waiter.wanted.polls && !waiter.unregistered && !waiter.consumer.is_empty();
+        if self.is_needed && will_receive_again && unused > 0 && !waiter.responder.is_closed() {
             self.unused.insert(Arc::clone(&waiter.consumer), (unused, Instant::now() + GRACE));
         }
     }
 
     /// Drops a consumer's unused credit because it has sent a new receive.
-    pub(super) fn forget(&mut self, consumer: &str) {
+    pub(super) fn remove(&mut self, consumer: &str) {
         self.unused.remove(consumer);
     }
 }
 
 impl Dispatcher {
     /// Updates the queue's demand, and schedules a recheck for when unused credit expires.
-    pub(super) async fn report_demand(&mut self, plan: &mut Plan, looked: &Looked) {
-        self.credits.is_needed = looked.settings.as_ref().is_some_and(|it| it.exempts_demand());
-        if !self.credits.is_needed && looked.state.demand.is_none() {
+    pub(super) async fn report_demand(
+        &mut self,
+        plan: &mut DeliveryPlan,
+        snapshot: &QueueSnapshot,
+    ) {
+        self.credits.is_needed = snapshot.settings.as_ref().is_some_and(|it| it.exempts_demand());
+        if !self.credits.is_needed && snapshot.state.demand.is_none() {
             return;
         }
         let messages = if self.credits.is_needed { self.demand(plan) } else { 0 };
         let ends = self.credits.unused.values().map(|(_, until)| *until);
-        plan.again = ends.filter(|_| self.credits.is_needed).chain(plan.again).min();
+        plan.recheck_at = ends.filter(|_| self.credits.is_needed).chain(plan.recheck_at).min();
         // Renew early: a receive waits at most one minute, so this code runs again in time.
         let soon_ms = self.replica.time_ms().saturating_add(Demand::VALID_MS / 2);
-        let available = looked.state.counts().available;
-        let is_current = match looked.state.demand {
+        let available = snapshot.state.counts().available;
+        let is_current = match snapshot.state.demand {
             Some(known) => known.messages == messages && known.is_valid(self.term, soon_ms),
             // The next lease command would use up this demand, so there is no need to record it.
             None => messages <= available,
@@ -80,17 +85,17 @@ impl Dispatcher {
     pub(super) async fn report_idle(&mut self) {
         if self.credits.is_needed
             && self.replica.role().leads
-            && let Ok(Some(looked)) = self.look()
+            && let Ok(Some(snapshot)) = self.read_queue()
         {
-            self.report_demand(&mut Plan::default(), &looked).await;
+            self.report_demand(&mut DeliveryPlan::default(), &snapshot).await;
         }
     }
 
     /// Returns how many messages the consumers allowed by the plan can take.
-    fn demand(&mut self, plan: &Plan) -> u64 {
-        let (now, attached) = (Instant::now(), self.consumers.of_term(self.term));
-        self.credits.unused.retain(|id, (_, until)| *until > now && attached.contains(id));
-        drop(attached);
+    fn demand(&mut self, plan: &DeliveryPlan) -> u64 {
+        let (now, registry) = (Instant::now(), self.consumers.lock_term(self.term));
+        self.credits.unused.retain(|id, (_, until)| *until > now && registry.contains(id));
+        drop(registry);
         let waiting = self.waiting.iter().filter(|waiter| !waiter.wanted.polls);
         let waiting = waiting.map(|waiter| (&waiter.consumer, u64::from(waiter.wanted.max)));
         let unused = self.credits.unused.iter().map(|(id, (messages, _))| (id, *messages));

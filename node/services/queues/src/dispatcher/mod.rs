@@ -9,7 +9,7 @@
 //! Receives that do not wait are limited only per queue.
 
 mod demand;
-mod rest;
+mod idle;
 mod sweep;
 
 use std::collections::VecDeque;
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_raft::{Applied, ProposeError, Shard};
-use kontiki_shards::{Code, Error, Kind, Missing, Watch};
+use kontiki_shards::{Code, Error, Kind, PartitionWatch, QuorumShortfall};
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::{
     Acquire, Command, Grant, QueueSettings, QueueState, Reply, read as rows,
@@ -29,28 +29,28 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::demand::Credits;
-use self::rest::Event;
-use self::sweep::Schedule;
-use crate::consumers::{OfQueue, Plan};
-use crate::leased::Leased;
-use crate::prepared::Place;
+use self::idle::WakeEvent;
+use self::sweep::SweepSchedule;
+use crate::consumers::{ConsumerTracker, DeliveryPlan};
+use crate::leased::LeaseGuard;
+use crate::prepared::PreparedSlot;
 use crate::state::Queues;
-use crate::waiting::ReceiveWaiter;
+use crate::waiter::ReceiveWaiter;
 
 /// Capacity of the channel that passes receives to a queue's dispatcher.
 const QUEUED_MAX: usize = 32_768;
 /// Maximum number of receives that one command serves.
-const SERVED_AT_ONCE: usize = 256;
+const RECEIVES_PER_COMMAND: usize = 256;
 /// Maximum number of messages that one command leases.
-const LEASED_AT_ONCE: u32 = 4_096;
+const LEASES_PER_COMMAND: u32 = 4_096;
 /// How long an idle dispatcher waits for another receive before it exits.
-const IDLE: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for a queue that is in the catalog but not yet on its shard.
-const CREATION: Duration = Duration::from_secs(2);
+const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Polling interval while waiting for a queue's creation or for a quorum.
-const LOOK_FOR: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long lower priorities are held back after a receive, so its consumer can send the next.
-const ASKS_AGAIN: Duration = Duration::from_millis(10);
+const PRIORITY_GRACE: Duration = Duration::from_millis(10);
 
 impl Queues {
     /// Passes a receive to the dispatcher of a queue that this node leads.
@@ -61,7 +61,8 @@ impl Queues {
         waiter: ReceiveWaiter,
     ) -> Result<(), Error> {
         let mut dispatchers = self.dispatchers.0.lock().expect("nothing panics under this lock");
-        let dispatcher = dispatchers.entry(queue).or_insert_with(|| self.dispatch(replica, queue));
+        let dispatcher =
+            dispatchers.entry(queue).or_insert_with(|| self.spawn_dispatcher(replica, queue));
         match dispatcher.try_send(waiter) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(_)) => {
@@ -70,7 +71,7 @@ impl Queues {
             }
             // The dispatcher task panicked: start a new one.
             Err(mpsc::error::TrySendError::Closed(waiter)) => {
-                *dispatcher = self.dispatch(replica, queue);
+                *dispatcher = self.spawn_dispatcher(replica, queue);
                 dispatcher
                     .try_send(waiter)
                     .map_err(|_| Error::internal("dispatcher exited at once"))
@@ -78,7 +79,7 @@ impl Queues {
         }
     }
 
-    fn dispatch(
+    fn spawn_dispatcher(
         self: &Arc<Self>,
         replica: &Shard,
         queue: PartitionId,
@@ -91,14 +92,14 @@ impl Queues {
             queue,
             waiters,
             waiting: VecDeque::new(),
-            schedule: Schedule::default(),
+            schedule: SweepSchedule::default(),
             empty_at: None,
-            held_up: false,
+            blocked: false,
             prioritized: false,
             served: None,
             credits: Credits::default(),
-            consumers: self.consumers.of(queue, replica.id(), term),
-            place: self.prepared.open(queue),
+            consumers: self.consumers.get_or_create(queue, replica.id(), term),
+            slot: self.prepared.open(queue),
             term,
             opened: Instant::now(),
         };
@@ -113,32 +114,32 @@ struct Dispatcher {
     queue: PartitionId,
     waiters: mpsc::Receiver<ReceiveWaiter>,
     waiting: VecDeque<ReceiveWaiter>,
-    schedule: Schedule,
+    schedule: SweepSchedule,
     /// The queue state read before the last attempt that leased nothing. Any later change, also one
     /// during the attempt, triggers a new attempt.
     empty_at: Option<QueueState>,
     /// Whether the delivery plan blocks all pending receives.
-    held_up: bool,
+    blocked: bool,
     /// Whether any receive has had a nonzero consumer priority.
     prioritized: bool,
     /// The highest priority served last, and until when lower priorities are held back.
     served: Option<(i32, Instant)>,
     credits: Credits,
-    consumers: Arc<OfQueue>,
+    consumers: Arc<ConsumerTracker>,
     /// Holds the next lease command until another command makes messages available.
-    place: Place,
+    slot: PreparedSlot,
     term: u64,
     opened: Instant,
 }
 
 /// A planned lease command, with the indexes in `waiting` of the receives that it serves.
-struct Order {
-    places: Vec<usize>,
+struct LeaseBatch {
+    indexes: Vec<usize>,
     wanted: Vec<Acquire>,
 }
 
 /// A queue's state as read from storage.
-struct Looked {
+struct QueueSnapshot {
     settings: Option<Arc<QueueSettings>>,
     state: QueueState,
     /// Bytes of the queue's stored batches, which may include settled messages.
@@ -148,78 +149,80 @@ struct Looked {
 impl Dispatcher {
     async fn run(mut self) {
         let watch = self.queues.node.hub.watch(vec![self.queue]);
-        while self.somebody_waits().await {
+        while self.wait_for_receives().await {
             if self.queues.node.is_stopping() {
-                self.refuse(&Error::stopping());
+                self.fail_all(&Error::stopping());
                 continue;
             }
             let role = self.replica.role();
             if !role.leads {
                 let leader = role.leader.map(|replica| replica.node());
-                let thing = format!("shard {}", self.replica.id());
+                let resource = format!("shard {}", self.replica.id());
                 // Exit: a later replica of this shard on this node needs its own dispatcher.
                 self.close();
-                self.refuse(&Error::not_leader(&thing, leader));
+                self.fail_all(&Error::not_leader(&resource, leader));
                 return;
             }
-            self.renew(role.term);
-            if let Some(missing) = self.queues.node.router.missing(self.replica.id()) {
+            self.set_term(role.term);
+            if let Some(missing) = self.queues.node.router.shortfall(self.replica.id()) {
                 self.wait_for_quorum(&watch, &missing).await;
                 continue;
             }
-            match self.look() {
-                Ok(Some(looked)) => {
-                    let mut plan = self.plan(looked.settings.as_deref(), &looked.state);
-                    self.report_demand(&mut plan, &looked).await;
-                    let same = self.empty_at.as_ref() == Some(&looked.state);
-                    self.held_up = !self.waiting.iter().any(|waiter| self.may(waiter, &plan));
+            match self.read_queue() {
+                Ok(Some(snapshot)) => {
+                    let mut plan = self.plan(snapshot.settings.as_deref(), &snapshot.state);
+                    self.report_demand(&mut plan, &snapshot).await;
+                    let same = self.empty_at.as_ref() == Some(&snapshot.state);
+                    self.blocked = !self.waiting.iter().any(|waiter| self.may_serve(waiter, &plan));
                     if self.waiting.is_empty() {
                         continue;
                     }
-                    if looked.state.counts().available == 0 || same || self.held_up {
-                        if !self.held_up {
+                    if snapshot.state.counts().available == 0 || same || self.blocked {
+                        if !self.blocked {
                             // An empty queue counts as an attempt that leased nothing.
-                            self.empty_at = Some(looked.state.clone());
+                            self.empty_at = Some(snapshot.state.clone());
                         }
-                        self.rest(&watch, &plan, looked).await;
+                        self.idle(&watch, &plan, snapshot).await;
                     } else {
-                        self.acquire(&plan, looked).await;
+                        self.acquire(&plan, snapshot).await;
                     }
                 }
                 Ok(None) => {
                     // The shard has not created the queue yet: keep all receives pending.
-                    let until = Instant::now() + LOOK_FOR;
-                    if let Event::Receiver(Some(waiter)) = self.wait(&watch, None, until).await {
-                        self.take(waiter);
+                    let until = Instant::now() + POLL_INTERVAL;
+                    if let WakeEvent::Receiver(Some(waiter)) = self.wait(&watch, None, until).await
+                    {
+                        self.admit(waiter);
                     }
                 }
-                Err(error) => self.refuse(&error),
+                Err(error) => self.fail_all(&error),
             }
         }
     }
 
     /// Waits while the shard has no quorum. Receives time out with an error, not an empty result.
-    async fn wait_for_quorum(&mut self, watch: &Watch, missing: &Missing) {
+    async fn wait_for_quorum(&mut self, watch: &PartitionWatch, missing: &QuorumShortfall) {
         self.empty_at = None;
-        self.held_up = false;
+        self.blocked = false;
         let now = Instant::now();
         let (late, others): (Vec<_>, _) =
             std::mem::take(&mut self.waiting).into_iter().partition(|waiter| waiter.until <= now);
         self.waiting = others.into();
         for waiter in late {
-            self.answer(waiter, Err(Error::no_quorum(missing)));
+            self.result(waiter, Err(Error::no_quorum(missing)));
         }
-        if let Event::Receiver(Some(waiter)) = self.wait(watch, None, now + LOOK_FOR).await {
-            self.take(waiter);
+        if let WakeEvent::Receiver(Some(waiter)) = self.wait(watch, None, now + POLL_INTERVAL).await
+        {
+            self.admit(waiter);
         }
     }
 
     /// Accepts new receives and completes expired ones. Returns true once a receive is pending, or
     /// false after the idle timeout.
-    async fn somebody_waits(&mut self) -> bool {
+    async fn wait_for_receives(&mut self) -> bool {
         loop {
             while let Ok(waiter) = self.waiters.try_recv() {
-                self.take(waiter);
+                self.admit(waiter);
             }
             self.sweep();
             if !self.waiting.is_empty() {
@@ -227,8 +230,8 @@ impl Dispatcher {
             }
             self.empty_at = None;
             self.report_idle().await;
-            match tokio::time::timeout(IDLE, self.waiters.recv()).await {
-                Ok(Some(waiter)) => self.take(waiter),
+            match tokio::time::timeout(IDLE_TIMEOUT, self.waiters.recv()).await {
+                Ok(Some(waiter)) => self.admit(waiter),
                 Ok(None) => return false,
                 Err(_) => {
                     self.report_idle().await;
@@ -252,31 +255,32 @@ impl Dispatcher {
         drop(dispatchers);
         self.waiters.close();
         while let Ok(waiter) = self.waiters.try_recv() {
-            self.take(waiter);
+            self.admit(waiter);
         }
     }
 
     /// Queues a receive behind those of equal or higher priority.
-    fn take(&mut self, waiter: ReceiveWaiter) {
-        let mut attached = self.consumers.of_term(self.term);
+    fn admit(&mut self, waiter: ReceiveWaiter) {
+        let mut registry = self.consumers.lock_term(self.term);
         let now = Instant::now();
-        if !waiter.passing && !attached.has_consumer() {
+        if !waiter.unregistered && !registry.has_consumer() {
             self.consumers.wake();
         }
-        let may = if waiter.passing {
-            attached.pass(now);
+        let may = if waiter.unregistered {
+            registry.record_unregistered(now);
             Ok(())
         } else {
-            let alone = if waiter.sole { attached.reserve(now, &waiter.consumer) } else { Ok(()) };
-            alone.and_then(|()| attached.attend(now, &waiter.consumer, waiter.priority, true))
+            let alone =
+                if waiter.sole { registry.register_sole(now, &waiter.consumer) } else { Ok(()) };
+            alone.and_then(|()| registry.register(now, &waiter.consumer, waiter.priority, true))
         };
-        drop(attached);
+        drop(registry);
         if let Err(error) = may {
             // The caller may have gone.
-            let _ = waiter.answer.send(Err(error));
+            let _ = waiter.responder.send(Err(error));
             return;
         }
-        self.credits.forget(&waiter.consumer);
+        self.credits.remove(&waiter.consumer);
         self.schedule.add(waiter.until);
         self.prioritized |= waiter.priority != 0;
         let before = |other: &ReceiveWaiter| other.priority >= waiter.priority;
@@ -289,34 +293,35 @@ impl Dispatcher {
     }
 
     /// Completes a receive. If its caller has gone, the messages become available again.
-    fn answer(&mut self, waiter: ReceiveWaiter, answer: Result<Vec<Grant>, Error>) {
-        let mut attached = self.consumers.of_term(self.term);
+    fn result(&mut self, waiter: ReceiveWaiter, answer: Result<Vec<Grant>, Error>) {
+        let mut registry = self.consumers.lock_term(self.term);
         let grants = answer.as_deref().unwrap_or(&[]);
-        if !waiter.passing {
-            attached.answered(Instant::now(), &waiter.consumer, grants);
+        if !waiter.unregistered {
+            registry.complete_receive(Instant::now(), &waiter.consumer, grants);
         }
-        drop(attached);
+        drop(registry);
         if answer.is_ok() {
-            self.credits.keep(&waiter, grants.len());
+            self.credits.record(&waiter, grants.len());
         }
         let shard = self.replica.id();
-        let leased = answer.map(|grants| Leased::new(&self.queues.node, shard, self.queue, grants));
+        let leased =
+            answer.map(|grants| LeaseGuard::new(&self.queues.node, shard, self.queue, grants));
         // If the send fails, dropping the guard releases the leases.
-        drop(waiter.answer.send(leased));
+        drop(waiter.responder.send(leased));
     }
 
     /// Registers the pending receives again after a term change, which resets consumer state.
-    fn renew(&mut self, term: u64) {
+    fn set_term(&mut self, term: u64) {
         if self.term != term {
             self.term = term;
             for waiter in std::mem::take(&mut self.waiting) {
-                self.take(waiter);
+                self.admit(waiter);
             }
         }
     }
 
     /// Plans the next delivery from the queue's settings and the priority served last.
-    fn plan(&mut self, settings: Option<&QueueSettings>, state: &QueueState) -> Plan {
+    fn plan(&mut self, settings: Option<&QueueSettings>, state: &QueueState) -> DeliveryPlan {
         let now = Instant::now();
         let (view, space) = self.replica.view();
         // Treat an unreadable lease as live, so that a read error evicts no consumer.
@@ -324,44 +329,44 @@ impl Dispatcher {
             rows::lease(view.as_ref(), space, self.queue, offset)
                 .map_or(true, |held| held == Some(lease))
         };
-        let mut attached = self.consumers.of_term(self.term);
+        let mut registry = self.consumers.lock_term(self.term);
         if let Some(settings) = settings {
-            self.consumers.set(&mut attached, settings);
+            self.consumers.apply_settings(&mut registry, settings);
             if settings.exclusive {
                 // These receives may have been queued before the queue was known to be exclusive.
                 for waiter in std::mem::take(&mut self.waiting) {
-                    match attached.own(&waiter.consumer) {
+                    match registry.claim_ownership(&waiter.consumer) {
                         Ok(()) => self.waiting.push_back(waiter),
                         // The caller may have gone.
-                        Err(error) => drop(waiter.answer.send(Err(error))),
+                        Err(error) => drop(waiter.responder.send(Err(error))),
                     }
                 }
             }
         }
         let first = self.waiting.front().map(|waiter| (&waiter.consumer, waiter.priority));
-        let mut plan = attached.plan(now, &state.totals, first, &is_live);
-        drop(attached);
+        let mut plan = registry.plan(now, &state.totals, first, &is_live);
+        drop(registry);
         self.served = self.served.filter(|(_, until)| *until > now);
         if let Some((_, until)) = self.served {
-            plan.again = Some(plan.again.map_or(until, |again| again.min(until)));
+            plan.recheck_at = Some(plan.recheck_at.map_or(until, |again| again.min(until)));
         }
         plan
     }
 
-    fn may(&self, waiter: &ReceiveWaiter, plan: &Plan) -> bool {
+    fn may_serve(&self, waiter: &ReceiveWaiter, plan: &DeliveryPlan) -> bool {
         plan.at_most != Some(0)
             && plan.only.as_ref().is_none_or(|only| *only == waiter.consumer)
             && self.served.is_none_or(|(priority, _)| waiter.priority >= priority)
     }
 
-    fn refuse(&mut self, error: &Error) {
+    fn fail_all(&mut self, error: &Error) {
         for waiter in std::mem::take(&mut self.waiting) {
-            self.answer(waiter, Err(error.clone()));
+            self.result(waiter, Err(error.clone()));
         }
     }
 
     /// Reads the queue's state and settings. `None`: the shard has not created the queue yet.
-    fn look(&self) -> Result<Option<Looked>, Error> {
+    fn read_queue(&self) -> Result<Option<QueueSnapshot>, Error> {
         let (view, space) = self.replica.view();
         let partition = partitions::partition(view.as_ref(), space, self.queue)?;
         match partition {
@@ -371,17 +376,17 @@ impl Dispatcher {
             Some(state) if state.is_live() => {
                 let queue = rows::queue(view.as_ref(), space, self.queue)?;
                 let (settings, bytes) = (state.kind.queue().cloned(), state.bytes);
-                Ok(queue.map(|state| Looked { settings, state, bytes }))
+                Ok(queue.map(|state| QueueSnapshot { settings, state, bytes }))
             }
             Some(_) => Err(gone()),
             None => {
                 let known = |catalog: &kontiki_state::catalog::Catalog| {
                     catalog.partition(self.queue).is_some()
                 };
-                if !self.queues.node.catalog.look(known) {
+                if !self.queues.node.catalog.read(known) {
                     return Err(gone());
                 }
-                if self.opened.elapsed() < CREATION {
+                if self.opened.elapsed() < CREATION_TIMEOUT {
                     return Ok(None);
                 }
                 let detail = "queue is being created: try again";
@@ -393,30 +398,30 @@ impl Dispatcher {
 
     /// Caps a receive at twice the messages that fit in one response, by average size. This avoids
     /// leasing many messages only to release them.
-    fn fitting(&self, looked: &Looked) -> u32 {
-        let average = looked.bytes / looked.state.unsettled.max(1);
+    fn lease_limit(&self, snapshot: &QueueSnapshot) -> u32 {
+        let average = snapshot.bytes / snapshot.state.unsettled.max(1);
         let most = self.queues.node.options.queues.receive_bytes_max as u64;
         u32::try_from(2 * most / average.max(1)).unwrap_or(u32::MAX).max(1)
     }
 
     /// Builds the lease command for the receives that the plan allows.
-    fn order(&self, plan: &Plan, looked: &Looked) -> Order {
-        let fitting = self.fitting(looked);
-        let mut left = plan.at_most.map_or(LEASED_AT_ONCE, |most| most.min(LEASED_AT_ONCE));
-        let mut order = Order { places: Vec::new(), wanted: Vec::new() };
+    fn lease_batch(&self, plan: &DeliveryPlan, snapshot: &QueueSnapshot) -> LeaseBatch {
+        let fitting = self.lease_limit(snapshot);
+        let mut left = plan.at_most.map_or(LEASES_PER_COMMAND, |most| most.min(LEASES_PER_COMMAND));
+        let mut order = LeaseBatch { indexes: Vec::new(), wanted: Vec::new() };
         for (place, waiter) in self.waiting.iter().enumerate() {
-            if left == 0 || order.places.len() == SERVED_AT_ONCE {
+            if left == 0 || order.indexes.len() == RECEIVES_PER_COMMAND {
                 break;
             }
-            if self.may(waiter, plan) {
+            if self.may_serve(waiter, plan) {
                 let max = waiter.wanted.max.min(left).min(fitting);
                 left -= max;
-                order.places.push(place);
+                order.indexes.push(place);
                 order.wanted.push(Acquire { max, ..waiter.wanted });
             }
         }
         let mut behind: Option<(i32, u32)> = None;
-        for (place, wanted) in order.places.iter().zip(&mut order.wanted).rev() {
+        for (place, wanted) in order.indexes.iter().zip(&mut order.wanted).rev() {
             let ReceiveWaiter { priority, evenly, .. } = self.waiting[*place];
             let peers = behind.filter(|(of, _)| *of == priority).map_or(0, |(_, count)| count);
             wanted.peers = if evenly { peers } else { 0 };
@@ -426,31 +431,31 @@ impl Dispatcher {
     }
 
     /// Removes and returns the receives that a command serves; the others keep their order.
-    fn split(&mut self, order: &Order) -> Vec<ReceiveWaiter> {
+    fn take_batched(&mut self, order: &LeaseBatch) -> Vec<ReceiveWaiter> {
         // Remove from the back so that the other indexes stay valid. They are usually near the
         // front, where the cost of a removal does not depend on the length.
-        let places = order.places.iter().rev();
-        let mut asking: Vec<_> = places.filter_map(|place| self.waiting.remove(*place)).collect();
-        asking.reverse();
-        asking
+        let indexes = order.indexes.iter().rev();
+        let mut batched: Vec<_> = indexes.filter_map(|place| self.waiting.remove(*place)).collect();
+        batched.reverse();
+        batched
     }
 
     fn command(&self, wanted: Vec<Acquire>) -> Bytes {
-        shard::Command::from(Command::Acquire { queue: self.queue, wanted }).encode()
+        shard::Command::from(Command::Acquire { queue: self.queue, requests: wanted }).encode()
     }
 
-    async fn acquire(&mut self, plan: &Plan, looked: Looked) {
-        let order = self.order(plan, &looked);
-        let asking = self.split(&order);
+    async fn acquire(&mut self, plan: &DeliveryPlan, snapshot: QueueSnapshot) {
+        let order = self.lease_batch(plan, &snapshot);
+        let batched = self.take_batched(&order);
         let command = self.command(order.wanted);
-        self.place.ask();
+        self.slot.clear_missed();
         let outcome = self.replica.submit(command, Vec::new()).await;
-        self.acquired(asking, outcome, looked.state);
+        self.finish_acquire(batched, outcome, snapshot.state);
     }
 
-    fn acquired(
+    fn finish_acquire(
         &mut self,
-        asking: Vec<ReceiveWaiter>,
+        batched: Vec<ReceiveWaiter>,
         outcome: Result<Applied, ProposeError>,
         before: QueueState,
     ) {
@@ -467,17 +472,17 @@ impl Dispatcher {
             Ok(granted)
         });
         match granted {
-            Ok(granted) => self.distribute(asking, granted, before),
+            Ok(granted) => self.distribute(batched, granted, before),
             Err(error) => {
-                self.waiting.extend(asking);
-                self.refuse(&error);
+                self.waiting.extend(batched);
+                self.fail_all(&error);
             }
         }
     }
 
     /// Requeues receives at the front.
-    fn put_back(&mut self, asking: Vec<ReceiveWaiter>) {
-        for waiter in asking.into_iter().rev() {
+    fn requeue(&mut self, batched: Vec<ReceiveWaiter>) {
+        for waiter in batched.into_iter().rev() {
             self.waiting.push_front(waiter);
         }
         if self.prioritized {
@@ -490,26 +495,26 @@ impl Dispatcher {
     /// granted and the state is unchanged in the next iteration, the dispatcher goes idle.
     fn distribute(
         &mut self,
-        asking: Vec<ReceiveWaiter>,
+        batched: Vec<ReceiveWaiter>,
         granted: Vec<Vec<Grant>>,
         before: QueueState,
     ) {
         let mut again = Vec::new();
         let nothing = granted.iter().all(Vec::is_empty);
         let mut served: Option<i32> = None;
-        for (waiter, grants) in asking.into_iter().zip(granted) {
+        for (waiter, grants) in batched.into_iter().zip(granted) {
             if grants.is_empty() {
                 again.push(waiter);
             } else {
                 served = served.max(Some(waiter.priority));
-                self.answer(waiter, Ok(grants));
+                self.result(waiter, Ok(grants));
             }
         }
-        self.put_back(again);
+        self.requeue(again);
         if self.prioritized
             && let Some(priority) = served
         {
-            self.served = Some((priority, Instant::now() + ASKS_AGAIN));
+            self.served = Some((priority, Instant::now() + PRIORITY_GRACE));
         }
         self.empty_at = nothing.then_some(before);
     }

@@ -10,25 +10,25 @@ use tokio::time::Instant;
 use super::Dispatcher;
 
 /// The interval between two sweeps of a large backlog.
-pub(super) const CROWD_STEP: Duration = Duration::from_millis(250);
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The sweep schedule for a large backlog of receives.
 #[derive(Debug, Default)]
-pub(super) struct Schedule {
+pub(super) struct SweepSchedule {
     /// Lower bound on the earliest receive deadline.
-    first_end: Option<Instant>,
+    first_deadline: Option<Instant>,
     /// Time of the next sweep; `None`: at once.
     next: Option<Instant>,
 }
 
-impl Schedule {
-    pub(super) fn first_end(&self) -> Option<Instant> {
-        self.first_end
+impl SweepSchedule {
+    pub(super) fn first_deadline(&self) -> Option<Instant> {
+        self.first_deadline
     }
 
     /// Records a receive's deadline, and moves the next sweep forward to it if necessary.
     pub(super) fn add(&mut self, until: Instant) {
-        self.first_end = Some(self.first_end.map_or(until, |first| first.min(until)));
+        self.first_deadline = Some(self.first_deadline.map_or(until, |first| first.min(until)));
         self.next = self.next.map(|next| next.min(until));
     }
 
@@ -36,30 +36,30 @@ impl Schedule {
         self.next.is_none_or(|next| next <= now)
     }
 
-    /// Records a sweep. `first_end` is the earliest remaining deadline. If it has passed, that
+    /// Records a sweep. `first_deadline` is the earliest remaining deadline. If it has passed, that
     /// receive still awaits its first lease attempt, so the next sweep is due at once.
-    fn swept(&mut self, now: Instant, first_end: Option<Instant>) {
-        self.first_end = first_end;
-        self.next = first_end.is_none_or(|first| first > now).then(|| now + CROWD_STEP);
+    fn swept(&mut self, now: Instant, first_deadline: Option<Instant>) {
+        self.first_deadline = first_deadline;
+        self.next = first_deadline.is_none_or(|first| first > now).then(|| now + SWEEP_INTERVAL);
     }
 }
 
 impl Dispatcher {
     pub(super) fn sweep(&mut self) {
         let now = Instant::now();
-        let gone = self.consumers.of_term(self.term).take_gone();
-        let is_first_gone = self.waiting.front().is_some_and(|first| first.answer.is_closed());
-        if self.is_crowded() && gone.is_empty() && !is_first_gone && !self.schedule.is_due(now) {
+        let gone = self.consumers.lock_term(self.term).take_detached();
+        let is_first_gone = self.waiting.front().is_some_and(|first| first.responder.is_closed());
+        if self.has_backlog() && gone.is_empty() && !is_first_gone && !self.schedule.is_due(now) {
             return;
         }
         let gone: BTreeSet<Arc<str>> = gone.into_iter().collect();
         // A receive that does not wait still gets one lease attempt.
-        let has_asked = self.empty_at.is_some() || self.held_up;
+        let has_attempted = self.empty_at.is_some() || self.blocked;
         for _ in 0..self.waiting.len() {
             let waiter = self.waiting.pop_front().expect("the loop runs once per element");
-            let is_late = has_asked && waiter.until <= now;
-            if is_late || waiter.answer.is_closed() || gone.contains(&waiter.consumer) {
-                self.answer(waiter, Ok(Vec::new()));
+            let is_late = has_attempted && waiter.until <= now;
+            if is_late || waiter.responder.is_closed() || gone.contains(&waiter.consumer) {
+                self.result(waiter, Ok(Vec::new()));
             } else {
                 self.waiting.push_back(waiter);
             }
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn the_number_of_sweeps_depends_on_time_and_not_on_arrivals() {
-        let (mut schedule, start, mut sweeps) = (Schedule::default(), Instant::now(), 0);
+        let (mut schedule, start, mut sweeps) = (SweepSchedule::default(), Instant::now(), 0);
         for arrival in 0..10_000 {
             let now = start + Duration::from_micros(100 * arrival);
             schedule.add(now + WAIT);
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_receive_that_does_not_wait_is_not_delayed_by_the_schedule() {
-        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let (mut schedule, now) = (SweepSchedule::default(), Instant::now());
         schedule.swept(now, Some(now + WAIT));
         assert!(!schedule.is_due(now));
         schedule.add(now);

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, Seen};
+use kontiki_shards::{Code, Error, Kind, NameFilter};
 use kontiki_state::catalog::{
     AlterExchange, Command, CreateExchange, Exchange, ExchangeKind, FeatureLevel, Reply,
 };
 
-use crate::exchanges::unknown::other_answer;
-use crate::exchanges::unknown::unknown_exchange;
+use crate::exchanges::errors::unexpected_reply;
+use crate::exchanges::errors::unknown_exchange;
 use crate::state::Queues;
-use kontiki_shards::Repeat;
+use kontiki_shards::RetryPolicy;
 
 /// An exchange and its number of bindings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,8 +34,8 @@ impl Queues {
         if is_new_kind || create.auto_delete || create.delayed || !create.labels.is_empty() {
             self.check_amqp_level("an exchange with these options")?;
         }
-        let changed = self.reroute(&name, Command::CreateExchange(create)).await?;
-        Ok(changed.here)
+        let changed = self.change_routing(&name, Command::CreateExchange(create)).await?;
+        Ok(changed.is_new)
     }
 
     /// Replaces the alternate exchange and the labels of an exchange.
@@ -45,7 +45,7 @@ impl Queues {
     pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
         self.check_amqp_level("changing an exchange")?;
         let name = alter.name.clone();
-        self.reroute(&name, Command::AlterExchange(alter)).await.map(drop)
+        self.change_routing(&name, Command::AlterExchange(alter)).await.map(drop)
     }
 
     /// Returns an exchange from this node's copy of the catalog.
@@ -65,18 +65,18 @@ impl Queues {
     /// The cluster's feature level is too low for `what`.
     pub fn check_amqp_level(&self, what: &str) -> Result<(), Error> {
         let needed = FeatureLevel::SQS_AMQP;
-        if self.node.is_at(needed) {
+        if self.node.supports(needed) {
             return Ok(());
         }
         self.node
             .catalog
-            .look(|catalog| catalog.cluster().map(drop))
+            .read(|catalog| catalog.cluster().map(drop))
             .ok_or_else(Error::not_ready)?;
         let detail = format!(
             "{what} needs feature level {needed}: run this release on every node, then `kontiki \
              cluster raise-feature-level`"
         );
-        Err(Error::new(Kind::Invalid, Code::NOT_OFFERED, detail))
+        Err(Error::new(Kind::Invalid, Code::UNSUPPORTED, detail))
     }
 
     /// Deletes an exchange and all bindings from and to it. Returns the number of bindings deleted.
@@ -89,7 +89,7 @@ impl Queues {
         if_unused: bool,
     ) -> Result<u64, Error> {
         let command = Command::DeleteExchange { name: name.to_owned(), if_unused };
-        let changed = self.reroute(name, command).await?;
+        let changed = self.change_routing(name, command).await?;
         Ok(changed.unbound)
     }
 
@@ -99,7 +99,7 @@ impl Queues {
     /// Unknown exchange, or catalog unavailable.
     pub async fn describe_exchange(self: &Arc<Self>, name: &str) -> Result<Description, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        self.node.catalog.look(|catalog| {
+        self.node.catalog.read(|catalog| {
             let routes = catalog.routes();
             let exchange = catalog.exchange(name).ok_or_else(|| unknown_exchange(name))?;
             let bindings_from = routes.bindings_from(name).count() as u64;
@@ -117,17 +117,17 @@ impl Queues {
         prefix: &str,
         after: &str,
         limit: u32,
-        seen: &Seen,
+        seen: &NameFilter,
     ) -> Result<(Vec<Arc<Exchange>>, bool), Error> {
         let limit = bounds::LIST.size(limit)? as usize;
         self.node.catalog.require_current()?;
-        self.node.catalog.look(|catalog| {
+        self.node.catalog.read(|catalog| {
             // The prefix itself may be a name, and then it is the first match.
             let (from, inclusive) = if after < prefix { (prefix, true) } else { (after, false) };
             let rest = catalog.routes().exchanges_from(from, inclusive);
             let mut matching = rest
                 .take_while(|exchange| exchange.name.starts_with(prefix))
-                .filter(|exchange| seen.has(&exchange.name));
+                .filter(|exchange| seen.allows(&exchange.name));
             let listed = matching.by_ref().take(limit).cloned().collect();
             Ok((listed, matching.next().is_some()))
         })
@@ -135,35 +135,41 @@ impl Queues {
 }
 
 /// The result of a routing command in the catalog.
-pub(super) struct Changed {
+pub(super) struct RoutingOutcome {
     /// Whether this call made the change; also true if an earlier attempt may have made it.
-    pub(super) here: bool,
+    pub(super) is_new: bool,
     pub(super) unbound: u64,
 }
 
 impl Queues {
     /// Proposes a change to exchanges or bindings, and waits until the other nodes have applied it.
     /// All these commands are idempotent.
-    pub(super) async fn reroute(&self, name: &str, command: Command) -> Result<Changed, Error> {
+    pub(super) async fn change_routing(
+        &self,
+        name: &str,
+        command: Command,
+    ) -> Result<RoutingOutcome, Error> {
         let is_delete = matches!(command, Command::DeleteExchange { .. });
-        let asked = self
+        let proposal = self
             .node
-            .propose_to_catalog(command, Repeat::Always, self.node.default_deadline())
+            .propose_to_catalog(command, RetryPolicy::Always, self.node.default_deadline())
             .await;
-        let changed = match asked.outcome {
-            Ok(Reply::Rerouted { changed, unbound }) => {
-                Changed { here: changed || asked.maybe_before, unbound }
+        let changed = match proposal.outcome {
+            Ok(Reply::RoutingUpdated { changed, unbound }) => {
+                RoutingOutcome { is_new: changed || proposal.maybe_applied, unbound }
             }
-            Ok(_) => return Err(other_answer(name)),
+            Ok(_) => return Err(unexpected_reply(name)),
             // An earlier attempt deleted the exchange.
             Err(error)
-                if is_delete && asked.maybe_before && error.code == unknown_exchange(name).code =>
+                if is_delete
+                    && proposal.maybe_applied
+                    && error.code == unknown_exchange(name).code =>
             {
-                Changed { here: true, unbound: 0 }
+                RoutingOutcome { is_new: true, unbound: 0 }
             }
             Err(error) => return Err(error),
         };
-        self.node.catalog_everywhere().await;
+        self.node.sync_catalog_all().await;
         Ok(changed)
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Seen};
+use kontiki_shards::{Code, Error, NameFilter};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
     Argument, Bind, Binding, BindingId, Catalog, Command, Destination, Labels, Route,
@@ -12,12 +12,12 @@ use kontiki_state::filter::{FilterText, PatternSyntax};
 use kontiki_storage::id::TopicId;
 
 use crate::exchanges::check::check;
-use crate::exchanges::unknown::unknown_exchange;
+use crate::exchanges::errors::unknown_exchange;
 use crate::state::Queues;
 
 /// The destination of a binding.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum To {
+pub enum BindingTarget {
     /// The queue of this name.
     Queue(String),
     /// The exchange of this name.
@@ -28,11 +28,11 @@ pub enum To {
 
 /// A binding whose source and destination are given by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Bound {
+pub struct BindingSpec {
     /// The source exchange.
     pub source: String,
     /// The destination.
-    pub to: To,
+    pub to: BindingTarget,
     /// The routing key, pattern or weight, depending on the kind of the source exchange.
     pub key: String,
     /// The syntax of `key` if it is a pattern.
@@ -47,11 +47,11 @@ pub struct Bound {
 
 /// A request to list bindings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Ends {
+pub struct BindingQuery {
     /// Only bindings from this exchange.
     pub source: Option<String>,
     /// Only bindings to this destination.
-    pub to: Option<To>,
+    pub to: Option<BindingTarget>,
     /// Only bindings with a higher id.
     pub after: u64,
     /// Maximum number of bindings; 0: the default.
@@ -60,11 +60,11 @@ pub struct Ends {
 
 /// A binding in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
+pub struct BindingInfo {
     /// The binding's id.
     pub id: u64,
     /// The binding's definition.
-    pub bound: Bound,
+    pub spec: BindingSpec,
     /// Creation time, in milliseconds since 1970.
     pub created_ms: i64,
 }
@@ -75,37 +75,37 @@ impl Queues {
     /// # Errors
     /// Unknown exchange or queue; invalid key, argument or filter; a limit is reached; or catalog
     /// unavailable.
-    pub async fn bind(self: &Arc<Self>, bound: Bound) -> Result<bool, Error> {
+    pub async fn bind(self: &Arc<Self>, spec: BindingSpec) -> Result<bool, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        let name = bound.source.clone();
-        let (filter, labels) = (bound.filter.clone(), bound.labels.clone());
+        let name = spec.source.clone();
+        let (filter, labels) = (spec.filter.clone(), spec.labels.clone());
         if !labels.is_empty() {
             self.check_amqp_level("a binding with labels")?;
         }
-        let to = bound.to.clone();
-        let (route, kind) = self.node.catalog.look(|catalog| {
+        let to = spec.to.clone();
+        let (route, kind) = self.node.catalog.read(|catalog| {
             let kind = catalog.exchange(&name).map(|exchange| exchange.kind.clone());
-            Ok::<_, Error>((route(catalog, bound)?, kind))
+            Ok::<_, Error>((route(catalog, spec)?, kind))
         })?;
         let bind = Bind { route, filter, labels };
         // For an unknown exchange, skip validation and let the catalog return the error.
         if let Some(kind) = kind {
             check(&bind, &kind)?;
         }
-        let changed = self.reroute(&name, Command::Bind(bind)).await;
-        changed.map(|changed| changed.here).map_err(|error| by_name(&to, error))
+        let changed = self.change_routing(&name, Command::Bind(bind)).await;
+        changed.map(|changed| changed.is_new).map_err(|error| by_name(&to, error))
     }
 
     /// Deletes a binding, ignoring its filter. Returns false if it does not exist.
     ///
     /// # Errors
     /// Unknown exchange or queue, or catalog unavailable.
-    pub async fn unbind(self: &Arc<Self>, bound: Bound) -> Result<bool, Error> {
+    pub async fn unbind(self: &Arc<Self>, spec: BindingSpec) -> Result<bool, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        let name = bound.source.clone();
-        let route = self.node.catalog.look(|catalog| route(catalog, bound))?;
-        let changed = self.reroute(&name, Command::Unbind { route }).await?;
-        Ok(changed.here)
+        let name = spec.source.clone();
+        let route = self.node.catalog.read(|catalog| route(catalog, spec))?;
+        let changed = self.change_routing(&name, Command::Unbind { route }).await?;
+        Ok(changed.is_new)
     }
 
     /// The keys of up to `limit` bindings of an exchange that are not suspended.
@@ -114,7 +114,7 @@ impl Queues {
     /// The catalog is not current.
     pub fn active_keys(&self, source: &str, limit: usize) -> Result<Vec<String>, Error> {
         self.node.catalog.require_current()?;
-        Ok(self.node.catalog.look(|catalog| {
+        Ok(self.node.catalog.read(|catalog| {
             let active = catalog.routes().active_from(source).take(limit);
             active.map(|binding| binding.route.key.clone()).collect()
         }))
@@ -122,8 +122,8 @@ impl Queues {
 
     /// The suspended SNS subscriptions of an exchange whose queues exist again.
     #[must_use]
-    pub fn resumable_bindings(&self, source: &str) -> Vec<Listed> {
-        self.node.catalog.look(|catalog| {
+    pub fn resumable_bindings(&self, source: &str) -> Vec<BindingInfo> {
+        self.node.catalog.read(|catalog| {
             let all = catalog.routes().resumable_from(source);
             all.filter_map(|binding| listed(catalog, binding)).collect()
         })
@@ -133,9 +133,9 @@ impl Queues {
     ///
     /// # Errors
     /// The catalog is unavailable.
-    pub async fn resume_binding(&self, listed: &Listed, queue: u64) -> Result<(), Error> {
+    pub async fn resume_binding(&self, listed: &BindingInfo, queue: u64) -> Result<(), Error> {
         let (binding, queue) = (BindingId(listed.id), TopicId(queue));
-        self.reroute(&listed.bound.source, Command::ResumeBinding { binding, queue })
+        self.change_routing(&listed.spec.source, Command::ResumeBinding { binding, queue })
             .await
             .map(drop)
     }
@@ -146,23 +146,23 @@ impl Queues {
     /// Unknown exchange or queue, `limit` out of range, or the catalog is not loaded yet.
     pub fn list_bindings(
         self: &Arc<Self>,
-        ends: &Ends,
-        seen: &Seen,
-    ) -> Result<(Vec<Listed>, bool), Error> {
-        let limit = bounds::LIST.size(ends.limit)? as usize;
-        let after = BindingId(ends.after);
+        query: &BindingQuery,
+        seen: &NameFilter,
+    ) -> Result<(Vec<BindingInfo>, bool), Error> {
+        let limit = bounds::LIST.size(query.limit)? as usize;
+        let after = BindingId(query.after);
         self.node.catalog.require_current()?;
-        self.node.catalog.look(|catalog| {
+        self.node.catalog.read(|catalog| {
             let routes = catalog.routes();
-            if let Some(source) = &ends.source {
+            if let Some(source) = &query.source {
                 catalog.exchange(source).ok_or_else(|| unknown_exchange(source))?;
             }
-            let mut found: Vec<Listed> = Vec::new();
+            let mut found: Vec<BindingInfo> = Vec::new();
             let mut take = |binding: &Binding| {
-                found.extend(listed(catalog, binding).filter(|one| seen.has(&one.bound.source)));
+                found.extend(listed(catalog, binding).filter(|one| seen.allows(&one.spec.source)));
                 found.len() <= limit
             };
-            match (&ends.to, &ends.source) {
+            match (&query.to, &query.source) {
                 (Some(to), source) => {
                     let to = destination(catalog, to)?;
                     let of = |binding: &Binding| {
@@ -189,57 +189,59 @@ impl Queues {
     }
 }
 
-fn route(catalog: &Catalog, bound: Bound) -> Result<Route, Error> {
-    let destination = destination(catalog, &bound.to);
-    let destination = destination.or_else(|error| suspended(catalog, &bound).ok_or(error))?;
-    let Bound { source, key, syntax, arguments, .. } = bound;
+fn route(catalog: &Catalog, spec: BindingSpec) -> Result<Route, Error> {
+    let destination = destination(catalog, &spec.to);
+    let destination = destination.or_else(|error| suspended(catalog, &spec).ok_or(error))?;
+    let BindingSpec { source, key, syntax, arguments, .. } = spec;
     Ok(Route { source, destination, key, syntax, arguments })
 }
 
 /// Finds a suspended SNS subscription, which can be changed or deleted while its queue is missing.
-fn suspended(catalog: &Catalog, bound: &Bound) -> Option<Destination> {
-    let To::Queue(name) = &bound.to else { return None };
+fn suspended(catalog: &Catalog, spec: &BindingSpec) -> Option<Destination> {
+    let BindingTarget::Queue(name) = &spec.to else { return None };
     let destination = Destination::Suspended(name.clone());
     let is_known = (catalog.routes().bindings_to(&destination, BindingId(0)))
-        .any(|binding| binding.route.source == bound.source);
+        .any(|binding| binding.route.source == spec.source);
     is_known.then_some(destination)
 }
 
-fn destination(catalog: &Catalog, to: &To) -> Result<Destination, Error> {
+fn destination(catalog: &Catalog, to: &BindingTarget) -> Result<Destination, Error> {
     match to {
-        To::Queue(name) => {
+        BindingTarget::Queue(name) => {
             let (place, _) = crate::lookup::find(catalog, name)?;
             Ok(Destination::Queue(place.topic))
         }
-        To::Topic(name) => {
+        BindingTarget::Topic(name) => {
             let topic = catalog.topic_named(name).filter(|topic| topic.queue.is_none());
             Ok(Destination::Queue(topic.ok_or_else(|| Error::unknown_topic(name))?.topic))
         }
-        To::Exchange(name) => Ok(Destination::Exchange(name.clone())),
+        BindingTarget::Exchange(name) => Ok(Destination::Exchange(name.clone())),
     }
 }
 
 /// Converts a binding for listing. `None`: its queue was just deleted.
-fn listed(catalog: &Catalog, binding: &Binding) -> Option<Listed> {
+fn listed(catalog: &Catalog, binding: &Binding) -> Option<BindingInfo> {
     let Binding { id, route, filter, created_ms, labels } = binding.clone();
     let Route { source, destination, key, syntax, arguments } = route;
     let to = match destination {
         Destination::Queue(topic) => match catalog.topic(topic)? {
-            queue if queue.queue.is_some() => To::Queue(queue.name.clone()),
-            topic => To::Topic(topic.name.clone()),
+            queue if queue.queue.is_some() => BindingTarget::Queue(queue.name.clone()),
+            topic => BindingTarget::Topic(topic.name.clone()),
         },
-        Destination::Exchange(name) => To::Exchange(name),
-        Destination::Suspended(name) => To::Queue(name),
+        Destination::Exchange(name) => BindingTarget::Exchange(name),
+        Destination::Suspended(name) => BindingTarget::Queue(name),
     };
-    let bound = Bound { source, to, key, syntax, arguments, filter, labels };
-    Some(Listed { id: id.0, bound, created_ms })
+    let spec = BindingSpec { source, to, key, syntax, arguments, filter, labels };
+    Some(BindingInfo { id: id.0, spec, created_ms })
 }
 
 /// Rewrites an unknown-topic error to name the queue, because the caller does not know its id.
-fn by_name(to: &To, error: Error) -> Error {
+fn by_name(to: &BindingTarget, error: Error) -> Error {
     let gone = Rejection::UnknownTopic { topic: TopicId(0) }.code();
     match to {
-        To::Queue(name) if error.code == Code(gone.into()) => crate::lookup::unknown(name),
-        To::Queue(_) | To::Topic(_) | To::Exchange(_) => error,
+        BindingTarget::Queue(name) if error.code == Code(gone.into()) => {
+            crate::lookup::unknown_queue(name)
+        }
+        BindingTarget::Queue(_) | BindingTarget::Topic(_) | BindingTarget::Exchange(_) => error,
     }
 }

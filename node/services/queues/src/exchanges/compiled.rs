@@ -10,15 +10,15 @@ use kontiki_filter::{Filter, Meta};
 use kontiki_records::Header;
 use kontiki_routing::Destination as End;
 use kontiki_routing::{
-    Binding, Candidate, Declaration, GateId, Kind, QueueId, Routed, Table, Verdict,
+    Binding, Candidate, Declaration, GateId, Kind, QueueId, RouteOutput, Table, Verdict,
 };
-use kontiki_shards::filters::{self, Named, TURN_STEPS, Turn};
+use kontiki_shards::filters::{self, NamedHeaders, YIELD_STEPS, YieldBudget};
 use kontiki_shards::{self, Error};
 use kontiki_state::catalog::{self, Destination, Exchange, ExchangeKind, Routes, RoutingChange};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::TopicId;
 
-use crate::exchanges::unknown::unknown_exchange;
+use crate::exchanges::errors::unknown_exchange;
 
 /// Flag in a routing table queue id: the other bits are the id of a filtered binding to a queue.
 /// Topic ids count from 1 and never reach this bit. A filtered binding to an exchange is a gate in
@@ -28,9 +28,9 @@ const FILTERED: u64 = 1 << 63;
 const SCRATCHES_MAX: usize = 64;
 /// Cost, in filter steps, of routing one message or finding one of its queues: the task yields
 /// after 1,000 of these.
-const FOUND_STEPS: u64 = TURN_STEPS / 1_000;
+const FOUND_STEPS: u64 = YIELD_STEPS / 1_000;
 
-pub(crate) struct Compiled {
+pub(crate) struct CompiledRoutes {
     routing: RwLock<Routing>,
     scratches: Mutex<Vec<Scratch>>,
     seed: u64,
@@ -39,10 +39,10 @@ pub(crate) struct Compiled {
 struct Routing {
     table: Table,
     /// Filters by binding id.
-    filters: HashMap<u64, Filtered>,
+    filters: HashMap<u64, BindingFilter>,
 }
 
-struct Filtered {
+struct BindingFilter {
     /// The destination queue; `None` for a binding to an exchange.
     queue: Option<TopicId>,
     /// `None`: this release cannot compile the filter, so it matches nothing.
@@ -52,7 +52,7 @@ struct Filtered {
 /// Reusable buffers for routing one message.
 #[derive(Default)]
 struct Scratch {
-    routed: Routed,
+    routed: RouteOutput,
     /// Random number for random exchanges; constant across all routing rounds of one message.
     draw: u64,
     /// Filter results by binding id.
@@ -72,14 +72,14 @@ pub(crate) struct Content<'a> {
 
 /// The destinations of a message.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ways {
+pub(crate) struct Destinations {
     /// The queues, in the order of their ids. Some may have been deleted meanwhile.
     pub(crate) queues: Vec<TopicId>,
     /// Number of binding filters that failed to evaluate on the message.
     pub(crate) filter_errors: u64,
 }
 
-impl Compiled {
+impl CompiledRoutes {
     /// Creates an empty table. `seed` seeds the hash tables and must be unpredictable.
     pub(crate) fn new(seed: u64) -> Self {
         let routing = RwLock::new(Routing::new(seed));
@@ -120,8 +120,8 @@ impl Compiled {
         exchange: &str,
         keys: &[&str],
         content: Content<'_>,
-        turn: &mut Turn,
-    ) -> Result<Ways, Error> {
+        turn: &mut YieldBudget,
+    ) -> Result<Destinations, Error> {
         let mut scratch = self.scratches().pop().unwrap_or_default();
         let found = self.route_with(exchange, keys, content, &mut scratch, turn).await;
         let mut scratches = self.scratches();
@@ -141,31 +141,31 @@ impl Compiled {
         keys: &[&str],
         content: Content<'_>,
         scratch: &mut Scratch,
-        turn: &mut Turn,
-    ) -> Result<Ways, Error> {
+        turn: &mut YieldBudget,
+    ) -> Result<Destinations, Error> {
         scratch.verdicts.clear();
         scratch.draw = scratch.draw.wrapping_add(self.seed | 1);
         let mut filter_errors = 0;
         // The loop terminates: each round evaluates only filters that no earlier round reached.
         let mut queues = loop {
-            if let Some(queues) = self.choose(exchange, keys, content, scratch)? {
+            if let Some(queues) = self.route_round(exchange, keys, content, scratch)? {
                 break queues;
             }
             while !scratch.pending.is_empty() {
-                let (steps, errors) = scratch.decide(exchange, content, turn.left());
+                let (steps, errors) = scratch.evaluate_pending(exchange, content, turn.remaining());
                 filter_errors += errors;
-                turn.worked(steps).await;
+                turn.consume(steps).await;
             }
         };
         queues.sort_unstable();
         queues.dedup();
-        turn.worked(FOUND_STEPS * (queues.len() as u64 + 1)).await;
-        Ok(Ways { queues, filter_errors })
+        turn.consume(FOUND_STEPS * (queues.len() as u64 + 1)).await;
+        Ok(Destinations { queues, filter_errors })
     }
 
     /// Routes with the filter results known so far. Returns the queues, or `None` after adding the
     /// filters that must be evaluated first to `pending`.
-    fn choose(
+    fn route_round(
         &self,
         exchange: &str,
         keys: &[&str],
@@ -173,7 +173,7 @@ impl Compiled {
         scratch: &mut Scratch,
     ) -> Result<Option<Vec<TopicId>>, Error> {
         let Scratch { routed, draw, verdicts, pending } = scratch;
-        routed.draw(*draw);
+        routed.set_random_seed(*draw);
         pending.clear();
         let routing = self.routing.read().expect("no routing table update panics");
         let accept = |candidate: Candidate| {
@@ -185,9 +185,9 @@ impl Compiled {
                 Verdict::Undecided
             })
         };
-        let named = Named(content.headers);
+        let named = NamedHeaders(content.headers);
         let found = routing.table.route_where(exchange, keys, &named, routed, accept);
-        found.map_err(|error| refused(&error))?;
+        found.map_err(|error| routing_error(&error))?;
         if !pending.is_empty() {
             return Ok(None);
         }
@@ -206,21 +206,21 @@ impl Scratch {
     /// Each call parses the body again, so that no parsed body (up to 100 times the original size)
     /// is held across a yield. If parsing exceeds the budget, filters get as many steps as parsing
     /// took, so parsing is at most half of the work.
-    fn decide(&mut self, exchange: &str, content: Content<'_>, left: u64) -> (u64, u64) {
+    fn evaluate_pending(&mut self, exchange: &str, content: Content<'_>, left: u64) -> (u64, u64) {
         let meta = Meta {
             topic: exchange,
             timestamp_ms: content.timestamp_ms,
             priority: content.priority,
             ..Meta::default()
         };
-        let named = Named(content.headers);
+        let named = NamedHeaders(content.headers);
         let message = kontiki_filter::Message::new(&named, content.key, content.body, meta);
         let (mut steps, mut errors) = (0, 0);
         while steps < left.max(2 * message.parse_steps())
             && let Some((binding, filter)) = self.pending.pop()
         {
-            let asked = filter.map(|filter| filter.evaluate_counted(&message));
-            let (matches, taken) = asked.map_or((Ok(false), 0), |it| (it.matches, it.steps));
+            let evaluation = filter.map(|filter| filter.evaluate_with_cost(&message));
+            let (matches, taken) = evaluation.map_or((Ok(false), 0), |it| (it.matches, it.steps));
             errors += u64::from(matches.is_err());
             // Charge at least one step, even for a filter that returns at once.
             steps += taken + 1;
@@ -266,9 +266,9 @@ impl Routing {
                 Destination::Queue(topic) => Some(*topic),
                 Destination::Exchange(_) | Destination::Suspended(_) => None,
             };
-            self.filters.insert(binding.id.0, Filtered { queue, filter: compiled.ok() });
+            self.filters.insert(binding.id.0, BindingFilter { queue, filter: compiled.ok() });
         }
-        let bound = compiled(&binding.route, filter_of(binding), |one| self.table.bind(one));
+        let bound = with_binding(&binding.route, filter_of(binding), |one| self.table.bind(one));
         if let Err(error) = bound {
             tracing::warn!(binding = binding.id.0, %error, "failed to compile binding");
         }
@@ -278,7 +278,7 @@ impl Routing {
         if mutant::is(Mutant::KeepsUnbound) || is_suspended(binding) {
             return;
         }
-        compiled(&binding.route, filter_of(binding), |one| self.table.unbind(one));
+        with_binding(&binding.route, filter_of(binding), |one| self.table.unbind(one));
         self.filters.remove(&binding.id.0);
     }
 }
@@ -318,7 +318,7 @@ pub(super) fn declaration(exchange: &Exchange) -> Declaration {
 }
 
 /// Calls `take` with a route in routing table form. `filter`: the binding's id, if it is filtered.
-pub(super) fn compiled<T>(
+pub(super) fn with_binding<T>(
     route: &catalog::Route,
     filter: Option<u64>,
     take: impl FnOnce(&Binding<'_>) -> T,
@@ -342,11 +342,15 @@ pub(super) fn compiled<T>(
 }
 
 /// Converts a routing table error to a client error.
-pub(super) fn refused(why: &kontiki_routing::Error) -> Error {
-    if let kontiki_routing::Error::UnknownExchange { name } = why {
+pub(super) fn routing_error(error: &kontiki_routing::Error) -> Error {
+    if let kontiki_routing::Error::UnknownExchange { name } = error {
         return unknown_exchange(name);
     }
-    Error::new(kontiki_shards::Kind::Invalid, kontiki_shards::Code::INVALID_FIELD, why.to_string())
+    Error::new(
+        kontiki_shards::Kind::Invalid,
+        kontiki_shards::Code::INVALID_FIELD,
+        error.to_string(),
+    )
 }
 
 #[cfg(test)]

@@ -38,8 +38,8 @@ fn binding(id: u64, key: &str, queue: u64, filter: Option<&str>) -> Arc<catalog:
     })
 }
 
-fn table() -> Compiled {
-    let compiled = Compiled::new(7);
+fn table() -> CompiledRoutes {
+    let compiled = CompiledRoutes::new(7);
     compiled.change(vec![
         exchange("d", ExchangeKind::Direct, Some("late")),
         exchange("late", ExchangeKind::Fanout, None),
@@ -56,7 +56,7 @@ fn table() -> Compiled {
     compiled
 }
 
-async fn route(compiled: &Compiled, key: &str, body: &str) -> (Vec<u64>, u64) {
+async fn route(compiled: &CompiledRoutes, key: &str, body: &str) -> (Vec<u64>, u64) {
     let headers = [Header::new("kind", "x")];
     let content = Content {
         headers: &headers,
@@ -65,19 +65,19 @@ async fn route(compiled: &Compiled, key: &str, body: &str) -> (Vec<u64>, u64) {
         timestamp_ms: 0,
         priority: 0,
     };
-    let ways = compiled.route("d", &[key], content, &mut Turn::default()).await.unwrap();
-    (ways.queues.iter().map(|queue| queue.0).collect(), ways.filter_errors)
+    let routed = compiled.route("d", &[key], content, &mut YieldBudget::default()).await.unwrap();
+    (routed.queues.iter().map(|queue| queue.0).collect(), routed.filter_errors)
 }
 
 #[tokio::test]
-async fn a_binding_with_a_filter_takes_what_matches() {
+async fn a_filtered_binding_routes_only_matching_messages() {
     let compiled = table();
     assert_eq!(route(&compiled, "k", "{\"n\": 2}").await, (vec![1, 2], 0));
     assert_eq!(route(&compiled, "k", "{\"n\": 1}").await, (vec![1], 0));
 }
 
 #[tokio::test]
-async fn a_filter_that_fails_is_counted_and_holds_nothing_up() {
+async fn a_failed_filter_is_counted_and_does_not_affect_other_bindings() {
     let compiled = table();
     assert_eq!(route(&compiled, "k", "no json").await, (vec![1], 1));
     // A second binding to the same queue still matches.
@@ -85,7 +85,7 @@ async fn a_filter_that_fails_is_counted_and_holds_nothing_up() {
 }
 
 #[tokio::test]
-async fn where_no_filter_matches_the_alternate_exchange_is_asked() {
+async fn the_alternate_exchange_is_used_if_no_filter_matches() {
     let compiled = table();
     compiled.change(vec![RoutingChange::Unbound(binding(4, "f", 2, Some("headers.kind == 'x'")))]);
     assert_eq!(route(&compiled, "f", "{\"n\": 0}").await, (vec![9], 0));
@@ -93,7 +93,7 @@ async fn where_no_filter_matches_the_alternate_exchange_is_asked() {
 }
 
 #[tokio::test]
-async fn the_alternate_exchange_waits_for_the_filters_before_it() {
+async fn the_alternate_exchange_is_tried_only_after_all_filters() {
     let compiled = table();
     let mut late = (*binding(6, "", 8, Some("body.m > 1"))).clone();
     "late".clone_into(&mut late.route.source);
@@ -105,7 +105,7 @@ async fn the_alternate_exchange_waits_for_the_filters_before_it() {
 }
 
 /// Binds `count` queues, with ids from 10, using the same filter.
-fn bind_many(compiled: &Compiled, count: u64, filter: &str) -> Vec<u64> {
+fn bind_many(compiled: &CompiledRoutes, count: u64, filter: &str) -> Vec<u64> {
     let bound = (10..10 + count).map(|id| binding(id, "m", id, Some(filter)));
     compiled.change(bound.map(RoutingChange::Bound).collect());
     (10..10 + count).collect()
@@ -115,12 +115,12 @@ fn bind_many(compiled: &Compiled, count: u64, filter: &str) -> Vec<u64> {
 fn costs(filter: &str, body: &str) -> (u64, u64) {
     let headers = [("", ""); 0];
     let message = kontiki_filter::Message::new(&headers, None, body.as_bytes(), Meta::default());
-    let steps = Filter::cel(filter).unwrap().evaluate_counted(&message).steps;
+    let steps = Filter::cel(filter).unwrap().evaluate_with_cost(&message).steps;
     (steps - message.parse_steps(), message.parse_steps())
 }
 
 #[tokio::test]
-async fn cheap_filters_share_a_turn() {
+async fn cheap_filters_do_not_yield() {
     let compiled = table();
     let all = bind_many(&compiled, 200, "body.n > 1");
     let (found, yields) = counting_yields(route(&compiled, "m", "{\"n\": 2}")).await;
@@ -128,11 +128,11 @@ async fn cheap_filters_share_a_turn() {
 }
 
 #[tokio::test]
-async fn costly_filters_have_turns_of_their_own() {
+async fn expensive_filters_yield_after_each_evaluation() {
     let filter = "body.l.all(x, body.l.all(y, x + y > 0))";
     let body = format!("{{\"l\": [{}]}}", vec!["1"; 80].join(","));
     let (steps, _) = costs(filter, &body);
-    assert!(steps > TURN_STEPS && steps < COST_MAX, "{steps}");
+    assert!(steps > YIELD_STEPS && steps < COST_MAX, "{steps}");
     let compiled = table();
     let all = bind_many(&compiled, 7, filter);
     let (found, yields) = counting_yields(route(&compiled, "m", &body)).await;
@@ -144,7 +144,7 @@ async fn a_filter_that_costs_too_much_matches_nothing_and_is_counted() {
     let filter = "body.l.all(x, body.l.all(y, x + y > 0))";
     let body = format!("{{\"l\": [{}]}}", vec!["1"; 800].join(","));
     let (steps, parsing) = costs(filter, &body);
-    assert!(steps == COST_MAX && parsing < TURN_STEPS, "{steps} {parsing}");
+    assert!(steps == COST_MAX && parsing < YIELD_STEPS, "{steps} {parsing}");
     let compiled = table();
     bind_many(&compiled, 3, filter);
     // The message falls through to the alternate exchange.
@@ -161,7 +161,7 @@ async fn a_large_body_is_not_parsed_for_each_filter() {
         vec!["1"; 60_000].join(",")
     );
     let (steps, parsing) = costs(filter, &body);
-    assert!(steps > 1_000 && parsing > 2 * TURN_STEPS, "{steps} {parsing}");
+    assert!(steps > 1_000 && parsing > 2 * YIELD_STEPS, "{steps} {parsing}");
     let compiled = table();
     let all = bind_many(&compiled, 100, filter);
     let (found, yields) = counting_yields(route(&compiled, "m", &body)).await;
@@ -172,7 +172,7 @@ async fn a_large_body_is_not_parsed_for_each_filter() {
 }
 
 #[tokio::test]
-async fn what_is_unbound_or_deleted_leads_nowhere() {
+async fn removed_bindings_and_exchanges_no_longer_route() {
     let compiled = table();
     compiled.change(vec![
         RoutingChange::Unbound(binding(1, "k", 1, None)),
@@ -180,7 +180,7 @@ async fn what_is_unbound_or_deleted_leads_nowhere() {
     ]);
     assert_eq!(route(&compiled, "k", "{\"n\": 2}").await, (vec![9], 0));
     assert!(!compiled.routing.read().unwrap().filters.contains_key(&2));
-    let mut turn = Turn::default();
+    let mut turn = YieldBudget::default();
     let none = Content { headers: &[], key: None, body: b"", timestamp_ms: 0, priority: 0 };
     assert!(
         compiled
@@ -201,7 +201,7 @@ async fn what_is_unbound_or_deleted_leads_nowhere() {
     );
 }
 
-fn onward(id: u64, key: &str, exchange: &str, filter: Option<&str>) -> RoutingChange {
+fn exchange_binding(id: u64, key: &str, exchange: &str, filter: Option<&str>) -> RoutingChange {
     let binding = binding(id, key, 0, filter);
     let destination = Destination::Exchange(exchange.to_owned());
     let route = Route { destination, ..binding.route.clone() };
@@ -209,12 +209,12 @@ fn onward(id: u64, key: &str, exchange: &str, filter: Option<&str>) -> RoutingCh
 }
 
 #[tokio::test]
-async fn a_filter_stands_between_two_exchanges() {
+async fn a_filter_applies_to_a_binding_between_exchanges() {
     let compiled = table();
     compiled.change(vec![
         exchange("big", ExchangeKind::Fanout, None),
-        onward(6, "g", "big", Some("body.n > 1")),
-        onward(7, "g2", "big", Some("headers.kind == 'y'")),
+        exchange_binding(6, "g", "big", Some("body.n > 1")),
+        exchange_binding(7, "g2", "big", Some("headers.kind == 'y'")),
     ]);
     let of_big = catalog::Binding {
         route: Route { source: "big".to_owned(), ..binding(8, "", 3, None).route.clone() },
@@ -227,7 +227,9 @@ async fn a_filter_stands_between_two_exchanges() {
     assert_eq!(route(&compiled, "g2", "{\"n\": 2}").await, (vec![9], 0));
     // A failed filter skips the exchange behind it, and the alternate exchange is used.
     assert_eq!(route(&compiled, "g", "no json").await, (vec![9], 1));
-    let RoutingChange::Bound(gone) = onward(6, "g", "big", Some("body.n > 1")) else { panic!() };
+    let RoutingChange::Bound(gone) = exchange_binding(6, "g", "big", Some("body.n > 1")) else {
+        panic!()
+    };
     compiled.change(vec![RoutingChange::Unbound(gone)]);
     assert_eq!(route(&compiled, "g", "{\"n\": 2}").await, (vec![9], 0));
     assert!(!compiled.routing.read().unwrap().filters.contains_key(&6));

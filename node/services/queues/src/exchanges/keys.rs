@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kontiki_records::Header;
 use kontiki_routing::limits::KEY_BYTES_MAX;
 use kontiki_shards::Error;
-use kontiki_shards::options::bounds::FURTHER_KEYS_MAX;
+use kontiki_shards::options::bounds::EXTRA_KEYS_MAX;
 
 use crate::exchanges::publish::Publication;
 
@@ -22,8 +22,8 @@ pub(crate) const CC: &str = "kontiki.cc";
 impl Publication {
     /// Returns the routing key, followed by the CC and BCC keys.
     pub(super) fn keys(&self) -> Vec<&str> {
-        let further = self.cc.iter().chain(&self.bcc);
-        std::iter::once(&self.routing_key).chain(further).map(String::as_str).collect()
+        let extra = self.cc.iter().chain(&self.bcc);
+        std::iter::once(&self.routing_key).chain(extra).map(String::as_str).collect()
     }
 
     /// Validates the routing keys.
@@ -32,10 +32,10 @@ impl Publication {
     /// A key is too long, or there are too many keys.
     pub(super) fn check_keys(&self) -> Result<(), Error> {
         check_length("routing_key", &self.routing_key)?;
-        let further = self.cc.len() + self.bcc.len();
-        if further > FURTHER_KEYS_MAX {
-            let expected = format!("at most {FURTHER_KEYS_MAX}");
-            return Err(Error::invalid("the number of keys in cc and bcc", further, &expected));
+        let extra = self.cc.len() + self.bcc.len();
+        if extra > EXTRA_KEYS_MAX {
+            let expected = format!("at most {EXTRA_KEYS_MAX}");
+            return Err(Error::invalid("the number of keys in cc and bcc", extra, &expected));
         }
         for (field, keys) in [("cc", &self.cc), ("bcc", &self.bcc)] {
             for (at, key) in keys.iter().enumerate() {
@@ -55,7 +55,7 @@ fn check_length(field: &str, key: &str) -> Result<(), Error> {
 }
 
 /// Returns the CC keys stored in a message's headers, in order.
-pub(crate) fn kept(headers: &[Header]) -> Vec<String> {
+pub(crate) fn cc_keys(headers: &[Header]) -> Vec<String> {
     let kept = headers.iter().filter(|header| header.name == CC.as_bytes());
     let text = |value: &Bytes| String::from_utf8_lossy(value).into_owned();
     kept.filter_map(|header| header.value.as_ref().map(text)).collect()

@@ -15,12 +15,12 @@ mod admin;
 mod bindings;
 mod check;
 pub(crate) mod compiled;
+mod errors;
 pub(crate) mod keys;
 mod publish;
 mod publisher;
 mod route;
 mod streams;
-mod unknown;
 
 pub use kontiki_state::catalog::{
     AlterExchange, Argument, BUILT_IN_EXCHANGES, Bind, BindingId, CreateExchange, Exchange,
@@ -29,6 +29,6 @@ pub use kontiki_state::catalog::{
 pub use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 pub use self::admin::Description;
-pub use self::bindings::{Bound, Ends, Listed, To};
-pub use self::publish::{Publication, Publish, Published};
+pub use self::bindings::{BindingInfo, BindingQuery, BindingSpec, BindingTarget};
+pub use self::publish::{Publication, Publish, PublishOutcome};
 pub use self::publisher::Publisher;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_records::Header;
-use kontiki_shards::filters::Turn;
+use kontiki_shards::filters::YieldBudget;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, Share};
 use kontiki_state::catalog::host;
@@ -17,20 +17,20 @@ use kontiki_state::queue::{HORIZON_MS_MAX, QueueSettings};
 use kontiki_storage::id::TopicId;
 use tokio::time::{Instant, timeout_at};
 
-use crate::exchanges::compiled::{Content, Ways};
+use crate::exchanges::compiled::{Content, Destinations};
 use crate::exchanges::keys;
 use crate::exchanges::keys::{EXCHANGE, ROUTING_KEY};
-use crate::exchanges::publisher::Line;
-use crate::limits::within;
-use crate::lookup::{Destination, destination, of_queue};
+use crate::exchanges::publisher::PublishTicket;
+use crate::limits::check_count;
+use crate::lookup::{Destination, destination, queue_error};
 use crate::message::BATCH_BYTES;
 use crate::message::bytes_of;
-use crate::message::{Outgoing, Sent};
+use crate::message::{NewMessage, SendOutcome};
 use crate::send;
 use crate::state::Queues;
 
 /// Maximum number of queues that one call sends to concurrently.
-const QUEUES_AT_ONCE: usize = 64;
+const CONCURRENT_QUEUES: usize = 64;
 /// Maximum message copies that one call may store; a message counts once per destination.
 const COPIES_MAX: usize = 100_000;
 
@@ -42,12 +42,12 @@ pub struct Publication {
     /// Additional routing keys (AMQP's CC header), visible to consumers. A queue that matches
     /// several keys gets one copy.
     pub cc: Vec<String>,
-    /// Routing keys hidden from consumers (BCC); with CC at most [`bounds::FURTHER_KEYS_MAX`].
+    /// Routing keys hidden from consumers (BCC); with CC at most [`bounds::EXTRA_KEYS_MAX`].
     pub bcc: Vec<String>,
     /// Whether an unroutable message fails; otherwise it is dropped and counted.
     pub mandatory: bool,
     /// The message.
-    pub message: Outgoing,
+    pub message: NewMessage,
 }
 
 /// A request to publish messages to one exchange.
@@ -63,13 +63,13 @@ pub struct Publish {
 
 /// The result for a message that was stored in all its destination queues.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Published {
+pub struct PublishOutcome {
     /// One entry per destination queue. Empty: the message was unroutable.
-    pub copies: Vec<Sent>,
+    pub copies: Vec<SendOutcome>,
 }
 
 /// The result of a publish: one entry per message, in order, or an error for the whole request.
-pub(super) type Outcome = Result<Vec<Result<Published, Error>>, Error>;
+pub(super) type Outcome = Result<Vec<Result<PublishOutcome, Error>>, Error>;
 
 /// A destination and the indexes of the request's messages that are routed to it.
 struct Delivery {
@@ -78,7 +78,7 @@ struct Delivery {
 }
 
 /// A message's index in the request, and its result for one queue.
-type Delivered = (usize, Result<Sent, Error>);
+type DeliveryResult = (usize, Result<SendOutcome, Error>);
 
 impl Queues {
     /// Publishes messages to an exchange. Returns one result per message, once a quorum of each
@@ -90,9 +90,9 @@ impl Queues {
     pub async fn publish(
         self: &Arc<Self>,
         publish: Publish,
-    ) -> Result<Vec<Result<Published, Error>>, Error> {
+    ) -> Result<Vec<Result<PublishOutcome, Error>>, Error> {
         let deadline = publish.deadline();
-        self.publish_in_line(publish, deadline, Line::alone()).await
+        self.publish_ordered(publish, deadline, PublishTicket::unordered()).await
     }
 }
 
@@ -107,60 +107,60 @@ impl Publish {
 impl Queues {
     /// Publishes a request in its publisher's order. The next request may start once all messages
     /// of this one have their position in their queues.
-    pub(super) async fn publish_in_line(
+    pub(super) async fn publish_ordered(
         self: &Arc<Self>,
         publish: Publish,
         deadline: Instant,
-        mut line: Line,
+        mut line: PublishTicket,
     ) -> Outcome {
         let queues = self;
         let Publish { exchange, mut messages, timeout: _ } = publish;
-        within("messages", messages.len())?;
+        check_count("messages", messages.len())?;
         queues.node.ensure_current_catalog(deadline).await?;
         if queues.may_publish(&exchange)? {
-            messages.iter_mut().for_each(|publication| delay(&mut publication.message));
+            messages.iter_mut().for_each(|publication| apply_delay(&mut publication.message));
         }
         queues.metrics.published_messages.inc_by(messages.len() as u64);
         let now_ms = queues.node.timestamp_ms();
-        let late = || Error::not_done_in_time(&format!("exchange {exchange:?}"));
-        let mut results: Vec<Result<Published, Error>> = Vec::with_capacity(messages.len());
+        let timed_out = || Error::leader_timeout(&format!("exchange {exchange:?}"));
+        let mut results: Vec<Result<PublishOutcome, Error>> = Vec::with_capacity(messages.len());
         let mut deliveries: BTreeMap<TopicId, Delivery> = BTreeMap::new();
         let mut copies = 0;
-        let mut turn = Turn::default();
+        let mut turn = YieldBudget::default();
         for (at, publication) in messages.iter_mut().enumerate() {
-            mark(publication, &exchange);
+            add_routing_headers(publication, &exchange);
             let checked = publication.check_keys();
             let checked = checked.map_err(|error| error.about(format_args!("messages[{at}]")));
-            let ways = match checked {
-                Ok(()) if Instant::now() >= deadline => Err(late()),
+            let routed = match checked {
+                Ok(()) if Instant::now() >= deadline => Err(timed_out()),
                 // Filters can be slow, so enforce the deadline.
                 Ok(()) => {
-                    let ways = queues.ways(&exchange, publication, now_ms, &mut turn);
-                    timeout_at(deadline, ways).await.unwrap_or_else(|_| Err(late()))
+                    let routed = queues.destinations(&exchange, publication, now_ms, &mut turn);
+                    timeout_at(deadline, routed).await.unwrap_or_else(|_| Err(timed_out()))
                 }
                 Err(error) => Err(error),
             };
-            match ways.and_then(|ways| few(ways, &mut copies)) {
-                Ok(ways) => {
-                    queues.group(at, ways.queues, &mut deliveries);
-                    results.push(Ok(Published::default()));
-                    queues.metrics.binding_filter_errors.inc_by(ways.filter_errors);
+            match routed.and_then(|routed| count_copies(routed, &mut copies)) {
+                Ok(routed) => {
+                    queues.add_deliveries(at, routed.queues, &mut deliveries);
+                    results.push(Ok(PublishOutcome::default()));
+                    queues.metrics.binding_filter_errors.inc_by(routed.filter_errors);
                 }
                 Err(error) => results.push(Err(error)),
             }
         }
-        let (at_once, share) = line.room(queues, &messages, deliveries.len(), deadline).await?;
+        let (at_once, share) = line.reserve(queues, &messages, deliveries.len(), deadline).await?;
         let share = Arc::new(share);
         // Lazy: the stream pulls the next delivery only while fewer than `at_once` are in flight.
-        let begun = std::iter::from_fn(|| {
+        let started = std::iter::from_fn(|| {
             let (_, delivery) = deliveries.pop_first()?;
             let sent = queues.deliver(delivery, &messages, deadline, &share).boxed();
             if deliveries.is_empty() {
-                line.pass();
+                line.release();
             }
             Some(sent)
         });
-        let mut sent = stream::iter(begun).buffer_unordered(at_once);
+        let mut sent = stream::iter(started).buffer_unordered(at_once);
         while let Some(sent) = sent.next().await {
             for (at, outcome) in sent {
                 match (outcome, &mut results[at]) {
@@ -174,12 +174,14 @@ impl Queues {
         }
         drop(sent);
         let ends = messages.iter().zip(results);
-        Ok(ends.map(|(message, result)| queues.end(&exchange, message, result)).collect())
+        Ok(ends
+            .map(|(message, result)| queues.finish_publish(&exchange, message, result))
+            .collect())
     }
 }
 
 /// Adds the exchange, routing key and CC headers to a message.
-fn mark(publication: &mut Publication, exchange: &str) {
+fn add_routing_headers(publication: &mut Publication, exchange: &str) {
     let Publication { routing_key, cc, message, .. } = publication;
     let mut own = |name: &'static str, text: &str| {
         message.headers.push(Header::new(name, text.to_owned()));
@@ -190,7 +192,7 @@ fn mark(publication: &mut Publication, exchange: &str) {
 }
 
 /// Applies a message's `x-delay` header. The message's time to live starts after the delay.
-fn delay(message: &mut Outgoing) {
+fn apply_delay(message: &mut NewMessage) {
     let header = message.headers.iter().find(|header| header.name == b"x-delay"[..]);
     let text = header.and_then(|header| std::str::from_utf8(header.value.as_deref()?).ok());
     // Some clients send every number as a float.
@@ -203,21 +205,23 @@ fn delay(message: &mut Outgoing) {
 
 /// Whether a queue may reject this message alone, for a limit or for its delay or time to live.
 /// Batches are atomic, so such a message gets its own call. Calls are still coalesced.
-fn may_be_refused(message: &Outgoing, settings: &QueueSettings) -> bool {
+fn needs_own_call(message: &NewMessage, settings: &QueueSettings) -> bool {
     let is_delayed = message.delay_ms.is_some() || message.deliver_at_ms.is_some();
     let may_be_invalid = |lives_ms| lives_ms > HORIZON_MS_MAX || settings.delay_ms > 0;
-    settings.admits_singly() || is_delayed || message.time_to_live_ms.is_some_and(may_be_invalid)
+    settings.admits_individually()
+        || is_delayed
+        || message.time_to_live_ms.is_some_and(may_be_invalid)
 }
 
 /// The error for a queue that is in the catalog but not yet open on its shard.
-fn being_made(queue: &str) -> Error {
+fn being_created(queue: &str) -> Error {
     let detail = format!("queue {queue} is being created: try again");
     Error { retry_after_ms: 100, ..Error::new(Kind::Unavailable, Code::NOT_READY, detail) }
 }
 
 /// Adds a message's destinations to `copies`. Fails if the total would exceed the limit.
-fn few(ways: Ways, copies: &mut usize) -> Result<Ways, Error> {
-    let all = *copies + ways.queues.len();
+fn count_copies(routed: Destinations, copies: &mut usize) -> Result<Destinations, Error> {
+    let all = *copies + routed.queues.len();
     if all > COPIES_MAX {
         let detail = format!(
             "request would store {all} message copies, exceeding the limit of {COPIES_MAX}: \
@@ -226,7 +230,7 @@ fn few(ways: Ways, copies: &mut usize) -> Result<Ways, Error> {
         return Err(Error::new(Kind::Throttled, Code::THROTTLED, detail));
     }
     *copies = all;
-    Ok(ways)
+    Ok(routed)
 }
 
 impl Queues {
@@ -246,13 +250,13 @@ impl Queues {
     }
 
     /// Returns the destinations of a message.
-    async fn ways(
+    async fn destinations(
         &self,
         exchange: &str,
         publication: &Publication,
         now_ms: i64,
-        turn: &mut Turn,
-    ) -> Result<Ways, Error> {
+        turn: &mut YieldBudget,
+    ) -> Result<Destinations, Error> {
         let keys = publication.keys();
         let message = &publication.message;
         let content = Content {
@@ -266,7 +270,12 @@ impl Queues {
     }
 
     /// Adds message `at` to the delivery of each of its queues, skipping deleted queues.
-    fn group(&self, at: usize, queues: Vec<TopicId>, all: &mut BTreeMap<TopicId, Delivery>) {
+    fn add_deliveries(
+        &self,
+        at: usize,
+        queues: Vec<TopicId>,
+        all: &mut BTreeMap<TopicId, Delivery>,
+    ) {
         let most = if mutant::is(Mutant::PublishToOne) { 1 } else { usize::MAX };
         for queue in queues.into_iter().take(most) {
             if let Some(delivery) = all.get_mut(&queue) {
@@ -279,16 +288,16 @@ impl Queues {
     }
 
     /// Reserves memory for a publish. Returns how many queues it may send to concurrently.
-    pub(super) fn share(
+    pub(super) fn reserve_publish(
         &self,
         messages: &[Publication],
         queues: usize,
     ) -> Result<(usize, Share), Error> {
         let bytes = |publication: &Publication| bytes_of(&publication.message);
         let bytes: usize = messages.iter().map(bytes).sum();
-        let mut at_once = queues.clamp(1, QUEUES_AT_ONCE);
+        let mut at_once = queues.clamp(1, CONCURRENT_QUEUES);
         loop {
-            match self.node.take_write(bytes.saturating_mul(at_once)) {
+            match self.node.reserve_write(bytes.saturating_mul(at_once)) {
                 Ok(share) => return Ok((at_once, share)),
                 Err(full) if at_once == 1 => return Err(full),
                 Err(_) => {}
@@ -304,7 +313,7 @@ impl Queues {
         all: &[Publication],
         deadline: Instant,
         share: &Arc<Share>,
-    ) -> impl Future<Output = Vec<Delivered>> + Send + use<> {
+    ) -> impl Future<Output = Vec<DeliveryResult>> + Send + use<> {
         let queues = Arc::clone(self);
         let Delivery { to: Destination { name, place, settings, bytes_max }, messages } = delivery;
         let mut outcomes = Vec::with_capacity(messages.len());
@@ -320,7 +329,7 @@ impl Queues {
                 continue;
             }
             let bytes = bytes_of(message);
-            let alone = settings.as_deref().is_some_and(|queue| may_be_refused(message, queue));
+            let alone = settings.as_deref().is_some_and(|queue| needs_own_call(message, queue));
             let joins = std::mem::replace(&mut is_open, !alone) && !alone;
             match batches.last_mut() {
                 Some((sum, batch)) if joins && *sum + bytes <= bytes_max => {
@@ -330,7 +339,7 @@ impl Queues {
                 _ => batches.push((BATCH_BYTES + bytes, vec![at])),
             }
         }
-        let begun = batches.into_iter().map(|(_, batch)| {
+        let started = batches.into_iter().map(|(_, batch)| {
             let messages = batch.iter().map(|at| all[*at].message.clone()).collect();
             let sent = match &settings {
                 Some(settings) => self
@@ -340,17 +349,17 @@ impl Queues {
             };
             (batch, sent)
         });
-        let begun: Vec<_> = begun.collect();
+        let started: Vec<_> = started.collect();
         async move {
-            for (batch, sent) in begun {
+            for (batch, sent) in started {
                 match sent.await {
                     Ok(sent) => outcomes.extend(batch.into_iter().zip(sent.into_iter().map(Ok))),
                     Err(error) => {
-                        let is_there = || destination(&queues.node.catalog, place.topic).is_some();
-                        let error = if error.kind == Kind::NotFound && is_there() {
-                            being_made(&name)
+                        let exists = || destination(&queues.node.catalog, place.topic).is_some();
+                        let error = if error.kind == Kind::NotFound && exists() {
+                            being_created(&name)
                         } else {
-                            of_queue(&name, error)
+                            queue_error(&name, error)
                         };
                         outcomes.extend(batch.into_iter().map(|at| (at, Err(error.clone()))));
                     }
@@ -361,12 +370,12 @@ impl Queues {
     }
 
     /// Updates metrics and returns a message's final result: an error if mandatory and unroutable.
-    fn end(
+    fn finish_publish(
         &self,
         exchange: &str,
         publication: &Publication,
-        result: Result<Published, Error>,
-    ) -> Result<Published, Error> {
+        result: Result<PublishOutcome, Error>,
+    ) -> Result<PublishOutcome, Error> {
         match &result {
             Err(_) => {
                 self.metrics.publish_failures.inc();

@@ -44,22 +44,22 @@ impl Publisher {
         let holders = Arc::clone(&self.holders);
         let mut turn = Box::pin(Arc::clone(&self.turn).lock_owned());
         // The first poll fixes the position in the lock's queue, so it must happen now.
-        let at_once = tokio::task::unconstrained(&mut turn).now_or_never();
+        let acquired = tokio::task::unconstrained(&mut turn).now_or_never();
         async move {
-            let turn = match at_once {
+            let turn = match acquired {
                 Some(turn) => turn,
                 None => timeout_at(deadline, turn).await.map_err(|_| {
-                    Error::not_done_in_time(&format!("exchange {:?}", publish.exchange))
+                    Error::leader_timeout(&format!("exchange {:?}", publish.exchange))
                 })?,
             };
-            let line = Line { turn: Some(turn), holders: Some(holders), holds: false };
-            queues.publish_in_line(publish, deadline, line).await
+            let line = PublishTicket { turn: Some(turn), holders: Some(holders), holds: false };
+            queues.publish_ordered(publish, deadline, line).await
         }
     }
 }
 
 /// A call's position in its publisher's order.
-pub(super) struct Line {
+pub(super) struct PublishTicket {
     /// The lock that later calls wait for.
     turn: Option<OwnedMutexGuard<()>>,
     holders: Option<Arc<watch::Sender<usize>>>,
@@ -67,38 +67,38 @@ pub(super) struct Line {
     holds: bool,
 }
 
-impl Line {
+impl PublishTicket {
     /// Returns a ticket for a call that is not ordered with other calls.
-    pub(super) fn alone() -> Self {
+    pub(super) fn unordered() -> Self {
         Self { turn: None, holders: None, holds: false }
     }
 
     /// Lets the next call begin.
-    pub(super) fn pass(&mut self) {
+    pub(super) fn release(&mut self) {
         self.turn = None;
     }
 
-    /// Calls [`Queues::share`], waiting for earlier calls to free memory if necessary.
+    /// Calls [`Queues::reserve_publish`], waiting for earlier calls to free memory if necessary.
     ///
     /// # Errors
     /// THROTTLED, if no earlier call holds memory or none finishes in time.
-    pub(super) async fn room(
+    pub(super) async fn reserve(
         &mut self,
         queues: &Queues,
         messages: &[Publication],
         targets: usize,
         deadline: Instant,
     ) -> Result<(usize, Share), Error> {
-        let Some(holders) = &self.holders else { return queues.share(messages, targets) };
+        let Some(holders) = &self.holders else { return queues.reserve_publish(messages, targets) };
         let mut ends = holders.subscribe();
         loop {
             // Read the count before the attempt, so that no later release is missed.
             let others = *ends.borrow_and_update();
-            match queues.share(messages, targets) {
-                Ok(room) => {
+            match queues.reserve_publish(messages, targets) {
+                Ok(reserve) => {
                     holders.send_modify(|holders| *holders += 1);
                     self.holds = true;
-                    return Ok(room);
+                    return Ok(reserve);
                 }
                 Err(full) if others == 0 => return Err(full),
                 Err(full) => {
@@ -112,7 +112,7 @@ impl Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for PublishTicket {
     fn drop(&mut self) {
         if let Some(holders) = self.holders.as_ref().filter(|_| self.holds) {
             holders.send_modify(|holders| *holders -= 1);

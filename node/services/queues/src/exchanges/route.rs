@@ -1,11 +1,11 @@
 //! Routes a message through any exchange: a default one, a built-in one or a declared one.
 
-use kontiki_shards::filters::Turn;
+use kontiki_shards::filters::YieldBudget;
 use kontiki_shards::{Error, Kind};
 use kontiki_state::catalog::{Catalog, Exchange, ParameterKey, host};
 use kontiki_storage::id::TopicId;
 
-use crate::exchanges::compiled::{Content, Ways};
+use crate::exchanges::compiled::{Content, Destinations};
 use crate::state::Queues;
 
 impl Queues {
@@ -18,30 +18,30 @@ impl Queues {
         exchange: &str,
         keys: &[&str],
         content: Content<'_>,
-        turn: &mut Turn,
-    ) -> Result<Ways, Error> {
+        turn: &mut YieldBudget,
+    ) -> Result<Destinations, Error> {
         if host::local(exchange).is_empty() {
-            let mut queues: Vec<TopicId> = self.node.catalog.look(|catalog| {
-                keys.iter().filter_map(|key| named(catalog, exchange, key)).collect()
+            let mut queues: Vec<TopicId> = self.node.catalog.read(|catalog| {
+                keys.iter().filter_map(|key| route_default(catalog, exchange, key)).collect()
             });
             queues.sort_unstable();
             queues.dedup();
-            return Ok(Ways { queues, filter_errors: 0 });
+            return Ok(Destinations { queues, filter_errors: 0 });
         }
         match self.exchanges.route(exchange, keys, content, turn).await {
             // A built-in exchange is not in the table until its first binding.
             Err(error)
                 if error.kind == Kind::NotFound && Exchange::built_in(exchange).is_some() =>
             {
-                Ok(Ways::default())
+                Ok(Destinations::default())
             }
-            ways => ways,
+            result => result,
         }
     }
 }
 
 /// Routes a key through a default exchange. Only those of virtual hosts route to streams.
-fn named(catalog: &Catalog, exchange: &str, key: &str) -> Option<TopicId> {
+fn route_default(catalog: &Catalog, exchange: &str, key: &str) -> Option<TopicId> {
     let Some(host) = host::of_default_exchange(exchange) else {
         return catalog.topic_named(key).filter(|it| it.queue.is_some()).map(|it| it.topic);
     };

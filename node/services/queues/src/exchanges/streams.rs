@@ -1,13 +1,13 @@
 //! Appends published messages and dead letters to a topic that is bound to an exchange.
 
 use kontiki_shards::batch::{self, Record};
-use kontiki_shards::{Error, Place, ProposeOptions, Retries};
+use kontiki_shards::{Error, PartitionLocation, ProposeOptions, Retries};
 use kontiki_state::partition::{self, Append};
 use kontiki_state::shard::{self, decode_outcome};
 use kontiki_storage::id::Offset;
 use tokio::time::{Instant, timeout_at};
 
-use crate::message::{Outgoing, Sent};
+use crate::message::{NewMessage, SendOutcome};
 use crate::receipt::Ids;
 use crate::state::Queues;
 
@@ -15,12 +15,12 @@ impl Queues {
     /// Appends messages as one batch. Their order is fixed when this function returns.
     pub(super) fn append(
         &self,
-        place: Place,
-        messages: Vec<Outgoing>,
+        place: PartitionLocation,
+        messages: Vec<NewMessage>,
         deadline: Instant,
-    ) -> impl Future<Output = Result<Vec<Sent>, Error>> + Send + use<> {
+    ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + Send + use<> {
         let timestamp_ms = self.node.timestamp_ms();
-        let record = |Outgoing { key, body, headers, .. }| Record {
+        let record = |NewMessage { key, body, headers, .. }| Record {
             key,
             value: Some(body),
             headers,
@@ -33,30 +33,33 @@ impl Queues {
     /// Appends records as one batch. Their order is fixed when this function returns.
     pub(crate) fn append_records(
         &self,
-        place: Place,
+        place: PartitionLocation,
         records: Vec<&Record>,
         deadline: Instant,
-    ) -> impl Future<Output = Result<Vec<Sent>, Error>> + Send + use<> {
+    ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + Send + use<> {
         let count = records.len() as u64;
         let settings = self.node.catalog.settings_of(place.topic);
-        let batch = batch::own(records, &self.node.options.produce, &settings);
+        let batch = batch::build_for_topic(records, &self.node.options.produce, &settings);
         let partition = place.partition;
         let proposed = batch.map(|(header, payload)| {
             let append = Append { partition, payload: 0, header, leader_term: None };
             let command = shard::Command::from(self.node.append_command(append)).encode();
-            let options = ProposeOptions::applied_by(deadline).of(Retries::Unsafe);
+            let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Unsafe);
             self.node.router.propose(place.shard, command, vec![payload], options)
         });
         async move {
             let mut proposed = proposed?;
-            let answer = timeout_at(deadline, &mut proposed).await;
-            let reply = decode_outcome(&answer.unwrap_or_else(|_| Err(proposed.late()))?)??;
+            let result = timeout_at(deadline, &mut proposed).await;
+            let reply =
+                decode_outcome(&result.unwrap_or_else(|_| Err(proposed.timeout_error()))?)??;
             let shard::Reply::Partition(partition::Reply::Appended(appended)) = reply else {
                 return Err(Error::internal(format!("unexpected reply to Append: {reply:?}")));
             };
             let ids = Ids::without_eras(partition);
             let id = |number| ids.message_id(Offset(appended.base_offset.0 + number));
-            Ok((0..count).map(|number| Sent { message_id: id(number), duplicate: false }).collect())
+            Ok((0..count)
+                .map(|number| SendOutcome { message_id: id(number), duplicate: false })
+                .collect())
         }
     }
 }

@@ -8,32 +8,32 @@
 //! The outbox is processed in order and never blocks for long: messages that cannot be transferred
 //! are parked, as are later ones for the same target. Each target thus gets messages in order.
 
-mod give;
 mod parked;
 mod plan;
+mod transfer;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use kontiki_raft::Shard;
-use kontiki_shards::{Code, Error, Kind, leads};
+use kontiki_shards::{Code, Error, Kind, is_ready_leader};
 use kontiki_state::catalog::FeatureLevel;
-pub(super) use kontiki_state::queue::read::NOWHERE;
-use kontiki_state::queue::read::{self as rows, Outgoing};
+pub(super) use kontiki_state::queue::read::MISSING_TARGET;
+use kontiki_state::queue::read::{self as rows, OutboxRow};
 use kontiki_state::queue::{
-    Command, History, Park, QueueSettings, RedriveSpec, Reply, Shared, Transfer,
+    Command, FailureHistory, Park, QueueSettings, RedriveSpec, Reply, Shared, Transfer,
 };
 use kontiki_storage::id::{PartitionId, TopicId};
 use tokio::time::Instant;
 
-pub(super) use self::parked::{From, one as one_parked};
-use crate::lookup::misunderstood;
-use crate::outbox::plan::Told;
+pub(super) use self::parked::{ParkedCursor, retry_parked as one_parked};
+use crate::lookup::unexpected_reply;
+use crate::outbox::plan::DeadLetterHeaders;
 use crate::state::Queues;
 
 /// Maximum number of messages that one command transfers.
-pub(super) const MOVED_AT_ONCE: usize = 256;
+pub(super) const TRANSFER_BATCH_MAX: usize = 256;
 
 /// The source queue of a transfer.
 struct Source<'a> {
@@ -48,7 +48,7 @@ struct Source<'a> {
 
 /// The destination of a transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Goal {
+enum TransferGoal {
     Queue(String),
     Exchange {
         name: String,
@@ -60,18 +60,18 @@ enum Goal {
 
 /// A message to transfer, with its failure history if one was recorded.
 #[derive(Debug, Clone)]
-struct Leaving {
+struct OutboxMessage {
     /// The message's sequence in the outbox, or its number among the parked messages.
     number: u64,
     /// The sequence or number by which the target deduplicates the message.
-    known_as: u64,
-    outgoing: Outgoing,
-    history: Option<History>,
+    dedup_number: u64,
+    outgoing: OutboxRow,
+    history: Option<FailureHistory>,
 }
 
 /// The destination and transfer options that a group of messages shares.
-struct Way {
-    goal: Goal,
+struct TransferRoute {
+    goal: TransferGoal,
     /// The target that the messages are parked for; `None`: they are in the outbox.
     parked: Option<PartitionId>,
     /// Whether targets deduplicate the messages by parked number instead of outbox sequence.
@@ -83,10 +83,10 @@ struct Way {
 }
 
 /// Consecutive messages with the same destination and the same `kind`.
-struct Same<K> {
-    goal: Goal,
+struct MessageGroup<K> {
+    goal: TransferGoal,
     edits: BTreeMap<u64, RedriveSpec>,
-    messages: Vec<Leaving>,
+    messages: Vec<OutboxMessage>,
     kind: K,
 }
 
@@ -106,22 +106,24 @@ impl Step {
 }
 
 /// Transfers or parks the messages at the head of a queue's outbox.
-pub(super) async fn one(
+pub(super) async fn transfer_head(
     queues: &Arc<Queues>,
     shard: &Shard,
     queue: PartitionId,
 ) -> Result<Step, Error> {
     let Some(source) = Source::of(queues, shard, queue) else { return Ok(Step::default()) };
-    let Some((way, messages)) = source.head()? else { return Ok(Step::default()) };
-    if let Some(target) = source.is_behind(queues, &way, &messages[0].outgoing)? {
-        return source.park(queues, &way, &messages, vec![target], None).await;
+    let Some((route, messages)) = source.head()? else { return Ok(Step::default()) };
+    if let Some(target) = source.blocked_by(queues, &route, &messages[0].outgoing)? {
+        return source.park(queues, &route, &messages, vec![target], None).await;
     }
     let head = messages[0].clone();
-    let done = plan::bring(queues, &source, &way, messages.clone(), Told::Everything).await;
+    let done =
+        plan::transfer_batch(queues, &source, &route, messages.clone(), DeadLetterHeaders::Add)
+            .await;
     let Err(error) = done else { return done };
-    match &way.goal {
-        Goal::Queue(name) if head.outgoing.transfer.wanted().is_some() => {
-            let left = if is_gone(queues, name, &error).await? {
+    match &route.goal {
+        TransferGoal::Queue(name) if head.outgoing.transfer.explicit_target().is_some() => {
+            let returned = if is_gone(queues, name, &error).await? {
                 messages
             } else if error.kind == Kind::Invalid {
                 vec![head]
@@ -129,24 +131,24 @@ pub(super) async fn one(
                 return Err(error);
             };
             tracing::warn!(
-                queue = source.name, target = name, offset = %left[0].outgoing.offset, %error,
+                queue = source.name, target = name, offset = %returned[0].outgoing.offset, %error,
                 "redrive target is missing or rejects the messages; returning them to the source"
             );
-            let way = Way { goal: Goal::Back, ..way };
-            plan::bring(queues, &source, &way, left, Told::Nothing).await
+            let route = TransferRoute { goal: TransferGoal::Back, ..route };
+            plan::transfer_batch(queues, &source, &route, returned, DeadLetterHeaders::Omit).await
         }
-        _ if is_missing(&error) && queues.node.is_at(FeatureLevel::PARKING) => {
+        _ if is_missing(&error) && queues.node.supports(FeatureLevel::PARKING) => {
             tracing::warn!(
                 queue = source.name, %error,
                 "dead-letter destination does not exist; keeping the messages until it does"
             );
-            source.park(queues, &way, &messages, vec![NOWHERE], None).await
+            source.park(queues, &route, &messages, vec![MISSING_TARGET], None).await
         }
         // Retry without dead-letter headers: the record is then no larger than when it was sent.
         _ if error.kind == Kind::Invalid => {
-            plan::bring(queues, &source, &way, vec![head], Told::Nothing).await
+            plan::transfer_batch(queues, &source, &route, vec![head], DeadLetterHeaders::Omit).await
         }
-        Goal::Queue(_) | Goal::Exchange { .. } | Goal::Back => Err(error),
+        TransferGoal::Queue(_) | TransferGoal::Exchange { .. } | TransferGoal::Back => Err(error),
     }
 }
 
@@ -161,8 +163,8 @@ async fn is_gone(queues: &Queues, name: &str, error: &Error) -> Result<bool, Err
         return Ok(false);
     }
     // The local copy of the catalog may be stale, so confirm with the catalog's leader.
-    let deadline = Instant::now() + crate::limits::ASKED;
-    match queues.node.known_topic(name, deadline, |topic| topic.queue.is_some()).await {
+    let deadline = Instant::now() + crate::limits::STEP_TIMEOUT;
+    match queues.node.with_current_topic(name, deadline, |topic| topic.queue.is_some()).await {
         Ok(is_queue) => Ok(!is_queue),
         Err(gone) if gone.kind == Kind::NotFound => Ok(true),
         Err(other) => Err(other),
@@ -172,10 +174,10 @@ async fn is_gone(queues: &Queues, name: &str, error: &Error) -> Result<bool, Err
 impl<'a> Source<'a> {
     /// `None`: another node leads the queue now, or it is not in the local catalog (yet).
     fn of(queues: &Queues, shard: &'a Shard, queue: PartitionId) -> Option<Self> {
-        if !leads(shard) {
+        if !is_ready_leader(shard) {
             return None;
         }
-        queues.node.catalog.look(|catalog| {
+        queues.node.catalog.read(|catalog| {
             let found = catalog.topic(catalog.partition(queue)?.topic)?;
             let (name, settings) = (found.name.clone(), found.queue.clone()?);
             let is_deleted = !found.is_active();
@@ -184,27 +186,28 @@ impl<'a> Source<'a> {
     }
 
     /// Returns the messages at the head of the outbox that have the same destination.
-    fn head(&self) -> Result<Option<(Way, Vec<Leaving>)>, Error> {
+    fn head(&self) -> Result<Option<(TransferRoute, Vec<OutboxMessage>)>, Error> {
         let (view, space) = self.shard.view();
         let Some(state) = rows::queue(view.as_ref(), space, self.queue)? else { return Ok(None) };
-        let outbox = rows::outbox(view.as_ref(), space, self.queue, &state, MOVED_AT_ONCE)?;
+        let outbox = rows::outbox(view.as_ref(), space, self.queue, &state, TRANSFER_BATCH_MAX)?;
         let messages = outbox.into_iter().map(|(number, outgoing)| {
-            let is_wanted = outgoing.transfer.wanted().is_some();
-            (Leaving { number, known_as: number, outgoing, history: None }, is_wanted)
+            let is_manual = outgoing.transfer.explicit_target().is_some();
+            (OutboxMessage { number, dedup_number: number, outgoing, history: None }, is_manual)
         });
-        let same = self.same_way(messages.collect())?;
-        Ok(same.map(|Same { goal, edits, messages, .. }| {
-            let way = Way { goal, parked: None, renumbered: false, shared: false, edits };
-            (way, messages)
+        let same = self.leading_group(messages.collect())?;
+        Ok(same.map(|MessageGroup { goal, edits, messages, .. }| {
+            let route =
+                TransferRoute { goal, parked: None, renumbered: false, shared: false, edits };
+            (route, messages)
         }))
     }
 
     /// Returns the leading messages that have the same destination and kind, with the failure
     /// history and header edits needed to build their records.
-    fn same_way<K: PartialEq + Copy>(
+    fn leading_group<K: PartialEq + Copy>(
         &self,
-        messages: Vec<(Leaving, K)>,
-    ) -> Result<Option<Same<K>>, Error> {
+        messages: Vec<(OutboxMessage, K)>,
+    ) -> Result<Option<MessageGroup<K>>, Error> {
         let (queue, (view, space)) = (self.queue, self.shard.view());
         let Some((head, kind)) = messages.first() else { return Ok(None) };
         // Messages without a destination are dropped; a tick does that for those in the outbox.
@@ -229,37 +232,39 @@ impl<'a> Source<'a> {
             }
             same.push(message);
         }
-        Ok(Some(Same { goal, edits, messages: same, kind }))
+        Ok(Some(MessageGroup { goal, edits, messages: same, kind }))
     }
 
-    fn goal(&self, outgoing: &Outgoing) -> Option<Goal> {
-        if let Some(target) = outgoing.transfer.wanted() {
-            return Some(Goal::Queue(target.to_owned()));
+    fn goal(&self, outgoing: &OutboxRow) -> Option<TransferGoal> {
+        if let Some(target) = outgoing.transfer.explicit_target() {
+            return Some(TransferGoal::Queue(target.to_owned()));
         }
         let QueueSettings { dead_letter, dead_letter_exchange, .. } = self.settings.as_ref();
         let exchange = || {
             let key = self.settings.dead_letter_routing_key.clone();
-            dead_letter_exchange.clone().map(|name| Goal::Exchange { name, key })
+            dead_letter_exchange.clone().map(|name| TransferGoal::Exchange { name, key })
         };
-        match dead_letter.clone().map(Goal::Queue).or_else(exchange) {
-            Some(Goal::Queue(name)) if self.is_deleted && name == self.name => Some(Goal::Back),
-            None if self.is_deleted => Some(Goal::Back),
+        match dead_letter.clone().map(TransferGoal::Queue).or_else(exchange) {
+            Some(TransferGoal::Queue(name)) if self.is_deleted && name == self.name => {
+                Some(TransferGoal::Back)
+            }
+            None if self.is_deleted => Some(TransferGoal::Back),
             goal => goal,
         }
     }
 
     /// Returns the target for which outbox messages must be parked because earlier messages are
     /// already parked for it.
-    fn is_behind(
+    fn blocked_by(
         &self,
         queues: &Queues,
-        way: &Way,
-        head: &Outgoing,
+        route: &TransferRoute,
+        head: &OutboxRow,
     ) -> Result<Option<PartitionId>, Error> {
-        if head.transfer.wanted().is_none() && self.has_parked(NOWHERE)? {
-            return Ok(Some(NOWHERE));
+        if head.transfer.explicit_target().is_none() && self.has_parked(MISSING_TARGET)? {
+            return Ok(Some(MISSING_TARGET));
         }
-        let Goal::Queue(name) = &way.goal else { return Ok(None) };
+        let TransferGoal::Queue(name) = &route.goal else { return Ok(None) };
         let Ok((place, _)) = queues.queue(name) else { return Ok(None) };
         Ok(self.has_parked(place.partition)?.then_some(place.partition))
     }
@@ -278,24 +283,24 @@ impl<'a> Source<'a> {
     async fn park(
         &self,
         queues: &Arc<Queues>,
-        way: &Way,
-        messages: &[Leaving],
+        route: &TransferRoute,
+        messages: &[OutboxMessage],
         targets: Vec<PartitionId>,
         shared: Option<Shared>,
     ) -> Result<Step, Error> {
         let (Some(first), Some(last)) = (messages.first(), messages.last()) else {
             return Ok(Step::default());
         };
-        let (first, through, from) = (first.number, last.number, way.parked);
+        let (first, through, from) = (first.number, last.number, route.parked);
         let park = Park { queue: self.queue, from, first, through, targets, shared };
-        let deadline = Instant::now() + crate::limits::ASKED;
-        let asked =
-            queues.node.ask_queue(self.shard.id(), Command::Park(park), Vec::new(), deadline);
-        let reply = asked.await?;
+        let deadline = Instant::now() + crate::limits::STEP_TIMEOUT;
+        let proposal =
+            queues.node.call_queue(self.shard.id(), Command::Park(park), Vec::new(), deadline);
+        let reply = proposal.await?;
         if matches!(reply, Reply::Diverted { .. }) {
             Ok(Step { more: true, parked: true })
         } else {
-            Err(misunderstood(&reply))
+            Err(unexpected_reply(&reply))
         }
     }
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch::Record;
-use kontiki_shards::filters::Turn;
-use kontiki_shards::wire::Delivered;
-use kontiki_shards::{Error, Place};
+use kontiki_shards::filters::YieldBudget;
+use kontiki_shards::wire::DeliveredMessage;
+use kontiki_shards::{Error, PartitionLocation};
 use kontiki_state::queue::Transfer;
 use kontiki_storage::id::{PartitionId, TopicId};
 use tokio::time::Instant;
@@ -17,16 +17,16 @@ use crate::envelope::{bare, unchanged};
 use crate::exchanges::compiled::Content;
 use crate::exchanges::keys;
 use crate::exchanges::keys::{EXCHANGE, ROUTING_KEY};
-use crate::limits::ASKED;
-use crate::lookup::{Destination, destination, unknown};
-use crate::outbox::{Goal, Leaving, Source, Step, Way, give};
+use crate::limits::STEP_TIMEOUT;
+use crate::lookup::{Destination, destination, unknown_queue};
+use crate::outbox::{OutboxMessage, Source, Step, TransferGoal, TransferRoute, transfer};
 use crate::path::Path;
 use crate::receive::records_of;
-use crate::send::asked;
+use crate::send::priority_and_group;
 use crate::state::Queues;
 
 /// Maximum bytes of messages that one command transfers.
-const MOVED_BYTES: usize = 1 << 20;
+const TRANSFER_BYTES_MAX: usize = 1 << 20;
 /// Upper bound on the size of a record batch without its records.
 const BATCH_BYTES: usize = 128;
 /// Headers with the exchange and routing key of a message before its first move.
@@ -37,16 +37,16 @@ const ORIGINAL_CC: &str = "kontiki.dlq.original-cc";
 
 /// Whether a transfer adds dead-letter headers to its messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Told {
-    Everything,
-    Nothing,
+pub(super) enum DeadLetterHeaders {
+    Add,
+    Omit,
 }
 
 /// A queue or stream that receives transferred messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Target {
     pub(super) name: String,
-    pub(super) place: Place,
+    pub(super) place: PartitionLocation,
     /// Whether the target uses message groups (FIFO or fair groups).
     pub(super) grouped: bool,
     /// Whether the target is a topic, which does not deduplicate a retried transfer.
@@ -55,39 +55,40 @@ pub(super) struct Target {
 }
 
 /// Consecutive messages that have the same targets.
-pub(super) struct Run {
-    pub(super) messages: Vec<(Leaving, Record)>,
+pub(super) struct TransferBatch {
+    pub(super) messages: Vec<(OutboxMessage, Record)>,
     /// Empty: the messages are dropped.
     pub(super) targets: Vec<Target>,
     /// Whether all targets were excluded because the messages would form a dead-letter cycle.
-    pub(super) goes_round: bool,
+    pub(super) is_cycle: bool,
 }
 
 /// Transfers as many of the leading messages as fit in one batch to the same targets.
-pub(super) async fn bring(
+pub(super) async fn transfer_batch(
     queues: &Arc<Queues>,
     source: &Source<'_>,
-    way: &Way,
-    messages: Vec<Leaving>,
-    told: Told,
+    route: &TransferRoute,
+    messages: Vec<OutboxMessage>,
+    mode: DeadLetterHeaders,
 ) -> Result<Step, Error> {
-    let loaded = load(queues, source, way, messages, told).await?;
+    let loaded = load(queues, source, route, messages, mode).await?;
     // A stale copy of the catalog may lack bindings.
-    queues.node.ensure_current_catalog(Instant::now() + ASKED).await?;
-    let mut run = plan(queues, source, way, loaded.clone()).await?;
-    if run.targets.is_empty() && !run.goes_round {
+    queues.node.ensure_current_catalog(Instant::now() + STEP_TIMEOUT).await?;
+    let mut run = plan(queues, source, route, loaded.clone()).await?;
+    if run.targets.is_empty() && !run.is_cycle {
         // Before dropping messages, make sure that the local catalog is up to date.
-        queues.node.catalog_barrier(Instant::now() + ASKED).await?;
-        run = plan(queues, source, way, loaded).await?;
+        queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
+        run = plan(queues, source, route, loaded).await?;
     }
     let targets: Vec<PartitionId> = run.targets.iter().map(|one| one.place.partition).collect();
-    match way.parked {
+    match route.parked {
         // The destination has changed: park the messages for the new targets.
         Some(parked) if !targets.is_empty() && targets != [parked] => {
-            let messages: Vec<Leaving> = run.messages.into_iter().map(|(one, _)| one).collect();
-            source.park(queues, way, &messages, targets, None).await
+            let messages: Vec<OutboxMessage> =
+                run.messages.into_iter().map(|(one, _)| one).collect();
+            source.park(queues, route, &messages, targets, None).await
         }
-        Some(_) | None => give::deliver(queues, source, way, run).await,
+        Some(_) | None => transfer::deliver(queues, source, route, run).await,
     }
 }
 
@@ -95,28 +96,28 @@ pub(super) async fn bring(
 async fn load(
     queues: &Arc<Queues>,
     source: &Source<'_>,
-    way: &Way,
-    messages: Vec<Leaving>,
-    told: Told,
-) -> Result<Vec<(Leaving, Record)>, Error> {
-    let delivered: Vec<Delivered> = messages
+    route: &TransferRoute,
+    messages: Vec<OutboxMessage>,
+    mode: DeadLetterHeaders,
+) -> Result<Vec<(OutboxMessage, Record)>, Error> {
+    let delivered: Vec<DeliveredMessage> = messages
         .iter()
-        .map(|Leaving { outgoing, .. }| Delivered {
+        .map(|OutboxMessage { outgoing, .. }| DeliveredMessage {
             offset: outgoing.offset.0,
             lease: 0,
             until_ms: 0,
             acquired: outgoing.message.acquired,
             failed: outgoing.message.failed,
             append_time_ms: 0,
-            standing: 0,
+            state: 0,
             payload: 0,
             number: 0,
             first_ms: None,
         })
         .collect();
-    let (deadline, queue) = (Instant::now() + ASKED, source.queue);
+    let (deadline, queue) = (Instant::now() + STEP_TIMEOUT, source.queue);
     let loaded =
-        crate::serve::load_here(&queues.node, source.shard, deadline, queue, delivered).await;
+        crate::serve::load_local(&queues.node, source.shard, deadline, queue, delivered).await;
     let (found, payloads) = loaded?;
     if found.len() != messages.len() {
         return Err(Error::internal("records of outbox messages not found"));
@@ -124,20 +125,20 @@ async fn load(
     let records = records_of(&found, &payloads)?;
     let ids = queues.ids(queue);
     let wrapped = messages.into_iter().zip(records).map(|(message, record)| {
-        let Leaving { outgoing, history, .. } = &message;
+        let OutboxMessage { outgoing, history, .. } = &message;
         let edits = match outgoing.transfer {
-            Transfer::Redriven { redrive, .. } => way.edits.get(&redrive),
+            Transfer::Redriven { redrive, .. } => route.edits.get(&redrive),
             Transfer::Rejected
             | Transfer::Expired
             | Transfer::MaxLength
             | Transfer::AttemptsExhausted
             | Transfer::Diverted { .. } => None,
         };
-        let record = match (told, &way.goal) {
-            (_, Goal::Back) => unchanged(record),
-            (Told::Nothing, _) => bare(record),
-            (Told::Everything, goal) => {
-                let direct = matches!(goal, Goal::Queue(_));
+        let record = match (mode, &route.goal) {
+            (_, TransferGoal::Back) => unchanged(record),
+            (DeadLetterHeaders::Omit, _) => bare(record),
+            (DeadLetterHeaders::Add, goal) => {
+                let direct = matches!(goal, TransferGoal::Queue(_));
                 envelope(&source.name, &ids, direct, outgoing, history.as_ref(), edits, record)
             }
         };
@@ -150,44 +151,44 @@ async fn load(
 async fn plan(
     queues: &Queues,
     source: &Source<'_>,
-    way: &Way,
-    loaded: Vec<(Leaving, Record)>,
-) -> Result<Run, Error> {
-    let mut run = Run { messages: Vec::new(), targets: Vec::new(), goes_round: false };
+    route: &TransferRoute,
+    loaded: Vec<(OutboxMessage, Record)>,
+) -> Result<TransferBatch, Error> {
+    let mut run = TransferBatch { messages: Vec::new(), targets: Vec::new(), is_cycle: false };
     let mut sum = BATCH_BYTES;
-    let mut turn = Turn::default();
+    let mut turn = YieldBudget::default();
     // All messages have the same target, unless an exchange routes them.
-    let fixed = match &way.goal {
-        _ if way.shared => None,
-        Goal::Queue(name) => Some((queues.queue(name)?.0.topic, name)),
-        Goal::Back if source.is_deleted => None,
-        Goal::Back => Some((source.topic, &source.name)),
-        Goal::Exchange { .. } => None,
+    let fixed = match &route.goal {
+        _ if route.shared => None,
+        TransferGoal::Queue(name) => Some((queues.queue(name)?.0.topic, name)),
+        TransferGoal::Back if source.is_deleted => None,
+        TransferGoal::Back => Some((source.topic, &source.name)),
+        TransferGoal::Exchange { .. } => None,
     };
-    let fixed = fixed.map(|(topic, name)| target(queues, topic).ok_or_else(|| unknown(name)));
+    let fixed = fixed.map(|(topic, name)| target(queues, topic).ok_or_else(|| unknown_queue(name)));
     let fixed = fixed.transpose()?;
     for (message, mut record) in loaded {
         let is_first = run.messages.is_empty();
-        let own = way.parked.filter(|_| way.shared).and_then(|queue| target_at(queues, queue));
+        let own = route.parked.filter(|_| route.shared).and_then(|queue| target_at(queues, queue));
         let mut targets: Vec<Target> = fixed.iter().cloned().chain(own).collect();
-        if let Goal::Exchange { name, key } = &way.goal {
-            let keys = stamp(source, (name, key.as_deref()), &mut record);
-            if !way.shared {
+        if let TransferGoal::Exchange { name, key } = &route.goal {
+            let keys = set_routing_headers(source, (name, key.as_deref()), &mut record);
+            if !route.shared {
                 targets = routed(queues, source, (name, &keys), &record, &mut turn).await?;
             }
         }
-        let led = targets.len();
-        if message.outgoing.transfer.wanted().is_none() {
+        let routed_count = targets.len();
+        if message.outgoing.transfer.explicit_target().is_none() {
             let path = Path::of(&record.headers);
-            targets.retain(|target| !path.goes_round(&target.name));
+            targets.retain(|target| !path.is_cycle(&target.name));
         }
-        let goes_round = targets.is_empty() && led > 0;
-        if !is_first && (targets != run.targets || goes_round != run.goes_round) {
+        let is_cycle = targets.is_empty() && routed_count > 0;
+        if !is_first && (targets != run.targets || is_cycle != run.is_cycle) {
             break;
         }
-        (run.targets, run.goes_round) = (targets, goes_round);
+        (run.targets, run.is_cycle) = (targets, is_cycle);
         let limit = run.targets.iter().map(|target| target.bytes_max).min();
-        let limit = limit.map_or(MOVED_BYTES, |limit| limit.min(MOVED_BYTES));
+        let limit = limit.map_or(TRANSFER_BYTES_MAX, |limit| limit.min(TRANSFER_BYTES_MAX));
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         sum += BatchBuilder::record_bytes_max(key, value, &record.headers);
         if !is_first && sum > limit {
@@ -208,12 +209,12 @@ fn target(queues: &Queues, topic: TopicId) -> Option<Target> {
 /// Looks up a target by its partition.
 fn target_at(queues: &Queues, queue: PartitionId) -> Option<Target> {
     let topic =
-        queues.node.catalog.look(|catalog| catalog.partition(queue).map(|found| found.topic));
+        queues.node.catalog.read(|catalog| catalog.partition(queue).map(|found| found.topic));
     topic.and_then(|topic| target(queues, topic))
 }
 
 /// Sets a record's headers for routing through an exchange. Returns the routing keys to use.
-fn stamp(
+fn set_routing_headers(
     source: &Source<'_>,
     (exchange, key): (&str, Option<&str>),
     record: &mut Record,
@@ -224,7 +225,7 @@ fn stamp(
     if key.is_some() {
         retire_cc(&mut record.headers);
     }
-    let cc = keys::kept(&record.headers);
+    let cc = keys::cc_keys(&record.headers);
     let key = key.map(str::to_owned).or(published).unwrap_or_else(|| source.name.clone());
     for (name, original) in [(EXCHANGE, ORIGINAL_EXCHANGE), (ROUTING_KEY, ORIGINAL_ROUTING_KEY)] {
         let is = |header: &Header, name: &str| header.name == name.as_bytes();
@@ -246,21 +247,21 @@ async fn routed(
     source: &Source<'_>,
     (exchange, keys): (&str, &[String]),
     record: &Record,
-    turn: &mut Turn,
+    turn: &mut YieldBudget,
 ) -> Result<Vec<Target>, Error> {
     let content = Content {
         headers: &record.headers,
         key: record.key.as_deref(),
         body: record.value.as_deref().unwrap_or_default(),
         timestamp_ms: record.timestamp_ms,
-        priority: asked(&record.headers).0.unwrap_or(0),
+        priority: priority_and_group(&record.headers).0.unwrap_or(0),
     };
     let all: Vec<&str> = keys.iter().map(String::as_str).collect();
-    let ways = queues.route(exchange, &all, content, turn).await?;
-    queues.metrics.binding_filter_errors.inc_by(ways.filter_errors);
+    let matched = queues.route(exchange, &all, content, turn).await?;
+    queues.metrics.binding_filter_errors.inc_by(matched.filter_errors);
     // Exclude the source queue unless its settings allow it: the message would loop forever.
     let to_self = source.settings.rejected_may_return;
-    let others = ways.queues.into_iter().filter(|queue| to_self || *queue != source.topic);
+    let others = matched.queues.into_iter().filter(|queue| to_self || *queue != source.topic);
     Ok(others.filter_map(|queue| target(queues, queue)).collect())
 }
 

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn an_invalid_address_is_rejected() {
         let token = "000102030405060708090a0b0c0d0e0f";
         for wrong in [
             "",

@@ -8,14 +8,14 @@ use kontiki_shards::memory::Share;
 use tokio::sync::mpsc;
 
 use crate::requests::address::Address;
-use crate::requests::waiting::{Answer, PROBE, Token};
+use crate::requests::callers::{PROBE, ReplyMessage, Token};
 use crate::state::Queues;
 
 /// A reply address on this node and its buffered replies. The address is valid until dropped.
 pub struct Mailbox {
     queues: Arc<Queues>,
     token: Token,
-    replies: mpsc::Receiver<(Answer, Share)>,
+    replies: mpsc::Receiver<(ReplyMessage, Share)>,
 }
 
 impl Mailbox {
@@ -26,7 +26,7 @@ impl Mailbox {
     }
 
     /// Waits for the next reply. Dropping this future loses none.
-    pub async fn next(&mut self) -> Answer {
+    pub async fn next(&mut self) -> ReplyMessage {
         self.replies.recv().await.expect("the sender is kept until the mailbox is dropped").0
     }
 }
@@ -49,7 +49,8 @@ impl Queues {
     /// Whether a caller or a mailbox can be reached at this address.
     pub async fn is_awaited(&self, reply_to: &str) -> bool {
         let Ok(Address::Caller { node, token }) = Address::parse(reply_to) else { return false };
-        let probe = Answer { headers: vec![Header::new(PROBE, "")], ..Answer::default() };
-        self.answer(node, token, probe).await.is_ok()
+        let probe =
+            ReplyMessage { headers: vec![Header::new(PROBE, "")], ..ReplyMessage::default() };
+        self.message(node, token, probe).await.is_ok()
     }
 }

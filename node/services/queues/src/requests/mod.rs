@@ -5,9 +5,9 @@
 //! reply and forwards it. Callers are in memory only: if their node fails, they must retry.
 
 mod address;
-mod asked;
+pub(crate) mod callers;
+mod guard;
 mod mailbox;
-pub(crate) mod waiting;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +20,11 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 
-use crate::message::{EXPIRES_AT, Outgoing};
+use crate::message::{EXPIRES_AT, NewMessage};
 use crate::requests::address::Address;
-use crate::requests::asked::Asked;
+pub use crate::requests::callers::ReplyMessage;
+use crate::requests::guard::RequestGuard;
 pub use crate::requests::mailbox::Mailbox;
-pub use crate::requests::waiting::Answer;
 use crate::send::Send;
 use crate::state::Queues;
 
@@ -41,11 +41,11 @@ pub struct Request {
     /// The queue to send the request to.
     pub queue: String,
     /// The message. Its time to live and reply headers are set by the broker.
-    pub message: Outgoing,
+    pub message: NewMessage,
     /// How long to wait for the reply.
     pub timeout: Duration,
     /// Memory reservation, held until the message is stored.
-    pub room: Option<Arc<Share>>,
+    pub reservation: Option<Arc<Share>>,
 }
 
 /// A reply to a request.
@@ -68,8 +68,8 @@ impl Queues {
     ///
     /// # Errors
     /// As [`Broker::send`]; too many pending requests on this node; or no reply in time.
-    pub async fn request(self: &Arc<Self>, request: Request) -> Result<Answer, Error> {
-        let Request { queue, mut message, timeout, mut room } = request;
+    pub async fn request(self: &Arc<Self>, request: Request) -> Result<ReplyMessage, Error> {
+        let Request { queue, mut message, timeout, mut reservation } = request;
         let timeout = timeout.min(Duration::from_millis(bounds::TIMEOUT_MS_MAX.into()));
         let deadline = Instant::now() + timeout;
         if self.node.is_stopping() {
@@ -78,7 +78,7 @@ impl Queues {
         let token = self.node.random();
         let correlation_id = format!("{:032x}", u128::from_be_bytes(self.node.random()));
         let retry_after_ms = self.node.options.requests.retry_after_ms;
-        let mut place = self.callers.begin(token, retry_after_ms)?;
+        let mut caller = self.callers.register(token, retry_after_ms)?;
         let address = Address::Caller { node: self.node.id, token };
         message.headers.push(Header::new(REPLY_TO, address.to_string()));
         message.headers.push(Header::new(CORRELATION_ID, correlation_id.clone()));
@@ -93,31 +93,31 @@ impl Queues {
         }
         let send = Send { queue: queue.clone(), messages: vec![message], timeout };
         // If the caller cancels, the guard withdraws the message so that no worker processes it.
-        let mut asked = Asked::new(self, at, Box::pin(self.send(send)));
+        let mut guard = RequestGuard::new(self, at, Box::pin(self.send(send)));
         // The send's error, if its outcome is unknown.
-        let mut unsure = None;
+        let mut unknown = None;
         let mut sent = false;
         loop {
             tokio::select! {
                 biased;
-                reply = &mut place.reply => {
+                reply = &mut caller.reply => {
                     let reply = reply.map_err(|_| Error::internal("reply channel closed"))?;
-                    asked.leave();
-                    return Ok(Answer { correlation_id, ..reply });
+                    guard.disarm();
+                    return Ok(ReplyMessage { correlation_id, ..reply });
                 }
-                done = asked.sent(), if !sent => {
+                done = guard.sent(), if !sent => {
                     sent = true;
-                    drop(room.take());
+                    drop(reservation.take());
                     match done {
                         Ok(()) => {}
                         // The message may have been stored, so a reply may still arrive.
-                        Err(error) if error.kind == Kind::Unknown => unsure = Some(error),
+                        Err(error) if error.kind == Kind::Unknown => unknown = Some(error),
                         Err(error) => return Err(error),
                     }
                 }
                 () = tokio::time::sleep_until(deadline) => {
-                    asked.leave();
-                    return Err(unsure.unwrap_or_else(|| no_reply(&queue, timeout, sent)));
+                    guard.disarm();
+                    return Err(unknown.unwrap_or_else(|| no_reply(&queue, timeout, sent)));
                 }
                 () = self.node.stopped() => return Err(abandoned(&queue)),
             }
@@ -142,9 +142,9 @@ impl Queues {
         }
         match address {
             Address::Caller { node, token } => {
-                let _share = self.node.take_write(bytes)?;
-                let answer = Answer { body, headers, error, correlation_id: String::new() };
-                self.answer(node, token, answer).await
+                let _share = self.node.reserve_write(bytes)?;
+                let answer = ReplyMessage { body, headers, error, correlation_id: String::new() };
+                self.message(node, token, answer).await
             }
             Address::Queue(queue) => {
                 let mut headers = headers;
@@ -154,7 +154,7 @@ impl Queues {
                 if let Some(error) = error {
                     headers.push(Header::new(REPLY_ERROR, error));
                 }
-                let message = Outgoing { body, headers, ..Outgoing::default() };
+                let message = NewMessage { body, headers, ..NewMessage::default() };
                 let timeout = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT.into());
                 let messages = vec![message];
                 let sent = self.send(Send { queue, messages, timeout }).await;
@@ -165,26 +165,31 @@ impl Queues {
 }
 
 impl Queues {
-    async fn answer(&self, node: NodeId, token: [u8; 16], answer: Answer) -> Result<(), Error> {
+    async fn message(
+        &self,
+        node: NodeId,
+        token: [u8; 16],
+        answer: ReplyMessage,
+    ) -> Result<(), Error> {
         if node == self.node.id {
             return self.callers.complete(token, answer);
         }
         // If the node has left the cluster, its callers are gone too.
-        let mut peer = self.node.router.peer(node).ok_or_else(waiting::nobody_waits)?;
-        let within = Duration::from_millis(self.node.options.route.timeout_ms);
-        let mut request = tonic::Request::new(waiting::pass_on(token, answer));
-        request.set_timeout(within);
-        let passed = tokio::time::timeout(within, peer.pass_reply(request)).await;
-        let why = match passed {
-            Ok(Ok(passed)) => {
-                let failure = passed.into_inner().failure;
+        let mut peer = self.node.router.peer(node).ok_or_else(callers::no_caller)?;
+        let timeout = Duration::from_millis(self.node.options.route.timeout_ms);
+        let mut request = tonic::Request::new(callers::forward_request(token, answer));
+        request.set_timeout(timeout);
+        let forwarded = tokio::time::timeout(timeout, peer.pass_reply(request)).await;
+        let cause = match forwarded {
+            Ok(Ok(forwarded)) => {
+                let failure = forwarded.into_inner().failure;
                 return failure.map_or(Ok(()), |failure| Err(failure.into()));
             }
             Ok(Err(status)) => status.message().to_owned(),
             Err(_) => "timed out".to_owned(),
         };
         let detail = format!(
-            "the caller's node {node} is unreachable ({why}), so the reply may not have arrived: \
+            "the caller's node {node} is unreachable ({cause}), so the reply may not have arrived: \
              it is safe to send the reply again"
         );
         Err(Error::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail))
@@ -192,7 +197,7 @@ impl Queues {
 }
 
 /// Returns the caller's deadline in milliseconds since 1970; `None`: not a request with a caller.
-pub(crate) fn waits_until(headers: &[Header]) -> Option<i64> {
+pub(crate) fn caller_deadline(headers: &[Header]) -> Option<i64> {
     let text = |name: &str| {
         let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;
         std::str::from_utf8(header.value.as_deref()?).ok()

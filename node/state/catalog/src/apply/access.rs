@@ -3,11 +3,11 @@
 use kontiki_storage::batch::WriteBatch;
 
 use crate::access::{
-    ADMINISTRATOR, Access, AccessKey, KEYS_MAX, Names, PRINCIPAL_BYTES_MAX, ROLES, ROLES_MAX,
-    RULES_MAX, Role, Rule, RuleRow, USERS_MAX, User, Who,
+    ADMINISTRATOR, Access, AccessKey, KEYS_MAX, PRINCIPAL_BYTES_MAX, ROLES, ROLES_MAX, RULES_MAX,
+    ResourceNames, Role, Rule, RuleRow, RuleSubject, USERS_MAX, User,
 };
 use crate::command::{AlterUser, CreateUser};
-use crate::rejection::{AccessRefusal, Rejection};
+use crate::rejection::{AccessRejection, Rejection};
 use crate::stamp::Stamp;
 use crate::{Catalog, Component, FeatureLevel, ParameterKey, Reply};
 
@@ -17,15 +17,18 @@ pub(super) fn create_user(
     create: &CreateUser,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let access = offered(catalog)?;
+    let access = require_access(catalog)?;
     check_name("user", &create.name)?;
-    let roles = roles(access, &create.roles)?;
-    if let Some(known) = access.user(&create.name) {
+    let roles = validate_roles(access, &create.roles)?;
+    if let Some(existing) = access.user(&create.name) {
         // Salt and keys are random, so equal credentials mean a retry of the same command.
-        if create.password.is_some() && known.password == create.password && known.roles == roles {
+        if create.password.is_some()
+            && existing.password == create.password
+            && existing.roles == roles
+        {
             return Ok(Reply::Done);
         }
-        return Err(exists("user", &create.name));
+        return Err(already_exists("user", &create.name));
     }
     check_count("users", access.users.len(), USERS_MAX)?;
     let user = User {
@@ -47,14 +50,14 @@ pub(super) fn alter_user(
     alter: &AlterUser,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let access = offered(catalog)?;
-    let known = access.user(&alter.name).ok_or_else(|| unknown("user", &alter.name))?;
-    let mut user = User::clone(known);
+    let access = require_access(catalog)?;
+    let existing = access.user(&alter.name).ok_or_else(|| not_found("user", &alter.name))?;
+    let mut user = User::clone(existing);
     if let Some(password) = &alter.password {
         user.password = Some(password.clone());
     }
-    if let Some(wanted) = &alter.roles {
-        user.roles = roles(access, wanted)?;
+    if let Some(requested) = &alter.roles {
+        user.roles = validate_roles(access, requested)?;
     }
     if let Some(disabled) = alter.disabled {
         user.disabled = disabled;
@@ -68,10 +71,10 @@ pub(super) fn alter_user(
         let before = user.keys.len();
         user.keys.retain(|key| key.id != *id);
         if user.keys.len() == before {
-            return Err(unknown("access key", id));
+            return Err(not_found("access key", id));
         }
     }
-    if user != **known {
+    if user != **existing {
         catalog.put_user(user, batch);
     }
     Ok(Reply::Done)
@@ -86,7 +89,7 @@ fn add_key(
 ) -> Result<(), Rejection> {
     match access.user_with_key(id) {
         Some(owner) if owner.name == user.name => return Ok(()),
-        Some(_) => return Err(exists("access key", id)),
+        Some(_) => return Err(already_exists("access key", id)),
         None => {}
     }
     check_count("access keys for this user", user.keys.len(), KEYS_MAX)?;
@@ -100,10 +103,11 @@ pub(super) fn delete_user(
     name: &str,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    offered(catalog)?.user(name).ok_or_else(|| unknown("user", name))?;
+    require_access(catalog)?.user(name).ok_or_else(|| not_found("user", name))?;
     catalog.remove_user(name, batch);
-    let theirs = |key: &ParameterKey| key.component == Component::Permission && key.name == name;
-    super::parameter::clear_where(catalog, theirs, batch);
+    let is_user_permission =
+        |key: &ParameterKey| key.component == Component::Permission && key.name == name;
+    super::parameter::clear_where(catalog, is_user_permission, batch);
     Ok(Reply::Done)
 }
 
@@ -113,10 +117,10 @@ pub(super) fn create_role(
     name: &str,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let access = offered(catalog)?;
+    let access = require_access(catalog)?;
     check_name("role", name)?;
     if access.has_role(name) {
-        return Err(exists("role", name));
+        return Err(already_exists("role", name));
     }
     check_count("roles", access.roles.len(), ROLES_MAX)?;
     catalog.put_role(Role { name: name.to_owned(), created_ms: stamp.time_ms }, batch);
@@ -128,24 +132,23 @@ pub(super) fn delete_role(
     name: &str,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let access = offered(catalog)?;
+    let access = require_access(catalog)?;
     if ROLES.contains(&name) {
-        let by = "the cluster itself (it is a built-in role)".to_owned();
-        return Err(AccessRefusal::InUse { role: name.to_owned(), by }.into());
+        let used_by = "the cluster itself (it is a built-in role)".to_owned();
+        return Err(AccessRejection::InUse { role: name.to_owned(), used_by }.into());
     }
     if !access.has_role(name) {
-        return Err(unknown("role", name));
+        return Err(not_found("role", name));
     }
     let user = access.users.values().find(|user| user.roles.iter().any(|role| role == name));
-    let of_it =
-        |rule: &&std::sync::Arc<RuleRow>| matches!(&rule.rule.who, Who::Role(role) if role == name);
-    let by = match (user, access.rules().find(of_it)) {
+    let names_role = |rule: &&std::sync::Arc<RuleRow>| matches!(&rule.rule.subject, RuleSubject::Role(role) if role == name);
+    let used_by = match (user, access.rules().find(names_role)) {
         (Some(user), _) => Some(format!("user {}: remove the role from the user first", user.name)),
         (None, Some(rule)) => Some(format!("rule {}: delete the rule first", rule.number)),
         (None, None) => None,
     };
-    if let Some(by) = by {
-        return Err(AccessRefusal::InUse { role: name.to_owned(), by }.into());
+    if let Some(used_by) = used_by {
+        return Err(AccessRejection::InUse { role: name.to_owned(), used_by }.into());
     }
     catalog.remove_role(name, batch);
     Ok(Reply::Done)
@@ -157,17 +160,17 @@ pub(super) fn add_rule(
     rule: &Rule,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let access = offered(catalog)?;
-    match &rule.who {
-        Who::User(name) => check_name("user", name)?,
-        Who::Role(name) if name == ADMINISTRATOR => {
+    let access = require_access(catalog)?;
+    match &rule.subject {
+        RuleSubject::User(name) => check_name("user", name)?,
+        RuleSubject::Role(name) if name == ADMINISTRATOR => {
             let expected = "another role: administrators may do everything, regardless of rules";
             return Err(Rejection::invalid("role", name, expected));
         }
-        Who::Role(name) if !access.has_role(name) => return Err(unknown("role", name)),
-        Who::Role(_) | Who::Everybody => {}
+        RuleSubject::Role(name) if !access.has_role(name) => return Err(not_found("role", name)),
+        RuleSubject::Role(_) | RuleSubject::AllUsers => {}
     }
-    let (Names::Exactly(name) | Names::Prefix(name)) = &rule.names;
+    let (ResourceNames::Exact(name) | ResourceNames::Prefix(name)) = &rule.names;
     if name.len() > PRINCIPAL_BYTES_MAX {
         let expected = format!("at most {PRINCIPAL_BYTES_MAX} bytes");
         return Err(Rejection::invalid("name", name, &expected));
@@ -175,8 +178,8 @@ pub(super) fn add_rule(
     if rule.rights.0 == 0 {
         return Err(Rejection::invalid("rights", "none", "at least one"));
     }
-    if let Some(known) = access.rules().find(|known| known.rule == *rule) {
-        return Ok(Reply::RuleAdded { number: known.number, existed: true });
+    if let Some(existing) = access.rules().find(|existing| existing.rule == *rule) {
+        return Ok(Reply::RuleAdded { number: existing.number, existed: true });
     }
     check_count("rules", access.rules.len(), RULES_MAX)?;
     // Each command produces a different catalog version, so the number is unique.
@@ -190,27 +193,29 @@ pub(super) fn delete_rule(
     number: u64,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let known = offered(catalog)?.rules.contains_key(&number);
-    known.then_some(()).ok_or_else(|| unknown("rule", &number.to_string()))?;
+    let existing = require_access(catalog)?.rules.contains_key(&number);
+    existing.then_some(()).ok_or_else(|| not_found("rule", &number.to_string()))?;
     catalog.remove_rule(number, batch);
     Ok(Reply::Done)
 }
 
 /// Returns the access data, or a rejection if the feature level does not support users yet.
-fn offered(catalog: &Catalog) -> Result<&Access, Rejection> {
-    let current = catalog.founded()?.feature_level;
+fn require_access(catalog: &Catalog) -> Result<&Access, Rejection> {
+    let current = catalog.require_cluster()?.feature_level;
     if current < FeatureLevel::ACCESS {
-        return Err(AccessRefusal::Level { current, needed: FeatureLevel::ACCESS }.into());
+        return Err(
+            AccessRejection::FeatureLevelTooLow { current, needed: FeatureLevel::ACCESS }.into()
+        );
     }
     Ok(catalog.access())
 }
 
 /// Checks that all the roles exist, and returns them sorted and deduplicated.
-fn roles(access: &Access, wanted: &[String]) -> Result<Vec<String>, Rejection> {
-    if let Some(missing) = wanted.iter().find(|role| !access.has_role(role)) {
-        return Err(unknown("role", missing));
+fn validate_roles(access: &Access, requested: &[String]) -> Result<Vec<String>, Rejection> {
+    if let Some(missing) = requested.iter().find(|role| !access.has_role(role)) {
+        return Err(not_found("role", missing));
     }
-    let mut roles = wanted.to_vec();
+    let mut roles = requested.to_vec();
     roles.sort_unstable();
     roles.dedup();
     Ok(roles)
@@ -219,27 +224,30 @@ fn roles(access: &Access, wanted: &[String]) -> Result<Vec<String>, Rejection> {
 /// Validates a user or role name. Colons are not allowed because they separate the name from the
 /// password in credentials.
 fn check_name(field: &str, name: &str) -> Result<(), Rejection> {
-    let fits = (1..=PRINCIPAL_BYTES_MAX).contains(&name.len());
-    if fits && !name.contains(|letter: char| letter.is_control() || letter == ':') && name != "*" {
+    let has_valid_length = (1..=PRINCIPAL_BYTES_MAX).contains(&name.len());
+    if has_valid_length
+        && !name.contains(|character: char| character.is_control() || character == ':')
+        && name != "*"
+    {
         return Ok(());
     }
     let expected = "1 to 255 bytes without colons or control characters, and not \"*\"";
     Err(Rejection::invalid(field, name, expected))
 }
 
-fn check_count(what: &str, count: usize, max: usize) -> Result<(), Rejection> {
+fn check_count(resource: &str, count: usize, max: usize) -> Result<(), Rejection> {
     if count < max {
         return Ok(());
     }
     let max = u32::try_from(max).unwrap_or(u32::MAX);
-    Err(AccessRefusal::Limit { what: what.to_owned(), max }.into())
+    Err(AccessRejection::Limit { resource: resource.to_owned(), max }.into())
 }
 
-fn exists(what: &str, name: &str) -> Rejection {
-    AccessRefusal::Exists { what: what.to_owned(), name: name.to_owned() }.into()
+fn already_exists(resource: &str, name: &str) -> Rejection {
+    AccessRejection::Exists { resource: resource.to_owned(), name: name.to_owned() }.into()
 }
 
-fn unknown(what: &str, name: &str) -> Rejection {
+fn not_found(resource: &str, name: &str) -> Rejection {
     let name = name.chars().take(PRINCIPAL_BYTES_MAX).collect();
-    AccessRefusal::Unknown { what: what.to_owned(), name }.into()
+    AccessRejection::Unknown { resource: resource.to_owned(), name }.into()
 }

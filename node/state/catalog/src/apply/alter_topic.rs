@@ -14,19 +14,19 @@ pub(super) fn apply(
     alter: &AlterTopic,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let level = catalog.founded()?.feature_level;
-    let known = catalog.active_topic(alter.topic)?;
-    let current = known.settings_version;
+    let level = catalog.require_cluster()?.feature_level;
+    let existing = catalog.active_topic(alter.topic)?;
+    let current = existing.settings_version;
     if let Some(expected) = alter.settings_version.filter(|expected| *expected != current) {
         return Err(Rejection::SettingsChanged { topic: alter.topic, expected, current });
     }
-    let mut overrides = known.overrides.clone();
+    let mut overrides = existing.overrides.clone();
     for name in &alter.reset {
         overrides.reset(*name);
     }
     overrides.set(&alter.set);
     overrides.effective().validate()?;
-    let queue = match (&known.queue, &alter.queue) {
+    let queue = match (&existing.queue, &alter.queue) {
         (Some(current), Some(changed)) => {
             current.validate_change(changed)?;
             changed.check_level(level)?;
@@ -39,17 +39,17 @@ pub(super) fn apply(
     if alter.validate_only {
         return Ok(Reply::Valid);
     }
-    if overrides == known.overrides && queue == known.queue {
-        return Ok(altered(known));
+    if overrides == existing.overrides && queue == existing.queue {
+        return Ok(altered_reply(existing));
     }
     let settings_version = current + 1;
-    let topic = Topic { overrides, settings_version, queue, ..known.clone() };
-    let reply = altered(&topic);
+    let topic = Topic { overrides, settings_version, queue, ..existing.clone() };
+    let reply = altered_reply(&topic);
     catalog.put_topic(topic, batch);
     Ok(reply)
 }
 
-fn altered(topic: &Topic) -> Reply {
+fn altered_reply(topic: &Topic) -> Reply {
     Reply::TopicAltered {
         settings_version: topic.settings_version,
         settings: topic.settings(),

@@ -2,13 +2,13 @@
 
 use kontiki_storage::batch::WriteBatch;
 
-use super::exchange::{check_limit, known};
+use super::exchange::{check_limit, find_exchange};
 use super::suspend;
 use crate::cluster::BINDINGS_MAX;
 use crate::command::Bind;
-use crate::exchange::{check_end, check_labels};
+use crate::exchange::{check_labels, check_name_or_built_in};
 use crate::filter::{FILTER_BYTES_MAX, FilterText};
-use crate::rejection::{ExchangeRefusal, Rejection};
+use crate::rejection::{ExchangeRejection, Rejection};
 use crate::stamp::Stamp;
 use crate::{
     Binding, BindingId, Catalog, Destination, Exchange, FeatureLevel, Reply, Route,
@@ -21,11 +21,11 @@ pub(super) fn bind(
     bind: &Bind,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let cluster = catalog.founded()?;
+    let cluster = catalog.require_cluster()?;
     let (limits, level) = (cluster.limits, cluster.feature_level);
     let Bind { route, filter, labels } = bind;
     check_labels(labels)?;
-    let route = normal(catalog, route)?;
+    let route = normalize_route(catalog, route)?;
     match &route.destination {
         Destination::Queue(topic) => {
             if catalog.active_topic(*topic)?.queue.is_none() && level < FeatureLevel::SQS_AMQP {
@@ -33,22 +33,22 @@ pub(super) fn bind(
             }
         }
         Destination::Exchange(name) => {
-            check_end(name, level)?;
-            known(catalog, name)?;
+            check_name_or_built_in(name, level)?;
+            find_exchange(catalog, name)?;
         }
         Destination::Suspended(name) => validate_queue_name(name)?,
     }
     check_filter(&route, filter.as_ref(), level)?;
-    if let Some(known) = catalog.routes.binding_of(&route) {
-        if known.filter == *filter {
-            if !labels.is_empty() && known.labels != *labels {
-                let binding = Binding { labels: labels.clone(), ..Binding::clone(known) };
+    if let Some(existing) = catalog.routes.binding_of(&route) {
+        if existing.filter == *filter {
+            if !labels.is_empty() && existing.labels != *labels {
+                let binding = Binding { labels: labels.clone(), ..Binding::clone(existing) };
                 catalog.remove_binding(binding.id, batch);
                 catalog.put_binding(binding, batch);
             }
-            return Ok(Reply::Rerouted { changed: false, unbound: 0 });
+            return Ok(Reply::RoutingUpdated { changed: false, unbound: 0 });
         }
-        return Err(ExchangeRefusal::OtherFilter { source_name: route.source }.into());
+        return Err(ExchangeRejection::FilterMismatch { source_name: route.source }.into());
     }
     // Older releases cannot compile a routing table that contains a loop.
     if let Destination::Exchange(name) = &route.destination
@@ -57,7 +57,7 @@ pub(super) fn bind(
         catalog.routes.check_loop(&route.source, name)?;
     }
     let max = limits.bindings_max.unwrap_or(BINDINGS_MAX);
-    check_limit(&counted(catalog), "bindings_max", catalog.routes.bindings_count(), max)?;
+    check_limit(&describe_bindings(catalog), "bindings_max", catalog.routes.bindings_count(), max)?;
     if let Some(replaced) = suspend::counterpart(catalog, &route) {
         catalog.remove_binding(replaced, batch);
     }
@@ -71,12 +71,12 @@ pub(super) fn bind(
     let (filter, labels) = (filter.clone(), labels.clone());
     let binding = Binding { id, route, filter, labels, created_ms: stamp.time_ms };
     catalog.put_binding(binding, batch);
-    Ok(Reply::Rerouted { changed: true, unbound: 0 })
+    Ok(Reply::RoutingUpdated { changed: true, unbound: 0 })
 }
 
 /// Returns the word "bindings" for the limit error. Mentions suspended bindings, which are easy to
 /// overlook.
-fn counted(catalog: &Catalog) -> String {
+fn describe_bindings(catalog: &Catalog) -> String {
     match catalog.routes.suspended_count() {
         0 => "bindings".to_owned(),
         count => format!(
@@ -98,14 +98,14 @@ pub(super) fn unbind(
     route: &Route,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
-    let route = normal(catalog, route)?;
-    let known = catalog.routes.binding_of(&route).map(|binding| binding.id);
-    let known = known.or_else(|| suspend::counterpart(catalog, &route));
-    if let Some(id) = known {
+    catalog.require_cluster()?;
+    let route = normalize_route(catalog, route)?;
+    let existing = catalog.routes.binding_of(&route).map(|binding| binding.id);
+    let existing = existing.or_else(|| suspend::counterpart(catalog, &route));
+    if let Some(id) = existing {
         catalog.remove_binding(id, batch);
     }
-    Ok(Reply::Rerouted { changed: known.is_some(), unbound: 0 })
+    Ok(Reply::RoutingUpdated { changed: existing.is_some(), unbound: 0 })
 }
 
 /// Removes all bindings to a queue or exchange, and returns their number.
@@ -121,9 +121,9 @@ pub(super) fn unbind_all_to(
     count
 }
 
-fn normal(catalog: &Catalog, route: &Route) -> Result<Route, Rejection> {
-    check_end(&route.source, catalog.founded()?.feature_level)?;
-    route.normal(&known(catalog, &route.source)?.kind)
+fn normalize_route(catalog: &Catalog, route: &Route) -> Result<Route, Rejection> {
+    check_name_or_built_in(&route.source, catalog.require_cluster()?.feature_level)?;
+    route.normalize(&find_exchange(catalog, &route.source)?.kind)
 }
 
 fn check_filter(

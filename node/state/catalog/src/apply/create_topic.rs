@@ -26,13 +26,13 @@ pub(super) fn create(
     create: &CreateTopic,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let level = catalog.founded()?.feature_level;
+    let level = catalog.require_cluster()?.feature_level;
     validate_new(&create.name, create.queue.as_ref(), level)?;
-    if let Some(known) = catalog.topic_named(&create.name) {
-        if create.request.is_some() && known.request == create.request {
-            return Ok(created(known, true));
+    if let Some(existing) = catalog.topic_named(&create.name) {
+        if create.request.is_some() && existing.request == create.request {
+            return Ok(created_reply(existing, true));
         }
-        let (name, topic) = (create.name.clone(), known.topic);
+        let (name, topic) = (create.name.clone(), existing.topic);
         return Err(Rejection::TopicExists { name, topic });
     }
     // Only topics follow Kafka's collision rule. For queues, `a.b` and `a_b` are distinct names.
@@ -67,7 +67,7 @@ pub(super) fn create(
     let topic = Topic {
         topic: catalog.counters.next_topic,
         name: create.name.clone(),
-        partitions: give_out(catalog, &[], create.partitions),
+        partitions: allocate_partitions(catalog, &[], create.partitions),
         overrides: create.overrides.clone(),
         settings_version: 1,
         state: TopicState::Active,
@@ -77,13 +77,13 @@ pub(super) fn create(
         eras: create.queue.as_ref().and_then(|_| current_era(catalog)),
     };
     catalog.counters.next_topic.0 += 1;
-    let reply = created(&topic, false);
+    let reply = created_reply(&topic, false);
     super::suspend::resume_all(catalog, &topic, batch);
     catalog.put_topic(topic, batch);
     Ok(reply)
 }
 
-fn created(topic: &Topic, existed: bool) -> Reply {
+fn created_reply(topic: &Topic, existed: bool) -> Reply {
     Reply::TopicCreated {
         topic: topic.topic,
         partitions: topic.partitions.clone(),
@@ -99,14 +99,18 @@ pub(super) fn add_partitions(
     validate_only: bool,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
-    let known = catalog.active_topic(topic)?;
-    let first = u32::try_from(known.partitions.len()).expect("bounded by a u32 limit");
+    catalog.require_cluster()?;
+    let existing = catalog.active_topic(topic)?;
+    let first = u32::try_from(existing.partitions.len()).expect("bounded by a u32 limit");
     let Some(more) = total.checked_sub(first) else {
-        return Err(Rejection::PartitionsFall { topic, partitions: first, asked: total });
+        return Err(Rejection::PartitionCountDecrease {
+            topic,
+            partitions: first,
+            requested: total,
+        });
     };
     if more > 0 {
-        if known.queue.is_some() {
+        if existing.queue.is_some() {
             let expected = "1: a queue has one partition";
             return Err(Rejection::invalid("partitions", total, expected));
         }
@@ -115,9 +119,9 @@ pub(super) fn add_partitions(
     if validate_only {
         return Ok(Reply::Valid);
     }
-    let mut row = known.clone();
+    let mut row = existing.clone();
     let settings = row.settings();
-    let partitions = give_out(catalog, &row.partitions, more);
+    let partitions = allocate_partitions(catalog, &row.partitions, more);
     if more > 0 {
         row.partitions.extend(&partitions);
         catalog.put_topic(row, batch);
@@ -139,35 +143,36 @@ pub(super) fn check_labels(catalog: &Catalog, more: usize) -> Result<(), Rejecti
 
 /// Returns the number of deleted queues that are exempt from the limits. Such queues may drain for
 /// up to a day, and shard leaders keep at most half of [`EXEMPT_MAX`] draining.
-fn exempt(catalog: &Catalog) -> u32 {
-    let is_on = catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::DRAINING);
-    if is_on { catalog.deleted_queues.min(EXEMPT_MAX) } else { 0 }
+fn exempt_queue_count(catalog: &Catalog) -> u32 {
+    let is_enabled = catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::DRAINING);
+    if is_enabled { catalog.deleted_queues.min(EXEMPT_MAX) } else { 0 }
 }
 
 fn check_topics(catalog: &Catalog) -> Result<(), Rejection> {
-    let topics_max = catalog.founded()?.limits.topics_max;
-    let topics = u32::try_from(catalog.topics.len()).unwrap_or(u32::MAX) - exempt(catalog);
+    let topics_max = catalog.require_cluster()?.limits.topics_max;
+    let topics =
+        u32::try_from(catalog.topics.len()).unwrap_or(u32::MAX) - exempt_queue_count(catalog);
     if topics < topics_max { Ok(()) } else { Err(Rejection::TopicsLimit { topics, topics_max }) }
 }
 
 /// Checks the partition limits for a topic with `total` partitions, `more` of them new.
 fn check_partitions(catalog: &Catalog, total: u32, more: u32) -> Result<(), Rejection> {
-    let limits = catalog.founded()?.limits;
+    let limits = catalog.require_cluster()?.limits;
     let partitions_max = limits.partitions_per_topic_max;
     if total > partitions_max {
-        return Err(Rejection::TopicPartitionsLimit { asked: total, partitions_max });
+        return Err(Rejection::TopicPartitionsLimit { requested: total, partitions_max });
     }
-    let partitions = catalog.partitions_count().saturating_sub(exempt(catalog));
+    let partitions = catalog.partitions_count().saturating_sub(exempt_queue_count(catalog));
     let partitions_max = limits.partitions_max;
     if more > partitions_max.saturating_sub(partitions) {
-        return Err(Rejection::PartitionsLimit { asked: more, partitions, partitions_max });
+        return Err(Rejection::PartitionsLimit { requested: more, partitions, partitions_max });
     }
     Ok(())
 }
 
 /// Allocates ids and shards for new partitions. Each goes to the shard with the fewest partitions
 /// of this topic; ties go to the shard with the fewest partitions overall.
-fn give_out(
+fn allocate_partitions(
     catalog: &mut Catalog,
     present: &[PartitionPlacement],
     count: u32,
@@ -180,15 +185,15 @@ fn give_out(
             (of_topic, catalog.partitions_on(shard), shard)
         })
         .collect();
-    let mut given = Vec::with_capacity(usize::try_from(count).unwrap_or(0));
+    let mut allocated = Vec::with_capacity(usize::try_from(count).unwrap_or(0));
     for _ in 0..count {
         let (of_topic, hosted, shard) = order.pop_first().expect("a cluster has shards");
         order.insert((of_topic + 1, hosted + 1, shard));
         let partition: PartitionId = catalog.counters.next_partition;
         catalog.counters.next_partition.0 += 1;
-        given.push(PartitionPlacement { partition, shard });
+        allocated.push(PartitionPlacement { partition, shard });
     }
-    given
+    allocated
 }
 
 /// Returns the era starts for a new queue in a restored cluster. A queue with the same name may

@@ -13,12 +13,12 @@ pub(super) fn delete(
     topic: TopicId,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
-    let known = catalog.topic(topic).ok_or(Rejection::UnknownTopic { topic })?;
-    let partitions = known.partitions.clone();
-    if known.is_active() {
+    catalog.require_cluster()?;
+    let existing = catalog.topic(topic).ok_or(Rejection::UnknownTopic { topic })?;
+    let partitions = existing.partitions.clone();
+    if existing.is_active() {
         let state = TopicState::Deleting { since_ms: stamp.time_ms };
-        let row = Topic { state, ..known.clone() };
+        let row = Topic { state, ..existing.clone() };
         catalog.remove_parameter(&ParameterKey::of_stream(&row.name), batch);
         super::suspend::suspend_all(catalog, &row, batch);
         catalog.put_topic(row, batch);
@@ -28,21 +28,21 @@ pub(super) fn delete(
     Ok(Reply::TopicDeleted { partitions })
 }
 
-pub(super) fn purged(
+pub(super) fn mark_purged(
     catalog: &mut Catalog,
     topic: TopicId,
     purged: &[PartitionId],
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
-    let Some(known) = catalog.topic(topic) else {
+    catalog.require_cluster()?;
+    let Some(existing) = catalog.topic(topic) else {
         return Ok(Reply::Purged { remaining: 0 });
     };
-    if known.is_active() {
+    if existing.is_active() {
         return Err(Rejection::TopicNotDeleting(topic));
     }
-    let before = known.partitions.len();
-    let mut row = known.clone();
+    let before = existing.partitions.len();
+    let mut row = existing.clone();
     row.partitions.retain(|partition| !purged.contains(&partition.partition));
     let remaining = row.partitions.len();
     if remaining == 0 {

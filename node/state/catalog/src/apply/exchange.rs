@@ -7,9 +7,9 @@ use kontiki_storage::batch::WriteBatch;
 use super::bind;
 use crate::cluster::EXCHANGES_MAX;
 use crate::command::{AlterExchange, CreateExchange};
-use crate::exchange::{check_end, check_labels, check_name, check_name_text};
+use crate::exchange::{check_labels, check_name, check_name_or_built_in, check_name_text};
 use crate::name::check_text;
-use crate::rejection::{ExchangeRefusal, Rejection};
+use crate::rejection::{ExchangeRejection, Rejection};
 use crate::stamp::Stamp;
 use crate::{
     BindingId, Catalog, Destination, Exchange, ExchangeKind, FeatureLevel, Reply, RoutingChange,
@@ -22,7 +22,7 @@ pub(super) fn create(
     create: &CreateExchange,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let cluster = catalog.founded()?;
+    let cluster = catalog.require_cluster()?;
     let (limits, level) = (cluster.limits, cluster.feature_level);
     let CreateExchange { name, kind, alternate, labels, .. } = create;
     check_name(name, level)?;
@@ -31,14 +31,14 @@ pub(super) fn create(
     if let ExchangeKind::ConsistentHash { header: Some(header) } = kind {
         check_text("hash header", header)?;
     }
-    if let Some(known) = catalog.routes.exchange(name) {
-        check_same(known, create)?;
-        return Ok(Reply::Rerouted { changed: false, unbound: 0 });
+    if let Some(existing) = catalog.routes.exchange(name) {
+        check_equivalent(existing, create)?;
+        return Ok(Reply::RoutingUpdated { changed: false, unbound: 0 });
     }
     let max = limits.exchanges_max.unwrap_or(EXCHANGES_MAX);
     check_limit("exchanges", "exchanges_max", catalog.routes.exchanges_count(), max)?;
-    catalog.put_exchange(create.clone().at(stamp.time_ms), batch);
-    Ok(Reply::Rerouted { changed: true, unbound: 0 })
+    catalog.put_exchange(create.clone().into_exchange(stamp.time_ms), batch);
+    Ok(Reply::RoutingUpdated { changed: true, unbound: 0 })
 }
 
 pub(super) fn alter(
@@ -46,23 +46,25 @@ pub(super) fn alter(
     alter: &AlterExchange,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let level = catalog.founded()?.feature_level;
+    let level = catalog.require_cluster()?.feature_level;
     let AlterExchange { name, alternate, labels } = alter.clone();
-    check_end(&name, level)?;
+    check_name_or_built_in(&name, level)?;
     check_alternate(&name, alternate.as_deref(), level)?;
     check_labels(&labels)?;
-    let known = known(catalog, &name)?;
-    let exchange = Exchange { alternate, labels, ..Exchange::clone(&known) };
-    let changed = exchange != *known;
+    let existing = find_exchange(catalog, &name)?;
+    let exchange = Exchange { alternate, labels, ..Exchange::clone(&existing) };
+    let changed = exchange != *existing;
     if changed {
         catalog.put_exchange(exchange, batch);
     }
-    Ok(Reply::Rerouted { changed, unbound: 0 })
+    Ok(Reply::RoutingUpdated { changed, unbound: 0 })
 }
 
 /// Returns a stored exchange, or a built-in exchange of an existing virtual host.
-pub(super) fn known(catalog: &Catalog, name: &str) -> Result<Arc<Exchange>, Rejection> {
-    catalog.exchange(name).ok_or_else(|| ExchangeRefusal::Unknown { name: name.to_owned() }.into())
+pub(super) fn find_exchange(catalog: &Catalog, name: &str) -> Result<Arc<Exchange>, Rejection> {
+    catalog
+        .exchange(name)
+        .ok_or_else(|| ExchangeRejection::Unknown { name: name.to_owned() }.into())
 }
 
 fn check_alternate(
@@ -83,25 +85,25 @@ fn check_alternate(
 }
 
 /// Rejects a redeclaration whose properties differ from those of the existing exchange.
-fn check_same(known: &Exchange, wanted: &CreateExchange) -> Result<(), Rejection> {
-    let named = |alternate: &Option<String>| {
+fn check_equivalent(existing: &Exchange, requested: &CreateExchange) -> Result<(), Rejection> {
+    let quoted = |alternate: &Option<String>| {
         alternate.as_ref().map_or_else(|| "none".to_owned(), |name| format!("{name:?}"))
     };
     let fields = [
-        ("kind", known.kind.to_string(), wanted.kind.to_string()),
-        ("alternate exchange", named(&known.alternate), named(&wanted.alternate)),
-        ("internal", known.internal.to_string(), wanted.internal.to_string()),
-        ("auto_delete", known.auto_delete.to_string(), wanted.auto_delete.to_string()),
-        ("delayed", known.delayed.to_string(), wanted.delayed.to_string()),
+        ("kind", existing.kind.to_string(), requested.kind.to_string()),
+        ("alternate exchange", quoted(&existing.alternate), quoted(&requested.alternate)),
+        ("internal", existing.internal.to_string(), requested.internal.to_string()),
+        ("auto_delete", existing.auto_delete.to_string(), requested.auto_delete.to_string()),
+        ("delayed", existing.delayed.to_string(), requested.delayed.to_string()),
     ];
-    let differs = fields.into_iter().find(|(_, current, wanted)| current != wanted);
-    let Some((field, current, wanted)) = differs else { return Ok(()) };
-    let (name, field) = (known.name.clone(), field.to_owned());
-    Err(ExchangeRefusal::Exists { name, field, current, wanted }.into())
+    let differs = fields.into_iter().find(|(_, current, requested)| current != requested);
+    let Some((field, current, requested)) = differs else { return Ok(()) };
+    let (name, field) = (existing.name.clone(), field.to_owned());
+    Err(ExchangeRejection::Exists { name, field, current, requested }.into())
 }
 
 pub(super) fn check_limit(
-    what: &str,
+    resource: &str,
     limit: &str,
     count: usize,
     max: u32,
@@ -110,8 +112,8 @@ pub(super) fn check_limit(
     if count < u64::from(max) {
         return Ok(());
     }
-    let (what, limit) = (what.to_owned(), limit.to_owned());
-    Err(ExchangeRefusal::Limit { what, limit, count, max }.into())
+    let (resource, limit) = (resource.to_owned(), limit.to_owned());
+    Err(ExchangeRejection::Limit { resource, limit, count, max }.into())
 }
 
 pub(super) fn delete(
@@ -120,12 +122,12 @@ pub(super) fn delete(
     if_unused: bool,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    check_name(name, catalog.founded()?.feature_level)?;
-    known(catalog, name)?;
+    check_name(name, catalog.require_cluster()?.feature_level)?;
+    find_exchange(catalog, name)?;
     if if_unused && catalog.routes.bindings_from(name).next().is_some() {
-        return Err(ExchangeRefusal::InUse { name: name.to_owned() }.into());
+        return Err(ExchangeRejection::InUse { name: name.to_owned() }.into());
     }
-    Ok(Reply::Rerouted { changed: true, unbound: remove(catalog, name, batch) })
+    Ok(Reply::RoutingUpdated { changed: true, unbound: remove(catalog, name, batch) })
 }
 
 /// Removes an exchange and its bindings, and returns the number of bindings removed.
@@ -142,9 +144,9 @@ pub(super) fn remove(catalog: &mut Catalog, name: &str, batch: &mut WriteBatch) 
 pub(super) fn auto_delete(catalog: &mut Catalog, batch: &mut WriteBatch) {
     // The list grows during the loop: removing an exchange may remove the last binding of another
     // auto-delete exchange.
-    let mut at = 0;
-    while let Some(change) = catalog.rerouted.get(at).cloned() {
-        at += 1;
+    let mut index = 0;
+    while let Some(change) = catalog.routing_changes.get(index).cloned() {
+        index += 1;
         let RoutingChange::Unbound(binding) = change else { continue };
         let source = &binding.route.source;
         if catalog.routes.exchange(source).is_some_and(|exchange| exchange.auto_delete)

@@ -10,10 +10,10 @@ pub(super) fn raise(
     level: FeatureLevel,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let cluster = catalog.founded()?.clone();
+    let cluster = catalog.require_cluster()?.clone();
     let current = cluster.feature_level;
     if level < current {
-        return Err(Rejection::FeatureLevelFalls { current, asked: level });
+        return Err(Rejection::FeatureLevelDowngrade { current, requested: level });
     }
     for node in catalog.nodes().filter(|node| node.state != NodeState::Removed) {
         node.spec.require_level(level)?;
@@ -29,7 +29,7 @@ pub(super) fn set_limits(
     limits: Limits,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let cluster = catalog.founded()?.clone();
+    let cluster = catalog.require_cluster()?.clone();
     limits.validate()?;
     if limits != cluster.limits {
         catalog.put_cluster(Cluster { limits, ..cluster }, batch);

@@ -7,7 +7,7 @@ use kontiki_storage::id::{NodeId, ShardId};
 
 use crate::cluster::{REPLICATION_FACTOR_MAX, SHARDS_MAX};
 use crate::command::InitCluster;
-use crate::plan::Spread;
+use crate::plan::ReplicaDistribution;
 use crate::rejection::Rejection;
 use crate::stamp::Stamp;
 use crate::{Catalog, Cluster, Node, NodeState, Placement, Reply};
@@ -24,7 +24,7 @@ pub(super) fn apply(
         if cluster.cluster_id == init.cluster_id {
             return Ok(Reply::Done);
         }
-        return Err(Rejection::AlreadyFounded(cluster.cluster_id.clone()));
+        return Err(Rejection::AlreadyBootstrapped(cluster.cluster_id.clone()));
     }
     validate(init)?;
 
@@ -32,24 +32,25 @@ pub(super) fn apply(
         let (spec, joined_ms) = (spec.clone(), stamp.time_ms);
         catalog.put_node(Node { spec, state: NodeState::Active, incarnation: 1, joined_ms }, batch);
     }
-    let mut catalog_shard = Placement::found(ShardId::CATALOG, &init.catalog_nodes);
+    let mut catalog_shard = Placement::initial(ShardId::CATALOG, &init.catalog_nodes);
     // This command was committed by the catalog's Raft group, so that group is initialized.
-    catalog_shard.founded = true;
+    catalog_shard.initialized = true;
     catalog.put_placement(catalog_shard, batch);
 
-    let mut spread = Spread::of(catalog);
+    let mut distribution = ReplicaDistribution::of(catalog);
     let replicas = usize::try_from(init.replication_factor)
         .expect("the replication factor is at most 9")
-        .min(spread.nodes());
+        .min(distribution.node_count());
     for shard in (1..=init.shard_count).map(ShardId) {
         let mut nodes = Vec::with_capacity(replicas);
         while nodes.len() < replicas {
-            let node =
-                spread.best(&nodes).expect("the replica count does not exceed the node count");
-            spread.take(node);
+            let node = distribution
+                .best_node(&nodes)
+                .expect("the replica count does not exceed the node count");
+            distribution.add_replica(node);
             nodes.push(node);
         }
-        catalog.put_placement(Placement::found(shard, &nodes), batch);
+        catalog.put_placement(Placement::initial(shard, &nodes), batch);
     }
     let cluster = Cluster {
         cluster_id: init.cluster_id.clone(),
@@ -70,8 +71,8 @@ fn validate(init: &InitCluster) -> Result<(), Rejection> {
     if id.is_empty() || id.len() > CLUSTER_ID_LENGTH_MAX || !id.bytes().all(allowed) {
         return Err(Rejection::invalid("cluster_id", id, "1 to 64 characters from [a-zA-Z0-9_-]"));
     }
-    within("shard_count", init.shard_count, SHARDS_MAX)?;
-    within("replication_factor", init.replication_factor, REPLICATION_FACTOR_MAX)?;
+    check_range("shard_count", init.shard_count, SHARDS_MAX)?;
+    check_range("replication_factor", init.replication_factor, REPLICATION_FACTOR_MAX)?;
     init.limits.validate()?;
 
     let nodes_max = init.limits.nodes_max;
@@ -101,7 +102,10 @@ fn validate(init: &InitCluster) -> Result<(), Rejection> {
     validate_catalog_nodes(&init.catalog_nodes, &ids)
 }
 
-fn validate_catalog_nodes(nodes: &[NodeId], founding: &BTreeSet<NodeId>) -> Result<(), Rejection> {
+fn validate_catalog_nodes(
+    nodes: &[NodeId],
+    initial_nodes: &BTreeSet<NodeId>,
+) -> Result<(), Rejection> {
     let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
     let limit =
         usize::try_from(REPLICATION_FACTOR_MAX).expect("the maximum replication factor fits usize");
@@ -109,13 +113,13 @@ fn validate_catalog_nodes(nodes: &[NodeId], founding: &BTreeSet<NodeId>) -> Resu
         let expected = format!("1 to {REPLICATION_FACTOR_MAX} distinct nodes");
         return Err(Rejection::invalid("catalog_nodes", nodes.len(), &expected));
     }
-    match nodes.iter().find(|node| !founding.contains(node)) {
+    match nodes.iter().find(|node| !initial_nodes.contains(node)) {
         None => Ok(()),
         Some(node) => Err(Rejection::UnknownNode(*node)),
     }
 }
 
-fn within(field: &str, value: u32, max: u32) -> Result<(), Rejection> {
+fn check_range(field: &str, value: u32, max: u32) -> Result<(), Rejection> {
     if (1..=max).contains(&value) {
         Ok(())
     } else {

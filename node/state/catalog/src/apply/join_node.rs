@@ -18,13 +18,13 @@ pub(super) fn join(
     validate(catalog, spec)?;
     match catalog.node(spec.node) {
         None => join_new(catalog, stamp, spec, batch),
-        Some(known) if known.spec.disk == spec.disk => {
-            let known = known.clone();
-            join_again(catalog, known, spec, batch)
+        Some(existing) if existing.spec.disk == spec.disk => {
+            let existing = existing.clone();
+            rejoin(catalog, existing, spec, batch)
         }
-        Some(known) => {
-            let known = known.clone();
-            Ok(join_without_data(catalog, known, spec, batch))
+        Some(existing) => {
+            let existing = existing.clone();
+            Ok(rejoin_without_data(catalog, existing, spec, batch))
         }
     }
 }
@@ -35,7 +35,7 @@ fn join_new(
     spec: &NodeSpec,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let nodes_max = catalog.founded()?.limits.nodes_max;
+    let nodes_max = catalog.require_cluster()?.limits.nodes_max;
     let nodes = u32::try_from(catalog.nodes().count()).unwrap_or(u32::MAX);
     if nodes >= nodes_max {
         return Err(Rejection::NodesLimit { nodes, nodes_max });
@@ -46,40 +46,40 @@ fn join_new(
     Ok(Reply::NodeJoined { incarnation: 1, lost: Vec::new() })
 }
 
-fn join_again(
+fn rejoin(
     catalog: &mut Catalog,
-    known: Node,
+    existing: Node,
     spec: &NodeSpec,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    if known.state == NodeState::Removed {
+    if existing.state == NodeState::Removed {
         return Err(Rejection::NodeNotReady {
             node: spec.node,
-            state: known.state,
+            state: existing.state,
             advice: "to rejoin the cluster, empty its data directory first".to_owned(),
         });
     }
-    let incarnation = known.incarnation;
-    if known.spec != *spec {
-        catalog.put_node(Node { spec: spec.clone(), ..known }, batch);
+    let incarnation = existing.incarnation;
+    if existing.spec != *spec {
+        catalog.put_node(Node { spec: spec.clone(), ..existing }, batch);
     }
     Ok(Reply::NodeJoined { incarnation, lost: Vec::new() })
 }
 
 /// Rejoins a node with an empty data directory. Its previous replicas are marked lost, so that they
 /// are not confused with the replicas that it is assigned later.
-fn join_without_data(
+fn rejoin_without_data(
     catalog: &mut Catalog,
-    known: Node,
+    existing: Node,
     spec: &NodeSpec,
     batch: &mut WriteBatch,
 ) -> Reply {
-    let incarnation = known.incarnation + 1;
-    let state = match known.state {
+    let incarnation = existing.incarnation + 1;
+    let state = match existing.state {
         NodeState::Active | NodeState::Removed => NodeState::Active,
         NodeState::Draining => NodeState::Draining,
     };
-    catalog.put_node(Node { spec: spec.clone(), state, incarnation, ..known }, batch);
+    catalog.put_node(Node { spec: spec.clone(), state, incarnation, ..existing }, batch);
     Reply::NodeJoined { incarnation, lost: mark_all_lost(catalog, spec.node, batch) }
 }
 
@@ -95,7 +95,7 @@ fn mark_all_lost(catalog: &mut Catalog, node: NodeId, batch: &mut WriteBatch) ->
         let shard = placement.shard;
         lost.extend(replicas.iter().map(|replica| LostReplica { shard, replica: *replica }));
         placement.lost.extend(replicas);
-        placement.changed();
+        placement.finish_change();
         catalog.put_placement(placement, batch);
     }
     lost
@@ -106,28 +106,28 @@ pub(super) fn update(
     spec: &NodeSpec,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let known = catalog.known_node(spec.node)?.clone();
+    let existing = catalog.require_node(spec.node)?.clone();
     validate(catalog, spec)?;
-    if known.state == NodeState::Removed {
+    if existing.state == NodeState::Removed {
         return Err(Rejection::NodeNotReady {
             node: spec.node,
-            state: known.state,
+            state: existing.state,
             advice: "it is no longer a cluster member and must be stopped".to_owned(),
         });
     }
-    if known.spec.disk != spec.disk {
+    if existing.spec.disk != spec.disk {
         let expected =
             "the id of the data directory that the node joined with: the node must rejoin";
         return Err(Rejection::invalid("disk", spec.disk, expected));
     }
-    if known.spec != *spec {
-        catalog.put_node(Node { spec: spec.clone(), ..known }, batch);
+    if existing.spec != *spec {
+        catalog.put_node(Node { spec: spec.clone(), ..existing }, batch);
     }
     Ok(Reply::Done)
 }
 
 fn validate(catalog: &Catalog, spec: &NodeSpec) -> Result<(), Rejection> {
-    let level = catalog.founded()?.feature_level;
+    let level = catalog.require_cluster()?.feature_level;
     spec.validate()?;
     spec.require_level(level)?;
     for other in catalog.nodes() {

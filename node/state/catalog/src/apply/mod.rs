@@ -24,7 +24,7 @@ use kontiki_storage::batch::WriteBatch;
 use super::{Catalog, Command, Reply};
 use crate::effect::Effect;
 use crate::rejection::Rejection;
-use crate::restore::{Restore, Restored};
+use crate::restore::{RestoreCommand, RestoreStatus};
 use crate::stamp::Stamp;
 
 impl Catalog {
@@ -43,7 +43,7 @@ impl Catalog {
         let outcome =
             restore::check(self, command).and_then(|()| self.dispatch(stamp, command, batch));
         exchange::auto_delete(self, batch);
-        self.conclude(outcome.is_ok(), batch, effects);
+        self.finish_command(outcome.is_ok(), batch, effects);
         outcome
     }
 
@@ -53,21 +53,26 @@ impl Catalog {
     /// A [`Rejection`], which is committed like a reply.
     pub fn restore(
         &mut self,
-        asked: &Restore,
+        command: &RestoreCommand,
         batch: &mut WriteBatch,
         effects: &mut Vec<Effect>,
-    ) -> Result<Restored, Rejection> {
-        let outcome = restore::apply(self, asked, batch);
-        self.conclude(outcome.is_ok(), batch, effects);
+    ) -> Result<RestoreStatus, Rejection> {
+        let outcome = restore::apply(self, command, batch);
+        self.finish_command(outcome.is_ok(), batch, effects);
         outcome
     }
 
-    fn conclude(&mut self, done: bool, batch: &mut WriteBatch, effects: &mut Vec<Effect>) {
+    fn finish_command(
+        &mut self,
+        is_accepted: bool,
+        batch: &mut WriteBatch,
+        effects: &mut Vec<Effect>,
+    ) {
         if std::mem::take(&mut self.changed) {
-            assert!(done, "a rejected command changed the catalog");
+            assert!(is_accepted, "a rejected command changed the catalog");
             self.advance_version(batch);
             effects.push(Effect::CatalogChanged { version: self.version() });
-            effects.extend(self.rerouted.drain(..).map(Effect::RoutingChanged));
+            effects.extend(self.routing_changes.drain(..).map(Effect::RoutingChanged));
         }
     }
 
@@ -94,7 +99,7 @@ impl Catalog {
             }
             Command::DeleteTopic { topic } => delete_topic::delete(self, stamp, *topic, batch),
             Command::PartitionsPurged { topic, partitions } => {
-                delete_topic::purged(self, *topic, partitions, batch)
+                delete_topic::mark_purged(self, *topic, partitions, batch)
             }
             Command::PlaceShard { shard, version, nodes } => {
                 place_shard::place(self, *shard, *version, nodes, batch)

@@ -11,7 +11,7 @@ pub(super) fn drain(
     node: NodeId,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    set(catalog, node, NodeState::Draining, batch)
+    set_state(catalog, node, NodeState::Draining, batch)
 }
 
 pub(super) fn activate(
@@ -19,26 +19,26 @@ pub(super) fn activate(
     node: NodeId,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    set(catalog, node, NodeState::Active, batch)
+    set_state(catalog, node, NodeState::Active, batch)
 }
 
-fn set(
+fn set_state(
     catalog: &mut Catalog,
     node: NodeId,
     state: NodeState,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let known = catalog.known_node(node)?;
-    if known.state == NodeState::Removed {
+    let existing = catalog.require_node(node)?;
+    if existing.state == NodeState::Removed {
         return Err(Rejection::NodeNotReady {
             node,
-            state: known.state,
+            state: existing.state,
             advice: "rejoin it to the cluster with an empty data directory".to_owned(),
         });
     }
-    if known.state != state {
-        let known = known.clone();
-        catalog.put_node(Node { state, ..known }, batch);
+    if existing.state != state {
+        let existing = existing.clone();
+        catalog.put_node(Node { state, ..existing }, batch);
     }
     Ok(Reply::Done)
 }
@@ -48,23 +48,23 @@ pub(super) fn remove(
     node: NodeId,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let known = catalog.known_node(node)?;
-    if known.state == NodeState::Removed {
+    let existing = catalog.require_node(node)?;
+    if existing.state == NodeState::Removed {
         return Ok(Reply::Done);
     }
     // Lost replicas count too: they remain voters until the Raft group replaces them.
-    let held: Vec<ShardId> = catalog
+    let shards: Vec<ShardId> = catalog
         .placements()
         .flat_map(|placement| {
             let replicas = placement.replicas().into_iter();
             replicas.filter(|replica| replica.node() == node).map(|_| placement.shard)
         })
         .collect();
-    if let Some(shard) = held.first().copied() {
-        let replicas = u32::try_from(held.len()).unwrap_or(u32::MAX);
+    if let Some(shard) = shards.first().copied() {
+        let replicas = u32::try_from(shards.len()).unwrap_or(u32::MAX);
         return Err(Rejection::NodeHasReplicas { node, replicas, shard });
     }
-    let known = known.clone();
-    catalog.put_node(Node { state: NodeState::Removed, ..known }, batch);
+    let existing = existing.clone();
+    catalog.put_node(Node { state: NodeState::Removed, ..existing }, batch);
     Ok(Reply::Done)
 }

@@ -7,7 +7,7 @@ use kontiki_storage::id::TopicId;
 
 use super::{delete_topic, exchange};
 use crate::parameter::{PARAMETER_BYTES_MAX, PARAMETERS_MAX};
-use crate::rejection::{AccessRefusal, Rejection};
+use crate::rejection::{AccessRejection, Rejection};
 use crate::stamp::Stamp;
 use crate::{
     Catalog, Component, FeatureLevel, Parameter, ParameterKey, Reply, Topic, check_text, host,
@@ -18,7 +18,7 @@ pub(super) fn set(
     parameter: &Parameter,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
+    catalog.require_cluster()?;
     let Parameter { key, value } = parameter;
     check_text("virtual host name", &key.host)?;
     check_text("parameter name", &key.name)?;
@@ -30,15 +30,15 @@ pub(super) fn set(
         return Err(Rejection::invalid("definition length", value.len(), &expected));
     }
     if key.component != Component::Host && !catalog.parameters.has_host(&key.host) {
-        let what = "virtual host".to_owned();
-        return Err(AccessRefusal::Unknown { what, name: key.host.clone() }.into());
+        let resource = "virtual host".to_owned();
+        return Err(AccessRejection::Unknown { resource, name: key.host.clone() }.into());
     }
-    let known = catalog.parameters.get(key);
-    if known.is_none() && catalog.parameters.0.len() >= PARAMETERS_MAX as usize {
-        let what = "virtual hosts, permissions, policies and streams".to_owned();
-        return Err(AccessRefusal::Limit { what, max: PARAMETERS_MAX }.into());
+    let existing = catalog.parameters.get(key);
+    if existing.is_none() && catalog.parameters.0.len() >= PARAMETERS_MAX as usize {
+        let resource = "virtual hosts, permissions, policies and streams".to_owned();
+        return Err(AccessRejection::Limit { resource, max: PARAMETERS_MAX }.into());
     }
-    if known.is_none_or(|known| known.value != *value) {
+    if existing.is_none_or(|existing| existing.value != *value) {
         catalog.put_parameter(parameter.clone(), batch);
     }
     Ok(Reply::Done)
@@ -50,7 +50,7 @@ pub(super) fn clear(
     key: &ParameterKey,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
+    catalog.require_cluster()?;
     if key.component == Component::Host {
         if key.host == host::DEFAULT {
             let expected =

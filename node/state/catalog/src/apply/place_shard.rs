@@ -17,9 +17,9 @@ pub(super) fn place(
     nodes: &[NodeId],
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let placement = at_version(catalog, shard, version)?;
-    if !placement.founded {
-        return Err(Rejection::ShardNotFounded(shard));
+    let placement = placement_at_version(catalog, shard, version)?;
+    if !placement.initialized {
+        return Err(Rejection::ShardNotInitialized(shard));
     }
     let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
     let limit =
@@ -29,32 +29,36 @@ pub(super) fn place(
         return Err(Rejection::invalid("nodes", nodes.len(), &expected));
     }
     for node in &distinct {
-        takes_replica(catalog, placement, *node)?;
+        check_accepts_replica(catalog, placement, *node)?;
     }
 
     let mut placement = placement.clone();
     let mut target: Vec<ReplicaId> = Vec::with_capacity(distinct.len());
     for node in distinct {
-        let kept = placement.replica_on(node);
-        target.push(kept.unwrap_or_else(|| placement.issue(node)));
+        let existing = placement.replica_on(node);
+        target.push(existing.unwrap_or_else(|| placement.issue(node)));
     }
     target.sort_unstable();
-    if placement.goal() == target {
+    if placement.desired_voters() == target {
         return Ok(Reply::Placed { version, target });
     }
     placement.target = (target != placement.voters).then(|| target.clone());
-    placement.changed();
+    placement.finish_change();
     let version = placement.version;
     catalog.put_placement(placement, batch);
     Ok(Reply::Placed { version, target })
 }
 
-fn takes_replica(catalog: &Catalog, at: &Placement, node: NodeId) -> Result<(), Rejection> {
-    let state = catalog.known_node(node)?.state;
+fn check_accepts_replica(
+    catalog: &Catalog,
+    placement: &Placement,
+    node: NodeId,
+) -> Result<(), Rejection> {
+    let state = catalog.require_node(node)?.state;
     let permitted = match state {
         NodeState::Active => true,
         // A draining node may keep an existing replica until that replica is moved.
-        NodeState::Draining => at.replica_on(node).is_some(),
+        NodeState::Draining => placement.replica_on(node).is_some(),
         NodeState::Removed => false,
     };
     if permitted {
@@ -71,7 +75,7 @@ pub(super) fn commit(
     voters: &[ReplicaId],
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let placement = at_version(catalog, shard, version)?;
+    let placement = placement_at_version(catalog, shard, version)?;
     let mut sorted = voters.to_vec();
     sorted.sort_unstable();
     sorted.dedup();
@@ -82,12 +86,12 @@ pub(super) fn commit(
             "at least one voter and no duplicates",
         ));
     }
-    if let Some(replica) = sorted.iter().find(|replica| !placement.issued(**replica)) {
+    if let Some(replica) = sorted.iter().find(|replica| !placement.was_issued(**replica)) {
         return Err(Rejection::UnknownReplica { shard, replica: *replica });
     }
 
     let settled = placement.target.is_none() || placement.target.as_ref() == Some(&sorted);
-    let unchanged = placement.voters == sorted && placement.founded;
+    let unchanged = placement.voters == sorted && placement.initialized;
     if unchanged && placement.target.is_none() {
         return Ok(Reply::PlacementCommitted { version, settled: true });
     }
@@ -95,12 +99,12 @@ pub(super) fn commit(
         return Ok(Reply::PlacementCommitted { version, settled: false });
     }
     let mut placement = placement.clone();
-    placement.founded = true;
+    placement.initialized = true;
     placement.voters = sorted;
     if settled {
         placement.target = None;
     }
-    placement.changed();
+    placement.finish_change();
     let version = placement.version;
     catalog.put_placement(placement, batch);
     Ok(Reply::PlacementCommitted { version, settled })
@@ -112,25 +116,25 @@ pub(super) fn mark_lost(
     replica: ReplicaId,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    let placement = catalog.known_placement(shard)?;
+    let placement = catalog.require_placement(shard)?;
     if !placement.replicas().contains(&replica) {
         return Err(Rejection::UnknownReplica { shard, replica });
     }
     if !placement.lost.contains(&replica) {
         let mut placement = placement.clone();
         placement.lost.push(replica);
-        placement.changed();
+        placement.finish_change();
         catalog.put_placement(placement, batch);
     }
     Ok(Reply::Done)
 }
 
-fn at_version(
+fn placement_at_version(
     catalog: &Catalog,
     shard: ShardId,
     expected: PlacementVersion,
 ) -> Result<&Placement, Rejection> {
-    let placement = catalog.known_placement(shard)?;
+    let placement = catalog.require_placement(shard)?;
     if placement.version == expected {
         Ok(placement)
     } else {

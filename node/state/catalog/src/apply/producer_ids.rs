@@ -14,14 +14,14 @@ pub(super) fn apply(
     count: u32,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
+    catalog.require_cluster()?;
     if !(1..=PRODUCER_IDS_MAX).contains(&count) {
         return Err(Rejection::invalid("count", count, &format!("1 to {PRODUCER_IDS_MAX}")));
     }
     let first = catalog.counters.next_producer;
-    let left = (ID_MAX + 1).saturating_sub(first.0);
-    if u64::from(count) > left {
-        return Err(Rejection::ProducerIdsExhausted { asked: count, left });
+    let remaining = (ID_MAX + 1).saturating_sub(first.0);
+    if u64::from(count) > remaining {
+        return Err(Rejection::ProducerIdsExhausted { requested: count, remaining });
     }
     catalog.counters.next_producer.0 += u64::from(count);
     catalog.put_counters(batch);

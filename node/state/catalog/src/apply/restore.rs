@@ -11,8 +11,8 @@ use super::restore_access::AccessRows;
 use crate::codec;
 use crate::era::{Era, Lineage};
 use crate::rejection::Rejection;
-use crate::restore::{NewEra, Progress, QueueEnds, Restore, Restored, Step};
-use crate::restoring::{Contents, Restoring, VERSION};
+use crate::restore::{NewEra, Progress, QueueEnds, RestoreCommand, RestoreStatus, Step};
+use crate::restoring::{BackupCatalog, RestoreState, VERSION};
 use crate::state::Counters;
 use crate::{BindingId, Catalog, Cluster, Command, FeatureLevel, Topic};
 
@@ -44,24 +44,24 @@ pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejectio
 
 pub(super) fn apply(
     catalog: &mut Catalog,
-    asked: &Restore,
+    command: &RestoreCommand,
     batch: &mut WriteBatch,
-) -> Result<Restored, Rejection> {
-    catalog.founded()?;
-    let known = catalog.restoring.as_ref().map(|restoring| restoring.progress);
-    let (step, progress) = Progress::step(known, asked)?;
+) -> Result<RestoreStatus, Rejection> {
+    catalog.require_cluster()?;
+    let previous = catalog.restoring.as_ref().map(|restoring| restoring.progress);
+    let (step, progress) = Progress::step(previous, command)?;
     match step {
-        Step::Known => return Ok(progress.done),
-        Step::Begin => check_untouched(catalog)?,
-        Step::Take => {}
-        Step::Finish => finish(catalog, asked.new_era(), batch)?,
+        Step::AlreadyApplied => return Ok(progress.done),
+        Step::Begin => check_unused(catalog)?,
+        Step::StorePart => {}
+        Step::Finish => finish(catalog, command.new_era(), batch)?,
     }
     let space = catalog.space;
     let restoring = catalog
         .restoring
-        .get_or_insert_with(|| Box::new(Restoring { progress, parts: Vec::new() }));
+        .get_or_insert_with(|| Box::new(RestoreState { progress, parts: Vec::new() }));
     restoring.progress = progress;
-    if let (Step::Take, Restore::Part { number, rows, .. }) = (step, asked) {
+    if let (Step::StorePart, RestoreCommand::Part { number, rows, .. }) = (step, command) {
         let row = codec::encode(VERSION, rows);
         batch.put(Family::State, key::restored(space, *number), row);
         restoring.parts.push(rows.clone());
@@ -72,16 +72,16 @@ pub(super) fn apply(
 
 /// Checks that the cluster is unused. Every cluster allocates ids from 1, so ids allocated here,
 /// even for deleted resources, would collide with those in the backup.
-fn check_untouched(catalog: &Catalog) -> Result<(), Rejection> {
+fn check_unused(catalog: &Catalog) -> Result<(), Rejection> {
     let Counters { next_topic, next_partition, next_producer, last_binding, .. } = catalog.counters;
     let fresh = Counters::default();
-    let is_untouched = next_topic == fresh.next_topic
+    let is_unused = next_topic == fresh.next_topic
         && next_partition == fresh.next_partition
         && next_producer == fresh.next_producer
         && last_binding == fresh.last_binding
         && catalog.routes.exchanges_count() == 0
         && catalog.subscriptions.is_empty();
-    if is_untouched {
+    if is_unused {
         return Ok(());
     }
     let text = "cannot restore into a cluster that has been used: bootstrap a new cluster, and \
@@ -95,32 +95,32 @@ fn finish(
     new_era: Option<&NewEra>,
     batch: &mut WriteBatch,
 ) -> Result<(), Rejection> {
-    let own = catalog.founded()?.clone();
+    let current = catalog.require_cluster()?.clone();
     let parts = catalog.restoring.as_ref().map(|restoring| &restoring.parts);
     let rows = parts.into_iter().flatten().flatten();
-    let mut found = Contents::read(catalog.space, rows.clone())?;
+    let mut contents = BackupCatalog::read(catalog.space, rows.clone())?;
     // Replicas that run older releases would skip these rows.
-    let has_access = own.feature_level >= FeatureLevel::SQS_AMQP;
+    let has_access = current.feature_level >= FeatureLevel::SQS_AMQP;
     let access = AccessRows::read(catalog.space, rows.filter(|_| has_access))?;
-    let (Some(theirs), Some(counters)) = (found.cluster, found.counters) else {
-        return Err(crate::restore::unreadable("missing (cluster row)"));
+    let (Some(backup), Some(counters)) = (contents.cluster, contents.counters) else {
+        return Err(crate::restore::invalid_row("missing (cluster row)"));
     };
-    check_fits(&own, &theirs)?;
+    check_compatible(&current, &backup)?;
     let version = catalog.counters.version.max(counters.version);
     catalog.counters = Counters { version, ..counters };
     let lineage = new_era.map(|NewEra { era, ends }| {
-        let era = era.after(theirs.lineage.as_ref().map_or(Era::FIRST, |lineage| lineage.era));
+        let era = era.after(backup.lineage.as_ref().map_or(Era::FIRST, |lineage| lineage.era));
         skip_ids(&mut catalog.counters, era);
-        found.topics.values_mut().for_each(|topic| begin_era(topic, era, ends));
-        Lineage { origin_id: theirs.origin_id().to_owned(), era }
+        contents.topics.values_mut().for_each(|topic| begin_era(topic, era, ends));
+        Lineage { origin_id: backup.origin_id().to_owned(), era }
     });
-    catalog.put_cluster(Cluster { limits: theirs.limits, lineage, ..own }, batch);
-    found.topics.into_values().for_each(|topic| catalog.put_topic(topic, batch));
-    found.exchanges.into_values().for_each(|exchange| catalog.put_exchange(exchange, batch));
-    found.bindings.into_values().for_each(|binding| catalog.put_binding(binding, batch));
-    found.subscriptions.into_values().for_each(|row| catalog.put_subscription(row, batch));
+    catalog.put_cluster(Cluster { limits: backup.limits, lineage, ..current }, batch);
+    contents.topics.into_values().for_each(|topic| catalog.put_topic(topic, batch));
+    contents.exchanges.into_values().for_each(|exchange| catalog.put_exchange(exchange, batch));
+    contents.bindings.into_values().for_each(|binding| catalog.put_binding(binding, batch));
+    contents.subscriptions.into_values().for_each(|row| catalog.put_subscription(row, batch));
     access.add_to(catalog, batch);
-    found.parameters.into_values().for_each(|row| catalog.put_parameter(row, batch));
+    contents.parameters.into_values().for_each(|row| catalog.put_parameter(row, batch));
     if let Some(restoring) = &mut catalog.restoring {
         restoring.parts.clear();
     }
@@ -141,27 +141,27 @@ fn skip_ids(counters: &mut Counters, era: Era) {
 }
 
 fn begin_era(topic: &mut Topic, era: Era, ends: &QueueEnds) {
-    if let (Some(_), Some(place)) = (&topic.queue, topic.partitions.first()) {
-        let start = ends.get(&place.partition).copied().unwrap_or(Offset(0));
+    if let (Some(_), Some(placement)) = (&topic.queue, topic.partitions.first()) {
+        let start = ends.get(&placement.partition).copied().unwrap_or(Offset(0));
         Arc::make_mut(topic.eras.get_or_insert_default()).begin(era, start);
     }
 }
 
 /// Checks that the backup is compatible: partitions keep their shards, so the shard counts must
 /// match, and the cluster must support the backup's feature level.
-fn check_fits(own: &Cluster, theirs: &Cluster) -> Result<(), Rejection> {
-    if own.shard_count != theirs.shard_count {
+fn check_compatible(current: &Cluster, backup: &Cluster) -> Result<(), Rejection> {
+    if current.shard_count != backup.shard_count {
         return Err(Rejection::NotRestorable(format!(
             "the backup has {} shards but this cluster has {}: bootstrap a new cluster with \
              cluster.shards = {}",
-            theirs.shard_count, own.shard_count, theirs.shard_count
+            backup.shard_count, current.shard_count, backup.shard_count
         )));
     }
-    if own.feature_level < theirs.feature_level {
+    if current.feature_level < backup.feature_level {
         return Err(Rejection::NotRestorable(format!(
             "the backup has feature level {} but this cluster is at level {}: run the release that \
              created the backup, or a later one, and raise the feature level",
-            theirs.feature_level, own.feature_level
+            backup.feature_level, current.feature_level
         )));
     }
     Ok(())

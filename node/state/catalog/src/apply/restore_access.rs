@@ -26,18 +26,18 @@ impl AccessRows {
     ) -> Result<Self, Rejection> {
         let (users, roles) = (key::access::users(space), key::access::roles(space));
         let rules = key::access::rules(space);
-        let mut found = Self::default();
+        let mut access = Self::default();
         for row in rows {
-            let full = key::with_space(space, &row.key);
-            if users.contains(&full) {
-                found.users.push(without_secrets(decode("user", &row.value)?));
-            } else if roles.contains(&full) {
-                found.roles.push(decode("role", &row.value)?);
-            } else if rules.contains(&full) {
-                found.rules.push(decode("rule", &row.value)?);
+            let full_key = key::with_space(space, &row.key);
+            if users.contains(&full_key) {
+                access.users.push(without_secrets(decode("user", &row.value)?));
+            } else if roles.contains(&full_key) {
+                access.roles.push(decode("role", &row.value)?);
+            } else if rules.contains(&full_key) {
+                access.rules.push(decode("rule", &row.value)?);
             }
         }
-        Ok(found)
+        Ok(access)
     }
 
     /// Renumbers each existing rule whose number identifies a different rule in the backup.
@@ -45,11 +45,15 @@ impl AccessRows {
     /// number deletes neither.
     fn retire_ambiguous_numbers(&self, catalog: &mut Catalog, batch: &mut WriteBatch) {
         for row in &self.rules {
-            let own = catalog.access().rules.get(&row.number).filter(|own| own.rule != row.rule);
-            if let Some(own) = own.map(|own| RuleRow::clone(own)) {
-                catalog.remove_rule(own.number, batch);
+            let existing = catalog
+                .access()
+                .rules
+                .get(&row.number)
+                .filter(|existing| existing.rule != row.rule);
+            if let Some(existing) = existing.map(|existing| RuleRow::clone(existing)) {
+                catalog.remove_rule(existing.number, batch);
                 catalog.counters.version.0 += 1;
-                catalog.put_rule(RuleRow { number: catalog.counters.version.0, ..own }, batch);
+                catalog.put_rule(RuleRow { number: catalog.counters.version.0, ..existing }, batch);
             }
         }
     }
@@ -57,7 +61,7 @@ impl AccessRows {
     /// Adds the rows to the catalog without replacing existing ones, so the user who runs the
     /// restore keeps their password.
     pub(super) fn add_to(self, catalog: &mut Catalog, batch: &mut WriteBatch) {
-        let own = catalog.access().rules.clone();
+        let existing = catalog.access().rules.clone();
         if catalog.cluster().is_some_and(|cluster| cluster.lineage.is_some()) {
             self.retire_ambiguous_numbers(catalog, batch);
         }
@@ -71,9 +75,9 @@ impl AccessRows {
                 catalog.put_user(user, batch);
             }
         }
-        let is_new = |row: &RuleRow| own.values().all(|known| known.rule != row.rule);
+        let is_new = |row: &RuleRow| existing.values().all(|known| known.rule != row.rule);
         for mut row in self.rules.into_iter().filter(is_new) {
-            if own.contains_key(&row.number) {
+            if existing.contains_key(&row.number) {
                 // Rule numbers are catalog versions. The current version is at least as high as
                 // every rule number of the cluster and of the backup.
                 catalog.counters.version.0 += 1;

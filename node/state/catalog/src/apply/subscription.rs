@@ -15,14 +15,14 @@ pub(super) fn create(
     create: &CreateSubscription,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
+    catalog.require_cluster()?;
     if validate_name(&create.name).is_err() {
         let expected = "1 to 249 characters from [a-zA-Z0-9._-], and not \".\" or \"..\"";
         return Err(Rejection::invalid("subscription", &create.name, expected));
     }
-    if let Some(known) = catalog.subscription_named(&create.name) {
-        if create.request.is_some() && known.request == create.request {
-            return Ok(Reply::SubscriptionCreated { subscription: known.id, existed: true });
+    if let Some(existing) = catalog.subscription_named(&create.name) {
+        if create.request.is_some() && existing.request == create.request {
+            return Ok(Reply::SubscriptionCreated { subscription: existing.id, existed: true });
         }
         return Err(Rejection::SubscriptionExists(create.name.clone()));
     }
@@ -61,12 +61,12 @@ pub(super) fn delete(
     name: &str,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
-    let Some(known) = catalog.subscription_named(name) else {
-        let shown = name.chars().take(crate::NAME_LENGTH_MAX).collect();
-        return Err(Rejection::UnknownSubscription(shown));
+    catalog.require_cluster()?;
+    let Some(existing) = catalog.subscription_named(name) else {
+        let truncated = name.chars().take(crate::NAME_LENGTH_MAX).collect();
+        return Err(Rejection::UnknownSubscription(truncated));
     };
-    let id = known.id;
+    let id = existing.id;
     catalog.remove_subscription(id, batch);
     Ok(Reply::Done)
 }

@@ -11,12 +11,16 @@ use crate::{
 
 /// Name prefixes of queues whose subscriptions are not suspended: queues in virtual hosts have no
 /// ARN, and generated names are never reused.
-const NOT_KEPT: [&str; 3] = [host::MARK, "amq.gen-", "kontiki.gen-"];
+const EXCLUDED_PREFIXES: [&str; 3] = [host::NATIVE_PREFIX, "amq.gen-", "kontiki.gen-"];
 
 /// Suspends the SNS subscriptions of a deleted queue. Call before removing its other bindings.
 pub(super) fn suspend_all(catalog: &mut Catalog, queue: &Topic, batch: &mut WriteBatch) {
-    let is_on = catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::SNS_TOPICS);
-    if !is_on || queue.queue.is_none() || NOT_KEPT.iter().any(|it| queue.name.starts_with(it)) {
+    let is_enabled =
+        catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::SNS_TOPICS);
+    if !is_enabled
+        || queue.queue.is_none()
+        || EXCLUDED_PREFIXES.iter().any(|it| queue.name.starts_with(it))
+    {
         return;
     }
     let is_subscription = |Binding { route, .. }: &Binding| {
@@ -43,15 +47,16 @@ pub(super) fn resume(
     queue: TopicId,
     batch: &mut WriteBatch,
 ) -> Result<Reply, Rejection> {
-    catalog.founded()?;
+    catalog.require_cluster()?;
     let found = catalog.topic(queue).filter(|topic| topic.is_active() && topic.queue.is_some());
     let from = found.map(|topic| Destination::Suspended(topic.name.clone()));
-    let known = catalog.routes.binding(binding);
-    let changed = known.is_some_and(|known| Some(&known.route.destination) == from.as_ref());
+    let existing = catalog.routes.binding(binding);
+    let changed =
+        existing.is_some_and(|existing| Some(&existing.route.destination) == from.as_ref());
     if changed {
         redirect(catalog, binding, &Destination::Queue(queue), batch);
     }
-    Ok(Reply::Rerouted { changed, unbound: 0 })
+    Ok(Reply::RoutingUpdated { changed, unbound: 0 })
 }
 
 /// Returns the same subscription in the opposite state: the suspended binding for an active route,
@@ -69,10 +74,10 @@ fn redirect_all(
     catalog: &mut Catalog,
     from: &Destination,
     to: &Destination,
-    is_meant: impl Fn(&Binding) -> bool,
+    is_selected: impl Fn(&Binding) -> bool,
     batch: &mut WriteBatch,
 ) {
-    let all = catalog.routes.bindings_to(from, BindingId(0)).filter(|binding| is_meant(binding));
+    let all = catalog.routes.bindings_to(from, BindingId(0)).filter(|binding| is_selected(binding));
     for id in all.map(|binding| binding.id).collect::<Vec<_>>() {
         redirect(catalog, id, to, batch);
     }

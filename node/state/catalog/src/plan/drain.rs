@@ -2,7 +2,7 @@
 
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
-use super::{Move, Spread};
+use super::{Move, ReplicaDistribution};
 use crate::Catalog;
 
 /// The moves needed to drain a node.
@@ -21,28 +21,31 @@ pub struct DrainPlan {
 /// Skips shards that are not initialized yet or have a lost replica: plan again later.
 pub fn plan_drain(catalog: &Catalog, node: NodeId) -> DrainPlan {
     let factor = catalog.cluster().map_or(1, |cluster| cluster.replication_factor);
-    let enough = usize::try_from(factor).expect("the replication factor is at most 9");
-    let mut spread = Spread::of(catalog);
+    let required = usize::try_from(factor).expect("the replication factor is at most 9");
+    let mut distribution = ReplicaDistribution::of(catalog);
     let mut plan = DrainPlan::default();
-    for placement in catalog.placements().filter(|placement| placement.founded) {
-        let goal: Vec<NodeId> = placement.goal().iter().copied().map(ReplicaId::node).collect();
-        let repairing = placement.goal().iter().any(|replica| placement.lost.contains(replica));
-        if !goal.contains(&node) || repairing {
+    for placement in catalog.placements().filter(|placement| placement.initialized) {
+        let desired: Vec<NodeId> =
+            placement.desired_voters().iter().copied().map(ReplicaId::node).collect();
+        let repairing =
+            placement.desired_voters().iter().any(|replica| placement.lost.contains(replica));
+        if !desired.contains(&node) || repairing {
             continue;
         }
-        let mut nodes: Vec<NodeId> = goal.iter().copied().filter(|other| *other != node).collect();
-        match spread.best(&goal) {
+        let mut nodes: Vec<NodeId> =
+            desired.iter().copied().filter(|other| *other != node).collect();
+        match distribution.best_node(&desired) {
             Some(other) => {
-                spread.take(other);
+                distribution.add_replica(other);
                 nodes.push(other);
             }
-            None if nodes.len() >= enough => {}
+            None if nodes.len() >= required => {}
             None => {
                 plan.blocked.push(placement.shard);
                 continue;
             }
         }
-        spread.give(node);
+        distribution.remove_replica(node);
         plan.moves.push(Move::of(placement, nodes));
     }
     plan

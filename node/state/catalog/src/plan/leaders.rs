@@ -12,8 +12,9 @@ pub fn leader_preferences(catalog: &Catalog) -> BTreeMap<ShardId, NodeId> {
     let mut leads: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut preferred = BTreeMap::new();
     for placement in catalog.placements() {
-        let stays =
-            |replica: &&_| !placement.lost.contains(replica) && placement.goal().contains(replica);
+        let stays = |replica: &&_| {
+            !placement.lost.contains(replica) && placement.desired_voters().contains(replica)
+        };
         let active =
             |node: &NodeId| catalog.node(*node).is_some_and(|node| node.state == NodeState::Active);
         let nodes = placement.voters.iter().filter(stays).map(|replica| replica.node());

@@ -1,19 +1,19 @@
 //! Plans replica moves, as pure functions of the catalog. Each [`Move`] is proposed as a command,
 //! which is rejected if the placement has changed in the meantime.
 
+mod distribution;
 mod drain;
 mod leaders;
 mod rebalance;
 mod repair;
-mod spread;
 
 use kontiki_storage::id::{NodeId, ShardId};
 
+pub(super) use self::distribution::ReplicaDistribution;
 pub use self::drain::{DrainPlan, plan_drain};
 pub use self::leaders::leader_preferences;
 pub use self::rebalance::plan_rebalance;
 pub use self::repair::plan_repair;
-pub(super) use self::spread::Spread;
 use super::{Command, Placement, PlacementVersion};
 
 /// A planned placement for one shard.

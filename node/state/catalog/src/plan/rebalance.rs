@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
-use super::{Move, Spread};
+use super::{Move, ReplicaDistribution};
 use crate::Catalog;
 
 /// The planned nodes of each shard that may be moved.
@@ -16,17 +16,17 @@ type Layout = BTreeMap<ShardId, Vec<NodeId>>;
 /// Skips shards that are moving, not initialized yet, or have lost replicas: plan again later.
 pub fn plan_rebalance(catalog: &Catalog) -> Vec<Move> {
     let Some(cluster) = catalog.cluster() else { return Vec::new() };
-    let mut spread = Spread::of(catalog);
+    let mut distribution = ReplicaDistribution::of(catalog);
     let mut layout: Layout = catalog
         .placements()
-        .filter(|at| at.founded && at.target.is_none() && at.lost.is_empty())
+        .filter(|at| at.initialized && at.target.is_none() && at.lost.is_empty())
         .map(|at| (at.shard, at.voters.iter().copied().map(ReplicaId::node).collect()))
         .collect();
-    let wanted =
+    let replication_factor =
         usize::try_from(cluster.replication_factor).expect("the replication factor is at most 9");
-    grow(&mut layout, &mut spread, wanted);
-    part_racks(&mut layout, &mut spread);
-    while even_once(&mut layout, &mut spread) {}
+    add_missing_replicas(&mut layout, &mut distribution, replication_factor);
+    spread_across_racks(&mut layout, &mut distribution);
+    while balance_once(&mut layout, &mut distribution) {}
 
     let mut moves = Vec::new();
     for (shard, nodes) in layout {
@@ -43,12 +43,16 @@ pub fn plan_rebalance(catalog: &Catalog) -> Vec<Move> {
     moves
 }
 
-fn grow(layout: &mut Layout, spread: &mut Spread, wanted: usize) {
+fn add_missing_replicas(
+    layout: &mut Layout,
+    distribution: &mut ReplicaDistribution,
+    replication_factor: usize,
+) {
     for nodes in layout.values_mut() {
-        while nodes.len() < wanted
-            && let Some(node) = spread.best(nodes)
+        while nodes.len() < replication_factor
+            && let Some(node) = distribution.best_node(nodes)
         {
-            spread.take(node);
+            distribution.add_replica(node);
             nodes.push(node);
         }
     }
@@ -56,20 +60,20 @@ fn grow(layout: &mut Layout, spread: &mut Spread, wanted: usize) {
 
 /// Moves replicas out of racks that hold several replicas of one shard, if a less crowded rack is
 /// available.
-fn part_racks(layout: &mut Layout, spread: &mut Spread) {
+fn spread_across_racks(layout: &mut Layout, distribution: &mut ReplicaDistribution) {
     for nodes in layout.values_mut() {
         for at in 0..nodes.len() {
-            let crowded = spread.rack_mates(nodes[at], nodes);
+            let crowded = distribution.same_rack_count(nodes[at], nodes);
             let mut others = nodes.clone();
             others.remove(at);
             if crowded == 0 {
                 continue;
             }
-            if let Some(better) = spread.best(nodes)
-                && spread.rack_mates(better, &others) < crowded
+            if let Some(better) = distribution.best_node(nodes)
+                && distribution.same_rack_count(better, &others) < crowded
             {
-                spread.give(nodes[at]);
-                spread.take(better);
+                distribution.remove_replica(nodes[at]);
+                distribution.add_replica(better);
                 nodes[at] = better;
             }
         }
@@ -78,14 +82,14 @@ fn part_racks(layout: &mut Layout, spread: &mut Spread) {
 
 /// Moves one replica between two nodes whose replica counts differ by at least two. Each such move
 /// reduces the sum of squared counts, so repeating it terminates.
-fn even_once(layout: &mut Layout, spread: &mut Spread) -> bool {
-    let order = spread.by_replicas();
+fn balance_once(layout: &mut Layout, distribution: &mut ReplicaDistribution) -> bool {
+    let order = distribution.by_replicas();
     for from in order.iter().rev().copied() {
         for to in order.iter().copied() {
-            if spread.replicas(to) + 2 > spread.replicas(from) {
+            if distribution.replicas(to) + 2 > distribution.replicas(from) {
                 break;
             }
-            if move_one(layout, spread, from, to) {
+            if move_one(layout, distribution, from, to) {
                 return true;
             }
         }
@@ -93,7 +97,12 @@ fn even_once(layout: &mut Layout, spread: &mut Spread) -> bool {
     false
 }
 
-fn move_one(layout: &mut Layout, spread: &mut Spread, from: NodeId, to: NodeId) -> bool {
+fn move_one(
+    layout: &mut Layout,
+    distribution: &mut ReplicaDistribution,
+    from: NodeId,
+    to: NodeId,
+) -> bool {
     for nodes in layout.values_mut() {
         if nodes.contains(&to) {
             continue;
@@ -101,12 +110,12 @@ fn move_one(layout: &mut Layout, spread: &mut Spread, from: NodeId, to: NodeId) 
         let Some(at) = nodes.iter().position(|node| *node == from) else { continue };
         let mut others = nodes.clone();
         others.remove(at);
-        if spread.rack_mates(to, &others) > spread.rack_mates(from, &others) {
+        if distribution.same_rack_count(to, &others) > distribution.same_rack_count(from, &others) {
             continue;
         }
         nodes[at] = to;
-        spread.give(from);
-        spread.take(to);
+        distribution.remove_replica(from);
+        distribution.add_replica(to);
         return true;
     }
     false

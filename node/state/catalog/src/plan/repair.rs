@@ -2,7 +2,7 @@
 
 use kontiki_storage::id::{NodeId, ReplicaId};
 
-use super::{Move, Spread};
+use super::{Move, ReplicaDistribution};
 use crate::Catalog;
 
 /// Plans a new replica for each lost one: on the same node if it is active, otherwise on another.
@@ -10,26 +10,27 @@ use crate::Catalog;
 ///
 /// Skips shards that have lost all their replicas, because no move can repair them.
 pub fn plan_repair(catalog: &Catalog) -> Vec<Move> {
-    let mut spread = Spread::of(catalog);
+    let mut distribution = ReplicaDistribution::of(catalog);
     let mut moves = Vec::new();
-    for placement in catalog.placements().filter(|placement| placement.founded) {
+    for placement in catalog.placements().filter(|placement| placement.initialized) {
         let is_lost = |replica: &ReplicaId| placement.lost.contains(replica);
-        if !placement.goal().iter().any(is_lost) || placement.voters.iter().all(is_lost) {
+        if !placement.desired_voters().iter().any(is_lost) || placement.voters.iter().all(is_lost) {
             continue;
         }
-        let (lost, kept): (Vec<_>, Vec<_>) = placement.goal().iter().copied().partition(is_lost);
-        let mut nodes: Vec<NodeId> = kept.iter().map(|replica| replica.node()).collect();
-        let mut homeless = 0;
+        let (lost, healthy): (Vec<_>, Vec<_>) =
+            placement.desired_voters().iter().copied().partition(is_lost);
+        let mut nodes: Vec<NodeId> = healthy.iter().map(|replica| replica.node()).collect();
+        let mut unplaced = 0;
         for node in lost.iter().map(|replica| replica.node()) {
-            if !spread.has(node) {
-                homeless += 1;
+            if !distribution.contains(node) {
+                unplaced += 1;
             } else if !nodes.contains(&node) {
                 nodes.push(node);
             }
         }
-        for _ in 0..homeless {
-            if let Some(node) = spread.best(&nodes) {
-                spread.take(node);
+        for _ in 0..unplaced {
+            if let Some(node) = distribution.best_node(&nodes) {
+                distribution.add_replica(node);
                 nodes.push(node);
             }
         }

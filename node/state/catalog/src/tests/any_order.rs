@@ -77,13 +77,13 @@ fn command() -> impl Strategy<Value = Command> {
             |(shard, version, voters)| Command::CommitPlacement { shard, version, voters }
         ),
         1 => (0..9_u32).prop_map(|count| Command::AllocateProducerIds { count }),
-        6 => routing(),
-        3 => subscribing(),
+        6 => routing_command(),
+        3 => subscription_command(),
     ]
 }
 
 /// Generates commands for exchanges, bindings and their destination queues.
-fn routing() -> impl Strategy<Value = Command> {
+fn routing_command() -> impl Strategy<Value = Command> {
     let name = || "[xyz]";
     let queue = || (1..8_u64).prop_map(TopicId);
     let destination =
@@ -117,7 +117,7 @@ fn routing() -> impl Strategy<Value = Command> {
 }
 
 /// Generates commands for durable subscriptions.
-fn subscribing() -> impl Strategy<Value = Command> {
+fn subscription_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         2 => "[ab]c?".prop_map(|name| Command::CreateSubscription(CreateSubscription {
             name,
@@ -146,15 +146,15 @@ fn run(
     (shard, replies)
 }
 
-fn many() -> ProptestConfig {
+fn config() -> ProptestConfig {
     ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() }
 }
 
 proptest! {
-    #![proptest_config(many())]
+    #![proptest_config(config())]
 
     #[test]
-    fn replicas_agree_whenever_they_write_and_load(
+    fn replicas_agree_regardless_of_when_they_reload(
         mut commands in prop::collection::vec(command(), 1..80),
     ) {
         commands.insert(0, init());
@@ -166,7 +166,7 @@ proptest! {
 
     /// Every planned move is accepted, and eventually no moves remain.
     #[test]
-    fn plans_come_to_an_end(commands in prop::collection::vec(command(), 1..60)) {
+    fn placement_plans_converge(commands in prop::collection::vec(command(), 1..60)) {
         let (mut shard, _) = run(&[init()], |_| {});
         for command in &commands {
             // Apply only operator commands: `settle` plays the part of the Raft groups.
@@ -177,7 +177,7 @@ proptest! {
         }
         settle(&mut shard);
         for _ in 0..10 {
-            let planned = planned(&shard);
+            let planned = planned_commands(&shard);
             if planned.is_empty() {
                 break;
             }
@@ -186,12 +186,12 @@ proptest! {
             }
             settle(&mut shard);
         }
-        prop_assert_eq!(planned(&shard), Vec::new());
+        prop_assert_eq!(planned_commands(&shard), Vec::new());
     }
 }
 
 /// Returns one move per shard. Repairs take precedence over drains, and drains over rebalancing.
-fn planned(shard: &Shard) -> Vec<Command> {
+fn planned_commands(shard: &Shard) -> Vec<Command> {
     let catalog = &shard.catalog;
     let mut moves = BTreeMap::new();
     for one in plan::plan_rebalance(catalog) {
@@ -212,7 +212,7 @@ fn planned(shard: &Shard) -> Vec<Command> {
 fn settle(shard: &mut Shard) {
     let placements: Vec<_> = shard.catalog.placements().cloned().collect();
     for at in placements {
-        let voters = at.goal().to_vec();
+        let voters = at.desired_voters().to_vec();
         let command = Command::CommitPlacement { shard: at.shard, version: at.version, voters };
         shard.apply(&command).unwrap();
     }

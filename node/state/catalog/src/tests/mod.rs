@@ -4,7 +4,7 @@ mod any_order;
 mod verbs;
 
 use kontiki_state_core::hash::state_hash;
-use kontiki_state_fixtures::{Rows, Scripted, Words, script};
+use kontiki_state_fixtures::{Rows, ScriptLine, Scripted, script};
 use kontiki_storage::WriteBatch;
 use kontiki_storage::id::{LogIndex, ShardId};
 use kontiki_storage::key::Space;
@@ -46,10 +46,10 @@ impl Scripted for Shard {
         &mut self.stamp
     }
 
-    fn execute(&mut self, words: &Words<'_>) -> Vec<String> {
-        let mut answers = verbs::step(self, words);
-        answers.extend(self.effects.drain(..).map(|effect| format!("  effect {effect:?}")));
-        answers
+    fn execute(&mut self, words: &ScriptLine<'_>) -> Vec<String> {
+        let mut output = verbs::step(self, words);
+        output.extend(self.effects.drain(..).map(|effect| format!("  effect {effect:?}")));
+        output
     }
 
     fn reload(&mut self) {

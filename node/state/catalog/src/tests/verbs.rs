@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_state_fixtures::{Words, refused};
+use kontiki_state_fixtures::{ScriptLine, format_rejection};
 use kontiki_storage::id::{NodeId, PartitionId, ReplicaId, ShardId, TopicId};
 
 use super::Shard;
@@ -26,8 +26,8 @@ pub(crate) fn spec(node: u32, disk: u8, rack: Option<&str>) -> NodeSpec {
     }
 }
 
-fn spec_of(words: &Words<'_>) -> NodeSpec {
-    let node = words.thing(0);
+fn spec_of(words: &ScriptLine<'_>) -> NodeSpec {
+    let node = words.arg(0);
     let mut spec = spec(node, words.number("disk").unwrap_or(1), words.text("rack"));
     if let Some(address) = words.text("address") {
         address.clone_into(&mut spec.client_address);
@@ -38,7 +38,7 @@ fn spec_of(words: &Words<'_>) -> NodeSpec {
     spec
 }
 
-fn init(words: &Words<'_>) -> InitCluster {
+fn init(words: &ScriptLine<'_>) -> InitCluster {
     let nodes: Vec<u32> = words.list("nodes");
     let racks: Vec<String> = words.list("racks");
     let mut limits = Limits::default();
@@ -47,7 +47,7 @@ fn init(words: &Words<'_>) -> InitCluster {
     limits.nodes_max = words.number("nodes_max").unwrap_or(limits.nodes_max);
     let rack = |at: usize| racks.get(at).map(String::as_str);
     InitCluster {
-        cluster_id: words.things[0].to_owned(),
+        cluster_id: words.args[0].to_owned(),
         shard_count: words.number("shards").unwrap_or(4),
         replication_factor: words.number("factor").unwrap_or(3),
         nodes: nodes.iter().enumerate().map(|(at, node)| spec(*node, 1, rack(at))).collect(),
@@ -63,15 +63,15 @@ fn replica(text: &str) -> ReplicaId {
     ReplicaId::new(NodeId(node.parse().unwrap()), incarnation.parse().unwrap())
 }
 
-fn version(shard: &Shard, id: ShardId, words: &Words<'_>) -> PlacementVersion {
-    let known = shard.catalog.placement(id).map(|placement| placement.version);
-    words.number("version").map_or(known.unwrap_or_default(), PlacementVersion)
+fn version(shard: &Shard, id: ShardId, words: &ScriptLine<'_>) -> PlacementVersion {
+    let current = shard.catalog.placement(id).map(|placement| placement.version);
+    words.number("version").map_or(current.unwrap_or_default(), PlacementVersion)
 }
 
-pub(super) fn step(shard: &mut Shard, words: &Words<'_>) -> Vec<String> {
-    let node = || NodeId(words.thing(0));
-    let topic = || TopicId(words.thing(0));
-    let at = || ShardId(words.thing(0));
+pub(super) fn step(shard: &mut Shard, words: &ScriptLine<'_>) -> Vec<String> {
+    let node = || NodeId(words.arg(0));
+    let topic = || TopicId(words.arg(0));
+    let at = || ShardId(words.arg(0));
     let validate_only = words.has("validate");
     let command = match words.verb {
         "init" => Command::InitCluster(init(words)),
@@ -80,9 +80,9 @@ pub(super) fn step(shard: &mut Shard, words: &Words<'_>) -> Vec<String> {
         "drain" => Command::DrainNode { node: node() },
         "activate" => Command::ActivateNode { node: node() },
         "remove" => Command::RemoveNode { node: node() },
-        "lost" => Command::MarkReplicaLost { shard: at(), replica: replica(words.things[1]) },
+        "lost" => Command::MarkReplicaLost { shard: at(), replica: replica(words.args[1]) },
         "create" => Command::CreateTopic(CreateTopic {
-            name: words.things[0].to_owned(),
+            name: words.args[0].to_owned(),
             partitions: words.number("partitions").unwrap_or(1),
             request: words.number("request").map(|byte| RequestId([byte; 16])),
             validate_only,
@@ -121,64 +121,66 @@ pub(super) fn step(shard: &mut Shard, words: &Words<'_>) -> Vec<String> {
             version: version(shard, at(), words),
             voters: words.list::<String>("voters").iter().map(|text| replica(text)).collect(),
         },
-        "producer_ids" => Command::AllocateProducerIds { count: words.thing(0) },
-        "level" => Command::SetFeatureLevel { level: FeatureLevel(words.thing(0)) },
-        _ => return look(&shard.catalog, words),
+        "producer_ids" => Command::AllocateProducerIds { count: words.arg(0) },
+        "level" => Command::SetFeatureLevel { level: FeatureLevel(words.arg(0)) },
+        _ => return query(&shard.catalog, words),
     };
-    words.done();
+    words.assert_consumed();
     match shard.apply(&command) {
-        Ok(reply) => told(&reply),
-        Err(rejection) => refused(&rejection),
+        Ok(reply) => format_reply(&reply),
+        Err(rejection) => format_rejection(&rejection),
     }
 }
 
-fn told(reply: &Reply) -> Vec<String> {
+fn format_reply(reply: &Reply) -> Vec<String> {
     vec![match reply {
         Reply::NodeJoined { incarnation, lost } => {
-            let lost: Vec<String> =
-                lost.iter().map(|lost| format!("{}:{}", lost.shard, name(lost.replica))).collect();
+            let lost: Vec<String> = lost
+                .iter()
+                .map(|lost| format!("{}:{}", lost.shard, format_replica(lost.replica)))
+                .collect();
             format!("joined, incarnation {incarnation}, lost [{}]", lost.join(" "))
         }
         Reply::TopicCreated { topic, partitions, existed, .. } => {
-            format!("topic {topic}, {}, existed {existed}", spread(partitions))
+            format!("topic {topic}, {}, existed {existed}", format_partitions(partitions))
         }
         Reply::TopicAltered { settings_version, settings, partitions } => format!(
             "version {settings_version}, retention_ms {}, {}",
             settings.retention_ms,
-            spread(partitions)
+            format_partitions(partitions)
         ),
         Reply::PartitionsAdded { first, partitions, .. } => {
-            format!("from {first}, {}", spread(partitions))
+            format!("from {first}, {}", format_partitions(partitions))
         }
-        Reply::TopicDeleted { partitions } => format!("deleted, {}", spread(partitions)),
+        Reply::TopicDeleted { partitions } => format!("deleted, {}", format_partitions(partitions)),
         Reply::Placed { version, target } => {
-            format!("version {version}, target {}", names(target))
+            format!("version {version}, target {}", format_replicas(target))
         }
         Reply::Done
         | Reply::Valid
         | Reply::Purged { .. }
         | Reply::PlacementCommitted { .. }
         | Reply::ProducerIds { .. }
-        | Reply::Rerouted { .. }
+        | Reply::RoutingUpdated { .. }
         | Reply::SubscriptionCreated { .. }
         | Reply::RuleAdded { .. } => format!("{reply:?}"),
     }]
 }
 
-fn look(catalog: &Catalog, words: &Words<'_>) -> Vec<String> {
-    let moved = |moves: &[plan::Move]| -> Vec<String> {
+fn query(catalog: &Catalog, words: &ScriptLine<'_>) -> Vec<String> {
+    let format_moves = |moves: &[plan::Move]| -> Vec<String> {
         let nodes =
             |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         moves.iter().map(|one| format!("shard {} to [{}]", one.shard, nodes(&one.nodes))).collect()
     };
     match words.verb {
         "placement" => {
-            let at = catalog.placement(ShardId(words.thing(0))).unwrap();
-            let target = at.target.as_deref().map_or("none".to_owned(), names);
-            let (voters, lost) = (names(&at.voters), names(&at.lost));
-            let (version, founded) = (at.version, at.founded);
+            let at = catalog.placement(ShardId(words.arg(0))).unwrap();
+            let target = at.target.as_deref().map_or("none".to_owned(), format_replicas);
+            let (voters, lost) = (format_replicas(&at.voters), format_replicas(&at.lost));
+            let (version, initialized) = (at.version, at.initialized);
             vec![format!(
-                "version {version}, initialized {founded}, voters {voters}, target {target}, lost \
+                "version {version}, initialized {initialized}, voters {voters}, target {target}, lost \
                  {lost}"
             )]
         }
@@ -191,13 +193,13 @@ fn look(catalog: &Catalog, words: &Words<'_>) -> Vec<String> {
             .map(|topic| format!("{} {} {:?}", topic.topic, topic.name, topic.state))
             .collect(),
         "plan_drain" => {
-            let plan = plan::plan_drain(catalog, NodeId(words.thing(0)));
-            let mut lines = moved(&plan.moves);
+            let plan = plan::plan_drain(catalog, NodeId(words.arg(0)));
+            let mut lines = format_moves(&plan.moves);
             lines.extend(plan.blocked.iter().map(|shard| format!("shard {shard} is blocked")));
             lines
         }
-        "plan_repair" => moved(&plan::plan_repair(catalog)),
-        "plan_rebalance" => moved(&plan::plan_rebalance(catalog)),
+        "plan_repair" => format_moves(&plan::plan_repair(catalog)),
+        "plan_rebalance" => format_moves(&plan::plan_rebalance(catalog)),
         "leaders" => {
             let preferred = plan::leader_preferences(catalog);
             let each = preferred.iter().map(|(shard, node)| format!("{shard}:{node}"));
@@ -207,15 +209,15 @@ fn look(catalog: &Catalog, words: &Words<'_>) -> Vec<String> {
     }
 }
 
-fn name(replica: ReplicaId) -> String {
+fn format_replica(replica: ReplicaId) -> String {
     format!("{}.{}", replica.node(), replica.incarnation())
 }
 
-fn names(replicas: &[ReplicaId]) -> String {
-    format!("[{}]", replicas.iter().map(|r| name(*r)).collect::<Vec<_>>().join(" "))
+fn format_replicas(replicas: &[ReplicaId]) -> String {
+    format!("[{}]", replicas.iter().map(|r| format_replica(*r)).collect::<Vec<_>>().join(" "))
 }
 
-fn spread(partitions: &[PartitionPlacement]) -> String {
+fn format_partitions(partitions: &[PartitionPlacement]) -> String {
     let each = partitions.iter().map(|at| format!("{}@{}", at.partition, at.shard));
     format!("[{}]", each.collect::<Vec<_>>().join(" "))
 }

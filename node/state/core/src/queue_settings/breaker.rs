@@ -3,7 +3,7 @@
 
 use minicbor::{Decode, Encode};
 
-use super::{SPAN_MS_MAX, within};
+use super::{SPAN_MS_MAX, check_range};
 use crate::rejection::Rejection;
 
 /// Maximum window: one hour.
@@ -50,10 +50,10 @@ impl Default for Breaker {
 impl Breaker {
     pub(super) fn validate(&self) -> Result<(), Rejection> {
         let Self { window_ms, failure_milli, min_attempts, open_ms, half_open_probes } = *self;
-        within("breaker.window_ms", window_ms, 1, WINDOW_MS_MAX)?;
-        within("breaker.failure_rate (in thousandths)", failure_milli.into(), 0, 1_000)?;
-        within("breaker.min_attempts", min_attempts.into(), 1, ATTEMPTS_MAX.into())?;
-        within("breaker.open_ms", open_ms, 1, SPAN_MS_MAX)?;
-        within("breaker.half_open_probes", half_open_probes.into(), 1, PROBES_MAX.into())
+        check_range("breaker.window_ms", window_ms, 1, WINDOW_MS_MAX)?;
+        check_range("breaker.failure_rate (in thousandths)", failure_milli.into(), 0, 1_000)?;
+        check_range("breaker.min_attempts", min_attempts.into(), 1, ATTEMPTS_MAX.into())?;
+        check_range("breaker.open_ms", open_ms, 1, SPAN_MS_MAX)?;
+        check_range("breaker.half_open_probes", half_open_probes.into(), 1, PROBES_MAX.into())
     }
 }

@@ -30,8 +30,9 @@ pub enum Retry {
 /// Whether `name` is a valid class name: 1 to [`CLASS_BYTES_MAX`] characters from `[a-zA-Z0-9._-]`.
 #[must_use]
 pub fn is_class(name: &str) -> bool {
-    let fits = (1..=CLASS_BYTES_MAX).contains(&name.len());
-    fits && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+    let has_valid_length = (1..=CLASS_BYTES_MAX).contains(&name.len());
+    has_valid_length
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
 pub(super) fn validate(classes: &BTreeMap<String, Retry>) -> Result<(), Rejection> {
@@ -42,8 +43,8 @@ pub(super) fn validate(classes: &BTreeMap<String, Retry>) -> Result<(), Rejectio
     for (name, retry) in classes {
         if !is_class(name) {
             let expected = format!("1 to {CLASS_BYTES_MAX} characters from [a-zA-Z0-9._-]");
-            let shown = format!("{name:?}");
-            return Err(Rejection::invalid("backoff class name", shown, &expected));
+            let quoted = format!("{name:?}");
+            return Err(Rejection::invalid("backoff class name", quoted, &expected));
         }
         match retry {
             Retry::Backoff(backoff) => backoff.validate(&format!("backoff.class.{name}"))?,
@@ -58,19 +59,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn too_many_classes_and_names_that_are_none_are_refused() {
-        let of = |name: &str| BTreeMap::from([(name.to_owned(), Retry::Reject)]);
-        assert_eq!(validate(&of("http.5xx_a-b")), Ok(()));
-        for wrong in ["", "a b", "a\"b", &"x".repeat(65)] {
-            let said = validate(&of(wrong)).unwrap_err().to_string();
-            assert!(said.contains("backoff class name"), "{said}");
+    fn too_many_classes_and_invalid_names_are_rejected() {
+        let with_class = |name: &str| BTreeMap::from([(name.to_owned(), Retry::Reject)]);
+        assert_eq!(validate(&with_class("http.5xx_a-b")), Ok(()));
+        for invalid in ["", "a b", "a\"b", &"x".repeat(65)] {
+            let message = validate(&with_class(invalid)).unwrap_err().to_string();
+            assert!(message.contains("backoff class name"), "{message}");
         }
         let many = (0..17).map(|number| (number.to_string(), Retry::Never)).collect();
-        let said = validate(&many).unwrap_err().to_string();
-        assert!(said.contains("number of backoff classes is 17, expected at most 16"), "{said}");
+        let message = validate(&many).unwrap_err().to_string();
+        assert!(
+            message.contains("number of backoff classes is 17, expected at most 16"),
+            "{message}"
+        );
         let slow = Backoff { base_ms: -1, ..Backoff::default() };
-        let said = validate(&BTreeMap::from([("slow".to_owned(), Retry::Backoff(slow))]));
-        let said = said.unwrap_err().to_string();
-        assert!(said.contains("backoff.class.slow.base_ms is -1"), "{said}");
+        let message = validate(&BTreeMap::from([("slow".to_owned(), Retry::Backoff(slow))]));
+        let message = message.unwrap_err().to_string();
+        assert!(message.contains("backoff.class.slow.base_ms is -1"), "{message}");
     }
 }

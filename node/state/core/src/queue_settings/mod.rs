@@ -76,7 +76,7 @@ pub struct QueueSettings {
     pub attempts_max: u32,
     /// The kind of attempts that count toward `attempts_max`.
     #[n(11)]
-    pub attempts_counted: Counter,
+    pub attempts_counted: AttemptCounter,
     /// The delay before redelivery after a failed attempt.
     #[n(12)]
     pub backoff: Backoff,
@@ -206,7 +206,7 @@ pub enum Overflow {
 
 impl Overflow {
     /// Whether the policy evicts older messages for a new one.
-    pub fn makes_room(self) -> bool {
+    pub fn evicts(self) -> bool {
         matches!(self, Self::DropHead | Self::DeadLetterHead)
     }
 }
@@ -224,7 +224,7 @@ pub enum Deduplication {
 
 /// The per-message counter that `attempts_max` limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub enum Counter {
+pub enum AttemptCounter {
     /// Every delivery counts.
     #[n(0)]
     Acquired,
@@ -258,7 +258,7 @@ impl Backoff {
     /// The default backoff of new queues, from feature level
     /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) on: 100 ms, doubling up to
     /// one minute. It keeps a repeatedly failing message from starving the others.
-    pub const OF_NEW_QUEUES: Self = Self {
+    pub const NEW_QUEUE_DEFAULT: Self = Self {
         base_ms: 100,
         factor_milli: 2_000,
         first_exponent: 0,
@@ -268,14 +268,19 @@ impl Backoff {
 
     pub(super) fn validate(&self, name: &str) -> Result<(), Rejection> {
         let Self { base_ms, factor_milli, first_exponent, max_ms, jitter_milli } = *self;
-        within(&format!("{name}.base_ms"), base_ms, 0, SPAN_MS_MAX)?;
+        check_range(&format!("{name}.base_ms"), base_ms, 0, SPAN_MS_MAX)?;
         if factor_milli != 0 {
             let factor = i64::from(factor_milli);
-            within(&format!("{name}.factor_milli"), factor, 1_000, i64::from(FACTOR_MAX))?;
+            check_range(&format!("{name}.factor_milli"), factor, 1_000, i64::from(FACTOR_MAX))?;
         }
-        within(&format!("{name}.first_exponent"), i64::from(first_exponent), 0, 64)?;
-        within(&format!("{name}.max_ms"), max_ms, 0, SPAN_MS_MAX)?;
-        within(&format!("{name}.jitter_milli"), i64::from(jitter_milli), 0, i64::from(JITTER_MAX))
+        check_range(&format!("{name}.first_exponent"), i64::from(first_exponent), 0, 64)?;
+        check_range(&format!("{name}.max_ms"), max_ms, 0, SPAN_MS_MAX)?;
+        check_range(
+            &format!("{name}.jitter_milli"),
+            i64::from(jitter_milli),
+            0,
+            i64::from(JITTER_MAX),
+        )
     }
 
     /// Returns the delay after failure number `failed` (from 1). The jitter derives from `seed`, so
@@ -318,7 +323,7 @@ impl Default for QueueSettings {
             deduplication: Deduplication::Explicit,
             deduplication_window_ms: 300_000,
             attempts_max: 0,
-            attempts_counted: Counter::Acquired,
+            attempts_counted: AttemptCounter::Acquired,
             backoff: Backoff::default(),
             dead_letter: None,
             in_flight_max: 100_000,
@@ -372,14 +377,14 @@ impl QueueSettings {
     }
 
     /// Whether `length_max` or `bytes_max` can cause a message to be rejected.
-    pub fn may_refuse(&self) -> bool {
-        let always_has_room = self.overflow.makes_room() && self.limit_scope == LimitScope::Ready;
-        self.is_limited() && !always_has_room
+    pub fn may_reject(&self) -> bool {
+        let always_accepts = self.overflow.evicts() && self.limit_scope == LimitScope::Ready;
+        self.is_limited() && !always_accepts
     }
 
     /// Whether a limit can reject some messages of a batch and accept others.
-    pub fn admits_singly(&self) -> bool {
-        self.may_refuse() || self.send_rate_max > 0
+    pub fn admits_individually(&self) -> bool {
+        self.may_reject() || self.send_rate_max > 0
     }
 
     /// Returns the circuit breaker if it is enabled.
@@ -397,18 +402,18 @@ impl QueueSettings {
     /// # Errors
     /// [`Rejection::InvalidArgument`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), Rejection> {
-        within("lease_ms", self.lease_ms, 1, SPAN_MS_MAX)?;
-        within("delay_ms", self.delay_ms, 0, SPAN_MS_MAX)?;
-        or_unlimited("time_to_live_ms", self.time_to_live_ms, 0, HORIZON_MS_MAX)?;
-        or_unlimited("length_max", self.length_max, 0, i64::MAX)?;
+        check_range("lease_ms", self.lease_ms, 1, SPAN_MS_MAX)?;
+        check_range("delay_ms", self.delay_ms, 0, SPAN_MS_MAX)?;
+        check_range_or_unlimited("time_to_live_ms", self.time_to_live_ms, 0, HORIZON_MS_MAX)?;
+        check_range_or_unlimited("length_max", self.length_max, 0, i64::MAX)?;
         // 0 is valid when only bodies count: a body can be empty, but a stored record cannot.
         let bytes_min = i64::from(self.limit_scope == LimitScope::Stored);
-        or_unlimited("bytes_max", self.bytes_max, bytes_min, i64::MAX)?;
-        within("deduplication_window_ms", self.deduplication_window_ms, 1, WINDOW_MS_MAX)?;
-        within("in_flight_max", i64::from(self.in_flight_max), 1, i64::from(IN_FLIGHT_MAX))?;
+        check_range_or_unlimited("bytes_max", self.bytes_max, bytes_min, i64::MAX)?;
+        check_range("deduplication_window_ms", self.deduplication_window_ms, 1, WINDOW_MS_MAX)?;
+        check_range("in_flight_max", i64::from(self.in_flight_max), 1, i64::from(IN_FLIGHT_MAX))?;
         self.backoff.validate("backoff")?;
         classes::validate(&self.backoff_classes)?;
-        or_unlimited("retention_ms", self.retention_ms, 1, HORIZON_MS_MAX)?;
+        check_range_or_unlimited("retention_ms", self.retention_ms, 1, HORIZON_MS_MAX)?;
         let spans =
             [("retention_ms", self.retention_ms), ("time_to_live_ms", self.time_to_live_ms)];
         for (name, span) in spans {
@@ -421,9 +426,9 @@ impl QueueSettings {
             let expected = "false: a FIFO queue delivers each group in order";
             return Err(Rejection::invalid("fair_groups", "true in a FIFO queue", expected));
         }
-        within("consumer_timeout_ms", self.consumer_timeout_ms(), 100, SPAN_MS_MAX)?;
-        within("expires_ms", self.expires_ms.unwrap_or(1), 1, HORIZON_MS_MAX)?;
-        within("purge_interval_ms", self.purge_interval_ms, 0, SPAN_MS_MAX)?;
+        check_range("consumer_timeout_ms", self.consumer_timeout_ms(), 100, SPAN_MS_MAX)?;
+        check_range("expires_ms", self.expires_ms.unwrap_or(1), 1, HORIZON_MS_MAX)?;
+        check_range("purge_interval_ms", self.purge_interval_ms, 0, SPAN_MS_MAX)?;
         self.validate_labels()?;
         self.breaker.unwrap_or_default().validate()?;
         if self.fifo && self.priority_max > 0 {
@@ -474,20 +479,20 @@ impl QueueSettings {
     /// Returns the default settings for a new queue at the given feature level. Existing queues
     /// keep their settings.
     #[must_use]
-    pub fn of_new(level: FeatureLevel) -> Self {
-        let paced = level >= FeatureLevel::QUEUE_SETTINGS;
-        let backoff = if paced { Backoff::OF_NEW_QUEUES } else { Backoff::default() };
+    pub fn defaults_at(level: FeatureLevel) -> Self {
+        let has_backoff = level >= FeatureLevel::QUEUE_SETTINGS;
+        let backoff = if has_backoff { Backoff::NEW_QUEUE_DEFAULT } else { Backoff::default() };
         Self { backoff, ..Self::default() }
     }
 
-    /// Whether these settings satisfy a request for `asked`: they are equal, or differ only because
+    /// Whether these settings satisfy a request for `requested`: they are equal, or differ only because
     /// the queue was created before new queues had a default backoff.
     #[must_use]
-    pub fn is_as(&self, asked: &Self) -> bool {
-        self == asked
+    pub fn satisfies(&self, requested: &Self) -> bool {
+        self == requested
             || self.backoff == Backoff::default()
-                && asked.backoff == Backoff::OF_NEW_QUEUES
-                && *self == Self { backoff: Backoff::default(), ..asked.clone() }
+                && requested.backoff == Backoff::NEW_QUEUE_DEFAULT
+                && *self == Self { backoff: Backoff::default(), ..requested.clone() }
     }
 
     /// Whether a dead-letter queue or exchange is set.
@@ -520,7 +525,7 @@ impl QueueSettings {
     }
 }
 
-pub(super) fn within(field: &str, value: i64, min: i64, max: i64) -> Result<(), Rejection> {
+pub(super) fn check_range(field: &str, value: i64, min: i64, max: i64) -> Result<(), Rejection> {
     if (min..=max).contains(&value) {
         Ok(())
     } else {
@@ -528,7 +533,7 @@ pub(super) fn within(field: &str, value: i64, min: i64, max: i64) -> Result<(), 
     }
 }
 
-fn or_unlimited(field: &str, value: i64, min: i64, max: i64) -> Result<(), Rejection> {
+fn check_range_or_unlimited(field: &str, value: i64, min: i64, max: i64) -> Result<(), Rejection> {
     if value == UNLIMITED || (min..=max).contains(&value) {
         Ok(())
     } else {

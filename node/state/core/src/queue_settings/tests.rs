@@ -13,7 +13,7 @@ fn a_backoff_grows_to_its_maximum() {
 }
 
 #[test]
-fn jitter_stays_within_its_share() {
+fn jitter_stays_within_its_bounds() {
     let backoff = Backoff { base_ms: 10_000, jitter_milli: 200, ..Backoff::default() };
     let delays: Vec<i64> = (0..500).map(|seed| backoff.delay_ms(1, seed * 977)).collect();
     assert!(delays.iter().all(|delay| (8_000..=12_000).contains(delay)), "{delays:?}");
@@ -21,7 +21,7 @@ fn jitter_stays_within_its_share() {
 }
 
 #[test]
-fn jitter_spreads_delays_of_less_than_a_second_and_parts_of_a_second() {
+fn jitter_has_sub_second_resolution() {
     for base_ms in [900, 1_999] {
         let backoff = Backoff { base_ms, jitter_milli: 500, ..Backoff::default() };
         let delays: Vec<i64> = (0..500).map(|seed| backoff.delay_ms(1, seed * 977)).collect();
@@ -36,23 +36,23 @@ fn jitter_spreads_delays_of_less_than_a_second_and_parts_of_a_second() {
 }
 
 #[test]
-fn contradictions_are_refused() {
+fn conflicting_settings_are_rejected() {
     let fifo = QueueSettings { fifo: true, priority_max: 3, ..QueueSettings::default() };
-    let said = fifo.validate().unwrap_err().to_string();
-    assert!(said.contains("priority_max is 3 in a FIFO queue"), "{said}");
+    let message = fifo.validate().unwrap_err().to_string();
+    assert!(message.contains("priority_max is 3 in a FIFO queue"), "{message}");
     let head = QueueSettings { overflow: Overflow::DeadLetterHead, ..QueueSettings::default() };
     assert!(head.validate().unwrap_err().to_string().contains("dead_letter"));
     let fair = QueueSettings { fifo: true, fair_groups: true, ..QueueSettings::default() };
-    let said = fair.validate().unwrap_err().to_string();
-    assert!(said.contains("fair_groups is true in a FIFO queue"), "{said}");
+    let message = fair.validate().unwrap_err().to_string();
+    assert!(message.contains("fair_groups is true in a FIFO queue"), "{message}");
     let late = QueueSettings { delay_ms: 1_000, retention_ms: 1_000, ..QueueSettings::default() };
-    let said = late.validate().unwrap_err().to_string();
-    assert!(said.contains("delay_ms is 1000, expected less than retention_ms"), "{said}");
+    let message = late.validate().unwrap_err().to_string();
+    assert!(message.contains("delay_ms is 1000, expected less than retention_ms"), "{message}");
     let late =
         QueueSettings { delay_ms: 2_000, time_to_live_ms: 1_000, ..QueueSettings::default() };
-    let said = late.validate().unwrap_err().to_string();
+    let message = late.validate().unwrap_err().to_string();
     let expected = "delay_ms is 2000, expected less than time_to_live_ms, which is 1000";
-    assert!(said.contains(expected), "{said}");
+    assert!(message.contains(expected), "{message}");
     assert_eq!(QueueSettings { delay_ms: 999, ..late }.validate(), Ok(()));
     let none = QueueSettings { lease_ms: 0, ..QueueSettings::default() };
     assert!(none.validate().unwrap_err().to_string().contains("lease_ms is 0, expected 1 to"));
@@ -70,19 +70,19 @@ fn contradictions_are_refused() {
 }
 
 #[test]
-fn what_consumers_may_is_bounded() {
-    let refused = |settings: QueueSettings| settings.validate().unwrap_err().to_string();
+fn consumer_and_breaker_settings_are_validated() {
+    let error_text = |settings: QueueSettings| settings.validate().unwrap_err().to_string();
     let base = QueueSettings::default;
-    let said = refused(QueueSettings { consumer_timeout_ms: Some(99), ..base() });
-    assert!(said.contains("consumer_timeout_ms is 99, expected 100 to"), "{said}");
-    let said = refused(QueueSettings { expires_ms: Some(0), ..base() });
-    assert!(said.contains("expires_ms is 0, expected 1 to"), "{said}");
+    let message = error_text(QueueSettings { consumer_timeout_ms: Some(99), ..base() });
+    assert!(message.contains("consumer_timeout_ms is 99, expected 100 to"), "{message}");
+    let message = error_text(QueueSettings { expires_ms: Some(0), ..base() });
+    assert!(message.contains("expires_ms is 0, expected 1 to"), "{message}");
     let breaker = Breaker { failure_milli: 1_001, ..Breaker::default() };
-    let said = refused(QueueSettings { breaker: Some(breaker), ..base() });
-    assert!(said.contains("1001, expected 0 to 1000"), "{said}");
+    let message = error_text(QueueSettings { breaker: Some(breaker), ..base() });
+    assert!(message.contains("1001, expected 0 to 1000"), "{message}");
     let exclusive = QueueSettings { exclusive: true, ..base() };
-    let said = base().validate_change(&exclusive).unwrap_err().to_string();
-    assert!(said.contains("exclusive is true, expected false"), "{said}");
+    let message = base().validate_change(&exclusive).unwrap_err().to_string();
+    assert!(message.contains("exclusive is true, expected false"), "{message}");
     assert_eq!(QueueSettings { breaker: Some(Breaker::default()), ..base() }.breaker(), None);
 }
 
@@ -105,7 +105,7 @@ fn settings_of_earlier_releases_are_read_and_defaults_cost_no_bytes() {
 }
 
 #[test]
-fn what_older_nodes_would_not_follow_needs_their_upgrade() {
+fn newer_settings_require_their_feature_level() {
     let base = QueueSettings::default;
     assert_eq!(base().check_level(FeatureLevel::OLDEST), Ok(()));
     for newer in [
@@ -118,8 +118,8 @@ fn what_older_nodes_would_not_follow_needs_their_upgrade() {
     ] {
         assert_eq!(newer.validate(), Ok(()));
         assert_eq!(newer.check_level(FeatureLevel::SQS_AMQP), Ok(()));
-        let said = newer.check_level(FeatureLevel::GROUPS).unwrap_err().to_string();
-        assert!(said.contains("feature level"), "{said}");
+        let message = newer.check_level(FeatureLevel::GROUPS).unwrap_err().to_string();
+        assert!(message.contains("feature level"), "{message}");
         assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &newer)), Ok(newer));
     }
 }
@@ -136,21 +136,21 @@ fn labels_are_bounded_and_stay_out_of_shards() {
 }
 
 #[test]
-fn a_lowest_priority_and_a_deduplication_header_have_limits_and_a_level() {
+fn priority_min_and_deduplication_header_have_bounds_and_a_feature_level() {
     let base = || QueueSettings { priority_max: 9, ..QueueSettings::default() };
     let header = |bytes| QueueSettings { deduplication_header: Some("h".repeat(bytes)), ..base() };
     let lowest = |priority_min| QueueSettings { priority_min, ..base() };
     assert_eq!([0, 4, 5, 9, 200].map(|sent| lowest(5).priority(sent)), [0, 0, 5, 9, 9]);
-    for (right, wrong) in [(header(255), header(256)), (lowest(9), lowest(10))] {
-        assert!(right.validate().is_ok() && wrong.validate().is_err());
-        let created = |level| crate::name::validate_new("q", Some(&right), FeatureLevel(level));
+    for (valid, invalid) in [(header(255), header(256)), (lowest(9), lowest(10))] {
+        assert!(valid.validate().is_ok() && invalid.validate().is_err());
+        let created = |level| crate::name::validate_new("q", Some(&valid), FeatureLevel(level));
         assert!(created(6).is_err() && created(7).is_ok());
-        assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &right)), Ok(right));
+        assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &valid)), Ok(valid));
     }
 }
 
 #[test]
-fn limits_of_ready_messages_need_their_level_and_may_allow_no_bytes() {
+fn ready_limit_scope_requires_its_feature_level_and_allows_zero_bytes() {
     let stored = QueueSettings { bytes_max: 0, ..QueueSettings::default() };
     let ready = QueueSettings { limit_scope: LimitScope::Ready, ..stored.clone() };
     assert!(stored.validate().is_err());

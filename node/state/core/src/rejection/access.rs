@@ -7,44 +7,44 @@ use crate::level::FeatureLevel;
 
 /// The reason why a command for a user, role or rule was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
-pub enum AccessRefusal {
+pub enum AccessRejection {
     /// The resource does not exist.
-    #[error("{what} {name:?} does not exist: check the name, or create it")]
+    #[error("{resource} {name:?} does not exist: check the name, or create it")]
     #[n(280)]
     Unknown {
         /// The resource type, such as user, role, rule or access key.
         #[n(0)]
-        what: String,
+        resource: String,
         /// The requested name.
         #[n(1)]
         name: String,
     },
     /// The name is already in use.
     #[error(
-        "{what} {name:?} already exists: choose another name, or alter or delete the existing one"
+        "{resource} {name:?} already exists: choose another name, or alter or delete the existing one"
     )]
     #[n(281)]
     Exists {
         /// The resource type: user, role or access key.
         #[n(0)]
-        what: String,
+        resource: String,
         /// The requested name.
         #[n(1)]
         name: String,
     },
     /// The limit for this resource type is reached.
-    #[error("the limit of {max} {what} is reached: delete some first")]
+    #[error("the limit of {max} {resource} is reached: delete some first")]
     #[n(282)]
     Limit {
         /// The resource type, in the plural.
         #[n(0)]
-        what: String,
+        resource: String,
         /// The limit.
         #[n(1)]
         max: u32,
     },
     /// The role is built in, or a user or rule refers to it.
-    #[error("cannot delete role {role:?} because it is used by {by}")]
+    #[error("cannot delete role {role:?} because it is used by {used_by}")]
     #[n(283)]
     InUse {
         /// The role.
@@ -52,7 +52,7 @@ pub enum AccessRefusal {
         role: String,
         /// The user or rule that refers to the role, and the remedy.
         #[n(1)]
-        by: String,
+        used_by: String,
     },
     /// The feature level does not support users, roles and rules yet.
     #[error(
@@ -60,7 +60,7 @@ pub enum AccessRefusal {
          {current}: upgrade all nodes, then run `kontiki cluster raise-feature-level`"
     )]
     #[n(284)]
-    Level {
+    FeatureLevelTooLow {
         /// The current level.
         #[n(0)]
         current: FeatureLevel,
@@ -70,7 +70,7 @@ pub enum AccessRefusal {
     },
 }
 
-impl AccessRefusal {
+impl AccessRejection {
     /// Returns the stable error code, which equals the variant number.
     pub(super) fn code(&self) -> u16 {
         match self {
@@ -78,13 +78,13 @@ impl AccessRefusal {
             Self::Exists { .. } => 281,
             Self::Limit { .. } => 282,
             Self::InUse { .. } => 283,
-            Self::Level { .. } => 284,
+            Self::FeatureLevelTooLow { .. } => 284,
         }
     }
 }
 
-impl From<AccessRefusal> for Rejection {
-    fn from(refusal: AccessRefusal) -> Self {
-        Self::Access(refusal)
+impl From<AccessRejection> for Rejection {
+    fn from(rejection: AccessRejection) -> Self {
+        Self::Access(rejection)
     }
 }

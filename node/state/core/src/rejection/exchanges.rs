@@ -6,7 +6,7 @@ use super::Rejection;
 
 /// The reason why a command for an exchange or binding was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
-pub enum ExchangeRefusal {
+pub enum ExchangeRejection {
     /// The exchange does not exist.
     #[error("exchange {name:?} does not exist: check the name, or create it")]
     #[n(260)]
@@ -17,7 +17,7 @@ pub enum ExchangeRefusal {
     },
     /// An exchange with this name exists with different properties.
     #[error(
-        "exchange {name:?} already exists with {field} {current}, not {wanted}: declare it with \
+        "exchange {name:?} already exists with {field} {current}, not {requested}: declare it with \
          the same properties, delete it first, or choose another name"
     )]
     #[n(261)]
@@ -33,7 +33,7 @@ pub enum ExchangeRefusal {
         current: String,
         /// The requested value.
         #[n(3)]
-        wanted: String,
+        requested: String,
     },
     /// The name is reserved.
     #[error(
@@ -73,12 +73,14 @@ pub enum ExchangeRefusal {
         path: Vec<String>,
     },
     /// The limit on exchanges or bindings is reached.
-    #[error("the cluster has {count} {what} and {limit} is {max}: delete some, or raise the limit")]
+    #[error(
+        "the cluster has {count} {resource} and {limit} is {max}: delete some, or raise the limit"
+    )]
     #[n(265)]
     Limit {
         /// The resource type: exchanges or bindings.
         #[n(0)]
-        what: String,
+        resource: String,
         /// The name of the limit.
         #[n(1)]
         limit: String,
@@ -95,14 +97,14 @@ pub enum ExchangeRefusal {
          first, or use another binding key"
     )]
     #[n(266)]
-    OtherFilter {
+    FilterMismatch {
         /// The source exchange.
         #[n(0)]
         source_name: String,
     },
 }
 
-impl ExchangeRefusal {
+impl ExchangeRejection {
     /// Returns the stable error code, which equals the variant number.
     pub(super) fn code(&self) -> u16 {
         match self {
@@ -112,13 +114,13 @@ impl ExchangeRefusal {
             Self::InUse { .. } => 263,
             Self::Loop { .. } => 264,
             Self::Limit { .. } => 265,
-            Self::OtherFilter { .. } => 266,
+            Self::FilterMismatch { .. } => 266,
         }
     }
 }
 
-impl From<ExchangeRefusal> for Rejection {
-    fn from(refusal: ExchangeRefusal) -> Self {
-        Self::Exchange(refusal)
+impl From<ExchangeRejection> for Rejection {
+    fn from(rejection: ExchangeRejection) -> Self {
+        Self::Exchange(rejection)
     }
 }

@@ -16,10 +16,10 @@ mod variants;
 
 use bytes::Bytes;
 
-pub use self::access::AccessRefusal;
+pub use self::access::AccessRejection;
 pub use self::cluster::{NodeState, PlacementVersion};
-pub use self::exchanges::ExchangeRefusal;
-pub use self::queues::{QueueBytes, QueueFull, RedriveUnfinished, TransferOverlap};
+pub use self::exchanges::ExchangeRejection;
+pub use self::queues::{QueueBytesExceeded, QueueFull, RedriveUnfinished, TransferOverlap};
 pub use self::reasons::{BatchFault, Policy, TopicNameFault};
 pub use self::variants::Rejection;
 use crate::codec::{self, Undecodable};
@@ -27,13 +27,13 @@ use crate::codec::{self, Undecodable};
 const VERSION: u8 = 1;
 
 /// Maximum length of a value quoted in a rejection, in characters.
-const SHOWN_MAX: usize = 256;
+const VALUE_CHARS_MAX: usize = 256;
 
 impl Rejection {
     /// Returns an [`InvalidArgument`](Self::InvalidArgument), shown as "`field` is `value`,
     /// expected `expected`". A long value is truncated.
     pub fn invalid(field: &str, value: impl ToString, expected: &str) -> Self {
-        let value: String = value.to_string().chars().take(SHOWN_MAX).collect();
+        let value: String = value.to_string().chars().take(VALUE_CHARS_MAX).collect();
         Self::InvalidArgument { field: field.to_owned(), value, expected: expected.to_owned() }
     }
 
@@ -52,8 +52,8 @@ impl Rejection {
 }
 
 impl From<Undecodable> for Rejection {
-    fn from(fault: Undecodable) -> Self {
-        let Undecodable { version, supported, bytes } = fault;
+    fn from(error: Undecodable) -> Self {
+        let Undecodable { version, supported, bytes } = error;
         Self::UnsupportedCommand { version, supported, bytes }
     }
 }

@@ -30,7 +30,7 @@ pub struct QueueFull {
     "queue {queue} is full: it has {bytes} bytes and cannot accept {more} more (bytes_max is \
      {limit}); retry after messages are consumed, or raise the limit"
 )]
-pub struct QueueBytes {
+pub struct QueueBytesExceeded {
     /// The queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,

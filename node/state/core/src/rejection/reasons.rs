@@ -107,7 +107,7 @@ pub enum Policy {
     Compression {
         /// The codec that the topic requires.
         #[n(0)]
-        wanted: Compression,
+        required: Compression,
         /// The codec of the batch.
         #[n(1)]
         got: Compression,
@@ -143,11 +143,11 @@ pub enum Policy {
 impl fmt::Display for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Compression { wanted, got } => {
+            Self::Compression { required, got } => {
                 write!(
                     f,
-                    "compression is {wanted} but the batch uses {got}; set the producer's \
-                     compression to {wanted}"
+                    "compression is {required} but the batch uses {got}; set the producer's \
+                     compression to {required}"
                 )
             }
             Self::TimestampAhead { timestamp, now, limit_ms } => write!(

@@ -3,7 +3,7 @@ use kontiki_storage::id::{NodeId, PartitionId, ShardId};
 use super::*;
 use crate::level::{FeatureLevel, FeatureRange};
 
-fn some() -> Vec<(u16, Rejection)> {
+fn samples() -> Vec<(u16, Rejection)> {
     let partition = PartitionId(7);
     vec![
         (1, Rejection::UnsupportedCommand { version: 9, supported: 1, bytes: 3 }),
@@ -12,7 +12,7 @@ fn some() -> Vec<(u16, Rejection)> {
         (100, Rejection::UnknownPartition { partition }),
         (104, Rejection::InvalidRecord { partition, fault: BatchFault::Empty }),
         (111, Rejection::TransactionsUnsupported(partition)),
-        (200, Rejection::NotFounded),
+        (200, Rejection::NotBootstrapped),
         (
             203,
             Rejection::NodeNotReady {
@@ -26,10 +26,10 @@ fn some() -> Vec<(u16, Rejection)> {
             Rejection::FeatureLevelUnsupported {
                 node: NodeId(1),
                 level: FeatureLevel(2),
-                speaks: FeatureRange::THIS_RELEASE,
+                supported: FeatureRange::THIS_RELEASE,
             },
         ),
-        (244, Rejection::ProducerIdsExhausted { asked: 1, left: 0 }),
+        (244, Rejection::ProducerIdsExhausted { requested: 1, remaining: 0 }),
         (267, Rejection::SubscriptionExists("all".to_owned())),
         (268, Rejection::UnknownSubscription("all".to_owned())),
         (269, Rejection::SubscriptionsLimit(10_000)),
@@ -41,7 +41,7 @@ fn some() -> Vec<(u16, Rejection)> {
 /// The encoded variant number equals the error code, so neither can change without the other.
 #[test]
 fn codes_are_the_numbers_of_the_variants() {
-    for (code, rejection) in some() {
+    for (code, rejection) in samples() {
         assert_eq!(rejection.code(), code);
         let bytes = rejection.encode();
         let mut decoder = minicbor::Decoder::new(&bytes[1..]);
@@ -52,7 +52,7 @@ fn codes_are_the_numbers_of_the_variants() {
 }
 
 #[test]
-fn a_long_value_is_not_repeated_whole() {
+fn a_long_value_is_truncated() {
     let rejection = Rejection::invalid("name", "x".repeat(100_000), "something shorter");
     assert!(rejection.encode().len() < 400);
 }

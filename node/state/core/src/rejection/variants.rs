@@ -1,14 +1,14 @@
 //! The number and fields of each rejection. The error messages are in `messages`.
 //!
-//! Rejections for a new subject get one variant here and their own type, like [`AccessRefusal`].
+//! Rejections for a new subject get one variant here and their own type, like [`AccessRejection`].
 
 use kontiki_storage::id::{NodeId, Offset, PartitionId, ProducerId, ReplicaId, ShardId, TopicId};
 use minicbor::{Decode, Encode};
 
 use super::messages::{catalog, command, partition};
-use super::queues::{QueueBytes, QueueFull, RedriveUnfinished, TransferOverlap};
+use super::queues::{QueueBytesExceeded, QueueFull, RedriveUnfinished, TransferOverlap};
 use super::reasons::{BatchFault, Policy, TopicNameFault};
-use super::{AccessRefusal, ExchangeRefusal, NodeState, PlacementVersion};
+use super::{AccessRejection, ExchangeRejection, NodeState, PlacementVersion};
 use crate::header::{ProducerEpoch, Sequence};
 use crate::level::{FeatureLevel, FeatureRange};
 use crate::settings::SettingName;
@@ -82,7 +82,7 @@ pub enum Rejection {
         value: String,
         /// The supported values.
         #[n(2)]
-        offered: String,
+        supported: String,
     },
     /// The partition does not exist on this shard.
     #[error(fmt = partition::unknown_partition)]
@@ -104,7 +104,7 @@ pub enum Rejection {
         topic: TopicId,
         /// The topic that the command named.
         #[cbor(n(2), with = "crate::codec::id")]
-        asked: TopicId,
+        requested: TopicId,
     },
     /// The partition was deleted; its id is never reused.
     #[error(fmt = partition::partition_deleted)]
@@ -252,7 +252,7 @@ pub enum Rejection {
     /// The queue has reached `bytes_max`.
     #[error("{0}")]
     #[n(153)]
-    QueueBytes(#[n(0)] QueueBytes),
+    QueueBytesExceeded(#[n(0)] QueueBytesExceeded),
     /// A transfer from another queue includes messages that were already received.
     #[error("{0}")]
     #[n(154)]
@@ -264,11 +264,11 @@ pub enum Rejection {
     /// The cluster is not bootstrapped yet.
     #[error(fmt = catalog::not_founded)]
     #[n(200)]
-    NotFounded,
+    NotBootstrapped,
     /// The cluster is already bootstrapped with a different id.
     #[error(fmt = catalog::already_founded)]
     #[n(201)]
-    AlreadyFounded(#[n(0)] String),
+    AlreadyBootstrapped(#[n(0)] String),
     /// The node is not a cluster member.
     #[error(fmt = catalog::unknown_node)]
     #[n(202)]
@@ -335,18 +335,18 @@ pub enum Rejection {
         level: FeatureLevel,
         /// The levels that the node supports.
         #[n(2)]
-        speaks: FeatureRange,
+        supported: FeatureRange,
     },
     /// The feature level cannot be lowered.
     #[error(fmt = catalog::feature_level_falls)]
     #[n(208)]
-    FeatureLevelFalls {
+    FeatureLevelDowngrade {
         /// The current level.
         #[n(0)]
         current: FeatureLevel,
         /// The requested level.
         #[n(1)]
-        asked: FeatureLevel,
+        requested: FeatureLevel,
     },
     /// A topic with this name already exists.
     #[error(fmt = catalog::topic_exists)]
@@ -406,7 +406,7 @@ pub enum Rejection {
     TopicPartitionsLimit {
         /// The requested partition count.
         #[n(0)]
-        asked: u32,
+        requested: u32,
         /// The limit.
         #[n(1)]
         partitions_max: u32,
@@ -417,7 +417,7 @@ pub enum Rejection {
     PartitionsLimit {
         /// Number of partitions to add.
         #[n(0)]
-        asked: u32,
+        requested: u32,
         /// The current number of partitions in the cluster.
         #[n(1)]
         partitions: u32,
@@ -428,7 +428,7 @@ pub enum Rejection {
     /// A topic's partition count cannot be reduced.
     #[error(fmt = catalog::partitions_fall)]
     #[n(227)]
-    PartitionsFall {
+    PartitionCountDecrease {
         /// The topic.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
@@ -437,7 +437,7 @@ pub enum Rejection {
         partitions: u32,
         /// The requested partition count.
         #[n(2)]
-        asked: u32,
+        requested: u32,
     },
     /// The topic's settings were changed concurrently.
     #[error(fmt = catalog::settings_changed)]
@@ -489,7 +489,7 @@ pub enum Rejection {
     /// The shard's Raft group is not initialized yet.
     #[error(fmt = catalog::shard_not_founded)]
     #[n(242)]
-    ShardNotFounded(#[cbor(n(0), with = "crate::codec::id")] ShardId),
+    ShardNotInitialized(#[cbor(n(0), with = "crate::codec::id")] ShardId),
     /// The command names a replica that is not in the shard's placement.
     #[error(fmt = catalog::unknown_replica)]
     #[n(243)]
@@ -507,15 +507,15 @@ pub enum Rejection {
     ProducerIdsExhausted {
         /// Number of ids requested.
         #[n(0)]
-        asked: u32,
+        requested: u32,
         /// Number of ids remaining.
         #[n(1)]
-        left: u64,
+        remaining: u64,
     },
     /// A command for an exchange or binding was rejected.
     #[error("{0}")]
     #[n(260)]
-    Exchange(#[n(0)] ExchangeRefusal),
+    Exchange(#[n(0)] ExchangeRejection),
     /// A durable subscription with this name already exists.
     #[error(fmt = catalog::subscription_exists)]
     #[n(267)]
@@ -531,7 +531,7 @@ pub enum Rejection {
     /// A command for a user, role or rule was rejected.
     #[error("{0}")]
     #[n(280)]
-    Access(#[n(0)] AccessRefusal),
+    Access(#[n(0)] AccessRejection),
     /// A backup is being restored.
     #[error(fmt = catalog::restoring)]
     #[n(290)]

@@ -10,7 +10,7 @@ const MESSAGE_BYTES_MAX_MAX: i64 = 64 << 20;
 /// Maximum size of a record batch transferred between queues, regardless of the target's
 /// `message_bytes_max`. The source queue already accepted the messages, and the headers added in
 /// transit need extra space.
-pub const MOVED_BYTES_MAX: u32 = (64 << 20) + (32 << 10);
+pub const TRANSFER_BYTES_MAX: u32 = (64 << 20) + (32 << 10);
 /// Lower bound of `producer_expiry_ms`: below it, a briefly idle producer would lose its sequence
 /// state.
 const PRODUCER_EXPIRY_MS_MIN: i64 = 60_000;
@@ -19,38 +19,43 @@ const PRODUCERS_MAX_MAX: i64 = 50_000;
 
 pub(super) fn validate(settings: &Settings) -> Result<(), Rejection> {
     let limit = i64::MAX;
-    within(SettingName::RetentionMs, settings.retention_ms, UNLIMITED, limit)?;
-    within(SettingName::RetentionBytes, settings.retention_bytes, UNLIMITED, limit)?;
-    within(
+    check_range(SettingName::RetentionMs, settings.retention_ms, UNLIMITED, limit)?;
+    check_range(SettingName::RetentionBytes, settings.retention_bytes, UNLIMITED, limit)?;
+    check_range(
         SettingName::MessageBytesMax,
         i64::from(settings.message_bytes_max),
         MESSAGE_BYTES_MAX_MIN,
         MESSAGE_BYTES_MAX_MAX,
     )?;
-    within(
+    check_range(
         SettingName::ProducerExpiryMs,
         settings.producer_expiry_ms,
         PRODUCER_EXPIRY_MS_MIN,
         limit,
     )?;
-    within(SettingName::ProducersMax, i64::from(settings.producers_max), 1, PRODUCERS_MAX_MAX)?;
+    check_range(
+        SettingName::ProducersMax,
+        i64::from(settings.producers_max),
+        1,
+        PRODUCERS_MAX_MAX,
+    )?;
     let ahead = settings.timestamp_ahead_ms_max;
-    within(SettingName::TimestampAheadMsMax, ahead, UNLIMITED, limit)?;
+    check_range(SettingName::TimestampAheadMsMax, ahead, UNLIMITED, limit)?;
     let behind = settings.timestamp_behind_ms_max;
-    within(SettingName::TimestampBehindMsMax, behind, UNLIMITED, limit)?;
+    check_range(SettingName::TimestampBehindMsMax, behind, UNLIMITED, limit)?;
     match settings.cleanup_policy {
         CleanupPolicy::Delete => Ok(()),
         policy @ (CleanupPolicy::Compact | CleanupPolicy::CompactAndDelete) => {
             Err(Rejection::UnsupportedSetting {
                 name: SettingName::CleanupPolicy,
                 value: policy.to_string(),
-                offered: CleanupPolicy::Delete.to_string(),
+                supported: CleanupPolicy::Delete.to_string(),
             })
         }
     }
 }
 
-fn within(name: SettingName, value: i64, min: i64, max: i64) -> Result<(), Rejection> {
+fn check_range(name: SettingName, value: i64, min: i64, max: i64) -> Result<(), Rejection> {
     if (min..=max).contains(&value) {
         Ok(())
     } else {

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_says_what_is_counted() {
+    fn the_unit_is_inferred_from_the_setting_name() {
         for name in ["lease_ms", "timestamp_ahead_ms_max", "backoff_base_ms", "raft.heartbeat_ms"] {
             assert_eq!(Unit::of(name), Some(Unit::Time), "{name}");
         }

@@ -7,7 +7,7 @@ fn the_defaults_are_within_their_bounds() {
 }
 
 #[test]
-fn what_is_set_and_reset_is_in_force_and_is_not() {
+fn overrides_apply_until_they_are_reset() {
     let chosen = Overrides {
         retention_ms: Some(5),
         timestamp_type: Some(TimestampType::Append),
@@ -29,8 +29,8 @@ fn what_is_set_and_reset_is_in_force_and_is_not() {
 }
 
 #[test]
-fn values_out_of_bounds_are_named() {
-    let wrong = [
+fn rejections_name_the_setting_that_is_out_of_range() {
+    let invalid = [
         (SettingName::RetentionMs, Settings { retention_ms: -2, ..Settings::default() }),
         (SettingName::RetentionBytes, Settings { retention_bytes: -2, ..Settings::default() }),
         (
@@ -44,11 +44,11 @@ fn values_out_of_bounds_are_named() {
             Settings { timestamp_ahead_ms_max: -2, ..Settings::default() },
         ),
     ];
-    for (expected, settings) in wrong {
-        let refused = settings.validate();
+    for (expected, settings) in invalid {
+        let result = settings.validate();
         assert!(
-            matches!(refused, Err(Rejection::InvalidSetting { name, .. }) if name == expected),
-            "{refused:?}"
+            matches!(result, Err(Rejection::InvalidSetting { name, .. }) if name == expected),
+            "{result:?}"
         );
     }
 }

@@ -6,65 +6,67 @@ use kontiki_storage::key;
 use kontiki_storage::payload::PayloadRef;
 use kontiki_storage::row::{BatchRow, RowProducer, Sizes};
 
-use super::{Context, Stop};
+use super::{ApplyError, Context};
 use crate::effect::Effect;
 use crate::machine::live;
 use crate::rejection::{BatchFault, Policy, Rejection};
-use crate::sequence::{self, ProducerState, Remembered, Verdict};
-use crate::settings::{CompressionPolicy, MOVED_BYTES_MAX, TimestampType, UNLIMITED};
+use crate::sequence::{self, ProducerBatch, ProducerState, SequenceCheck};
+use crate::settings::{CompressionPolicy, TRANSFER_BYTES_MAX, TimestampType, UNLIMITED};
 use crate::stamp::Stamp;
-use crate::{Append, Appended, BatchHeader, PartitionState, Partitions, ProducerStamp, Reply};
+use crate::{
+    Append, BatchAppendReply, BatchHeader, PartitionState, Partitions, ProducerStamp, Reply,
+};
 
 /// The highest offset. Kafka's offsets are signed 64-bit integers.
 const OFFSET_MAX: u64 = i64::MAX.cast_unsigned();
 
 /// Maximum number of producers that one append evicts. This bounds the cost of an append after
 /// `producers_max` was lowered.
-const FORGOTTEN_PER_APPEND_MAX: usize = 8;
+const EVICTIONS_PER_APPEND_MAX: usize = 8;
 
 pub(super) fn apply(
     machine: &mut Partitions,
     mut context: Context<'_>,
     append: &Append,
-    giver: Giver,
-) -> Result<Reply, Stop> {
+    source: AppendSource,
+) -> Result<Reply, ApplyError> {
     let partition = append.partition;
     if live(&machine.rows, partition)?.kind.is_queue() {
         return Err(Rejection::IsAQueue(partition).into());
     }
-    let new = match check(machine, &mut context, append, giver)? {
-        Checked::Duplicate(original) => {
-            return Ok(duplicate(machine.live(partition)?, original));
+    let new = match check(machine, &mut context, append, source)? {
+        AppendCheck::Duplicate(original) => {
+            return Ok(duplicate_reply(machine.live(partition)?, original));
         }
-        Checked::New(new) => new,
+        AppendCheck::New(new) => new,
     };
-    let reply = perform(machine, context.again(), append, new);
+    let reply = perform(machine, context.reborrow(), append, new);
     machine.put(partition, context.batch);
     Ok(Reply::Appended(reply))
 }
 
 /// The source of an append, which determines how the batch is validated.
 #[derive(Debug, Clone, Copy)]
-pub enum Giver {
+pub enum AppendSource {
     /// A producer: the partition's settings apply.
-    Sender,
+    Producer,
     /// A producer, with the wall time of the append in milliseconds since 1970.
-    SenderAt(i64),
+    ProducerAt(i64),
     /// A transfer from a queue that already accepted the messages. The original producer cannot
     /// correct and resend them, so only a fixed size limit replaces the partition's settings.
     Queue,
 }
 
 /// The result of validating an append.
-pub enum Checked<'a> {
+pub enum AppendCheck<'a> {
     /// The batch is valid and has not been stored yet.
-    New(New<'a>),
+    New(ValidAppend<'a>),
     /// The batch is a retry of a stored batch.
-    Duplicate(Remembered),
+    Duplicate(ProducerBatch),
 }
 
 /// A validated append, ready to be stored.
-pub struct New<'a> {
+pub struct ValidAppend<'a> {
     payload: &'a PayloadRef,
     next_offset: Offset,
     producer: Option<ProducerState>,
@@ -80,8 +82,8 @@ pub fn check<'a>(
     machine: &mut Partitions,
     context: &mut Context<'a>,
     append: &Append,
-    giver: Giver,
-) -> Result<Checked<'a>, Stop> {
+    source: AppendSource,
+) -> Result<AppendCheck<'a>, ApplyError> {
     let Append { partition, payload, header, leader_term } = append;
     let (partition, stamp) = (*partition, context.stamp);
     let state = live(&machine.rows, partition)?;
@@ -101,22 +103,23 @@ pub fn check<'a>(
         known = machine.producers.get(context.view, context.batch, partition, producer.id)?;
         // Detect duplicates before checking the settings, which may have changed since the original
         // append.
-        match sequence::judge(partition, known.as_ref(), producer, header.record_count)? {
-            Verdict::First | Verdict::Next => {}
-            Verdict::Duplicate(original) => return Ok(Checked::Duplicate(original)),
+        match sequence::check(partition, known.as_ref(), producer, header.record_count)? {
+            SequenceCheck::First | SequenceCheck::Next => {}
+            SequenceCheck::Duplicate(original) => return Ok(AppendCheck::Duplicate(original)),
         }
     }
-    let wall_ms = if let Giver::SenderAt(wall_ms) = giver { wall_ms } else { stamp.time_ms };
-    match giver {
-        Giver::Sender | Giver::SenderAt(_) => {
+    let wall_ms =
+        if let AppendSource::ProducerAt(wall_ms) = source { wall_ms } else { stamp.time_ms };
+    match source {
+        AppendSource::Producer | AppendSource::ProducerAt(_) => {
             check_settings(partition, state, header, stamp, wall_ms)?;
         }
-        Giver::Queue => check_size(partition, header, MOVED_BYTES_MAX)?,
+        AppendSource::Queue => check_size(partition, header, TRANSFER_BYTES_MAX)?,
     }
     let next_offset = advance(state.log_end_offset, header.record_count)
         .ok_or(Rejection::InvalidRecord { partition, fault: BatchFault::OffsetsExhausted })?;
     let (timestamp_ms, sizes) = (wall_ms.max(stamp.time_ms), Sizes::default());
-    Ok(Checked::New(New { payload, next_offset, producer: known, timestamp_ms, sizes }))
+    Ok(AppendCheck::New(ValidAppend { payload, next_offset, producer: known, timestamp_ms, sizes }))
 }
 
 /// Stores a validated batch. The caller writes the partition's row.
@@ -124,12 +127,12 @@ pub fn perform(
     machine: &mut Partitions,
     mut context: Context<'_>,
     append: &Append,
-    mut new: New<'_>,
-) -> Appended {
+    mut new: ValidAppend<'_>,
+) -> BatchAppendReply {
     let Append { partition, header, .. } = append;
     let known = new.producer.take();
     if let Some(producer) = header.producer {
-        note_producer(machine, &mut context, *partition, known, producer, header.record_count);
+        update_producer(machine, &mut context, *partition, known, producer, header.record_count);
     }
     store(machine, context, *partition, header, new)
 }
@@ -203,7 +206,7 @@ fn check_settings(
     let got = header.attributes.compression;
     match settings.compression {
         CompressionPolicy::Only(wanted) if wanted != got => {
-            return violation(Policy::Compression { wanted, got });
+            return violation(Policy::Compression { required: wanted, got });
         }
         CompressionPolicy::Only(_) | CompressionPolicy::Producer => {}
     }
@@ -229,8 +232,8 @@ fn advance(end: Offset, record_count: u32) -> Option<Offset> {
     (next <= OFFSET_MAX).then_some(Offset(next))
 }
 
-fn duplicate(state: &PartitionState, original: Remembered) -> Reply {
-    Reply::Appended(Appended {
+fn duplicate_reply(state: &PartitionState, original: ProducerBatch) -> Reply {
+    Reply::Appended(BatchAppendReply {
         base_offset: original.base_offset,
         append_time_ms: original.append_time_ms,
         log_start_offset: state.log_start_offset,
@@ -239,7 +242,7 @@ fn duplicate(state: &PartitionState, original: Remembered) -> Reply {
     })
 }
 
-fn note_producer(
+fn update_producer(
     machine: &mut Partitions,
     context: &mut Context<'_>,
     partition: PartitionId,
@@ -251,22 +254,22 @@ fn note_producer(
     let base_offset = state.log_end_offset;
     let limit = usize::try_from(state.settings.producers_max).unwrap_or(usize::MAX);
     if known.is_none() {
-        for _ in 0..FORGOTTEN_PER_APPEND_MAX {
+        for _ in 0..EVICTIONS_PER_APPEND_MAX {
             if machine.producers.count_in(partition) < limit {
                 break;
             }
             machine.producers.remove_oldest(context.batch, partition);
         }
     }
-    let former_ms = known.as_ref().map(ProducerState::last_append_ms);
-    let remembered = Remembered {
+    let previous_ms = known.as_ref().map(ProducerState::last_append_ms);
+    let producer_batch = ProducerBatch {
         base_sequence: stamp.base_sequence,
         record_count,
         base_offset,
         append_time_ms: context.stamp.time_ms,
     };
-    let producer = sequence::remember(known, stamp.epoch, remembered);
-    machine.producers.put(context.batch, (partition, stamp.id), former_ms, producer);
+    let producer = sequence::record_batch(known, stamp.epoch, producer_batch);
+    machine.producers.put(context.batch, (partition, stamp.id), previous_ms, producer);
 }
 
 fn store(
@@ -274,9 +277,9 @@ fn store(
     context: Context<'_>,
     partition: PartitionId,
     header: &BatchHeader,
-    new: New<'_>,
-) -> Appended {
-    let New { payload, next_offset, timestamp_ms, sizes, .. } = new;
+    new: ValidAppend<'_>,
+) -> BatchAppendReply {
+    let ValidAppend { payload, next_offset, timestamp_ms, sizes, .. } = new;
     let Context { stamp, batch, effects, .. } = context;
     let space = machine.space;
     let state = machine.row_mut(partition);
@@ -306,7 +309,7 @@ fn store(
         }),
         sizes,
     };
-    let reply = Appended {
+    let reply = BatchAppendReply {
         base_offset,
         append_time_ms: timestamp_ms,
         log_start_offset: state.log_start_offset,

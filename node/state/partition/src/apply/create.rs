@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kontiki_storage::id::{PartitionId, TopicId};
 
-use super::{Context, Stop, follow};
+use super::{ApplyError, Context, feature_level};
 use crate::effect::Effect;
 use crate::level::FeatureLevel;
 use crate::queue_settings::QueueSettings;
@@ -13,7 +13,7 @@ use crate::settings::Settings;
 use crate::{PartitionKind, PartitionState, Partitions, Phase, QueueHooks, Reply};
 
 /// The properties of the partition to create.
-pub(super) struct New<'a> {
+pub(super) struct PartitionSpec<'a> {
     pub topic: TopicId,
     pub settings: &'a Settings,
     pub version: u64,
@@ -25,16 +25,16 @@ pub(super) fn apply(
     queues: &mut dyn QueueHooks,
     mut context: Context<'_>,
     partition: PartitionId,
-    new: New<'_>,
+    spec: PartitionSpec<'_>,
     level: Option<FeatureLevel>,
-) -> Result<Reply, Stop> {
-    let New { topic, settings, version, queue } = new;
-    if let Some(known) = machine.get(partition) {
-        return match known.phase {
-            Phase::Live if known.topic == topic => Ok(Reply::PartitionCreated { existed: true }),
+) -> Result<Reply, ApplyError> {
+    let PartitionSpec { topic, settings, version, queue } = spec;
+    if let Some(existing) = machine.get(partition) {
+        return match existing.phase {
+            Phase::Live if existing.topic == topic => Ok(Reply::PartitionCreated { existed: true }),
             Phase::Live => {
-                let (topic, asked) = (known.topic, topic);
-                Err(Rejection::PartitionExists { partition, topic, asked }.into())
+                let (topic, asked) = (existing.topic, topic);
+                Err(Rejection::PartitionExists { partition, topic, requested: asked }.into())
             }
             Phase::Draining { .. } | Phase::Deleting { .. } | Phase::Deleted { .. } => {
                 Err(Rejection::PartitionDeleted { partition }.into())
@@ -49,7 +49,7 @@ pub(super) fn apply(
         queue.validate()?;
     }
     if let Some(level) = level {
-        follow::apply(machine, queues, context.again(), level)?;
+        feature_level::apply(machine, queues, context.reborrow(), level)?;
     }
     let now_ms = context.stamp.time_ms;
     if queue.is_some() {

@@ -3,7 +3,7 @@
 use kontiki_storage::id::PartitionId;
 use kontiki_storage::{Family, key};
 
-use super::{Context, Stop, at_least_one};
+use super::{ApplyError, Context, check_limit};
 use crate::effect::Effect;
 use crate::{Partitions, Phase, QueueHooks, Reply, retention};
 
@@ -15,9 +15,9 @@ pub(super) fn drain(
     mut context: Context<'_>,
     partition: PartitionId,
     limit: u32,
-) -> Result<Reply, Stop> {
-    at_least_one(limit)?;
-    queues.overflow_deferred(machine, context.again(), partition)?;
+) -> Result<Reply, ApplyError> {
+    check_limit(limit)?;
+    queues.overflow_deferred(machine, context.reborrow(), partition)?;
     let Some(state) = machine.rows.get_mut(&partition) else {
         return apply(machine, queues, context, partition, limit);
     };
@@ -42,8 +42,8 @@ pub(super) fn apply(
     context: Context<'_>,
     partition: PartitionId,
     limit: u32,
-) -> Result<Reply, Stop> {
-    at_least_one(limit)?;
+) -> Result<Reply, ApplyError> {
+    check_limit(limit)?;
     let Context { view, stamp, batch, effects, .. } = context;
     let now_ms = stamp.time_ms;
     let Some(state) = machine.rows.get_mut(&partition) else {

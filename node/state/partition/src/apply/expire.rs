@@ -4,7 +4,7 @@ use kontiki_storage::Family;
 use kontiki_storage::id::PartitionId;
 use kontiki_storage::key;
 
-use super::{Context, at_least_one};
+use super::{Context, check_limit};
 use crate::rejection::Rejection;
 use crate::{Partitions, Reply};
 
@@ -13,18 +13,19 @@ pub(super) fn apply(
     context: Context<'_>,
     limit: u32,
 ) -> Result<Reply, Rejection> {
-    at_least_one(limit)?;
+    check_limit(limit)?;
     let now_ms = context.stamp.time_ms;
     let due: Vec<PartitionId> = machine
         .iter()
-        .filter(|(id, state)| machine.forgettable(*id, state, now_ms))
+        .filter(|(id, state)| machine.has_expired_state(*id, state, now_ms))
         .map(|(id, _)| id)
         .collect();
     let (mut producers, mut partitions) = (0, 0);
     'all: for id in due {
         loop {
             let known = machine.get(id);
-            let Some(state) = known.filter(|state| machine.forgettable(id, state, now_ms)) else {
+            let Some(state) = known.filter(|state| machine.has_expired_state(id, state, now_ms))
+            else {
                 break;
             };
             if producers + partitions == limit {

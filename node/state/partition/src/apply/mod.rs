@@ -2,16 +2,16 @@
 //! before it writes, so a rejected command changes nothing.
 
 pub mod append;
+mod cleanup;
 mod create;
 mod delete;
 mod expire;
-mod follow;
-mod forget;
+mod feature_level;
 mod position;
 mod settings;
 mod trim;
 
-use kontiki_state_core::apply::{Context, Stop, outcome};
+use kontiki_state_core::apply::{ApplyError, Context, outcome};
 use kontiki_storage::{Error, WriteBatch};
 
 use super::{Command, Partitions, QueueHooks, Reply};
@@ -44,11 +44,13 @@ impl Partitions {
         queues: &mut dyn QueueHooks,
         context: Context<'_>,
         command: &Command,
-    ) -> Result<Reply, Stop> {
+    ) -> Result<Reply, ApplyError> {
         match command {
-            Command::Append(append) => append::apply(self, context, append, append::Giver::Sender),
+            Command::Append(append) => {
+                append::apply(self, context, append, append::AppendSource::Producer)
+            }
             Command::AppendAt { append, wall_ms } => {
-                append::apply(self, context, append, append::Giver::SenderAt(*wall_ms))
+                append::apply(self, context, append, append::AppendSource::ProducerAt(*wall_ms))
             }
             Command::CreatePartition {
                 partition,
@@ -58,9 +60,13 @@ impl Partitions {
                 queue,
                 level,
             } => {
-                let made =
-                    create::New { topic: *topic, settings, version: *settings_version, queue };
-                create::apply(self, queues, context, *partition, made, *level)
+                let spec = create::PartitionSpec {
+                    topic: *topic,
+                    settings,
+                    version: *settings_version,
+                    queue,
+                };
+                create::apply(self, queues, context, *partition, spec, *level)
             }
             Command::DeletePartition { partition, limit } => {
                 delete::apply(self, queues, context, *partition, *limit)
@@ -79,16 +85,16 @@ impl Partitions {
             }
             Command::Expire { limit } => Ok(expire::apply(self, context, *limit)?),
             Command::CommitPositions(positions) => position::commit(self, context, positions),
-            Command::ForgetPositions(positions) => position::forget(self, context, positions),
-            Command::ForgetDeleted { below, limit } => {
-                Ok(forget::deleted(self, context, *below, *limit)?)
+            Command::DeletePositions(positions) => position::delete(self, context, positions),
+            Command::RemoveMarkers { below, limit } => {
+                Ok(cleanup::remove_markers(self, context, *below, *limit)?)
             }
-            Command::ForgetOrigins(rows) => Ok(forget::origins(self, context, rows)),
-            Command::Follow { level } => follow::apply(self, queues, context, *level),
+            Command::RemoveOrigins(rows) => Ok(cleanup::remove_origins(self, context, rows)),
+            Command::RaiseLevel { level } => feature_level::apply(self, queues, context, *level),
         }
     }
 }
 
-fn at_least_one(limit: u32) -> Result<(), Rejection> {
+fn check_limit(limit: u32) -> Result<(), Rejection> {
     if limit == 0 { Err(Rejection::invalid("limit", limit, "at least 1")) } else { Ok(()) }
 }

@@ -2,9 +2,9 @@
 
 use kontiki_storage::{Family, key};
 
-use super::{Context, Stop};
+use super::{ApplyError, Context};
 use crate::rejection::Rejection;
-use crate::{CommitPosition, POSITIONS_MAX, Partitions, Position, PositionOf, Reply, overlay};
+use crate::{CommitPosition, POSITIONS_MAX, Partitions, Position, PositionKey, Reply, overlay};
 
 /// Commits positions. Only a reset moves a position backward, so repeated or late commits have no
 /// effect. Commits from consumers older than the last reset are ignored.
@@ -12,8 +12,8 @@ pub(super) fn commit(
     machine: &Partitions,
     context: Context<'_>,
     positions: &[CommitPosition],
-) -> Result<Reply, Stop> {
-    few(positions.len())?;
+) -> Result<Reply, ApplyError> {
+    check_count(positions.len())?;
     let Context { view, stamp, batch, .. } = context;
     let space = machine.space;
     let mut changed = 0;
@@ -24,21 +24,21 @@ pub(super) fn commit(
         };
         let offset = commit.offset.min(state.log_end_offset);
         let row_key = key::position(space, commit.partition, commit.subscription);
-        let former = overlay::get(view, batch, &row_key)?;
-        let former = former.map(|row| Position::decode(space.shard, &row)).transpose()?;
-        let generation = former.map_or(0, |former| former.generation);
+        let previous = overlay::get(view, batch, &row_key)?;
+        let previous = previous.map(|row| Position::decode(space.shard, &row)).transpose()?;
+        let generation = previous.map_or(0, |previous| previous.generation);
         if commit.generation < generation {
             continue;
         }
         // A retried reset must not undo what the same consumer has committed since.
         let reset = commit.reset && (commit.generation > generation || generation == 0);
         let generation = if reset { commit.generation } else { generation };
-        let moves = |former: Position| match reset {
-            true => (former.offset, former.generation) != (offset, generation),
-            false => former.offset < offset,
+        let moves = |previous: Position| match reset {
+            true => (previous.offset, previous.generation) != (offset, generation),
+            false => previous.offset < offset,
         };
-        if former.is_none_or(moves) {
-            let position = Position { offset, noted_ms: stamp.time_ms, generation };
+        if previous.is_none_or(moves) {
+            let position = Position { offset, committed_ms: stamp.time_ms, generation };
             batch.put(Family::State, row_key, position.encode());
             changed += 1;
         }
@@ -46,15 +46,15 @@ pub(super) fn commit(
     Ok(Reply::Positions { changed })
 }
 
-pub(super) fn forget(
+pub(super) fn delete(
     machine: &Partitions,
     context: Context<'_>,
-    positions: &[PositionOf],
-) -> Result<Reply, Stop> {
-    few(positions.len())?;
+    positions: &[PositionKey],
+) -> Result<Reply, ApplyError> {
+    check_count(positions.len())?;
     let Context { view, batch, .. } = context;
     let mut changed = 0;
-    for PositionOf { partition, subscription } in positions {
+    for PositionKey { partition, subscription } in positions {
         let row_key = key::position(machine.space, *partition, *subscription);
         if overlay::get(view, batch, &row_key)?.is_some() {
             batch.delete(Family::State, row_key);
@@ -64,7 +64,7 @@ pub(super) fn forget(
     Ok(Reply::Positions { changed })
 }
 
-fn few(count: usize) -> Result<(), Rejection> {
+fn check_count(count: usize) -> Result<(), Rejection> {
     if count <= POSITIONS_MAX {
         return Ok(());
     }

@@ -21,25 +21,25 @@ pub(super) fn apply(
     settings_version: u64,
     queue: Option<&QueueSettings>,
 ) -> Result<Reply, Rejection> {
-    let known = machine.live(partition)?;
-    if settings_version <= known.settings_version {
+    let current = machine.live(partition)?;
+    if settings_version <= current.settings_version {
         // Updates can arrive out of order: ignore an older version.
-        return Ok(Reply::SettingsUpdated { settings_version: known.settings_version });
+        return Ok(Reply::SettingsUpdated { settings_version: current.settings_version });
     }
     settings.validate()?;
-    match (known.kind.queue(), queue) {
-        (Some(known), Some(queue)) => known.validate_change(queue)?,
+    match (current.kind.queue(), queue) {
+        (Some(current), Some(queue)) => current.validate_change(queue)?,
         (None, Some(_)) => return Err(Rejection::NotAQueue(partition)),
         (_, None) => {}
     }
     let now_ms = context.stamp.time_ms;
     // If a FIFO queue's delay was shortened, stored messages may be due after newer ones.
-    let late = known.kind.queue().zip(queue).filter(|(known, queue)| {
-        let follows = machine.level >= FeatureLevel::QUEUE_SETTINGS;
-        follows && queue.fifo && queue.delay_ms < known.delay_ms
+    let unordered = current.kind.queue().zip(queue).filter(|(current, queue)| {
+        let is_supported = machine.level >= FeatureLevel::QUEUE_SETTINGS;
+        is_supported && queue.fifo && queue.delay_ms < current.delay_ms
     });
-    let end = known.log_end_offset;
-    let late = late.map(|(known, _)| (end, now_ms.saturating_add(known.delay_ms)));
+    let end = current.log_end_offset;
+    let unordered = unordered.map(|(current, _)| (end, now_ms.saturating_add(current.delay_ms)));
     let state = machine.row_mut(partition);
     state.settings = settings.clone();
     if let Some(queue) = queue {
@@ -49,7 +49,7 @@ pub(super) fn apply(
     machine.put(partition, context.batch);
     if queue.is_some() {
         // A shorter time limit or a removed dead-letter queue may affect stored messages.
-        queues.wake(partition, now_ms, late, context.batch);
+        queues.settings_changed(partition, now_ms, unordered, context.batch);
         context.effects.push(Effect::QueueChanged { queue: partition });
     }
     Ok(Reply::SettingsUpdated { settings_version })

@@ -10,11 +10,11 @@ use crate::retention;
 use crate::state::PartitionState;
 
 /// Maximum bytes of rows per scan. A scan always returns at least one row.
-const STEP_BYTES: usize = 1 << 20;
+const SCAN_BYTES_MAX: usize = 1 << 20;
 
 /// The size limits of a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limit {
+pub struct FetchLimit {
     /// Maximum total payload size. The first batch is returned even if it is larger.
     pub bytes_max: u64,
     /// Maximum number of batches. At least one is returned.
@@ -23,7 +23,7 @@ pub struct Limit {
 
 /// The batches that a fetch returns, or the reason why its offset is out of range.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Plan {
+pub enum BatchReadPlan {
     /// The selected batches; the first contains the offset. Empty if the offset is the log end.
     Batches(Vec<Batch>),
     /// The offset is below the log start.
@@ -44,38 +44,38 @@ pub fn batches_from(
     id: PartitionId,
     state: &PartitionState,
     from: Offset,
-    limit: Limit,
-) -> Result<Plan, Error> {
+    limit: FetchLimit,
+) -> Result<BatchReadPlan, Error> {
     if from < state.log_start_offset {
-        return Ok(Plan::BelowStart);
+        return Ok(BatchReadPlan::BelowStart);
     }
     if from > state.log_end_offset {
-        return Ok(Plan::AboveEnd);
+        return Ok(BatchReadPlan::AboveEnd);
     }
     if from == state.log_end_offset {
-        return Ok(Plan::Batches(Vec::new()));
+        return Ok(BatchReadPlan::Batches(Vec::new()));
     }
-    let mut taken = Taken { batches: Vec::new(), bytes: 0, limit };
+    let mut selection = Selection { batches: Vec::new(), bytes: 0, limit };
     let mut next = from;
     while next < state.log_end_offset {
-        let step = step_rows(state, &taken);
+        let step = rows_to_scan(state, &selection);
         let range = key::batches(space, id, next, state.log_end_offset);
-        let step = ScanLimit { rows: step, bytes: STEP_BYTES };
+        let step = ScanLimit { rows: step, bytes: SCAN_BYTES_MAX };
         let rows = view.scan(Family::State, range, Order::Forward, step)?;
         let mut found = rows.iter().map(|row| retention::decode(space.shard, row)).peekable();
         // A sequential reader starts at a batch boundary. Other readers may start inside a batch.
-        let begins = matches!(found.peek(), Some(Ok(batch)) if batch.base_offset == next);
-        if !begins {
-            let containing = (taken.batches.is_empty())
+        let is_at_boundary = matches!(found.peek(), Some(Ok(batch)) if batch.base_offset == next);
+        if !is_at_boundary {
+            let containing = (selection.batches.is_empty())
                 .then(|| batch_before(view, space, id, next))
                 .transpose()?
                 .flatten()
                 .filter(|batch| batch.next_offset() > next);
             let Some(first) = containing else {
-                return missing(view, space, id, next);
+                return missing_batch(view, space, id, next);
             };
             next = first.next_offset();
-            if !taken.take(first) {
+            if !selection.try_add(first) {
                 break;
             }
         }
@@ -83,10 +83,10 @@ pub fn batches_from(
         for batch in found {
             let batch = batch?;
             if batch.base_offset != next {
-                return missing(view, space, id, next);
+                return missing_batch(view, space, id, next);
             }
             next = batch.next_offset();
-            if !taken.take(batch) {
+            if !selection.try_add(batch) {
                 full = true;
                 break;
             }
@@ -95,19 +95,19 @@ pub fn batches_from(
             break;
         }
     }
-    Ok(Plan::Batches(taken.batches))
+    Ok(BatchReadPlan::Batches(selection.batches))
 }
 
-struct Taken {
+struct Selection {
     batches: Vec<Batch>,
     bytes: u64,
-    limit: Limit,
+    limit: FetchLimit,
 }
 
-impl Taken {
+impl Selection {
     /// Adds a batch if it is within the limits. Returns whether another batch may fit.
-    fn take(&mut self, batch: Batch) -> bool {
-        let bytes = self.bytes + retention::length(&batch.row);
+    fn try_add(&mut self, batch: Batch) -> bool {
+        let bytes = self.bytes + retention::payload_len(&batch.row);
         if !self.batches.is_empty() && bytes > self.limit.bytes_max {
             return false;
         }
@@ -118,22 +118,27 @@ impl Taken {
 }
 
 /// Estimates how many more rows fit within the limits.
-fn step_rows(state: &PartitionState, taken: &Taken) -> usize {
+fn rows_to_scan(state: &PartitionState, selection: &Selection) -> usize {
     let average = (state.bytes / state.batches.max(1)).max(1);
-    let room = taken.limit.bytes_max.saturating_sub(taken.bytes) / average;
-    let rows_left = taken.limit.rows_max.saturating_sub(taken.batches.len()).max(1);
-    usize::try_from(room.saturating_add(2)).unwrap_or(usize::MAX).min(rows_left)
+    let batches_left = selection.limit.bytes_max.saturating_sub(selection.bytes) / average;
+    let rows_left = selection.limit.rows_max.saturating_sub(selection.batches.len()).max(1);
+    usize::try_from(batches_left.saturating_add(2)).unwrap_or(usize::MAX).min(rows_left)
 }
 
 /// Handles an offset that no batch contains: it was either removed after the state was read, or
 /// lost.
-fn missing(view: &dyn View, space: Space, id: PartitionId, offset: Offset) -> Result<Plan, Error> {
+fn missing_batch(
+    view: &dyn View,
+    space: Space,
+    id: PartitionId,
+    offset: Offset,
+) -> Result<BatchReadPlan, Error> {
     let now = partition(view, space, id)?;
     match now {
         Some(state) if offset >= state.log_start_offset && state.is_live() => {
-            let why = format!("partition {id} has no batch containing offset {offset}");
-            Err(Error::corrupt_row(space.shard, "batch", why))
+            let detail = format!("partition {id} has no batch containing offset {offset}");
+            Err(Error::corrupt_row(space.shard, "batch", detail))
         }
-        Some(_) | None => Ok(Plan::BelowStart),
+        Some(_) | None => Ok(BatchReadPlan::BelowStart),
     }
 }

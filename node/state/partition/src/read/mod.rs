@@ -11,9 +11,9 @@ use kontiki_storage::key::{self, Space};
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
-pub use self::batches::{Limit, Plan, batches_from};
-pub use self::timestamp::{Search, batch_at_timestamp, batch_of_max_timestamp};
-use super::command::{OriginRow, PositionOf};
+pub use self::batches::{BatchReadPlan, FetchLimit, batches_from};
+pub use self::timestamp::{TimestampSearch, batch_at_timestamp, batch_of_max_timestamp};
+use super::command::{OriginRow, PositionKey};
 use super::position::Position;
 use super::retention;
 use super::sequence::ProducerState;
@@ -41,7 +41,7 @@ impl Batch {
 
     /// The offset after its last record.
     pub fn next_offset(&self) -> Offset {
-        retention::next(self.base_offset, self.row.last_offset_delta)
+        retention::next_offset(self.base_offset, self.row.last_offset_delta)
     }
 }
 
@@ -57,7 +57,7 @@ pub fn level(view: &dyn View, space: Space) -> Result<FeatureLevel, Error> {
 
 pub(super) fn decode_level(shard: ShardId, row: &[u8]) -> Result<FeatureLevel, Error> {
     codec::decode(LEVEL_VERSION, row)
-        .map_err(|fault| Error::corrupt_row(shard, "level", fault.to_string()))
+        .map_err(|error| Error::corrupt_row(shard, "level", error.to_string()))
 }
 
 pub(super) fn encode_level(level: FeatureLevel) -> Bytes {
@@ -74,7 +74,7 @@ pub fn floor(view: &dyn View, space: Space) -> Result<PartitionId, Error> {
     let Some(row) = row else { return Ok(PartitionId(0)) };
     codec::decode(FLOOR_VERSION, &row)
         .map(PartitionId)
-        .map_err(|fault| Error::corrupt_row(space.shard, "floor", fault.to_string()))
+        .map_err(|error| Error::corrupt_row(space.shard, "floor", error.to_string()))
 }
 
 pub(super) fn encode_floor(floor: PartitionId) -> Bytes {
@@ -184,25 +184,25 @@ pub fn position(
 pub fn positions(
     view: &dyn View,
     space: Space,
-    after: Option<PositionOf>,
+    after: Option<PositionKey>,
     limit: usize,
-) -> Result<Vec<PositionOf>, Error> {
-    let noted = noted_positions(view, space, after, limit)?;
-    Ok(noted.into_iter().map(|(of, _)| of).collect())
+) -> Result<Vec<PositionKey>, Error> {
+    let committed = committed_positions(view, space, after, limit)?;
+    Ok(committed.into_iter().map(|(of, _)| of).collect())
 }
 
 /// Returns at most `limit` of a shard's positions with their keys, starting after `after`.
 ///
 /// # Errors
 /// Fails on a storage error.
-pub fn noted_positions(
+pub fn committed_positions(
     view: &dyn View,
     space: Space,
-    after: Option<PositionOf>,
+    after: Option<PositionKey>,
     limit: usize,
-) -> Result<Vec<(PositionOf, Position)>, Error> {
+) -> Result<Vec<(PositionKey, Position)>, Error> {
     let mut range = key::all_positions(space);
-    if let Some(PositionOf { partition, subscription }) = after {
+    if let Some(PositionKey { partition, subscription }) = after {
         range = range.after(&key::position(space, partition, subscription));
     }
     let rows = view.scan(Family::State, range, Order::Forward, ScanLimit::rows(limit))?;
@@ -210,7 +210,7 @@ pub fn noted_positions(
     let decode = |(row_key, value): &Row| {
         let (partition, subscription) = key::position_of(row_key).ok_or_else(short)?;
         let position = Position::decode(space.shard, value)?;
-        Ok((PositionOf { partition, subscription }, position))
+        Ok((PositionKey { partition, subscription }, position))
     };
     rows.iter().map(decode).collect()
 }
@@ -231,7 +231,7 @@ pub fn retention_due(
     }
     let from = state.first_base_offset;
     let oldest = first_batch(view, space, partition, from, state.log_end_offset)?;
-    Ok(oldest.is_some_and(|oldest| retention::expendable(state, &oldest, now_ms)))
+    Ok(oldest.is_some_and(|oldest| retention::is_removable(state, &oldest, now_ms)))
 }
 
 /// Returns the first offset that retention keeps at `now_ms`, examining at most `limit` batches.
@@ -247,10 +247,10 @@ pub fn retained_from(
     limit: u32,
 ) -> Result<Offset, Error> {
     // Run the command's logic on a copy and discard its writes.
-    let (mut state, mut forgotten) = (state.clone(), WriteBatch::new());
+    let (mut state, mut discarded) = (state.clone(), WriteBatch::new());
     let at = (space, partition);
-    retention::remove_head(view, &mut forgotten, at, &mut state, limit, |state, oldest| {
-        retention::expendable(state, oldest, now_ms)
+    retention::remove_head(view, &mut discarded, at, &mut state, limit, |state, oldest| {
+        retention::is_removable(state, oldest, now_ms)
     })?;
     Ok(state.first_base_offset)
 }

@@ -13,11 +13,11 @@ use crate::retention;
 use crate::state::PartitionState;
 
 /// Row and byte limits of one scan.
-const STEP: ScanLimit = ScanLimit { rows: 256, bytes: 1 << 20 };
+const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 256, bytes: 1 << 20 };
 
 /// The result of a search by timestamp.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Search {
+pub enum TimestampSearch {
     /// This batch has a record at or after the timestamp. Finding the record requires the payload.
     Found(Batch),
     /// No record is at or after the timestamp.
@@ -39,19 +39,19 @@ pub fn batch_at_timestamp(
     timestamp: i64,
     from: Option<Offset>,
     rows_max: usize,
-) -> Result<Search, Error> {
+) -> Result<TimestampSearch, Error> {
     if state.running_max_timestamp < timestamp || state.records() == 0 {
-        return Ok(Search::None);
+        return Ok(TimestampSearch::None);
     }
     let begin = match from {
         Some(from) => from.max(state.log_start_offset),
         None => bisect(view, space, id, state, timestamp)?,
     };
-    let mut next = containing(view, space, id, begin)?;
+    let mut next = base_offset_of(view, space, id, begin)?;
     let mut left = rows_max.max(1);
     while next < state.log_end_offset {
         let range = key::batches(space, id, next, state.log_end_offset);
-        let step = ScanLimit { rows: STEP.rows.min(left), ..STEP };
+        let step = ScanLimit { rows: SCAN_LIMIT.rows.min(left), ..SCAN_LIMIT };
         let rows = view.scan(Family::State, range, Order::Forward, step)?;
         if rows.is_empty() {
             break;
@@ -60,15 +60,15 @@ pub fn batch_at_timestamp(
             let batch = retention::decode(space.shard, row)?;
             next = batch.next_offset();
             if batch.row.max_timestamp >= timestamp {
-                return Ok(Search::Found(batch));
+                return Ok(TimestampSearch::Found(batch));
             }
         }
         left -= rows.len().min(left);
         if left == 0 && next < state.log_end_offset {
-            return Ok(Search::Continue(next));
+            return Ok(TimestampSearch::Continue(next));
         }
     }
-    Ok(Search::None)
+    Ok(TimestampSearch::None)
 }
 
 /// Returns the first batch with the highest timestamp. If the highest timestamp ever written was in
@@ -94,12 +94,12 @@ pub fn batch_of_max_timestamp(
     {
         return Ok(Some(batch));
     }
-    let first = containing(view, space, id, state.log_start_offset)?;
+    let first = base_offset_of(view, space, id, state.log_start_offset)?;
     let mut range = key::batches(space, id, first, state.log_end_offset);
     let mut best: Option<Batch> = None;
     let mut left = rows_max.max(1);
     while left > 0 {
-        let step = ScanLimit { rows: STEP.rows.min(left), ..STEP };
+        let step = ScanLimit { rows: SCAN_LIMIT.rows.min(left), ..SCAN_LIMIT };
         let rows = view.scan(Family::State, range.clone(), Order::Reverse, step)?;
         let Some((last, _)) = rows.last() else { break };
         range = range.before(last);
@@ -141,7 +141,7 @@ fn bisect(
 }
 
 /// Returns the base offset of the batch that contains `offset`, or `offset` if there is none.
-fn containing(
+fn base_offset_of(
     view: &dyn View,
     space: Space,
     id: PartitionId,

@@ -1,16 +1,16 @@
 //! Moves messages to another queue at an operator's request, by adding them to the outbox (the
 //! messages in transit).
 
-use kontiki_state_core::apply::{Context, Stop};
+use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
-use super::Parts;
-use crate::held::Place;
+use super::QueueUpdate;
+use crate::delivery::DeliveryState;
 use crate::machine::Machine;
-use crate::mark::{Mark, Waiting};
+use crate::message::{Location, MessageRow};
 use crate::name::validate_queue_name;
-use crate::ready::{self, Next};
+use crate::search::{self, Detached};
 use crate::{Message, Reply, Transfer};
 
 pub(super) fn apply(
@@ -19,35 +19,38 @@ pub(super) fn apply(
     id: PartitionId,
     offsets: &[Offset],
     target: &str,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, ApplyError> {
     validate_queue_name(target)?;
-    let mut parts = Parts::of(machine, context, id)?;
+    let mut update = QueueUpdate::of(machine, context, id)?;
     let mut messages = 0;
     for offset in offsets {
-        if let Some(next) = take(&mut parts, *offset)? {
-            parts.dispose(next, Transfer::Diverted { target: target.to_owned() })?;
+        if let Some(next) = detach_unleased(&mut update, *offset)? {
+            update.dispose(next, Transfer::Diverted { target: target.to_owned() })?;
             messages += 1;
         }
     }
-    parts.finish();
+    update.finish();
     Ok(Reply::Diverted { messages })
 }
 
 /// Detaches a message if it is available or scheduled.
-pub(super) fn take(parts: &mut Parts<'_>, offset: Offset) -> Result<Option<Next>, Error> {
-    if let Some(held) = parts.queue.held.get(&offset) {
-        return Ok(match held.place {
-            Place::Returned { .. } => Some(parts.let_go(offset)?),
-            Place::Leased { .. } => None,
+pub(super) fn detach_unleased(
+    update: &mut QueueUpdate<'_>,
+    offset: Offset,
+) -> Result<Option<Detached>, Error> {
+    if let Some(delivery) = update.queue.deliveries.get(&offset) {
+        return Ok(match delivery.state {
+            DeliveryState::Returned { .. } => Some(update.detach_delivery(offset)?),
+            DeliveryState::Leased { .. } => None,
         });
     }
-    match ready::mark_of(&mut parts.work, offset)? {
-        Some(Mark { waiting: Waiting::Gone | Waiting::Outbox { .. }, .. }) => Ok(None),
-        Some(mark) => parts.withdraw(offset, &mark).map(Some),
+    match search::read_row(&mut update.ctx, offset)? {
+        Some(MessageRow { location: Location::Settled | Location::Outbox { .. }, .. }) => Ok(None),
+        Some(row) => update.detach(offset, &row).map(Some),
         None => {
-            let waits =
-                (parts.queue.state.cursor..parts.partition.log_end_offset).contains(&offset);
-            Ok(waits.then(|| Next { offset, message: Message::plain(), base: None }))
+            let is_queued =
+                (update.queue.state.cursor..update.partition.log_end_offset).contains(&offset);
+            Ok(is_queued.then(|| Detached { offset, message: Message::plain(), base: None }))
         }
     }
 }

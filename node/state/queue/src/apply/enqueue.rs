@@ -3,39 +3,41 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kontiki_state_core::apply::{Context, Stop};
+use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_state_core::queue_settings::HORIZON_MS_MAX;
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
 use kontiki_storage::key::queue as keys;
 
-use super::age::lifetime_ms;
+use super::expiry::lifetime_ms;
 use super::limits::{self, Admission};
-use super::room::{self, Load};
-use super::{Parts, seen, sizes, transferred};
+use super::overflow::{self, SendSize};
+use super::{QueueUpdate, deduplication, sizes, transferred};
 use crate::level::FeatureLevel;
 use crate::machine::Machine;
-use crate::mark::{LAST_CLASS, Mark, Waiting};
+use crate::message::{LAST_CLASS, Location, MessageRow};
 use crate::mutant::{self, Mutant};
-use crate::partition::{Append, Checked, Giver, append};
-use crate::ready;
+use crate::partition::{Append, AppendCheck, AppendSource, append};
 use crate::rejection::{Rejection, TransferOverlap};
+use crate::search;
 use crate::settings::UNLIMITED;
-use crate::{Attributes, Enqueue, Enqueued, Gapped, Message, Origin, QueueSettings, Reply};
+use crate::{
+    Attributes, Enqueue, EnqueueReply, Message, Origin, QueueSettings, Reply, SparseRange,
+};
 
 pub(super) fn apply(
     machine: &mut Machine<'_>,
     mut context: Context<'_>,
     enqueue: &Enqueue,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, ApplyError> {
     let id = enqueue.queue;
     let state = machine.partitions.live(id)?;
     let settings = state.kind.queue().cloned().ok_or(Rejection::NotAQueue(id))?;
     // Accept a transferred message even if it would expire before delivery. Rejecting it would
     // block it in its source queue forever.
-    let may_be_late =
+    let is_transfer =
         enqueue.origin.is_some() && machine.partitions.level() >= FeatureLevel::QUEUE_SETTINGS;
-    check_attributes(&settings, enqueue, context.stamp.time_ms, may_be_late)?;
+    check_attributes(&settings, enqueue, context.stamp.time_ms, is_transfer)?;
     sizes::check(machine.partitions.level(), enqueue)?;
     let append = Append {
         partition: id,
@@ -43,24 +45,25 @@ pub(super) fn apply(
         header: enqueue.header,
         leader_term: None,
     };
-    let giver = if enqueue.origin.is_some() { Giver::Queue } else { Giver::Sender };
-    let checked = append::check(machine.partitions, &mut context, &append, giver)?;
+    let source =
+        if enqueue.origin.is_some() { AppendSource::Queue } else { AppendSource::Producer };
+    let checked = append::check(machine.partitions, &mut context, &append, source)?;
     if let Some(origin) = enqueue.origin
-        && arrived(machine, &mut context, enqueue, origin)?
+        && is_already_transferred(machine, &mut context, enqueue, origin)?
     {
-        depart_here(machine, context.again(), enqueue, origin)?;
-        return Ok(stored(Offset(0), context.stamp.time_ms, &BTreeMap::new()));
+        complete_local_transfer(machine, context.reborrow(), enqueue, origin)?;
+        return Ok(enqueued_reply(Offset(0), context.stamp.time_ms, &BTreeMap::new()));
     }
-    let mut duplicates = duplicates(machine, &mut context, enqueue)?;
+    let mut duplicates = find_duplicates(machine, &mut context, enqueue)?;
     let new = match checked {
-        Checked::Duplicate(original) => {
+        AppendCheck::Duplicate(original) => {
             // Keep only the duplicates of the original send. The other ids matched their own
             // message.
             duplicates
                 .retain(|number, offset| offset.0 != original.base_offset.0 + u64::from(*number));
-            return Ok(stored(original.base_offset, original.append_time_ms, &duplicates));
+            return Ok(enqueued_reply(original.base_offset, original.append_time_ms, &duplicates));
         }
-        Checked::New(new) => new,
+        AppendCheck::New(new) => new,
     };
     store(machine, context, enqueue, (&append, new), &duplicates)
 }
@@ -70,59 +73,71 @@ fn store(
     machine: &mut Machine<'_>,
     mut context: Context<'_>,
     enqueue: &Enqueue,
-    (append, mut new): (&Append, append::New<'_>),
+    (append, mut new): (&Append, append::ValidAppend<'_>),
     duplicates: &BTreeMap<u32, Offset>,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, ApplyError> {
     let id = enqueue.queue;
     let settings =
         machine.partitions.live(id)?.kind.queue().cloned().ok_or(Rejection::NotAQueue(id))?;
-    let arrivals = arrivals(enqueue, duplicates);
+    let arrivals = incoming_messages(enqueue, duplicates);
     let fresh = u64::from(enqueue.header.record_count) - duplicates.len() as u64;
     let alone = enqueue.origin.is_some() && enqueue.header.record_count == 1;
-    let load = Load { messages: fresh, bytes: enqueue.header.bytes, alone };
+    let load = SendSize { messages: fresh, bytes: enqueue.header.bytes, is_single_transfer: alone };
     // Messages that a queue transfers to itself never left it, so they are not rejected.
-    let comes_back = enqueue.origin.is_some_and(|origin| origin.queue == id);
+    let is_self_transfer = enqueue.origin.is_some_and(|origin| origin.queue == id);
     let has_sizes = machine.partitions.level() >= FeatureLevel::MESSAGE_LIMITS;
-    let mut dropped_left = room::dropped_max(load);
+    let mut dropped_left = overflow::dropped_max(load);
     if !has_sizes {
-        if !comes_back {
-            room::check(machine, id, &settings, load)?;
+        if !is_self_transfer {
+            overflow::check(machine, id, &settings, load)?;
         }
-        if settings.overflow.makes_room() {
-            room::make(machine, context.again(), id, load, comes_back, &mut dropped_left)?;
+        if settings.overflow.evicts() {
+            overflow::free_capacity(
+                machine,
+                context.reborrow(),
+                id,
+                load,
+                is_self_transfer,
+                &mut dropped_left,
+            )?;
         }
-    } else if !comes_back && settings.may_refuse() {
-        limits::check(&Parts::of(machine, context.again(), id)?, arrivals.clone(), alone)?;
+    } else if !is_self_transfer && settings.may_reject() {
+        limits::check(&QueueUpdate::of(machine, context.reborrow(), id)?, arrivals.clone(), alone)?;
     }
     new.sizes = sizes::stored(machine.partitions.level(), enqueue);
-    let appended = append::perform(machine.partitions, context.again(), append, new);
-    let mut parts = Parts { appended: true, ..Parts::of(machine, context.again(), id)? };
-    admit(&mut parts, arrivals, appended.base_offset)?;
+    let appended = append::perform(machine.partitions, context.reborrow(), append, new);
+    let mut update =
+        QueueUpdate { appended: true, ..QueueUpdate::of(machine, context.reborrow(), id)? };
+    admit(&mut update, arrivals, appended.base_offset)?;
     if !has_sizes {
-        room::cut(&mut parts, &mut dropped_left)?;
+        overflow::trim_length(&mut update, &mut dropped_left)?;
     }
     if let Some(origin) = enqueue.origin {
         let next = origin.last(enqueue.header.record_count) + 1;
-        let row = known_from(&parts, origin);
-        parts.work.put(row, Bytes::copy_from_slice(&next.to_be_bytes()));
+        let row = origin_key(&update, origin);
+        update.ctx.put(row, Bytes::copy_from_slice(&next.to_be_bytes()));
     }
-    parts.finish();
+    update.finish();
     if let Some(origin) = enqueue.origin {
-        depart_here(machine, context.again(), enqueue, origin)?;
+        complete_local_transfer(machine, context.reborrow(), enqueue, origin)?;
     }
-    Ok(stored(appended.base_offset, appended.append_time_ms, duplicates))
+    Ok(enqueued_reply(appended.base_offset, appended.append_time_ms, duplicates))
 }
 
-fn stored(base_offset: Offset, append_time_ms: i64, duplicates: &BTreeMap<u32, Offset>) -> Reply {
+fn enqueued_reply(
+    base_offset: Offset,
+    append_time_ms: i64,
+    duplicates: &BTreeMap<u32, Offset>,
+) -> Reply {
     let duplicates = duplicates.iter().map(|(number, offset)| (*number, offset.0)).collect();
-    Reply::Enqueued(Enqueued { base_offset, append_time_ms, duplicates })
+    Reply::Enqueued(EnqueueReply { base_offset, append_time_ms, duplicates })
 }
 
 fn check_attributes(
     settings: &QueueSettings,
     enqueue: &Enqueue,
     now_ms: i64,
-    may_be_late: bool,
+    is_transfer: bool,
 ) -> Result<(), Rejection> {
     let mut expected = 0;
     for attributes in &enqueue.attributes {
@@ -153,7 +168,7 @@ fn check_attributes(
                 return Err(Rejection::invalid("deliver_at_ms", at, "at most 10 years from now"));
             }
         }
-        if !may_be_late {
+        if !is_transfer {
             check_delay(settings, attributes, now_ms)?;
         }
     }
@@ -167,40 +182,42 @@ fn check_delay(
     attributes: &Attributes,
     now_ms: i64,
 ) -> Result<(), Rejection> {
-    let waits_ms = attributes.deliver_at_ms.map(|at| at.saturating_sub(now_ms));
-    let waits_ms = waits_ms.or(attributes.delay_ms).unwrap_or(settings.delay_ms);
-    if waits_ms <= 0 {
+    let delay_ms = attributes.deliver_at_ms.map(|at| at.saturating_sub(now_ms));
+    let delay_ms = delay_ms.or(attributes.delay_ms).unwrap_or(settings.delay_ms);
+    if delay_ms <= 0 {
         return Ok(());
     }
     let limited = |span_ms| (span_ms != UNLIMITED).then_some(span_ms);
-    if let Some(kept_ms) = limited(settings.retention_ms).filter(|kept_ms| waits_ms >= *kept_ms) {
+    if let Some(retention_ms) =
+        limited(settings.retention_ms).filter(|retention_ms| delay_ms >= *retention_ms)
+    {
         let allowed = format!(
-            "less than {kept_ms}: it would be dropped before, for the queue's retention_ms"
+            "less than {retention_ms}: it would be dropped before, for the queue's retention_ms"
         );
-        return Err(Rejection::invalid("the delay of a message", waits_ms, &allowed));
+        return Err(Rejection::invalid("the delay of a message", delay_ms, &allowed));
     }
     let expires_in = attributes.expires_at_ms.map(|at| at.saturating_sub(now_ms).max(0));
-    let lives_ms = limited(settings.time_to_live_ms);
-    let lives_ms = lives_ms.into_iter().chain(attributes.time_to_live_ms).chain(expires_in).min();
-    if let Some(lives_ms) = lives_ms.filter(|lives_ms| waits_ms >= *lives_ms) {
-        let allowed = format!("less than {lives_ms}: it would expire before it is delivered");
-        return Err(Rejection::invalid("the delay of a message", waits_ms, &allowed));
+    let ttl_ms = limited(settings.time_to_live_ms);
+    let ttl_ms = ttl_ms.into_iter().chain(attributes.time_to_live_ms).chain(expires_in).min();
+    if let Some(ttl_ms) = ttl_ms.filter(|ttl_ms| delay_ms >= *ttl_ms) {
+        let allowed = format!("less than {ttl_ms}: it would expire before it is delivered");
+        return Err(Rejection::invalid("the delay of a message", delay_ms, &allowed));
     }
     Ok(())
 }
 
 /// Whether the messages of a transfer from another queue are already stored.
-fn arrived(
+fn is_already_transferred(
     machine: &mut Machine<'_>,
     context: &mut Context<'_>,
     enqueue: &Enqueue,
     origin: Origin,
-) -> Result<bool, Stop> {
-    let mut parts = Parts::of(machine, context.again(), enqueue.queue)?;
-    let row_key = known_from(&parts, origin);
-    let Some(row) = parts.work.get(&row_key)? else { return Ok(false) };
+) -> Result<bool, ApplyError> {
+    let mut update = QueueUpdate::of(machine, context.reborrow(), enqueue.queue)?;
+    let row_key = origin_key(&update, origin);
+    let Some(row) = update.ctx.get(&row_key)? else { return Ok(false) };
     let next = <[u8; 8]>::try_from(row.as_ref());
-    let next = next.map_err(|_| parts.work.corrupt("origin", "invalid length"))?;
+    let next = next.map_err(|_| update.ctx.corrupt("origin", "invalid length"))?;
     let next = u64::from_be_bytes(next);
     let first = origin.first_sequence;
     if first >= next {
@@ -214,60 +231,60 @@ fn arrived(
 }
 
 /// Returns the key of the row that holds the next sequence expected from a source queue.
-fn known_from(parts: &Parts<'_>, origin: Origin) -> Bytes {
-    let (space, id) = (parts.work.space, parts.work.id);
+fn origin_key(update: &QueueUpdate<'_>, origin: Origin) -> Bytes {
+    let (space, id) = (update.ctx.space, update.ctx.id);
     match origin.gapped {
-        Some(Gapped { renumbered: true, .. }) => keys::renumbered(space, id, origin.queue),
+        Some(SparseRange { renumbered: true, .. }) => keys::renumbered(space, id, origin.queue),
         Some(_) | None => keys::origin(space, id, origin.queue),
     }
 }
 
 /// Removes transferred messages from the source queue in the same command, if that queue is on this
 /// shard.
-fn depart_here(
+fn complete_local_transfer(
     machine: &mut Machine<'_>,
     context: Context<'_>,
     enqueue: &Enqueue,
     origin: Origin,
-) -> Result<(), Stop> {
+) -> Result<(), ApplyError> {
     if origin.shared.is_some() || machine.partitions.live_or_draining(origin.queue).is_err() {
         return Ok(());
     }
-    let mut parts = Parts::of_source(machine, context, origin.queue)?;
+    let mut update = QueueUpdate::of_source(machine, context, origin.queue)?;
     let through = origin.first_sequence + u64::from(enqueue.header.record_count) - 1;
-    if origin.first_sequence == parts.queue.state.outbox_first {
-        transferred::let_go(&mut parts, through, None)?;
-        transferred::abandon(&mut parts, &mut transferred::abandoned_max())?;
+    if origin.first_sequence == update.queue.state.outbox_first {
+        transferred::complete(&mut update, through, None)?;
+        transferred::drop_orphans(&mut update, &mut transferred::orphans_max())?;
     }
-    parts.finish();
+    update.finish();
     Ok(())
 }
 
 /// Finds duplicates by deduplication id. Maps each one's index in the batch to the offset of the
 /// original.
-fn duplicates(
+fn find_duplicates(
     machine: &mut Machine<'_>,
     context: &mut Context<'_>,
     enqueue: &Enqueue,
-) -> Result<BTreeMap<u32, Offset>, Stop> {
+) -> Result<BTreeMap<u32, Offset>, ApplyError> {
     let mut found = BTreeMap::new();
-    let asked = enqueue.attributes.iter().any(|attributes| attributes.deduplication.is_some());
-    if !asked || mutant::is(Mutant::ForgetDeduplication) {
+    let has_ids = enqueue.attributes.iter().any(|attributes| attributes.deduplication.is_some());
+    if !has_ids || mutant::is(Mutant::ForgetDeduplication) {
         return Ok(found);
     }
-    let mut parts = Parts::of(machine, context.again(), enqueue.queue)?;
-    let base = parts.partition.log_end_offset;
-    let mut here = BTreeMap::new();
+    let mut update = QueueUpdate::of(machine, context.reborrow(), enqueue.queue)?;
+    let base = update.partition.log_end_offset;
+    let mut in_batch = BTreeMap::new();
     for attributes in &enqueue.attributes {
         let Some(id) = attributes.deduplication else { continue };
-        let known = seen::known(&mut parts, id)?;
+        let known = deduplication::find_original(&mut update, id)?;
         let number = attributes.number;
-        match known.or_else(|| here.get(&id).copied()) {
+        match known.or_else(|| in_batch.get(&id).copied()) {
             Some(offset) => {
                 found.insert(number, offset);
             }
             None => {
-                here.insert(id, Offset(base.0 + u64::from(number)));
+                in_batch.insert(id, Offset(base.0 + u64::from(number)));
             }
         }
     }
@@ -276,23 +293,23 @@ fn duplicates(
 
 /// One message of a batch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Arrival {
+pub(super) struct IncomingMessage {
     pub attributes: Attributes,
     /// The message's size as counted toward `bytes_max`.
     pub size: u64,
     pub is_duplicate: bool,
 }
 
-fn arrivals<'a>(
+fn incoming_messages<'a>(
     enqueue: &'a Enqueue,
     duplicates: &'a BTreeMap<u32, Offset>,
-) -> impl Iterator<Item = Arrival> + Clone + 'a {
+) -> impl Iterator<Item = IncomingMessage> + Clone + 'a {
     let mut listed = enqueue.attributes.iter().peekable();
     (0..enqueue.header.record_count).map(move |number| {
         let own = listed.next_if(|attributes| attributes.number == number).copied();
-        Arrival {
+        IncomingMessage {
             attributes: own.unwrap_or_else(|| Attributes { number, ..Attributes::default() }),
-            size: sizes::of(enqueue, number).into(),
+            size: sizes::message_size(enqueue, number).into(),
             is_duplicate: duplicates.contains_key(&number),
         }
     })
@@ -300,95 +317,99 @@ fn arrivals<'a>(
 
 /// Adds the messages of a stored batch to the queue, one at a time.
 fn admit(
-    parts: &mut Parts<'_>,
-    arrivals: impl Iterator<Item = Arrival>,
+    update: &mut QueueUpdate<'_>,
+    arrivals: impl Iterator<Item = IncomingMessage>,
     base: Offset,
 ) -> Result<(), Error> {
-    let end = parts.partition.log_end_offset;
-    let mut admission = Admission::begin(parts, end.0 - base.0);
-    parts.gathered = Some(BTreeMap::new());
-    for arrival in arrivals {
-        let offset = Offset(base.0 + u64::from(arrival.attributes.number));
-        if arrival.is_duplicate {
-            let mark = Mark { message: Message::plain(), waiting: Waiting::Gone };
-            ready::wait(parts.queue, &mut parts.work, offset, &mark);
-            parts.queue.state.totals.duplicates += 1;
-            parts.settle_in_batch(base, 1)?;
+    let end = update.partition.log_end_offset;
+    let mut admission = Admission::begin(update, end.0 - base.0);
+    update.settle_counts = Some(BTreeMap::new());
+    for incoming in arrivals {
+        let offset = Offset(base.0 + u64::from(incoming.attributes.number));
+        if incoming.is_duplicate {
+            let row = MessageRow { message: Message::plain(), location: Location::Settled };
+            search::insert_row(update.queue, &mut update.ctx, offset, &row);
+            update.queue.state.totals.duplicates += 1;
+            update.settle_in_batch(base, 1)?;
             continue;
         }
         // Move the log end back as if this message arrived alone, so that the search for a message
         // to drop does not see later ones.
-        parts.partition.log_end_offset = offset;
+        update.partition.log_end_offset = offset;
         if let Some(admission) = &mut admission {
-            admission.before(parts, &arrival)?;
+            admission.before(update, &incoming)?;
         }
-        parts.partition.log_end_offset.0 += 1;
-        place(parts, &arrival, offset)?;
+        update.partition.log_end_offset.0 += 1;
+        add_message(update, &incoming, offset)?;
         if let Some(admission) = &mut admission {
-            admission.after(parts)?;
+            admission.after(update)?;
         }
     }
-    parts.partition.log_end_offset = end;
-    for span in [lifetime_ms(parts.settings.time_to_live_ms), parts.settings.retention_ms] {
+    update.partition.log_end_offset = end;
+    for span in [lifetime_ms(update.settings.time_to_live_ms), update.settings.retention_ms] {
         if span != UNLIMITED {
-            parts.queue.state.wake_at(parts.work.stamp.time_ms.saturating_add(span));
+            update.queue.state.wake_at(update.ctx.stamp.time_ms.saturating_add(span));
         }
     }
-    parts.count_gathered()
+    update.flush_settlements()
 }
 
 /// Counts a new message, and writes a message row if it has special attributes.
-fn place(parts: &mut Parts<'_>, arrival: &Arrival, offset: Offset) -> Result<(), Error> {
-    if let Some(id) = arrival.attributes.deduplication {
-        seen::note(parts, offset, id)?;
+fn add_message(
+    update: &mut QueueUpdate<'_>,
+    incoming: &IncomingMessage,
+    offset: Offset,
+) -> Result<(), Error> {
+    if let Some(id) = incoming.attributes.deduplication {
+        deduplication::record(update, offset, id)?;
     }
-    if let Some(mark) = mark(parts, &arrival.attributes) {
-        ready::wait(parts.queue, &mut parts.work, offset, &mark);
+    if let Some(row) = message_row(update, &incoming.attributes) {
+        search::insert_row(update.queue, &mut update.ctx, offset, &row);
     }
-    let state = &mut parts.queue.state;
+    let state = &mut update.queue.state;
     state.unsettled += 1;
     state.totals.enqueued += 1;
-    if parts.work.has_sizes() {
-        state.bytes += arrival.size;
+    if update.ctx.has_sizes() {
+        state.bytes += incoming.size;
     }
     Ok(())
 }
 
 /// Returns the time at which a message becomes deliverable; `None` means immediately.
-pub(super) fn due_ms(parts: &Parts<'_>, own: &Attributes) -> Option<i64> {
-    let now_ms = parts.work.stamp.time_ms;
-    let delay_ms = own.delay_ms.unwrap_or(parts.settings.delay_ms);
+pub(super) fn due_ms(update: &QueueUpdate<'_>, own: &Attributes) -> Option<i64> {
+    let now_ms = update.ctx.stamp.time_ms;
+    let delay_ms = own.delay_ms.unwrap_or(update.settings.delay_ms);
     let due_ms = own.deliver_at_ms.unwrap_or_else(|| now_ms.saturating_add(delay_ms));
     (due_ms > now_ms && !mutant::is(Mutant::DeliverEarly)).then_some(due_ms)
 }
 
-fn mark(parts: &Parts<'_>, own: &Attributes) -> Option<Mark> {
-    let settings = &parts.settings;
-    let now_ms = parts.work.stamp.time_ms;
+fn message_row(update: &QueueUpdate<'_>, own: &Attributes) -> Option<MessageRow> {
+    let settings = &update.settings;
+    let now_ms = update.ctx.stamp.time_ms;
     let class = LAST_CLASS - settings.priority(own.priority);
-    let due_ms = due_ms(parts, own);
+    let due_ms = due_ms(update, own);
     let group = if settings.fifo { Some(own.group.unwrap_or(0)) } else { own.group };
     let group = group.filter(|_| settings.fifo || settings.fair_groups);
-    let immediate = own.time_to_live_ms == Some(0) && parts.work.level >= FeatureLevel::SQS_AMQP;
-    let lives_ms = if immediate { Some(lifetime_ms(0)) } else { own.time_to_live_ms };
-    let expires_in = lives_ms.map(|time| now_ms.saturating_add(time));
+    let immediate = own.time_to_live_ms == Some(0) && update.ctx.level >= FeatureLevel::SQS_AMQP;
+    let ttl_ms = if immediate { Some(lifetime_ms(0)) } else { own.time_to_live_ms };
+    let expires_in = ttl_ms.map(|time| now_ms.saturating_add(time));
     let mut expires_ms = own.expires_at_ms.into_iter().chain(expires_in).min();
     let in_order = settings.fifo || (due_ms.is_none() && class == LAST_CLASS);
     if in_order && group.is_none() && expires_ms.is_none() {
         return None;
     }
-    let passed_over = !in_order || settings.fifo || settings.fair_groups;
-    if parts.work.is_old() && passed_over && settings.time_to_live_ms != UNLIMITED {
+    let may_be_skipped = !in_order || settings.fifo || settings.fair_groups;
+    if update.ctx.is_legacy() && may_be_skipped && settings.time_to_live_ms != UNLIMITED {
         let at = now_ms.saturating_add(settings.time_to_live_ms);
         expires_ms = Some(expires_ms.map_or(at, |own| own.min(at)));
     }
-    let waiting = match due_ms {
-        due_ms if in_order => Waiting::InOrder { due_ms },
-        Some(due_ms) => Waiting::Due { due_ms },
-        None => Waiting::Ready,
+    let location = match due_ms {
+        due_ms if in_order => Location::InOrder { due_ms },
+        Some(due_ms) => Location::Due { due_ms },
+        None => Location::Ready,
     };
-    Some(Mark {
+    Some(MessageRow {
         message: Message { class, group, expires_ms, immediate, ..Message::plain() },
-        waiting,
+        location,
     })
 }

@@ -9,17 +9,17 @@
 //! With [`LimitScope::Ready`], messages covered by a [`Demand`] do not count either. They are at
 //! the head of the queue, so dropping is deferred until they are leased or the demand is withdrawn.
 
-use kontiki_state_core::apply::{Context, Stop};
+use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 
-use super::Parts;
-use super::enqueue::{Arrival, due_ms};
-use super::room::{Head, over};
+use super::QueueUpdate;
+use super::enqueue::{IncomingMessage, due_ms};
+use super::overflow::{EvictionFinder, exceeds};
 use crate::machine::Machine;
 use crate::mutant::{self, Mutant};
-use crate::ready::Next;
-use crate::rejection::{QueueBytes, QueueFull, Rejection};
+use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
+use crate::search::Detached;
 use crate::{Demand, LengthCounted, LimitScope, QueueState, Reply};
 
 /// Maximum number of messages that one command drops in addition to the number it adds. Ticks drop
@@ -36,13 +36,13 @@ struct Usage {
 }
 
 impl Usage {
-    fn of(parts: &Parts<'_>) -> Self {
-        let state = &parts.queue.state;
+    fn of(update: &QueueUpdate<'_>) -> Self {
+        let state = &update.queue.state;
         let mut usage = Self { messages: state.unsettled - state.moving(), bytes: state.bytes };
-        if is_ready_scope(parts) || parts.settings.length_counted == LengthCounted::Waiting {
+        if is_ready_scope(update) || update.settings.length_counted == LengthCounted::Waiting {
             usage.messages -= state.leased;
         }
-        if is_ready_scope(parts) {
+        if is_ready_scope(update) {
             usage.bytes = usage.bytes.saturating_sub(state.leased_bytes);
         }
         usage
@@ -53,25 +53,26 @@ impl Usage {
         Self { messages: self.messages + 1, bytes: self.bytes + size }
     }
 
-    fn is_too_long(self, parts: &Parts<'_>) -> bool {
-        over(self.messages, parts.settings.length_max)
+    fn is_too_long(self, update: &QueueUpdate<'_>) -> bool {
+        exceeds(self.messages, update.settings.length_max)
     }
 
-    fn is_too_large(self, parts: &Parts<'_>) -> bool {
-        over(self.bytes, parts.settings.bytes_max)
+    fn is_too_large(self, update: &QueueUpdate<'_>) -> bool {
+        exceeds(self.bytes, update.settings.bytes_max)
     }
 }
 
-fn is_ready_scope(parts: &Parts<'_>) -> bool {
-    parts.settings.limit_scope == LimitScope::Ready
+fn is_ready_scope(update: &QueueUpdate<'_>) -> bool {
+    update.settings.limit_scope == LimitScope::Ready
 }
 
 /// Returns the consumer demand that can be met now, and the number of available messages.
-fn demand(parts: &Parts<'_>) -> Option<(Demand, u64)> {
-    let (stamp, settings) = (parts.work.stamp, &parts.settings);
-    let demand = parts.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms))?;
-    let can_lease = parts.queue.held.len() < settings.in_flight_max as usize;
-    (settings.exempts_demand() && can_lease).then(|| (demand, parts.queue.state.counts().available))
+fn demand(update: &QueueUpdate<'_>) -> Option<(Demand, u64)> {
+    let (stamp, settings) = (update.ctx.stamp, &update.settings);
+    let demand = update.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms))?;
+    let can_lease = update.queue.deliveries.len() < settings.in_flight_max as usize;
+    (settings.exempts_demand() && can_lease)
+        .then(|| (demand, update.queue.state.counts().available))
 }
 
 /// Checks that each message of a batch would be accepted if sent individually, in order.
@@ -79,44 +80,49 @@ fn demand(parts: &Parts<'_>) -> Option<(Demand, u64)> {
 /// `is_moved_alone` means that the batch is a single message from another queue. Such a message is
 /// accepted even if it exceeds `bytes_max`, or it would block later transfers forever.
 pub(super) fn check(
-    parts: &Parts<'_>,
-    arrivals: impl Iterator<Item = Arrival> + Clone,
+    update: &QueueUpdate<'_>,
+    arrivals: impl Iterator<Item = IncomingMessage> + Clone,
     is_moved_alone: bool,
 ) -> Result<(), Rejection> {
     if mutant::is(Mutant::IgnoreLength) {
         return Ok(());
     }
-    let (state, settings, queue) = (&parts.queue.state, &parts.settings, parts.work.id);
-    let makes_room = settings.overflow.makes_room();
-    let before = Usage::of(parts);
+    let (state, settings, queue) = (&update.queue.state, &update.settings, update.ctx.id);
+    let makes_room = settings.overflow.evicts();
+    let before = Usage::of(update);
     // Only messages that can be neither dropped nor delivered can cause a rejection.
     let (mut usage, mut credit) = (before, 0);
     if makes_room {
         let counts_leased = settings.length_counted == LengthCounted::All;
         let messages = if counts_leased { state.leased } else { 0 };
         usage = Usage { messages, bytes: state.leased_bytes };
-    } else if let Some((demand, available)) = demand(parts) {
+    } else if let Some((demand, available)) = demand(update) {
         credit = demand.messages.saturating_sub(available);
         usage.messages -= demand.messages.min(available);
         usage.bytes = usage.bytes.saturating_sub(if available > 0 { demand.bytes } else { 0 });
     }
     let checks_length = !makes_room || settings.length_counted == LengthCounted::All;
-    let fresh = arrivals.filter(|arrival| !arrival.is_duplicate);
-    for arrival in fresh.clone() {
-        let after = usage.plus(arrival.size);
-        if checks_length && after.is_too_long(parts) {
+    let fresh = arrivals.filter(|incoming| !incoming.is_duplicate);
+    for incoming in fresh.clone() {
+        let after = usage.plus(incoming.size);
+        if checks_length && after.is_too_long(update) {
             let (messages, more) = (before.messages, fresh.count() as u64);
             let limit = settings.length_max;
             return Err(Rejection::QueueFull(QueueFull { queue, messages, more, limit }));
         }
-        let is_exempt = is_moved_alone && over(arrival.size, settings.bytes_max);
-        if after.is_too_large(parts) && !is_exempt {
-            let more = fresh.map(|arrival| arrival.size).sum::<u64>();
+        let is_exempt = is_moved_alone && exceeds(incoming.size, settings.bytes_max);
+        if after.is_too_large(update) && !is_exempt {
+            let more = fresh.map(|incoming| incoming.size).sum::<u64>();
             let more = u32::try_from(more).unwrap_or(u32::MAX);
             let (bytes, limit) = (before.bytes, settings.bytes_max);
-            return Err(Rejection::QueueBytes(QueueBytes { queue, bytes, more, limit }));
+            return Err(Rejection::QueueBytesExceeded(QueueBytesExceeded {
+                queue,
+                bytes,
+                more,
+                limit,
+            }));
         }
-        if credit > 0 && due_ms(parts, &arrival.attributes).is_none() {
+        if credit > 0 && due_ms(update, &incoming.attributes).is_none() {
             credit -= 1;
         } else if !makes_room {
             usage = after;
@@ -127,61 +133,65 @@ pub(super) fn check(
 
 /// Keeps a queue within its limits while the messages of one batch are added.
 pub(super) struct Admission {
-    head: Head,
+    finder: EvictionFinder,
     dropped_left: u32,
 }
 
 impl Admission {
     /// Returns `None` if no limits apply.
-    pub(super) fn begin(parts: &Parts<'_>, messages: u64) -> Option<Self> {
+    pub(super) fn begin(update: &QueueUpdate<'_>, messages: u64) -> Option<Self> {
         let dropped_left = u32::try_from(messages).unwrap_or(u32::MAX).saturating_add(DROPPED_MAX);
-        let applies = parts.work.has_sizes() && parts.settings.is_limited();
-        applies.then(|| Self { head: Head::of(parts), dropped_left })
+        let applies = update.ctx.has_sizes() && update.settings.is_limited();
+        applies.then(|| Self { finder: EvictionFinder::of(update), dropped_left })
     }
 
     /// Drops earlier messages until a new message fits.
-    pub(super) fn before(&mut self, parts: &mut Parts<'_>, arrival: &Arrival) -> Result<(), Error> {
-        if let Some((mut demand, available)) = demand(parts) {
-            let is_due = due_ms(parts, &arrival.attributes).is_none();
+    pub(super) fn before(
+        &mut self,
+        update: &mut QueueUpdate<'_>,
+        incoming: &IncomingMessage,
+    ) -> Result<(), Error> {
+        if let Some((mut demand, available)) = demand(update) {
+            let is_due = due_ms(update, &incoming.attributes).is_none();
             if available == 0 {
                 demand.bytes = 0;
             }
             if is_due && available < demand.messages {
-                demand.bytes += arrival.size;
+                demand.bytes += incoming.size;
             }
-            parts.queue.state.demand = Some(demand);
+            update.queue.state.demand = Some(demand);
             if is_due || available > 0 {
                 return Ok(());
             }
         }
         // Dropping cannot free enough space for a message that exceeds the limit by itself.
-        let can_fit = !over(arrival.size, parts.settings.bytes_max);
-        let size = arrival.size * if mutant::is(Mutant::LimitDropsTooMany) { 2 } else { 1 };
-        self.drop_while(parts, |parts| {
-            let usage = Usage::of(parts).plus(size);
-            usage.is_too_long(parts) || can_fit && usage.is_too_large(parts)
+        let can_fit = !exceeds(incoming.size, update.settings.bytes_max);
+        let size = incoming.size * if mutant::is(Mutant::LimitDropsTooMany) { 2 } else { 1 };
+        self.drop_while(update, |update| {
+            let usage = Usage::of(update).plus(size);
+            usage.is_too_long(update) || can_fit && usage.is_too_large(update)
         })
     }
 
     /// Drops the remaining excess, which may include the new message.
-    pub(super) fn after(&mut self, parts: &mut Parts<'_>) -> Result<(), Error> {
-        if is_deferred(parts) {
-            recheck_later(parts);
+    pub(super) fn after(&mut self, update: &mut QueueUpdate<'_>) -> Result<(), Error> {
+        if is_deferred(update) {
+            recheck_later(update);
             return Ok(());
         }
-        self.drop_while(parts, |parts| {
-            let usage = Usage::of(parts);
-            usage.is_too_long(parts) || is_ready_scope(parts) && usage.is_too_large(parts)
+        self.drop_while(update, |update| {
+            let usage = Usage::of(update);
+            usage.is_too_long(update) || is_ready_scope(update) && usage.is_too_large(update)
         })
     }
 
     fn drop_while(
         &mut self,
-        parts: &mut Parts<'_>,
-        is_full: impl Fn(&Parts<'_>) -> bool,
+        update: &mut QueueUpdate<'_>,
+        is_full: impl Fn(&QueueUpdate<'_>) -> bool,
     ) -> Result<(), Error> {
-        if drop_while(parts, &mut self.head, &mut self.dropped_left, is_full)? {
-            parts.queue.state.wake_at(parts.work.stamp.time_ms);
+        if drop_while(update, &mut self.finder, &mut self.dropped_left, is_full)? {
+            update.queue.state.wake_at(update.ctx.stamp.time_ms);
         }
         Ok(())
     }
@@ -189,81 +199,82 @@ impl Admission {
 
 /// Drops or dead-letters messages from the head. Returns whether a tick has to continue.
 fn drop_while(
-    parts: &mut Parts<'_>,
-    head: &mut Head,
+    update: &mut QueueUpdate<'_>,
+    finder: &mut EvictionFinder,
     left: &mut u32,
-    is_full: impl Fn(&Parts<'_>) -> bool,
+    is_full: impl Fn(&QueueUpdate<'_>) -> bool,
 ) -> Result<bool, Error> {
-    while parts.settings.overflow.makes_room() && is_full(parts) {
+    while update.settings.overflow.evicts() && is_full(update) {
         if *left == 0 {
             return Ok(true);
         }
-        let Some(next) = head.next_exact(parts)? else { return Ok(head.gave_up()) };
-        parts.make_room(next)?;
+        let Some(next) = finder.next_exact(update)? else { return Ok(finder.is_incomplete()) };
+        update.evict(next)?;
         *left -= 1;
     }
     Ok(false)
 }
 
 /// Whether dropping is deferred because consumers are about to lease the head of the queue.
-fn is_deferred(parts: &Parts<'_>) -> bool {
-    demand(parts).is_some_and(|(_, available)| available > 0)
+fn is_deferred(update: &QueueUpdate<'_>) -> bool {
+    demand(update).is_some_and(|(_, available)| available > 0)
 }
 
 /// Whether the queue already exceeds its limits and must drop messages.
-fn has_excess(parts: &Parts<'_>) -> bool {
-    let (usage, state) = (Usage::of(parts), &parts.queue.state);
+fn has_excess(update: &QueueUpdate<'_>) -> bool {
+    let (usage, state) = (Usage::of(update), &update.queue.state);
     // Keep the last message: it may be a transferred one that exceeds `bytes_max` by itself.
-    let keeps_last = !is_ready_scope(parts) && state.unsettled - state.moving() - state.leased <= 1;
-    parts.settings.overflow.makes_room()
-        && (usage.is_too_long(parts) || usage.is_too_large(parts) && !keeps_last)
+    let keeps_last =
+        !is_ready_scope(update) && state.unsettled - state.moving() - state.leased <= 1;
+    update.settings.overflow.evicts()
+        && (usage.is_too_long(update) || usage.is_too_large(update) && !keeps_last)
 }
 
-fn recheck_later(parts: &mut Parts<'_>) {
-    if has_excess(parts) {
-        parts.queue.state.wake_at(parts.work.stamp.time_ms.saturating_add(RECHECK_MS));
+fn recheck_later(update: &mut QueueUpdate<'_>) {
+    if has_excess(update) {
+        update.queue.state.wake_at(update.ctx.stamp.time_ms.saturating_add(RECHECK_MS));
     }
 }
 
 /// Drops the messages that exceed a queue's limits. Returns the time at which a tick must continue,
 /// if any.
-pub(super) fn trim(parts: &mut Parts<'_>, left: &mut u32) -> Result<Option<i64>, Error> {
-    let now_ms = parts.work.stamp.time_ms;
-    if !has_excess(parts) {
+pub(super) fn trim(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<Option<i64>, Error> {
+    let now_ms = update.ctx.stamp.time_ms;
+    if !has_excess(update) {
         return Ok(None);
     }
-    if is_deferred(parts) {
+    if is_deferred(update) {
         return Ok(Some(now_ms.saturating_add(RECHECK_MS)));
     }
-    let mut head = Head::of(parts);
-    Ok(drop_while(parts, &mut head, left, has_excess)?.then_some(now_ms))
+    let mut finder = EvictionFinder::of(update);
+    Ok(drop_while(update, &mut finder, left, has_excess)?.then_some(now_ms))
 }
 
 /// Trims a queue with `limit_scope=ready`, whose usage can also grow without a send.
-pub(super) fn trim_ready(parts: &mut Parts<'_>, left: &mut u32) -> Result<(), Error> {
-    if parts.work.has_sizes()
-        && is_ready_scope(parts)
-        && let Some(time_ms) = trim(parts, left)?
+pub(super) fn trim_ready(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error> {
+    if update.ctx.has_sizes()
+        && is_ready_scope(update)
+        && let Some(time_ms) = trim(update, left)?
     {
-        parts.queue.state.wake_at(time_ms);
+        update.queue.state.wake_at(time_ms);
     }
     Ok(())
 }
 
 /// Restores the demand for a leased message that was returned because it did not fit into the
 /// response. The consumer still has the credit and is about to receive again.
-pub(super) fn restore_demand(parts: &mut Parts<'_>, next: &Next) -> Result<(), Error> {
-    if !parts.work.has_sizes() || !parts.settings.exempts_demand() {
+pub(super) fn restore_demand(update: &mut QueueUpdate<'_>, next: &Detached) -> Result<(), Error> {
+    if !update.ctx.has_sizes() || !update.settings.exempts_demand() {
         return Ok(());
     }
-    let (size, stamp) = (parts.size(next)?, parts.work.stamp);
+    let (size, stamp) = (update.size(next)?, update.ctx.stamp);
     // Expire soon, because there may be no dispatcher left to withdraw the demand.
     let until_ms = stamp.time_ms.saturating_add(RECHECK_MS);
-    let known = parts.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms));
+    let known = update.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms));
     let mut demand = known.unwrap_or(Demand { messages: 0, bytes: 0, term: stamp.term, until_ms });
     demand.messages += 1;
     demand.bytes += size;
-    parts.queue.state.demand = Some(demand);
+    update.queue.state.demand = Some(demand);
     Ok(())
 }
 
@@ -281,16 +292,16 @@ pub(super) fn set_demand(
     context: Context<'_>,
     id: PartitionId,
     messages: u64,
-) -> Result<Reply, Stop> {
-    let mut parts = Parts::of(machine, context, id)?;
-    if parts.work.has_sizes() {
-        let bytes = demand(&parts).map_or(0, |(demand, _)| demand.bytes);
-        let (term, now_ms) = (parts.work.stamp.term, parts.work.stamp.time_ms);
+) -> Result<Reply, ApplyError> {
+    let mut update = QueueUpdate::of(machine, context, id)?;
+    if update.ctx.has_sizes() {
+        let bytes = demand(&update).map_or(0, |(demand, _)| demand.bytes);
+        let (term, now_ms) = (update.ctx.stamp.term, update.ctx.stamp.time_ms);
         let until_ms = now_ms.saturating_add(Demand::VALID_MS);
         let demand = Demand { messages, bytes, term, until_ms };
-        parts.queue.state.demand = (messages > 0).then_some(demand);
-        trim_ready(&mut parts, &mut { DROPPED_MAX })?;
-        parts.finish();
+        update.queue.state.demand = (messages > 0).then_some(demand);
+        trim_ready(&mut update, &mut { DROPPED_MAX })?;
+        update.finish();
     }
     Ok(Reply::DemandSet)
 }
@@ -303,11 +314,11 @@ impl Machine<'_> {
         context: Context<'_>,
         id: PartitionId,
     ) -> Result<(), Error> {
-        let Ok(mut parts) = Parts::of(self, context, id) else { return Ok(()) };
-        if parts.work.has_sizes() && is_ready_scope(&parts) && has_excess(&parts) {
-            parts.queue.state.demand = None;
-            trim_ready(&mut parts, &mut { DROPPED_MAX })?;
-            parts.finish();
+        let Ok(mut update) = QueueUpdate::of(self, context, id) else { return Ok(()) };
+        if update.ctx.has_sizes() && is_ready_scope(&update) && has_excess(&update) {
+            update.queue.state.demand = None;
+            trim_ready(&mut update, &mut { DROPPED_MAX })?;
+            update.finish();
         }
         Ok(())
     }

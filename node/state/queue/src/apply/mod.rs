@@ -2,35 +2,35 @@
 //! rejected command changes nothing.
 
 mod acquire;
-mod age;
-mod bytes;
-mod depart;
+mod deduplication;
 mod divert;
 mod enqueue;
-mod follow;
+mod expiry;
+mod legacy_bytes;
+mod legacy_retention;
 mod limits;
+mod migrate;
+mod overflow;
 mod park;
 mod purge;
 mod redrive;
-mod retain;
-mod room;
-mod seen;
 mod settle;
 mod sizes;
 mod spill;
 mod tick;
 mod transferred;
+mod transition;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use ::bytes::Bytes;
-use kontiki_state_core::apply::{Context, Stop, outcome};
+use kontiki_state_core::apply::{ApplyError, Context, outcome};
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
-use super::machine::{Machine, Queue, Queues, Work};
+use super::machine::{Machine, Queue, QueueContext, Queues};
 use super::{Command, QueueSettings, Reply, batches};
 use crate::effect::Effect;
 use crate::partition::read::Batch;
@@ -56,16 +56,16 @@ impl Queues {
 }
 
 impl Machine<'_> {
-    fn dispatch(&mut self, context: Context<'_>, command: &Command) -> Result<Reply, Stop> {
+    fn dispatch(&mut self, context: Context<'_>, command: &Command) -> Result<Reply, ApplyError> {
         match command {
             Command::Enqueue(enqueue) => enqueue::apply(self, context, enqueue),
-            Command::Acquire { queue, wanted } => {
-                let messages = wanted.iter().map(|request| u64::from(request.max)).sum();
-                in_list("the number of requested messages", messages)?;
-                acquire::apply(self, context, *queue, wanted)
+            Command::Acquire { queue, requests } => {
+                let messages = requests.iter().map(|request| u64::from(request.max)).sum();
+                check_list_len("the number of requested messages", messages)?;
+                acquire::apply(self, context, *queue, requests)
             }
             Command::Settle { queue, settlements, reasons } => {
-                in_list("the number of settlements", settlements.len() as u64)?;
+                check_list_len("the number of settlements", settlements.len() as u64)?;
                 settle::apply(self, context, *queue, settlements, reasons)
             }
             Command::Tick { queue, limit } => tick::apply(self, context, *queue, *limit),
@@ -76,7 +76,7 @@ impl Machine<'_> {
                 transferred::apply(self, context, *queue, *through, *dropped, *parked)
             }
             Command::Divert { queue, offsets, target } => {
-                in_list("the number of messages to move", offsets.len() as u64)?;
+                check_list_len("the number of messages to move", offsets.len() as u64)?;
                 divert::apply(self, context, *queue, offsets, target)
             }
             Command::StartRedrive { queue, spec } => redrive::start(self, context, *queue, spec),
@@ -84,21 +84,23 @@ impl Machine<'_> {
             Command::CancelRedrive { queue, redrive } => {
                 redrive::cancel(self, context, *queue, *redrive)
             }
-            Command::Reacquire { queue, wanted } => acquire::again(self, context, *queue, wanted),
+            Command::Reacquire { queue, request: requests } => {
+                acquire::reacquire(self, context, *queue, requests)
+            }
             Command::BeginPurge { queue } => purge::begin(self, context, *queue),
             Command::Spill(enqueue) => spill::apply(self, context, enqueue),
             Command::SetDemand { queue, messages } => {
                 limits::set_demand(self, context, *queue, *messages)
             }
             Command::Park(park) => {
-                in_list("the number of target queues", park.targets.len() as u64)?;
+                check_list_len("the number of target queues", park.targets.len() as u64)?;
                 park::apply(self, context, park)
             }
         }
     }
 }
 
-fn in_list(field: &str, count: u64) -> Result<(), Rejection> {
+fn check_list_len(field: &str, count: u64) -> Result<(), Rejection> {
     if (1..=LIST_MAX as u64).contains(&count) {
         Ok(())
     } else {
@@ -107,14 +109,14 @@ fn in_list(field: &str, count: u64) -> Result<(), Rejection> {
 }
 
 /// One command's update of a queue: the queue's state, its partition and access to its rows.
-struct Parts<'a> {
+struct QueueUpdate<'a> {
     queue: &'a mut Queue,
     partition: &'a mut PartitionState,
     settings: Arc<QueueSettings>,
-    work: Work<'a>,
+    ctx: QueueContext<'a>,
     /// Buffered settlement counts by batch base offset, if buffering is on. One command often
     /// settles many messages of the same batch.
-    gathered: Option<BTreeMap<Offset, u32>>,
+    settle_counts: Option<BTreeMap<Offset, u32>>,
     /// Cached batches by base offset: all that were read while settlements are buffered, otherwise
     /// only the last one.
     loaded: BTreeMap<Offset, Batch>,
@@ -125,7 +127,7 @@ struct Parts<'a> {
     batches: u64,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> QueueUpdate<'a> {
     fn of(
         machine: &'a mut Machine<'_>,
         context: Context<'a>,
@@ -152,36 +154,41 @@ impl<'a> Parts<'a> {
         let Machine { partitions, queues } = machine;
         let (space, level) = (partitions.space(), partitions.level());
         let partition = partitions.row_mut(id);
-        let (queue, pending) = queues.parts(id).expect("every queue partition has queue state");
+        let (queue, pending) =
+            queues.queue_and_pending(id).expect("every queue partition has queue state");
         let Context { view, stamp, batch, effects, .. } = context;
-        let work = Work { space, id, view, stamp, level, batch, pending, effects };
+        let ctx = QueueContext { space, id, view, stamp, level, batch, pending, effects };
         let batches = partition.batches;
-        let (gathered, loaded, appended) = (None, BTreeMap::new(), false);
-        Ok(Self { queue, partition, settings, work, gathered, loaded, appended, batches })
+        let (settle_counts, loaded, appended) = (None, BTreeMap::new(), false);
+        Ok(Self { queue, partition, settings, ctx, settle_counts, loaded, appended, batches })
     }
 
-    /// Buffers settlement counts until [`count_gathered`](Self::count_gathered) is called. Fully
+    /// Buffers settlement counts until [`flush_settlements`](Self::flush_settlements) is called. Fully
     /// settled batches are not removed before then.
-    fn gather(mut self) -> Self {
-        self.gathered = Some(BTreeMap::new());
+    fn buffer_settlements(mut self) -> Self {
+        self.settle_counts = Some(BTreeMap::new());
         self
     }
 
-    fn count_gathered(&mut self) -> Result<(), Error> {
-        for (base, messages) in self.gathered.take().unwrap_or_default() {
-            batches::settle(&mut self.work, self.partition, &self.loaded[&base], messages)?;
+    fn flush_settlements(&mut self) -> Result<(), Error> {
+        for (base, messages) in self.settle_counts.take().unwrap_or_default() {
+            batches::settle(&mut self.ctx, self.partition, &self.loaded[&base], messages)?;
         }
         Ok(())
     }
 
     /// Returns at most `limit` batches that begin at or after `from`.
     fn batches_from(&mut self, from: Offset, limit: usize) -> Result<Vec<Batch>, Error> {
-        self.queue.scan_batches(&mut self.work, self.partition, from, limit)
+        self.queue.scan_batches(&mut self.ctx, self.partition, from, limit)
     }
 
     /// Returns the first `limit` message rows in a range of offsets.
-    fn marks(&mut self, range: Range<Offset>, limit: usize) -> Result<Vec<(Offset, Bytes)>, Error> {
-        self.queue.scan_marks(&mut self.work, range, limit)
+    fn message_rows(
+        &mut self,
+        range: Range<Offset>,
+        limit: usize,
+    ) -> Result<Vec<(Offset, Bytes)>, Error> {
+        self.queue.scan_message_rows(&mut self.ctx, range, limit)
     }
 
     /// Returns the batch that contains `offset`. The lookup is fastest for a base offset.
@@ -190,8 +197,8 @@ impl<'a> Parts<'a> {
         if let Some((&base, _)) = known.filter(|(_, batch)| offset < batch.next_offset()) {
             return Ok(&self.loaded[&base]);
         }
-        let batch = batches::containing(&mut self.work, offset)?;
-        if self.gathered.is_none() {
+        let batch = batches::containing(&mut self.ctx, offset)?;
+        if self.settle_counts.is_none() {
             self.loaded.pop_first();
         }
         Ok(self.loaded.entry(batch.base_offset).or_insert(batch))
@@ -200,16 +207,16 @@ impl<'a> Parts<'a> {
     /// Counts messages as settled in the batch that contains `offset`.
     fn settle_in_batch(&mut self, offset: Offset, messages: u32) -> Result<(), Error> {
         let base = self.batch(offset)?.base_offset;
-        match &mut self.gathered {
-            Some(gathered) => *gathered.entry(base).or_default() += messages,
-            None => batches::settle(&mut self.work, self.partition, &self.loaded[&base], messages)?,
+        match &mut self.settle_counts {
+            Some(settle_counts) => *settle_counts.entry(base).or_default() += messages,
+            None => batches::settle(&mut self.ctx, self.partition, &self.loaded[&base], messages)?,
         }
         Ok(())
     }
 
     /// Writes the rows of the queue and, where it has changed, of its partition.
     fn finish(self) {
-        let Self { queue, partition, mut work, appended, batches, .. } = self;
+        let Self { queue, partition, mut ctx, appended, batches, .. } = self;
         if queue.state.is_idle() {
             // The queue is empty, so any scheduled tick is obsolete.
             queue.state.due_ms = None;
@@ -218,14 +225,14 @@ impl<'a> Parts<'a> {
             queue.state.due_ms.take_if(|due_ms| *due_ms > since_ms);
         }
         if queue.state.unsettled == 0 {
-            queue.state.copied = None;
+            queue.state.copied_ttl = None;
             queue.state.unordered = None;
             queue.state.estimated_size = 0;
         }
-        queue.put(&mut work);
+        queue.put(&mut ctx);
         if appended || partition.batches != batches {
-            Partitions::put_row(work.space, work.id, partition, work.batch);
+            Partitions::put_row(ctx.space, ctx.id, partition, ctx.batch);
         }
-        work.effects.push(Effect::QueueChanged { queue: work.id });
+        ctx.effects.push(Effect::QueueChanged { queue: ctx.id });
     }
 }

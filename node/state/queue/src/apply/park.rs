@@ -1,132 +1,135 @@
 //! Parks messages whose target queue does not accept them: moves them out of the outbox (the
 //! messages in transit) into a separate ordered list for each target.
 
-use kontiki_state_core::apply::{Context, Stop};
+use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::queue as keys;
 
-use super::{LIST_MAX, Parts, transferred};
+use super::{LIST_MAX, QueueUpdate, transferred};
 use crate::machine::Machine;
-use crate::mark::{Mark, Outgoing, Parked, Waiting};
-use crate::{Dropped, Park, ParkedFor, Reply, Shared, ready};
+use crate::message::{Location, MessageRow, OutboxRow, ParkedRow};
+use crate::{DropReason, Park, ParkedRange, Reply, Shared, search};
 
 pub(super) fn apply(
     machine: &mut Machine<'_>,
     context: Context<'_>,
     park: &Park,
-) -> Result<Reply, Stop> {
-    let mut parts = Parts::of_source(machine, context, park.queue)?;
+) -> Result<Reply, ApplyError> {
+    let mut update = QueueUpdate::of_source(machine, context, park.queue)?;
     // Each message needs one row per target.
-    let most = LIST_MAX / park.targets.len();
+    let limit = LIST_MAX / park.targets.len();
     let messages = match park.from {
-        None => out_of_outbox(&mut parts, park, most)?,
-        Some(from) => out_of_parked(&mut parts, park, from, most)?,
+        None => park_from_outbox(&mut update, park, limit)?,
+        Some(from) => repark(&mut update, park, from, limit)?,
     };
-    transferred::abandon(&mut parts, &mut transferred::abandoned_max())?;
-    parts.finish();
+    transferred::drop_orphans(&mut update, &mut transferred::orphans_max())?;
+    update.finish();
     Ok(Reply::Diverted { messages })
 }
 
 /// Parks messages from the front of the outbox. A stale command, which expects a different first
 /// sequence, has no effect.
-fn out_of_outbox(parts: &mut Parts<'_>, park: &Park, most: usize) -> Result<u64, Error> {
+fn park_from_outbox(update: &mut QueueUpdate<'_>, park: &Park, limit: usize) -> Result<u64, Error> {
     let mut messages = 0;
-    while messages < most as u64
-        && park.first + messages == parts.queue.state.outbox_first
-        && parts.queue.state.outbox_first <= park.through
-        && parts.queue.state.in_outbox() > 0
+    while messages < limit as u64
+        && park.first + messages == update.queue.state.outbox_first
+        && update.queue.state.outbox_first <= park.through
+        && update.queue.state.in_outbox() > 0
     {
-        let sequence = parts.queue.state.outbox_first;
-        let outgoing = transferred::take(parts, sequence)?;
-        put(parts, &park.targets, &outgoing, (Some(sequence), park.shared))?;
+        let sequence = update.queue.state.outbox_first;
+        let outgoing = transferred::pop_outbox(update, sequence)?;
+        park_message(update, &park.targets, &outgoing, (Some(sequence), park.shared))?;
         messages += 1;
     }
     Ok(messages)
 }
 
-fn out_of_parked(
-    parts: &mut Parts<'_>,
+fn repark(
+    update: &mut QueueUpdate<'_>,
     park: &Park,
     from: PartitionId,
-    most: usize,
+    limit: usize,
 ) -> Result<u64, Error> {
     let numbers = park.first..park.through.saturating_add(1);
-    let range = keys::parked_for(parts.work.space, parts.work.id, from, numbers);
-    let rows = parts.work.scan(range, most)?;
+    let range = keys::parked_for(update.ctx.space, update.ctx.id, from, numbers);
+    let rows = update.ctx.scan(range, limit)?;
     let messages = rows.len() as u64;
     for (row_key, row) in rows {
-        let parked = Parked::decode(parts.work.space.shard, &row)?;
-        parts.work.delete(row_key);
-        parts.queue.state.parked -= 1;
-        put(parts, &park.targets, &parked.outgoing, (None, park.shared))?;
+        let parked = ParkedRow::decode(update.ctx.space.shard, &row)?;
+        update.ctx.delete(row_key);
+        update.queue.state.parked -= 1;
+        park_message(update, &park.targets, &parked.outgoing, (None, park.shared))?;
     }
     Ok(messages)
 }
 
-fn put(
-    parts: &mut Parts<'_>,
+fn park_message(
+    update: &mut QueueUpdate<'_>,
     targets: &[PartitionId],
-    outgoing: &Outgoing,
+    outgoing: &OutboxRow,
     (sequence, shared): (Option<u64>, Option<Shared>),
 ) -> Result<(), Error> {
-    let (space, id) = (parts.work.space, parts.work.id);
+    let (space, id) = (update.ctx.space, update.ctx.id);
     let shared = if targets.len() > 1 { Some(Shared::Yes) } else { shared };
-    let row = Parked { outgoing: outgoing.clone(), sequence, shared }.encode();
+    let row = ParkedRow { outgoing: outgoing.clone(), sequence, shared }.encode();
     for target in targets {
-        let number = parts.queue.state.parked_next;
-        parts.queue.state.parked_next += 1;
-        parts.work.put(keys::parked(space, id, *target, number), row.clone());
+        let number = update.queue.state.parked_next;
+        update.queue.state.parked_next += 1;
+        update.ctx.put(keys::parked(space, id, *target, number), row.clone());
     }
-    parts.queue.state.parked += 1;
+    update.queue.state.parked += 1;
     if targets.len() > 1 {
-        let further =
+        let extra_targets =
             u32::try_from(targets.len() - 1).expect("the target count is at most LIST_MAX");
-        wait_for(parts, outgoing.offset, |_| further)?;
+        update_extra_targets(update, outgoing.offset, |_| extra_targets)?;
     }
     Ok(())
 }
 
 /// Updates how many targets, beyond the first, have yet to receive a parked message. Returns the
 /// previous count.
-fn wait_for(
-    parts: &mut Parts<'_>,
+fn update_extra_targets(
+    update: &mut QueueUpdate<'_>,
     offset: Offset,
     change: impl Fn(u32) -> u32,
 ) -> Result<u32, Error> {
-    let mark = ready::mark_of(&mut parts.work, offset)?;
-    let Some(Mark { message, waiting: Waiting::Outbox { sequence, further } }) = mark else {
-        return Err(parts.work.corrupt("parked message", "its message row is missing"));
+    let mark = search::read_row(&mut update.ctx, offset)?;
+    let Some(MessageRow { message, location: Location::Outbox { sequence, extra_targets } }) = mark
+    else {
+        return Err(update.ctx.corrupt("parked message", "its message row is missing"));
     };
-    let further = further.unwrap_or(0);
-    let changed = change(further);
-    if changed != further {
-        let further = (changed > 0).then_some(changed);
-        let waiting = Waiting::Outbox { sequence, further };
-        let row = Mark { message, waiting }.encode();
-        parts.work.put(keys::mark(parts.work.space, parts.work.id, offset), row);
+    let extra_targets = extra_targets.unwrap_or(0);
+    let changed = change(extra_targets);
+    if changed != extra_targets {
+        let extra_targets = (changed > 0).then_some(changed);
+        let location = Location::Outbox { sequence, extra_targets };
+        let row = MessageRow { message, location }.encode();
+        update.ctx.put(keys::message(update.ctx.space, update.ctx.id, offset), row);
     }
-    Ok(further)
+    Ok(extra_targets)
 }
 
 /// Removes parked messages that reached their target. Returns how many left the queue; messages
 /// with other pending targets stay.
-pub(super) fn let_go(
-    parts: &mut Parts<'_>,
-    parked: ParkedFor,
+pub(super) fn complete(
+    update: &mut QueueUpdate<'_>,
+    parked: ParkedRange,
     through: u64,
-    dropped: Option<Dropped>,
+    dropped: Option<DropReason>,
 ) -> Result<u64, Error> {
     let numbers = parked.first..through.saturating_add(1);
-    let range = keys::parked_for(parts.work.space, parts.work.id, parked.target, numbers);
+    let range = keys::parked_for(update.ctx.space, update.ctx.id, parked.target, numbers);
     let mut left = 0;
-    for (row_key, row) in parts.work.scan(range, LIST_MAX)? {
-        let parked = Parked::decode(parts.work.space.shard, &row)?;
-        parts.work.delete(row_key);
+    for (row_key, row) in update.ctx.scan(range, LIST_MAX)? {
+        let parked = ParkedRow::decode(update.ctx.space.shard, &row)?;
+        update.ctx.delete(row_key);
         let offset = parked.outgoing.offset;
-        if wait_for(parts, offset, |further| further.saturating_sub(1))? == 0 {
-            parts.queue.state.parked -= 1;
-            transferred::leave(parts, offset, dropped)?;
+        if update_extra_targets(update, offset, |extra_targets| extra_targets.saturating_sub(1))?
+            == 0
+        {
+            update.queue.state.parked -= 1;
+            transferred::finish_transfer(update, offset, dropped)?;
             left += 1;
         }
     }

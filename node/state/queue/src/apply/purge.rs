@@ -2,29 +2,29 @@
 
 use std::ops::Range;
 
-use kontiki_state_core::apply::{Context, Stop};
+use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
-use super::Parts;
-use crate::held::Place;
+use super::QueueUpdate;
+use crate::delivery::DeliveryState;
 use crate::machine::Machine;
-use crate::mark::{Mark, Waiting};
-use crate::ready::{self, Next, Search};
+use crate::message::{Location, MessageRow};
 use crate::rejection::Rejection;
+use crate::search::{self, Detached, MessageSearch};
 use crate::{PurgeScope, Reply};
 
 pub(super) fn begin(
     machine: &mut Machine<'_>,
     context: Context<'_>,
     id: PartitionId,
-) -> Result<Reply, Stop> {
-    let parts = Parts::of(machine, context, id)?;
-    let (now_ms, interval_ms) = (parts.work.stamp.time_ms, parts.settings.purge_interval_ms);
-    let wait_ms = parts.queue.state.purged_ms.map_or(0, |at| (at + interval_ms - now_ms).max(0));
+) -> Result<Reply, ApplyError> {
+    let update = QueueUpdate::of(machine, context, id)?;
+    let (now_ms, interval_ms) = (update.ctx.stamp.time_ms, update.settings.purge_interval_ms);
+    let wait_ms = update.queue.state.purged_ms.map_or(0, |at| (at + interval_ms - now_ms).max(0));
     if wait_ms == 0 {
-        parts.queue.state.purged_ms = Some(now_ms);
-        parts.finish();
+        update.queue.state.purged_ms = Some(now_ms);
+        update.finish();
     }
     Ok(Reply::PurgeTurn { wait_ms })
 }
@@ -35,143 +35,154 @@ pub(super) fn apply(
     id: PartitionId,
     before: Offset,
     limit: u32,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, ApplyError> {
     if limit == 0 {
         return Err(Rejection::invalid("limit", limit, "at least 1").into());
     }
-    let mut parts = Parts::of(machine, context, id)?;
-    if parts.settings.purge_scope == PurgeScope::All {
-        let state = &mut parts.queue.state;
-        state.seen_from = state.seen_from.max(before.min(parts.partition.log_end_offset).0);
+    let mut update = QueueUpdate::of(machine, context, id)?;
+    if update.settings.purge_scope == PurgeScope::All {
+        let state = &mut update.queue.state;
+        state.deduplicate_from =
+            state.deduplicate_from.max(before.min(update.partition.log_end_offset).0);
     }
     let mut left = limit;
-    let removed = sweep(&mut parts, Offset(0)..before, &mut left, Why::Purged)?;
-    parts.finish();
+    let removed = sweep(&mut update, Offset(0)..before, &mut left, RemovalCause::Purge)?;
+    update.finish();
     Ok(Reply::Purged { removed, more: left == 0 })
 }
 
 /// The reason for removing messages.
 #[derive(Clone, Copy)]
-pub(super) enum Why {
-    Purged,
-    TooOld,
+pub(super) enum RemovalCause {
+    Purge,
+    Expiry,
     /// Overflow: new messages need the space.
-    Full,
+    Overflow,
 }
 
 /// Removes the unleased messages in a range that starts at or before the cursor. `left` is the
 /// remaining work budget; it stays above 0 if the sweep finished.
 pub(super) fn sweep(
-    parts: &mut Parts<'_>,
+    update: &mut QueueUpdate<'_>,
     range: Range<Offset>,
     left: &mut u32,
-    why: Why,
+    cause: RemovalCause,
 ) -> Result<u64, Error> {
-    let mut removed = returned(parts, range.clone(), left, why)?;
-    removed += in_order(parts, range.end, left, why)?;
-    removed += marked(parts, range, left, why)?;
+    let mut removed = sweep_deliveries(update, range.clone(), left, cause)?;
+    removed += sweep_from_cursor(update, range.end, left, cause)?;
+    removed += sweep_before_cursor(update, range, left, cause)?;
     Ok(removed)
 }
 
-fn remove(parts: &mut Parts<'_>, next: Next, why: Why) -> Result<(), Error> {
-    match why {
-        Why::Purged => {
-            parts.settle(&next)?;
-            parts.queue.state.totals.purged += 1;
-            parts.unblock(next.message.group)
+fn remove(update: &mut QueueUpdate<'_>, next: Detached, cause: RemovalCause) -> Result<(), Error> {
+    match cause {
+        RemovalCause::Purge => {
+            update.settle(&next)?;
+            update.queue.state.totals.purged += 1;
+            update.unblock(next.message.group)
         }
-        Why::TooOld => parts.expire(next),
-        Why::Full => parts.make_room(next),
+        RemovalCause::Expiry => update.expire(next),
+        RemovalCause::Overflow => update.evict(next),
     }
 }
 
-fn returned(
-    parts: &mut Parts<'_>,
+fn sweep_deliveries(
+    update: &mut QueueUpdate<'_>,
     range: Range<Offset>,
     left: &mut u32,
-    why: Why,
+    cause: RemovalCause,
 ) -> Result<u64, Error> {
-    let all = matches!(why, Why::Purged) && parts.settings.purge_scope == PurgeScope::All;
-    let waiting = parts.queue.held.range(range).filter(|(_, held)| match held.place {
-        Place::Returned { .. } => true,
-        Place::Leased { .. } => all,
-    });
+    let all =
+        matches!(cause, RemovalCause::Purge) && update.settings.purge_scope == PurgeScope::All;
+    let waiting =
+        update.queue.deliveries.range(range).filter(|(_, delivery)| match delivery.state {
+            DeliveryState::Returned { .. } => true,
+            DeliveryState::Leased { .. } => all,
+        });
     let offsets: Vec<Offset> = waiting.map(|(offset, _)| *offset).take(*left as usize).collect();
     for offset in &offsets {
-        let next = parts.let_go(*offset)?;
-        remove(parts, next, why)?;
+        let next = update.detach_delivery(*offset)?;
+        remove(update, next, cause)?;
         *left -= 1;
     }
     Ok(offsets.len() as u64)
 }
 
-fn in_order(parts: &mut Parts<'_>, before: Offset, left: &mut u32, why: Why) -> Result<u64, Error> {
-    let end = parts.partition.log_end_offset.min(before);
-    let mut search = Search::everything(end, *left);
+fn sweep_from_cursor(
+    update: &mut QueueUpdate<'_>,
+    before: Offset,
+    left: &mut u32,
+    cause: RemovalCause,
+) -> Result<u64, Error> {
+    let end = update.partition.log_end_offset.min(before);
+    let mut search = MessageSearch::for_removal(end, *left);
     let mut removed = 0;
-    let from = parts.queue.state.cursor;
+    let from = update.queue.state.cursor;
     let mut base = None;
     while *left > 0
-        && let Some(mut next) = search.in_order(parts.queue, &mut parts.work)?
+        && let Some(mut next) = search.in_order(update.queue, &mut update.ctx)?
     {
         let (first, to) = match base {
             Some((first, to)) if next.offset < to => (first, to),
             Some(_) | None => {
-                let batch = crate::batches::containing(&mut parts.work, next.offset)?;
+                let batch = crate::batches::containing(&mut update.ctx, next.offset)?;
                 (batch.base_offset, batch.next_offset())
             }
         };
         base = Some((first, to));
         next.base = Some(first);
-        remove(parts, next, why)?;
+        remove(update, next, cause)?;
         removed += 1;
         *left -= 1;
     }
     // Skipped messages also count against the budget.
-    let passed = parts.queue.state.cursor.0 - from.0 - removed;
-    *left = left.saturating_sub(u32::try_from(passed).unwrap_or(u32::MAX));
-    if parts.queue.state.cursor < end {
+    let skipped = update.queue.state.cursor.0 - from.0 - removed;
+    *left = left.saturating_sub(u32::try_from(skipped).unwrap_or(u32::MAX));
+    if update.queue.state.cursor < end {
         *left = 0;
     }
     Ok(removed)
 }
 
 /// Removes unleased messages that the cursor has already passed.
-fn marked(
-    parts: &mut Parts<'_>,
+fn sweep_before_cursor(
+    update: &mut QueueUpdate<'_>,
     range: Range<Offset>,
     left: &mut u32,
-    why: Why,
+    cause: RemovalCause,
 ) -> Result<u64, Error> {
     let mut removed = 0;
     let Range { start, end: before } = range;
-    let begin = parts.queue.begins.waiting.get();
+    let begin = update.queue.bounds.messages.get();
     let mut from = start.max(begin);
-    while *left > 0 && parts.queue.state.marks > 0 {
-        let rows = parts.marks(from..before, *left as usize)?;
+    while *left > 0 && update.queue.state.message_rows > 0 {
+        let rows = update.message_rows(from..before, *left as usize)?;
         if rows.is_empty() {
             break;
         }
         for (offset, value) in rows {
             from = Offset(offset.0 + 1);
-            let mut mark = Mark::decode(parts.work.space.shard, &value)?;
-            if parts.settings.fifo {
+            let mut row = MessageRow::decode(update.ctx.space.shard, &value)?;
+            if update.settings.fifo {
                 // Reread the row: removing a message may have made this one the head of its group.
-                let Some(now) = ready::mark_of(&mut parts.work, offset)? else { continue };
-                mark = now;
+                let Some(now) = search::read_row(&mut update.ctx, offset)? else { continue };
+                row = now;
             }
-            match mark.waiting {
-                Waiting::Gone | Waiting::Outbox { .. } => continue,
-                Waiting::InOrder { .. } | Waiting::Due { .. } | Waiting::Ready | Waiting::Head => {}
+            match row.location {
+                Location::Settled | Location::Outbox { .. } => continue,
+                Location::InOrder { .. }
+                | Location::Due { .. }
+                | Location::Ready
+                | Location::GroupHead => {}
             }
-            let next = parts.withdraw(offset, &mark)?;
-            remove(parts, next, why)?;
+            let next = update.detach(offset, &row)?;
+            remove(update, next, cause)?;
             removed += 1;
             *left -= 1;
         }
     }
     if start <= begin && begin < from {
-        parts.queue.begins.waiting.begin_at(from);
+        update.queue.bounds.messages.advance_to(from);
     }
     Ok(removed)
 }

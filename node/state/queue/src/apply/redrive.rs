@@ -1,12 +1,12 @@
 //! Starts, advances and cancels redrive tasks, which move messages to other queues.
 
-use kontiki_state_core::apply::{Context, Stop};
+use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_state_core::overlay;
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::{self, queue as keys};
 
-use super::{LIST_MAX, Parts, divert};
+use super::{LIST_MAX, QueueUpdate, divert};
 use crate::era::Era;
 use crate::level::FeatureLevel;
 use crate::machine::Machine;
@@ -25,27 +25,27 @@ pub(super) fn start(
     context: Context<'_>,
     id: PartitionId,
     spec: &RedriveSpec,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, ApplyError> {
     spec.validate()?;
-    let mut parts = Parts::of(machine, context, id)?;
-    if let Some(redrive) = parts.queue.redriving {
+    let mut update = QueueUpdate::of(machine, context, id)?;
+    if let Some(redrive) = update.queue.active_redrive {
         return Err(Rejection::RedriveUnfinished(RedriveUnfinished { queue: id, redrive }).into());
     }
-    let forgotten = forgettable(&mut parts)?;
-    let left = parts.queue.redrives.len() - forgotten.len();
+    let evicted = evictable_tasks(&mut update)?;
+    let left = update.queue.redrives.len() - evicted.len();
     // Too many old tasks are retained because messages in transit still need their header edits.
-    if left >= 2 * limits::ENDED_MAX {
-        let redrive = *parts.queue.redrives.first().expect("the count checked above is not 0");
+    if left >= 2 * limits::FINISHED_MAX {
+        let redrive = *update.queue.redrives.first().expect("the count checked above is not 0");
         return Err(Rejection::RedriveUnfinished(RedriveUnfinished { queue: id, redrive }).into());
     }
-    for number in forgotten {
-        parts.queue.redrives.remove(&number);
-        parts.work.delete(keys::redrive(parts.work.space, id, number));
+    for number in evicted {
+        update.queue.redrives.remove(&number);
+        update.ctx.delete(keys::redrive(update.ctx.space, id, number));
     }
-    let now_ms = parts.work.stamp.time_ms;
-    let end = parts.partition.log_end_offset;
-    let empty = parts.queue.state.unsettled == 0;
-    let counts = parts.queue.state.counts();
+    let now_ms = update.ctx.stamp.time_ms;
+    let end = update.partition.log_end_offset;
+    let empty = update.queue.state.unsettled == 0;
+    let counts = update.queue.state.counts();
     let task = RedriveTask {
         spec: spec.clone(),
         status: if empty { RedriveStatus::Completed } else { RedriveStatus::Running },
@@ -55,41 +55,41 @@ pub(super) fn start(
         started_ms: now_ms,
         changed_ms: now_ms,
         not_before_ms: now_ms,
-        outbox_end: parts.queue.state.outbox_next,
+        outbox_end: update.queue.state.outbox_next,
         failure: None,
-        total: (parts.work.level >= FeatureLevel::SQS_AMQP)
+        total: (update.ctx.level >= FeatureLevel::SQS_AMQP)
             .then_some(counts.available + counts.scheduled),
     };
-    let number = parts.queue.redrives.last().map_or(1, |last| last + 1);
-    let number = number.max(era(&mut parts)?.0);
-    parts.queue.redrives.insert(number);
-    Ok(keep(parts, number, &task))
+    let number = update.queue.redrives.last().map_or(1, |last| last + 1);
+    let number = number.max(era(&mut update)?.0);
+    update.queue.redrives.insert(number);
+    Ok(save(update, number, &task))
 }
 
 /// Returns the shard's era (the period since the last restore). Task numbers start there, so a
 /// handle from before a restore never matches a later task.
-fn era(parts: &mut Parts<'_>) -> Result<Era, Error> {
-    let space = parts.work.space;
-    let row = overlay::get(parts.work.view, parts.work.batch, &key::restore(space))?;
+fn era(update: &mut QueueUpdate<'_>) -> Result<Era, Error> {
+    let space = update.ctx.space;
+    let row = overlay::get(update.ctx.view, update.ctx.batch, &key::restore(space))?;
     let progress = row.map(|row| Progress::decode(space.shard, &row)).transpose()?;
     Ok(progress.and_then(|progress| progress.era).unwrap_or(Era::FIRST))
 }
 
 /// Returns the finished tasks beyond the retention limit, oldest first. Stops at the first task
 /// whose header edits are still needed by messages in transit.
-fn forgettable(parts: &mut Parts<'_>) -> Result<Vec<u64>, Error> {
-    let too_many = (parts.queue.redrives.len() + 1).saturating_sub(limits::ENDED_MAX);
-    let oldest: Vec<u64> = parts.queue.redrives.iter().take(too_many).copied().collect();
-    let mut forgotten = Vec::new();
+fn evictable_tasks(update: &mut QueueUpdate<'_>) -> Result<Vec<u64>, Error> {
+    let too_many = (update.queue.redrives.len() + 1).saturating_sub(limits::FINISHED_MAX);
+    let oldest: Vec<u64> = update.queue.redrives.iter().take(too_many).copied().collect();
+    let mut evicted = Vec::new();
     for number in oldest {
-        let task = read(parts, number)?;
-        let QueueState { outbox_first, parked, .. } = parts.queue.state;
-        if task.spec.edits() && (task.outbox_end > outbox_first || parked > 0) {
+        let task = read(update, number)?;
+        let QueueState { outbox_first, parked, .. } = update.queue.state;
+        if task.spec.edits_headers() && (task.outbox_end > outbox_first || parked > 0) {
             break;
         }
-        forgotten.push(number);
+        evicted.push(number);
     }
-    Ok(forgotten)
+    Ok(evicted)
 }
 
 pub(super) fn step(
@@ -97,41 +97,41 @@ pub(super) fn step(
     context: Context<'_>,
     id: PartitionId,
     step: &RedriveStep,
-) -> Result<Reply, Stop> {
+) -> Result<Reply, ApplyError> {
     check_step(step)?;
     let RedriveStep { redrive, from, to, counted, moves, failure } = step;
-    let mut parts = Parts::of(machine, context, id)?;
-    let mut task = known(&mut parts, *redrive)?;
-    if !task.status.is_under_way() || task.position != *from {
-        return Ok(told(*redrive, &task));
+    let mut update = QueueUpdate::of(machine, context, id)?;
+    let mut task = find_task(&mut update, *redrive)?;
+    if !task.status.is_active() || task.position != *from {
+        return Ok(status_reply(*redrive, &task));
     }
-    let now_ms = parts.work.stamp.time_ms;
+    let now_ms = update.ctx.stamp.time_ms;
     task.changed_ms = now_ms;
     if task.status == RedriveStatus::Cancelling {
         task.status = RedriveStatus::Cancelled;
-        return Ok(keep(parts, *redrive, &task));
+        return Ok(save(update, *redrive, &task));
     }
-    if let Some(why) = failure {
+    if let Some(reason) = failure {
         task.status = RedriveStatus::Failed;
-        task.failure = Some(why.clone());
-        return Ok(keep(parts, *redrive, &task));
+        task.failure = Some(reason.clone());
+        return Ok(save(update, *redrive, &task));
     }
     let mut moved = if task.spec.dry_run { counted.moved } else { 0 };
     if !task.spec.dry_run {
-        for one in moves {
-            for offset in &one.offsets {
-                let Some(next) = divert::take(&mut parts, *offset)? else { continue };
+        for group in moves {
+            for offset in &group.offsets {
+                let Some(next) = divert::detach_unleased(&mut update, *offset)? else { continue };
                 if mutant::is(Mutant::RedriveDrops) && offset.0 % 5 == 2 {
-                    parts.discard(next)?;
+                    update.discard(next)?;
                     continue;
                 }
-                let target = one.target.clone();
-                let transfer = if task.spec.edits() {
+                let target = group.target.clone();
+                let transfer = if task.spec.edits_headers() {
                     Transfer::Redriven { target, redrive: *redrive }
                 } else {
                     Transfer::Diverted { target }
                 };
-                parts.dispose(next, transfer)?;
+                update.dispose(next, transfer)?;
                 moved += 1;
             }
         }
@@ -141,19 +141,19 @@ pub(super) fn step(
     task.progress.stranded += counted.stranded;
     task.progress.filter_errors += counted.filter_errors;
     task.position = *to;
-    task.outbox_end = parts.queue.state.outbox_next;
+    task.outbox_end = update.queue.state.outbox_next;
     let pause_ms = (moved * 1_000).checked_div(task.spec.per_second.into()).unwrap_or(0);
     task.not_before_ms = now_ms.saturating_add(i64::try_from(pause_ms).unwrap_or(i64::MAX));
     let enough = task.spec.max > 0 && task.progress.moved >= task.spec.max;
     if enough || task.position >= task.end {
         task.status = RedriveStatus::Completed;
     }
-    Ok(keep(parts, *redrive, &task))
+    Ok(save(update, *redrive, &task))
 }
 
-fn check_step(step: &RedriveStep) -> Result<(), Stop> {
+fn check_step(step: &RedriveStep) -> Result<(), ApplyError> {
     let RedriveStep { from, to, moves, failure, .. } = step;
-    let offsets = moves.iter().map(|one| one.offsets.len()).sum::<usize>();
+    let offsets = moves.iter().map(|group| group.offsets.len()).sum::<usize>();
     if offsets > LIST_MAX {
         let expected = format!("at most {LIST_MAX} in one command");
         return Err(Rejection::invalid("the number of messages to move", offsets, &expected).into());
@@ -161,12 +161,12 @@ fn check_step(step: &RedriveStep) -> Result<(), Stop> {
     if to <= from && failure.is_none() {
         return Err(Rejection::invalid("to", to.0, "an offset greater than from").into());
     }
-    if failure.as_ref().is_some_and(|why| why.len() > limits::FAILURE_BYTES_MAX) {
+    if failure.as_ref().is_some_and(|reason| reason.len() > limits::FAILURE_BYTES_MAX) {
         let expected = format!("at most {} bytes", limits::FAILURE_BYTES_MAX);
         return Err(Rejection::invalid("failure", "longer", &expected).into());
     }
-    for one in moves {
-        validate_queue_name(&one.target)?;
+    for group in moves {
+        validate_queue_name(&group.target)?;
     }
     Ok(())
 }
@@ -176,42 +176,42 @@ pub(super) fn cancel(
     context: Context<'_>,
     id: PartitionId,
     number: u64,
-) -> Result<Reply, Stop> {
-    let mut parts = Parts::of(machine, context, id)?;
-    let mut task = known(&mut parts, number)?;
+) -> Result<Reply, ApplyError> {
+    let mut update = QueueUpdate::of(machine, context, id)?;
+    let mut task = find_task(&mut update, number)?;
     if task.status != RedriveStatus::Running {
-        return Ok(told(number, &task));
+        return Ok(status_reply(number, &task));
     }
     task.status = RedriveStatus::Cancelling;
-    task.changed_ms = parts.work.stamp.time_ms;
-    Ok(keep(parts, number, &task))
+    task.changed_ms = update.ctx.stamp.time_ms;
+    Ok(save(update, number, &task))
 }
 
-fn known(parts: &mut Parts<'_>, number: u64) -> Result<RedriveTask, Stop> {
-    if !parts.queue.redrives.contains(&number) {
+fn find_task(update: &mut QueueUpdate<'_>, number: u64) -> Result<RedriveTask, ApplyError> {
+    if !update.queue.redrives.contains(&number) {
         let expected = "the number of an existing redrive task";
         return Err(Rejection::invalid("redrive", number, expected).into());
     }
-    Ok(read(parts, number)?)
+    Ok(read(update, number)?)
 }
 
-fn read(parts: &mut Parts<'_>, number: u64) -> Result<RedriveTask, Error> {
-    let (space, id) = (parts.work.space, parts.work.id);
-    let row = parts.work.get(&keys::redrive(space, id, number))?;
+fn read(update: &mut QueueUpdate<'_>, number: u64) -> Result<RedriveTask, Error> {
+    let (space, id) = (update.ctx.space, update.ctx.id);
+    let row = update.ctx.get(&keys::redrive(space, id, number))?;
     let row =
-        row.ok_or_else(|| parts.work.corrupt("redrive", format!("task {number} is missing")))?;
+        row.ok_or_else(|| update.ctx.corrupt("redrive", format!("task {number} is missing")))?;
     RedriveTask::decode(space.shard, &row)
 }
 
 /// Writes the rows of the task and of its queue, and returns the reply.
-fn keep(mut parts: Parts<'_>, number: u64, task: &RedriveTask) -> Reply {
-    parts.queue.redriving = task.status.is_under_way().then_some(number);
-    let (space, id) = (parts.work.space, parts.work.id);
-    parts.work.put(keys::redrive(space, id, number), task.encode());
-    parts.finish();
-    told(number, task)
+fn save(mut update: QueueUpdate<'_>, number: u64, task: &RedriveTask) -> Reply {
+    update.queue.active_redrive = task.status.is_active().then_some(number);
+    let (space, id) = (update.ctx.space, update.ctx.id);
+    update.ctx.put(keys::redrive(space, id, number), task.encode());
+    update.finish();
+    status_reply(number, task)
 }
 
-fn told(number: u64, task: &RedriveTask) -> Reply {
+fn status_reply(number: u64, task: &RedriveTask) -> Reply {
     Reply::Redriving { redrive: number, status: task.status, progress: task.progress }
 }

@@ -1,18 +1,18 @@
 //! Settles or extends leases.
 
-use kontiki_state_core::apply::{Context, Stop};
+use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
-use super::{Parts, divert, limits};
-use crate::held::{Held, Place};
+use super::{QueueUpdate, divert, limits};
+use crate::delivery::{DeliveryRow, DeliveryState};
 use crate::machine::Machine;
 use crate::mutant::{self, Mutant};
-use crate::ready::Next;
 use crate::rejection::Rejection;
+use crate::search::Detached;
 use crate::{
-    Action, CLASS_BYTES_MAX, ERROR_BYTES_MAX, How, Reason, Reply, Settled, Settlement, Transfer,
-    is_class,
+    Action, CLASS_BYTES_MAX, ERROR_BYTES_MAX, FailureKind, FailureReport, Reply, SettleOutcome,
+    Settlement, Transfer, is_class,
 };
 
 pub(super) fn apply(
@@ -20,8 +20,8 @@ pub(super) fn apply(
     context: Context<'_>,
     id: PartitionId,
     settlements: &[Settlement],
-    reasons: &[Reason],
-) -> Result<Reply, Stop> {
+    reasons: &[FailureReport],
+) -> Result<Reply, ApplyError> {
     for settlement in settlements {
         match settlement.action {
             Action::Extend { lease_ms } if lease_ms < 1 => {
@@ -40,34 +40,34 @@ pub(super) fn apply(
         }
     }
     check_reasons(settlements, reasons)?;
-    let mut parts = Parts::of(machine, context, id)?.gather();
+    let mut update = QueueUpdate::of(machine, context, id)?.buffer_settlements();
     let mut reasons = reasons.iter().peekable();
     let mut settled = Vec::with_capacity(settlements.len());
     let mut dropped_left = limits::DROPPED_MAX;
     for (number, settlement) in (0..).zip(settlements) {
-        while reasons.next_if(|said| said.first + said.count <= number).is_some() {}
-        let said = reasons.peek().copied().filter(|said| said.first <= number);
-        settled.push(settle(&mut parts, settlement, said)?);
+        while reasons.next_if(|reason| reason.first + reason.count <= number).is_some() {}
+        let reason = reasons.peek().copied().filter(|reason| reason.first <= number);
+        settled.push(settle(&mut update, settlement, reason)?);
         if matches!(settlement.action, Action::Release { .. } | Action::Return) {
             // As in RabbitMQ, a requeued message can make the queue overflow.
-            limits::trim_ready(&mut parts, &mut dropped_left)?;
+            limits::trim_ready(&mut update, &mut dropped_left)?;
         }
     }
-    parts.count_gathered()?;
-    parts.finish();
+    update.flush_settlements()?;
+    update.finish();
     Ok(Reply::Settled(settled))
 }
 
 /// A failed delivery.
 #[derive(Clone, Copy)]
 pub(super) struct Failure<'a> {
-    pub how: How,
-    pub said: Option<&'a Reason>,
+    pub kind: FailureKind,
+    pub reason: Option<&'a FailureReport>,
 }
 
 /// The way in which an unacknowledged delivery ended.
 #[derive(Clone, Copy)]
-pub(super) enum Ended<'a> {
+pub(super) enum DeliveryEnd<'a> {
     Failed(Failure<'a>),
     /// The consumer released the message without reporting a failure.
     Released,
@@ -75,12 +75,12 @@ pub(super) enum Ended<'a> {
     Undelivered,
 }
 
-fn check_reasons(settlements: &[Settlement], reasons: &[Reason]) -> Result<(), Rejection> {
+fn check_reasons(settlements: &[Settlement], reasons: &[FailureReport]) -> Result<(), Rejection> {
     let mut expected = 0;
-    for Reason { first, count, class, error } in reasons {
+    for FailureReport { first, count, class, error } in reasons {
         let to = first.saturating_add(*count);
-        let about = settlements.get(*first as usize..to as usize).unwrap_or_default();
-        let failed = about.iter().all(|settlement| match settlement.action {
+        let covered = settlements.get(*first as usize..to as usize).unwrap_or_default();
+        let failed = covered.iter().all(|settlement| match settlement.action {
             Action::Reject | Action::Release { failed: true, .. } => true,
             Action::Release { failed: false, .. }
             | Action::Acknowledge
@@ -89,7 +89,7 @@ fn check_reasons(settlements: &[Settlement], reasons: &[Reason]) -> Result<(), R
             | Action::Delete
             | Action::Withdraw => false,
         });
-        if *first < expected || about.is_empty() || !failed {
+        if *first < expected || covered.is_empty() || !failed {
             let allowed = "ascending indexes of failed settlements";
             return Err(Rejection::invalid("reasons", format!("{first}..{to}"), allowed));
         }
@@ -107,105 +107,114 @@ fn check_reasons(settlements: &[Settlement], reasons: &[Reason]) -> Result<(), R
 }
 
 fn settle(
-    parts: &mut Parts<'_>,
+    update: &mut QueueUpdate<'_>,
     settlement: &Settlement,
-    said: Option<&Reason>,
-) -> Result<Settled, Error> {
+    reason: Option<&FailureReport>,
+) -> Result<SettleOutcome, Error> {
     let Settlement { offset, lease, action } = *settlement;
     if action == Action::Withdraw {
-        if let Some(next) = divert::take(parts, offset)? {
-            parts.discard(next)?;
+        if let Some(next) = divert::detach_unleased(update, offset)? {
+            update.discard(next)?;
         }
-        return Ok(Settled::Done);
+        return Ok(SettleOutcome::Done);
     }
-    if action == Action::Delete && !parts.settings.fifo {
-        return delete(parts, offset);
+    if action == Action::Delete && !update.settings.fifo {
+        return delete(update, offset);
     }
     // An expired lease stays valid until a tick ends it, because no other consumer has the message
     // yet.
-    let held = parts.queue.held.get(&offset).filter(|held| match held.place {
-        Place::Leased { lease: known, .. } => known == lease,
-        Place::Returned { .. } => false,
+    let delivery = update.queue.deliveries.get(&offset).filter(|delivery| match delivery.state {
+        DeliveryState::Leased { lease: current, .. } => current == lease,
+        DeliveryState::Returned { .. } => false,
     });
-    let Some(held) = held.copied() else { return Ok(Settled::LeaseEnded) };
+    let Some(delivery) = delivery.copied() else { return Ok(SettleOutcome::LeaseEnded) };
     match action {
         Action::Acknowledge if mutant::is(Mutant::AcknowledgedComesBack) && offset.0 % 5 == 2 => {
-            let next = parts.let_go(offset)?;
-            parts.return_or_dispose(next, Ended::Released, None)?;
+            let next = update.detach_delivery(offset)?;
+            update.requeue_or_dispose(next, DeliveryEnd::Released, None)?;
         }
         Action::Acknowledge | Action::Delete | Action::Withdraw => {
-            let next = parts.let_go(offset)?;
-            acknowledge(parts, &next)?;
+            let next = update.detach_delivery(offset)?;
+            acknowledge(update, &next)?;
         }
         Action::Release { delay_ms, failed } => {
-            let failure = Failure { how: How::Released, said };
-            let ended = if failed { Ended::Failed(failure) } else { Ended::Released };
-            release(parts, offset, ended, delay_ms)?;
+            let failure = Failure { kind: FailureKind::Released, reason };
+            let end = if failed { DeliveryEnd::Failed(failure) } else { DeliveryEnd::Released };
+            release(update, offset, end, delay_ms)?;
         }
         Action::Return => {
-            let mut next = parts.let_go(offset)?;
+            let mut next = update.detach_delivery(offset)?;
             if !mutant::is(Mutant::ReturnCounts) {
                 next.message.acquired = next.message.acquired.saturating_sub(1);
             }
-            limits::restore_demand(parts, &next)?;
-            parts.return_or_dispose(next, Ended::Undelivered, None)?;
+            limits::restore_demand(update, &next)?;
+            update.requeue_or_dispose(next, DeliveryEnd::Undelivered, None)?;
             // The message was never delivered, so undo the delivery counters.
-            let totals = &mut parts.queue.state.totals;
+            let totals = &mut update.queue.state.totals;
             totals.acquired = totals.acquired.saturating_sub(1);
             totals.released = totals.released.saturating_sub(1);
         }
         Action::Reject => {
-            let mut next = parts.let_go(offset)?;
-            parts.note_failure(&mut next, Failure { how: How::Rejected, said })?;
-            parts.queue.state.totals.failed += 1;
-            parts.dispose(next, Transfer::Rejected)?;
+            let mut next = update.detach_delivery(offset)?;
+            update.record_failure(&mut next, Failure { kind: FailureKind::Rejected, reason })?;
+            update.queue.state.totals.failed += 1;
+            update.dispose(next, Transfer::Rejected)?;
         }
         Action::Extend { lease_ms } => {
-            let until_ms = parts.work.stamp.time_ms.saturating_add(lease_ms);
-            let Held { message, base, .. } = held;
-            parts.queue.let_go(offset);
-            let place = Place::Leased { lease, until_ms };
-            parts.queue.hold(&mut parts.work, offset, Held { message, base, place, attempt: None });
-            return Ok(Settled::Extended { until_ms });
+            let until_ms = update.ctx.stamp.time_ms.saturating_add(lease_ms);
+            let DeliveryRow { message, base, .. } = delivery;
+            update.queue.remove_delivery(offset);
+            let state = DeliveryState::Leased { lease, until_ms };
+            update.queue.add_delivery(
+                &mut update.ctx,
+                offset,
+                DeliveryRow { message, base, state, attempt: None },
+            );
+            return Ok(SettleOutcome::Extended { until_ms });
         }
     }
-    Ok(Settled::Done)
+    Ok(SettleOutcome::Done)
 }
 
 fn release(
-    parts: &mut Parts<'_>,
+    update: &mut QueueUpdate<'_>,
     offset: Offset,
-    ended: Ended<'_>,
+    end: DeliveryEnd<'_>,
     delay_ms: Option<i64>,
 ) -> Result<(), Error> {
-    let mut next = parts.let_go(offset)?;
+    let mut next = update.detach_delivery(offset)?;
     if mutant::is(Mutant::RequeueDrops) && offset.0 % 5 == 2 {
-        return parts.discard(next);
+        return update.discard(next);
     }
     if mutant::is(Mutant::RequeueLooksNew) {
         next.message.acquired = 0;
     }
-    parts.return_or_dispose(next, ended, delay_ms)
+    update.requeue_or_dispose(next, end, delay_ms)
 }
 
 /// Acknowledges a detached message.
-fn acknowledge(parts: &mut Parts<'_>, next: &Next) -> Result<(), Error> {
-    parts.settle(next)?;
+fn acknowledge(update: &mut QueueUpdate<'_>, next: &Detached) -> Result<(), Error> {
+    update.settle(next)?;
     if !mutant::is(Mutant::Miscount) || next.offset.0 % 5 != 2 {
-        parts.queue.state.totals.acknowledged += 1;
+        update.queue.state.totals.acknowledged += 1;
     }
-    parts.unblock(next.message.group)
+    update.unblock(next.message.group)
 }
 
 /// Acknowledges a message regardless of its lease. Succeeds if the message was already removed.
-fn delete(parts: &mut Parts<'_>, offset: Offset) -> Result<Settled, Error> {
-    let leased = parts.queue.held.get(&offset).is_some_and(|held| match held.place {
-        Place::Leased { .. } => true,
-        Place::Returned { .. } => false,
-    });
-    let next = if leased { Some(parts.let_go(offset)?) } else { divert::take(parts, offset)? };
+fn delete(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<SettleOutcome, Error> {
+    let leased =
+        update.queue.deliveries.get(&offset).is_some_and(|delivery| match delivery.state {
+            DeliveryState::Leased { .. } => true,
+            DeliveryState::Returned { .. } => false,
+        });
+    let next = if leased {
+        Some(update.detach_delivery(offset)?)
+    } else {
+        divert::detach_unleased(update, offset)?
+    };
     if let Some(next) = next {
-        acknowledge(parts, &next)?;
+        acknowledge(update, &next)?;
     }
-    Ok(Settled::Done)
+    Ok(SettleOutcome::Done)
 }

@@ -8,12 +8,12 @@ use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 use kontiki_storage::row::Sizes;
 
-use super::Parts;
+use super::QueueUpdate;
 use crate::Enqueue;
 use crate::level::FeatureLevel;
 use crate::machine::Machine;
-use crate::ready::Next;
 use crate::rejection::Rejection;
+use crate::search::Detached;
 
 /// Checks that there is a size for each message, or for none.
 pub(super) fn check(level: FeatureLevel, enqueue: &Enqueue) -> Result<(), Rejection> {
@@ -26,7 +26,7 @@ pub(super) fn check(level: FeatureLevel, enqueue: &Enqueue) -> Result<(), Reject
 
 /// Returns the size of the message at index `number`, or an equal share of the batch if the
 /// proposing node sent no sizes because it has not seen the new feature level yet.
-pub(super) fn of(enqueue: &Enqueue, number: u32) -> u32 {
+pub(super) fn message_size(enqueue: &Enqueue, number: u32) -> u32 {
     let share = || enqueue.header.bytes / enqueue.header.record_count;
     enqueue.sizes.get(number as usize).copied().unwrap_or_else(share)
 }
@@ -36,16 +36,16 @@ pub(super) fn stored(level: FeatureLevel, enqueue: &Enqueue) -> Sizes {
     if level < FeatureLevel::MESSAGE_LIMITS {
         Sizes::default()
     } else if enqueue.sizes.is_empty() {
-        Sizes::new(&[of(enqueue, 0)])
+        Sizes::new(&[message_size(enqueue, 0)])
     } else {
         Sizes::new(&enqueue.sizes)
     }
 }
 
-impl Parts<'_> {
+impl QueueUpdate<'_> {
     /// Returns the size of a stored message; 0 before the feature level `MESSAGE_LIMITS`.
-    pub(super) fn size(&mut self, next: &Next) -> Result<u64, Error> {
-        if !self.work.has_sizes() {
+    pub(super) fn size(&mut self, next: &Detached) -> Result<u64, Error> {
+        if !self.ctx.has_sizes() {
             return Ok(0);
         }
         let estimate = self.queue.state.estimated_size;
@@ -56,7 +56,7 @@ impl Parts<'_> {
     }
 
     /// Stops counting a message toward `bytes_max`.
-    pub(super) fn release_bytes(&mut self, next: &Next) -> Result<(), Error> {
+    pub(super) fn release_bytes(&mut self, next: &Detached) -> Result<(), Error> {
         let size = self.size(next)?;
         self.queue.state.bytes = self.queue.state.bytes.saturating_sub(size);
         Ok(())
@@ -72,16 +72,16 @@ impl Machine<'_> {
         let in_use: Vec<PartitionId> = in_use.map(|(id, _)| id).collect();
         for id in in_use {
             // Include draining queues: a tick may still expire their messages.
-            let Ok(parts) = Parts::of_source(self, context.again(), id) else { continue };
-            let state = &mut parts.queue.state;
+            let Ok(update) = QueueUpdate::of_source(self, context.reborrow(), id) else { continue };
+            let state = &mut update.queue.state;
             let counted = state.unsettled - state.moving();
             // Cap the estimate so that it never causes a message to be dropped.
-            let limit = u64::try_from(parts.settings.bytes_max).unwrap_or(u64::MAX);
-            let size = (parts.partition.bytes / state.unsettled).min(limit / counted.max(1));
+            let limit = u64::try_from(update.settings.bytes_max).unwrap_or(u64::MAX);
+            let size = (update.partition.bytes / state.unsettled).min(limit / counted.max(1));
             state.estimated_size = size;
             state.bytes = size * counted;
             state.leased_bytes = size * state.leased;
-            parts.finish();
+            update.finish();
         }
     }
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use kontiki_state_fixtures::frozen::hex;
 use kontiki_storage::id::ShardId;
 
-use crate::held::Held;
-use crate::mark::{Mark, Outgoing};
+use crate::delivery::DeliveryRow;
+use crate::message::{MessageRow, OutboxRow};
 use crate::partition::PartitionState;
 use crate::settings::UNLIMITED;
 use crate::{PriorityOrder, QueueSettings, QueueState};
@@ -20,13 +20,13 @@ fn unhex(text: &str) -> Vec<u8> {
 /// Rows written before failure histories, weighted priorities and retention existed decode with
 /// defaults and encode to the same bytes.
 #[test]
-fn older_rows_are_understood() {
+fn rows_of_earlier_releases_round_trip() {
     let shard = ShardId(1);
     let mut seen = BTreeSet::new();
     for line in include_str!("frozen/rows.txt").lines() {
         let (key, value) = line.split_once(' ').unwrap();
         let (key, value) = (unhex(key), unhex(value));
-        let again = match key[8] {
+        let encoded = match key[8] {
             16 => {
                 let state = PartitionState::decode(shard, &value).unwrap();
                 let settings = state.kind.queue().unwrap();
@@ -39,20 +39,20 @@ fn older_rows_are_understood() {
             }
             32 => {
                 let state = QueueState::decode(shard, &value).unwrap();
-                assert_eq!((state.retained_to, state.passed, state.leads.len()), (0, 0, 0));
-                assert_eq!(state.paused, 0);
+                assert_eq!((state.retained_to, state.skipped_groups, state.leads.len()), (0, 0, 0));
+                assert_eq!(state.delayed, 0);
                 state.encode()
             }
             33 => {
-                let held = Held::decode(shard, &value).unwrap();
+                let held = DeliveryRow::decode(shard, &value).unwrap();
                 assert!(!held.message.history);
                 held.encode()
             }
-            34 => Mark::decode(shard, &value).unwrap().encode(),
-            43 => Outgoing::decode(shard, &value).unwrap().encode(),
+            34 => MessageRow::decode(shard, &value).unwrap().encode(),
+            43 => OutboxRow::decode(shard, &value).unwrap().encode(),
             _ => continue,
         };
-        assert_eq!(hex(&again), hex(&value));
+        assert_eq!(hex(&encoded), hex(&value));
         seen.insert(key[8]);
     }
     assert_eq!(seen, BTreeSet::from([16, 32, 33, 34, 43]));

@@ -10,8 +10,8 @@ use crate::catalog::{
     NodeSpec, PartitionPlacement, PlacementVersion, RequestId,
 };
 use crate::partition::{
-    self, Append, Appended, Attributes, BatchHeader, OriginRow, ProducerEpoch, ProducerStamp,
-    Sequence, Trimmed,
+    self, Append, Attributes, BatchAppendReply, BatchHeader, OriginRow, ProducerEpoch,
+    ProducerStamp, Sequence, TrimReply,
 };
 use crate::rejection::Rejection;
 use crate::settings::{
@@ -51,7 +51,7 @@ fn append() -> partition::Command {
     })
 }
 
-fn of_partitions() -> Vec<(&'static str, Command)> {
+fn partition_samples() -> Vec<(&'static str, Command)> {
     let (partition, limit) = (PartitionId(7), 10);
     let settings = Settings {
         compression: CompressionPolicy::Only(Compression::Lz4),
@@ -103,18 +103,18 @@ fn of_partitions() -> Vec<(&'static str, Command)> {
                 level: Some(FeatureLevel(3)),
             },
         ),
-        ("follow", partition::Command::Follow { level: FeatureLevel(3) }),
+        ("follow", partition::Command::RaiseLevel { level: FeatureLevel(3) }),
     ];
     commands.into_iter().map(|(name, command)| (name, command.into())).collect()
 }
 
 /// Returns `spec` with the feature range of the first release.
-fn of_level_1(spec: NodeSpec) -> NodeSpec {
+fn at_level_1(spec: NodeSpec) -> NodeSpec {
     let (oldest, newest) = (FeatureLevel(1), FeatureLevel(1));
     NodeSpec { features: FeatureRange { oldest, newest }, ..spec }
 }
 
-fn of_the_catalog() -> Vec<(&'static str, Command)> {
+fn catalog_samples() -> Vec<(&'static str, Command)> {
     use catalog::Command as C;
     let (node, shard, topic) = (NodeId(2), ShardId(1), TopicId(3));
     let replica = ReplicaId::new(node, 1);
@@ -124,7 +124,7 @@ fn of_the_catalog() -> Vec<(&'static str, Command)> {
         cluster_id: "kontiki".to_owned(),
         shard_count: 2,
         replication_factor: 1,
-        nodes: vec![of_level_1(spec(2, 1, Some("a")))],
+        nodes: vec![at_level_1(spec(2, 1, Some("a")))],
         catalog_nodes: vec![node],
         limits: limits(),
         feature_level: FeatureLevel(1),
@@ -142,8 +142,8 @@ fn of_the_catalog() -> Vec<(&'static str, Command)> {
         AlterTopic { topic, set, reset, settings_version: Some(1), validate_only, queue: None };
     let commands = vec![
         ("init", C::InitCluster(init)),
-        ("join", C::JoinNode(of_level_1(spec(3, 1, None)))),
-        ("update", C::UpdateNode(of_level_1(spec(3, 1, Some("b"))))),
+        ("join", C::JoinNode(at_level_1(spec(3, 1, None)))),
+        ("update", C::UpdateNode(at_level_1(spec(3, 1, Some("b"))))),
         ("drain", C::DrainNode { node }),
         ("activate", C::ActivateNode { node }),
         ("remove", C::RemoveNode { node }),
@@ -163,16 +163,16 @@ fn of_the_catalog() -> Vec<(&'static str, Command)> {
 }
 
 pub(super) fn commands() -> Vec<(&'static str, Command)> {
-    let mut all = of_partitions();
-    all.extend(of_the_catalog());
+    let mut all = partition_samples();
+    all.extend(catalog_samples());
     all
 }
 
 fn outcomes() -> Vec<(&'static str, Outcome)> {
     use catalog::Reply as C;
     use partition::Reply as P;
-    let trimmed = Trimmed { log_start_offset: Offset(5), batches: 2, bytes: 300, more: true };
-    let appended = Appended {
+    let trimmed = TrimReply { log_start_offset: Offset(5), batches: 2, bytes: 300, more: true };
+    let appended = BatchAppendReply {
         base_offset: Offset(12),
         append_time_ms: 1_700_000_000_000,
         log_start_offset: Offset(3),
@@ -184,7 +184,7 @@ fn outcomes() -> Vec<(&'static str, Outcome)> {
     let replica = ReplicaId::new(NodeId(2), 1);
     let lost = vec![LostReplica { shard: ShardId(1), replica }];
     let version = PlacementVersion(4);
-    let of_partitions = [
+    let partition_samples = [
         ("appended", P::Appended(appended)),
         ("partition_created", P::PartitionCreated { existed: true }),
         ("partition_deleted", P::PartitionDeleted { remaining: 4 }),
@@ -194,7 +194,7 @@ fn outcomes() -> Vec<(&'static str, Outcome)> {
         ("expired", P::Expired { producers: 1, partitions: 2, more: false }),
     ];
     let existed = false;
-    let of_the_catalog = [
+    let catalog_samples = [
         ("done", C::Done),
         ("valid", C::Valid),
         ("node_joined", C::NodeJoined { incarnation: 2, lost }),
@@ -226,15 +226,17 @@ fn outcomes() -> Vec<(&'static str, Outcome)> {
         ("producer_ids", C::ProducerIds { first: ProducerId(1), count: 1_000 }),
     ];
     let mut all: Vec<(&'static str, Outcome)> = Vec::new();
-    all.extend(of_partitions.into_iter().map(|(name, reply)| (name, Ok(Reply::Partition(reply)))));
-    all.extend(of_the_catalog.into_iter().map(|(name, reply)| (name, Ok(Reply::Catalog(reply)))));
-    let refused = Rejection::UnknownPartition { partition: PartitionId(7) };
-    all.push(("refused", Err(refused)));
+    all.extend(
+        partition_samples.into_iter().map(|(name, reply)| (name, Ok(Reply::Partition(reply)))),
+    );
+    all.extend(catalog_samples.into_iter().map(|(name, reply)| (name, Ok(Reply::Catalog(reply)))));
+    let rejection = Rejection::UnknownPartition { partition: PartitionId(7) };
+    all.push(("refused", Err(rejection)));
     all
 }
 
 #[test]
-fn commands_keep_their_bytes() {
+fn command_encoding_is_frozen() {
     let mut text = String::new();
     for (name, command) in commands() {
         let bytes = command.encode();
@@ -245,7 +247,7 @@ fn commands_keep_their_bytes() {
 }
 
 #[test]
-fn replies_keep_their_bytes() {
+fn reply_encoding_is_frozen() {
     let mut text = String::new();
     for (name, outcome) in outcomes() {
         let bytes = encode_outcome(&outcome);
@@ -256,10 +258,10 @@ fn replies_keep_their_bytes() {
 }
 
 #[test]
-fn rows_keep_their_bytes() {
+fn row_encoding_is_frozen() {
     let mut text = String::new();
     let mut partitions = Shard::new(1);
-    partitions.apply(of_partitions().remove(1).1, &[]).unwrap();
+    partitions.apply(partition_samples().remove(1).1, &[]).unwrap();
     let payload = kontiki_storage::payload::PayloadRef::Inline("x".repeat(3).into());
     let mut first = append();
     if let partition::Command::Append(append) = &mut first {
@@ -271,9 +273,9 @@ fn rows_keep_their_bytes() {
     }
     partitions.apply(first, &[payload]).unwrap();
     let mut catalog = Shard::new(0);
-    let of_the_catalog = of_the_catalog();
+    let catalog_samples = catalog_samples();
     for name in ["init", "join", "create_topic"] {
-        let (_, command) = of_the_catalog.iter().find(|(of, _)| *of == name).unwrap();
+        let (_, command) = catalog_samples.iter().find(|(sample, _)| *sample == name).unwrap();
         catalog.apply(command.clone(), &[]).unwrap();
     }
     for shard in [&mut partitions, &mut catalog] {
@@ -286,15 +288,15 @@ fn rows_keep_their_bytes() {
 }
 
 #[test]
-fn commands_of_level_8_keep_their_bytes() {
+fn level_8_command_encoding_is_frozen() {
     use partition::Command as P;
     let (partition, limit) = (PartitionId(7), 10);
     let origin = |renumbered| OriginRow { queue: partition, source: PartitionId(8), renumbered };
     let P::Append(append) = append() else { panic!("not an append") };
     let commands = [
         ("drain", P::DrainPartition { partition, limit }),
-        ("forget_deleted", P::ForgetDeleted { below: partition, limit }),
-        ("forget_origins", P::ForgetOrigins(vec![origin(false), origin(true)])),
+        ("forget_deleted", P::RemoveMarkers { below: partition, limit }),
+        ("forget_origins", P::RemoveOrigins(vec![origin(false), origin(true)])),
         ("append_at", P::AppendAt { append, wall_ms: 1_700_000_000_009 }),
     ];
     let mut text = String::new();
@@ -308,10 +310,10 @@ fn commands_of_level_8_keep_their_bytes() {
 }
 
 #[test]
-fn the_floor_row_keeps_its_bytes() {
+fn floor_row_encoding_is_frozen() {
     let mut shard = Shard::new(1);
-    let forget = partition::Command::ForgetDeleted { below: PartitionId(7), limit: 10 };
-    shard.apply(forget, &[]).unwrap();
+    let remove_markers = partition::Command::RemoveMarkers { below: PartitionId(7), limit: 10 };
+    shard.apply(remove_markers, &[]).unwrap();
     shard.reload();
     let mut text = String::new();
     for (key, value) in shard.rows.all() {

@@ -11,7 +11,7 @@ use crate::tests::Shard;
 use crate::{catalog, partition};
 
 #[test]
-fn a_command_that_nobody_understands_is_refused_on_every_replica() {
+fn undecodable_commands_are_rejected_without_changes() {
     for shard in [0, 1] {
         let mut shard = Shard::new(shard);
         for bytes in [&b""[..], b"\x02rest", b"\x01", b"\x01\xff\xff"] {
@@ -26,7 +26,7 @@ fn a_command_that_nobody_understands_is_refused_on_every_replica() {
 }
 
 #[test]
-fn bytes_after_a_command_are_not_ignored() {
+fn trailing_bytes_are_an_error() {
     let command = Command::from(partition::Command::Expire { limit: 1 });
     let mut longer = command.encode().to_vec();
     longer.push(0);
@@ -35,13 +35,13 @@ fn bytes_after_a_command_are_not_ignored() {
 }
 
 #[test]
-fn damaged_commands_never_panic() {
+fn corrupt_commands_never_panic() {
     let command = frozen::commands().remove(0).1.encode();
     for at in 0..command.len() {
         for bit in 0..8 {
-            let mut damaged = command.to_vec();
-            damaged[at] ^= 1 << bit;
-            let _ = Command::decode(&damaged);
+            let mut corrupt = command.to_vec();
+            corrupt[at] ^= 1 << bit;
+            let _ = Command::decode(&corrupt);
         }
         let _ = Command::decode(&command[..at]);
     }
@@ -50,7 +50,7 @@ fn damaged_commands_never_panic() {
 }
 
 #[test]
-fn each_shard_takes_the_commands_of_its_kind() {
+fn shards_accept_only_commands_of_their_kind() {
     let outcome = Shard::new(0).apply(partition::Command::Expire { limit: 1 }, &[]);
     assert_eq!(outcome, Err(Rejection::WrongShard { shard: ShardId(0) }));
     let outcome = Shard::new(1).apply(catalog::Command::AllocateProducerIds { count: 1 }, &[]);

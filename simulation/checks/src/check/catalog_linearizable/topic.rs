@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::history::linearizable::Model;
-use crate::history::{Answer, Call};
+use crate::history::{Call, OpResponse};
 
 type Settings = BTreeMap<String, String>;
 
 /// The sequential model of one topic name.
-pub(super) struct Topics<'a> {
+pub(super) struct TopicModel<'a> {
     /// The modeled settings: those that some operation sets.
-    pub modelled: BTreeSet<&'a str>,
+    pub modeled: BTreeSet<&'a str>,
 }
 
 /// The model state for one topic name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub(super) struct State {
+pub(super) struct TopicState {
     topic: Option<Topic>,
     /// Ids of deleted topics with this name.
-    gone: BTreeSet<u64>,
+    deleted_ids: BTreeSet<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -33,58 +33,61 @@ struct Topic {
 
 /// An operation on the model, with its response.
 #[derive(Debug, Clone)]
-pub(super) enum Did<'a> {
+pub(super) enum TopicOp<'a> {
     /// Observed whether the topic exists.
-    Sees { there: bool },
+    Exists { exists: bool },
     /// Created the topic; the response describes it.
-    Creates { partitions: u32, settings: &'a Settings, answer: Option<Seen<'a>> },
+    Create { partitions: u32, settings: &'a Settings, response: Option<TopicView<'a>> },
     /// Altered settings; the response lists all settings.
-    Alters { settings: &'a Settings, answer: Option<&'a Settings> },
+    Alter { settings: &'a Settings, response: Option<&'a Settings> },
     /// Deleted the topic, unless a concurrent deletion did so first.
-    Deletes { maybe_another: bool },
+    Delete { concurrent_delete: bool },
     /// Described the topic.
-    Describes(Seen<'a>),
+    Describe(TopicView<'a>),
     /// Raised the partition count; the response has the new count.
-    Adds { partitions: u32, answer: Option<u32> },
+    AddPartitions { partitions: u32, response: Option<u32> },
 }
 
 /// A topic as described in a response.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Seen<'a> {
+pub(super) struct TopicView<'a> {
     id: u64,
     partitions: u32,
     /// Empty if the response has no settings.
     settings: &'a Settings,
 }
 
-impl<'a> Did<'a> {
-    /// Converts a call; `answer` is `None` if its outcome is unknown. Returns `None` if the call
+impl<'a> TopicOp<'a> {
+    /// Converts a call; `response` is `None` if its outcome is unknown. Returns `None` if the call
     /// reveals nothing about topics.
     pub fn of(
         call: &'a Call,
-        answer: Option<&'a Answer>,
-        another_deletes: impl Fn() -> bool,
+        response: Option<&'a OpResponse>,
+        has_concurrent_delete: impl Fn() -> bool,
     ) -> Option<Self> {
-        let seen = answer.and_then(Seen::of);
+        let seen = response.and_then(TopicView::of);
         match call {
             Call::CreateTopic { partitions, settings, .. } => {
-                Some(Self::Creates { partitions: *partitions, settings, answer: seen })
+                Some(Self::Create { partitions: *partitions, settings, response: seen })
             }
             Call::AlterTopic { settings, .. } => {
-                let all = |answer: &'a Answer| {
-                    if let Answer::Settings(all) = answer { Some(all) } else { None }
+                let all = |response: &'a OpResponse| {
+                    if let OpResponse::Settings(all) = response { Some(all) } else { None }
                 };
-                Some(Self::Alters { settings, answer: answer.and_then(all) })
+                Some(Self::Alter { settings, response: response.and_then(all) })
             }
-            Call::DeleteTopic { .. } => {
-                Some(Self::Deletes { maybe_another: answer.is_some() && another_deletes() })
-            }
-            Call::DescribeTopic { .. } => seen.map(Self::Describes),
+            Call::DeleteTopic { .. } => Some(Self::Delete {
+                concurrent_delete: response.is_some() && has_concurrent_delete(),
+            }),
+            Call::DescribeTopic { .. } => seen.map(Self::Describe),
             Call::AddPartitions { partitions, .. } => {
-                let count = |answer: &Answer| {
-                    if let Answer::Partitions(count) = answer { Some(*count) } else { None }
+                let count = |response: &OpResponse| {
+                    if let OpResponse::Partitions(count) = response { Some(*count) } else { None }
                 };
-                Some(Self::Adds { partitions: *partitions, answer: answer.and_then(count) })
+                Some(Self::AddPartitions {
+                    partitions: *partitions,
+                    response: response.and_then(count),
+                })
             }
             Call::Produce { .. }
             | Call::Fetch { .. }
@@ -110,86 +113,94 @@ impl<'a> Did<'a> {
     }
 }
 
-impl<'a> Seen<'a> {
-    fn of(answer: &'a Answer) -> Option<Self> {
-        if let Answer::Topic { id, partitions, settings } = answer {
+impl<'a> TopicView<'a> {
+    fn of(response: &'a OpResponse) -> Option<Self> {
+        if let OpResponse::Topic { id, partitions, settings } = response {
             return Some(Self { id: *id, partitions: *partitions, settings });
         }
         None
     }
 }
 
-impl<'a> Model for Topics<'a> {
-    type State = State;
-    type Op = Did<'a>;
+impl<'a> Model for TopicModel<'a> {
+    type State = TopicState;
+    type Op = TopicOp<'a>;
 
-    fn initial(&self) -> State {
-        State::default()
+    fn initial(&self) -> TopicState {
+        TopicState::default()
     }
 
-    fn step(&self, state: &State, op: &Did<'a>) -> Option<State> {
-        let State { topic, gone } = state;
-        let with = |topic: Topic| Some(State { topic: Some(topic), gone: gone.clone() });
+    fn step(&self, state: &TopicState, op: &TopicOp<'a>) -> Option<TopicState> {
+        let TopicState { topic, deleted_ids } = state;
+        let with = |topic: Topic| {
+            Some(TopicState { topic: Some(topic), deleted_ids: deleted_ids.clone() })
+        };
         match op {
-            Did::Sees { there } => (topic.is_some() == *there).then(|| state.clone()),
-            Did::Creates { partitions, settings, answer } => {
+            TopicOp::Exists { exists } => (topic.is_some() == *exists).then(|| state.clone()),
+            TopicOp::Create { partitions, settings, response } => {
                 if topic.is_some() {
                     return None;
                 }
                 // A partition count of 0 means 1.
                 let partitions = (*partitions).max(1);
-                let made = Topic { id: None, partitions, settings: (*settings).clone() };
-                with(match answer {
-                    Some(seen) => self.look(made, *seen, gone)?,
-                    None => made,
+                let created = Topic { id: None, partitions, settings: (*settings).clone() };
+                with(match response {
+                    Some(seen) => self.merge_view(created, *seen, deleted_ids)?,
+                    None => created,
                 })
             }
-            Did::Alters { settings, answer } => {
+            TopicOp::Alter { settings, response } => {
                 let mut topic = topic.clone()?;
                 topic.settings.extend((*settings).clone());
-                topic.settings = self.learn(topic.settings, answer.unwrap_or(&Settings::new()))?;
+                topic.settings =
+                    self.merge_settings(topic.settings, response.unwrap_or(&Settings::new()))?;
                 with(topic)
             }
-            Did::Deletes { maybe_another } => match topic {
+            TopicOp::Delete { concurrent_delete } => match topic {
                 Some(topic) => {
-                    let gone = gone.iter().copied().chain(topic.id).collect();
-                    Some(State { topic: None, gone })
+                    let deleted_ids = deleted_ids.iter().copied().chain(topic.id).collect();
+                    Some(TopicState { topic: None, deleted_ids })
                 }
-                None => maybe_another.then(|| state.clone()),
+                None => concurrent_delete.then(|| state.clone()),
             },
-            Did::Describes(seen) => with(self.look(topic.clone()?, *seen, gone)?),
-            Did::Adds { partitions, answer } => {
+            TopicOp::Describe(seen) => with(self.merge_view(topic.clone()?, *seen, deleted_ids)?),
+            TopicOp::AddPartitions { partitions, response } => {
                 let mut topic = topic.clone()?;
-                let fits =
-                    topic.partitions <= *partitions && answer.unwrap_or(*partitions) == *partitions;
+                let is_consistent = topic.partitions <= *partitions
+                    && response.unwrap_or(*partitions) == *partitions;
                 topic.partitions = *partitions;
-                fits.then_some(topic).and_then(with)
+                is_consistent.then_some(topic).and_then(with)
             }
         }
     }
 
-    fn only_looks(&self, op: &Did<'a>) -> bool {
-        matches!(op, Did::Sees { .. } | Did::Describes(_))
+    fn is_read_only(&self, op: &TopicOp<'a>) -> bool {
+        matches!(op, TopicOp::Exists { .. } | TopicOp::Describe(_))
     }
 }
 
-impl Topics<'_> {
+impl TopicModel<'_> {
     /// Merges a described topic into `topic`; `None` if the two are inconsistent.
-    fn look(&self, topic: Topic, seen: Seen<'_>, gone: &BTreeSet<u64>) -> Option<Topic> {
-        let fits = topic.id.unwrap_or(seen.id) == seen.id
+    fn merge_view(
+        &self,
+        topic: Topic,
+        seen: TopicView<'_>,
+        deleted_ids: &BTreeSet<u64>,
+    ) -> Option<Topic> {
+        let is_consistent = topic.id.unwrap_or(seen.id) == seen.id
             && topic.partitions == seen.partitions
-            && !gone.contains(&seen.id);
-        let settings = self.learn(topic.settings, seen.settings)?;
-        fits.then_some(Topic { id: Some(seen.id), settings, ..topic })
+            && !deleted_ids.contains(&seen.id);
+        let settings = self.merge_settings(topic.settings, seen.settings)?;
+        is_consistent.then_some(Topic { id: Some(seen.id), settings, ..topic })
     }
 
     /// Merges reported settings into the known ones, adding defaults not seen before; `None` if
     /// they conflict.
-    fn learn(&self, mut known: Settings, all: &Settings) -> Option<Settings> {
+    fn merge_settings(&self, mut known: Settings, all: &Settings) -> Option<Settings> {
         if all.is_empty() {
             return Some(known);
         }
-        for key in &self.modelled {
+        for key in &self.modeled {
             match (known.get(*key), all.get(*key)) {
                 (Some(known), seen) if Some(known) != seen => return None,
                 (None, Some(seen)) => {
@@ -202,7 +213,7 @@ impl Topics<'_> {
     }
 }
 
-impl fmt::Display for State {
+impl fmt::Display for TopicState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(Topic { id, partitions, settings }) = &self.topic else {
             return f.write_str("no topic");

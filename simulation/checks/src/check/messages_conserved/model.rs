@@ -11,7 +11,7 @@ pub(super) const OVERHEAD_BYTES_MAX: u64 = 128;
 pub(super) struct Model {
     limit: Limit,
     overhead_bytes: u64,
-    waiting: VecDeque<(RecordName, u64)>,
+    queued: VecDeque<(RecordName, u64)>,
     /// Sizes of messages whose send has an unknown outcome. They may be stored at any time, and
     /// therefore after any queued message.
     reserved: Vec<u64>,
@@ -19,11 +19,11 @@ pub(super) struct Model {
 
 impl Model {
     pub(super) fn new(limit: Limit, overhead_bytes: u64) -> Self {
-        Self { limit, overhead_bytes, waiting: VecDeque::new(), reserved: Vec::new() }
+        Self { limit, overhead_bytes, queued: VecDeque::new(), reserved: Vec::new() }
     }
 
     pub(super) fn send(&mut self, message: RecordName, bytes: u64) {
-        self.waiting.push_back((message, bytes + self.overhead_bytes));
+        self.queued.push_back((message, bytes + self.overhead_bytes));
         self.trim();
     }
 
@@ -34,21 +34,21 @@ impl Model {
     }
 
     fn trim(&mut self) {
-        while !self.waiting.is_empty() && self.is_over_limit() {
-            self.waiting.pop_front();
+        while !self.queued.is_empty() && self.is_over_limit() {
+            self.queued.pop_front();
         }
     }
 
     pub(super) fn settle(&mut self, messages: &[RecordName]) {
-        self.waiting.retain(|(message, _)| !messages.contains(message));
+        self.queued.retain(|(message, _)| !messages.contains(message));
     }
 
     pub(super) fn keeps(&self, message: RecordName) -> bool {
-        self.waiting.iter().any(|(waiting, _)| *waiting == message)
+        self.queued.iter().any(|(queued, _)| *queued == message)
     }
 
     fn is_over_limit(&self) -> bool {
-        let sizes = self.waiting.iter().map(|(_, bytes)| bytes).chain(&self.reserved);
+        let sizes = self.queued.iter().map(|(_, bytes)| bytes).chain(&self.reserved);
         match self.limit {
             Limit::Length(max) => sizes.count() as u64 > max,
             Limit::Bytes(max) => sizes.sum::<u64>() > max,

@@ -34,7 +34,7 @@ impl Model for Log {
         }
     }
 
-    fn only_looks(&self, op: &LogOp) -> bool {
+    fn is_read_only(&self, op: &LogOp) -> bool {
         matches!(op, LogOp::Latest(_))
     }
 }

@@ -29,7 +29,7 @@ pub trait Model {
     /// Whether the operation is read-only in every state, so that omitting it never makes another
     /// operation impossible. The search applies such an operation as soon as it is consistent and
     /// changes nothing, which prunes many branches.
-    fn only_looks(&self, _op: &Self::Op) -> bool {
+    fn is_read_only(&self, _op: &Self::Op) -> bool {
         false
     }
 }
@@ -52,14 +52,14 @@ pub enum Verdict<S> {
     /// A valid order exists.
     Linearizable,
     /// No valid order exists.
-    Broken(Stuck<S>),
+    NotLinearizable(DeadEnd<S>),
     /// The search exceeded its state limit.
     Undecided,
 }
 
 /// The point at which the longest valid partial order could not be extended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stuck<S> {
+pub struct DeadEnd<S> {
     /// The model state at that point.
     pub state: S,
     /// Indexes of the entries that could come next by their times, but whose responses are
@@ -72,7 +72,7 @@ pub struct Stuck<S> {
 /// state and set of applied operations.
 pub fn check<M: Model>(model: &M, entries: &[Entry<M::Op>], limit: usize) -> Verdict<M::State> {
     let mut by_time: Vec<usize> = (0..entries.len()).collect();
-    by_time.sort_by_key(|place| entries[*place].invoked);
+    by_time.sort_by_key(|index| entries[*index].invoked);
     let search = Search { model, entries, by_time };
     let done = vec![0; entries.len().div_ceil(64)];
     let first = Rc::new(Node { state: model.initial(), done, certain: 0 });
@@ -80,14 +80,14 @@ pub fn check<M: Model>(model: &M, entries: &[Entry<M::Op>], limit: usize) -> Ver
     let mut best = first;
     while let Some(node) = stack.pop() {
         let candidates = search.candidates(&node);
-        if candidates.iter().all(|place| entries[*place].returned.is_none()) {
+        if candidates.iter().all(|index| entries[*index].returned.is_none()) {
             return Verdict::Linearizable;
         }
         if node.certain > best.certain {
             best = Rc::clone(&node);
         }
         // Push in reverse, so that the first candidate is popped first.
-        for next in search.following(&node, &candidates).into_iter().rev() {
+        for next in search.successors(&node, &candidates).into_iter().rev() {
             let next = Rc::new(next);
             if seen.insert(Rc::clone(&next)) {
                 stack.push(next);
@@ -97,7 +97,7 @@ pub fn check<M: Model>(model: &M, entries: &[Entry<M::Op>], limit: usize) -> Ver
             return Verdict::Undecided;
         }
     }
-    Verdict::Broken(Stuck { next: search.candidates(&best), state: best.state.clone() })
+    Verdict::NotLinearizable(DeadEnd { next: search.candidates(&best), state: best.state.clone() })
 }
 
 /// A prefix of an order: the applied operations and the resulting state.
@@ -111,13 +111,13 @@ struct Node<S> {
 }
 
 impl<S: Clone> Node<S> {
-    fn has(&self, place: usize) -> bool {
-        self.done[place / 64] >> (place % 64) & 1 == 1
+    fn has(&self, index: usize) -> bool {
+        self.done[index / 64] >> (index % 64) & 1 == 1
     }
 
-    fn with(&self, place: usize, certain: bool, state: S) -> Self {
+    fn with(&self, index: usize, certain: bool, state: S) -> Self {
         let mut done = self.done.clone();
-        done[place / 64] |= 1 << (place % 64);
+        done[index / 64] |= 1 << (index % 64);
         Self { state, done, certain: self.certain + usize::from(certain) }
     }
 }
@@ -134,33 +134,33 @@ impl<M: Model> Search<'_, M> {
     /// returned. Sorted by return time, so entries that may be omitted come last.
     fn candidates(&self, node: &Node<M::State>) -> Vec<usize> {
         let (mut found, mut bound) = (Vec::new(), Ms::MAX);
-        for place in &self.by_time {
-            let entry = &self.entries[*place];
+        for index in &self.by_time {
+            let entry = &self.entries[*index];
             if entry.invoked > bound {
                 break;
             }
-            if !node.has(*place) {
+            if !node.has(*index) {
                 bound = bound.min(entry.returned.unwrap_or(Ms::MAX));
-                found.push(*place);
+                found.push(*index);
             }
         }
-        found.retain(|place| self.entries[*place].invoked <= bound);
-        found.sort_by_key(|place| self.entries[*place].returned.unwrap_or(Ms::MAX));
+        found.retain(|index| self.entries[*index].invoked <= bound);
+        found.sort_by_key(|index| self.entries[*index].returned.unwrap_or(Ms::MAX));
         found
     }
 
-    fn following(&self, node: &Node<M::State>, candidates: &[usize]) -> Vec<Node<M::State>> {
+    fn successors(&self, node: &Node<M::State>, candidates: &[usize]) -> Vec<Node<M::State>> {
         let mut found = Vec::new();
-        for place in candidates {
-            let entry = &self.entries[*place];
+        for index in candidates {
+            let entry = &self.entries[*index];
             let Some(state) = self.model.step(&node.state, &entry.op) else { continue };
             let (same, certain) = (state == node.state, entry.returned.is_some());
             if same && !certain {
                 // A no-op with an unknown outcome can be omitted.
                 continue;
             }
-            let next = node.with(*place, certain, state);
-            if same && self.model.only_looks(&entry.op) {
+            let next = node.with(*index, certain, state);
+            if same && self.model.is_read_only(&entry.op) {
                 return vec![next];
             }
             found.push(next);

@@ -30,7 +30,7 @@ impl Model for Register {
         }
     }
 
-    fn only_looks(&self, op: &RegisterOp) -> bool {
+    fn is_read_only(&self, op: &RegisterOp) -> bool {
         matches!(op, RegisterOp::Read(_))
     }
 }

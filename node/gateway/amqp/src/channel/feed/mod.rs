@@ -8,28 +8,28 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use kontiki_broker::Error;
-use kontiki_broker::requests::{Answer, Mailbox};
+use kontiki_broker::requests::{Mailbox, ReplyMessage};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use super::unacked::Origin;
-use crate::link::Link;
-use crate::message::outbound::Stored;
+use super::unacked::DeliveryOrigin;
+use crate::context::ConnectionContext;
+use crate::message::outbound::OutboundMessage;
 
 /// Approximate size limit of one batch of replies. The rest stay in the mailbox, where they count
 /// toward the node's memory.
 const REPLIES_BYTES: usize = 64 << 10;
 
-pub(super) enum Source {
-    Queue(queue::Attached),
-    Stream(Box<stream::Reader>),
+pub(super) enum FeedSource {
+    Queue(queue::QueueConsumer),
+    Stream(Box<stream::StreamReader>),
     Replies(Mailbox),
 }
 
 /// Output of a feed: at least one message, or the error that ended it.
-pub(super) struct Event {
-    pub(super) origin: Arc<Origin>,
-    pub(super) outcome: Result<Vec<Stored>, Box<Error>>,
+pub(super) struct FeedEvent {
+    pub(super) origin: Arc<DeliveryOrigin>,
+    pub(super) outcome: Result<Vec<OutboundMessage>, Box<Error>>,
 }
 
 /// The channel's handle to a feed task. Dropping it stops the task gracefully.
@@ -39,32 +39,32 @@ pub(super) struct Feed {
 }
 
 /// The feed task's side: receives demand and sends events.
-struct Outlet {
-    link: Arc<Link>,
-    origin: Arc<Origin>,
+struct FeedSink {
+    conn: Arc<ConnectionContext>,
+    origin: Arc<DeliveryOrigin>,
     demand: watch::Receiver<usize>,
-    events: mpsc::Sender<Event>,
+    events: mpsc::Sender<FeedEvent>,
 }
 
 impl Feed {
     pub(super) fn start(
-        link: &Arc<Link>,
-        origin: &Arc<Origin>,
-        source: Source,
-        events: mpsc::Sender<Event>,
+        conn: &Arc<ConnectionContext>,
+        origin: &Arc<DeliveryOrigin>,
+        source: FeedSource,
+        events: mpsc::Sender<FeedEvent>,
     ) -> Self {
         let (sender, demand) = watch::channel(0);
-        let outlet = Outlet { link: Arc::clone(link), origin: Arc::clone(origin), demand, events };
+        let sink = FeedSink { conn: Arc::clone(conn), origin: Arc::clone(origin), demand, events };
         let task = match source {
-            Source::Queue(attached) => tokio::spawn(attached.run(outlet)),
-            Source::Stream(reader) => tokio::spawn(reader.run(outlet)),
-            Source::Replies(mailbox) => tokio::spawn(replies(mailbox, outlet)),
+            FeedSource::Queue(attached) => tokio::spawn(attached.run(sink)),
+            FeedSource::Stream(reader) => tokio::spawn(reader.run(sink)),
+            FeedSource::Replies(mailbox) => tokio::spawn(forward_replies(mailbox, sink)),
         };
         Self { demand: sender, task }
     }
 
     /// Requests one event with at most `max` messages.
-    pub(super) fn ask(&self, max: usize) {
+    pub(super) fn request(&self, max: usize) {
         self.demand.send_replace(max);
     }
 
@@ -73,16 +73,16 @@ impl Feed {
     }
 }
 
-impl Outlet {
+impl FeedSink {
     /// Waits for demand and returns the maximum number of messages; `None` if the consumer has
     /// stopped.
-    async fn asked(&mut self) -> Option<usize> {
+    async fn next_demand(&mut self) -> Option<usize> {
         self.demand.changed().await.ok()?;
         Some(*self.demand.borrow())
     }
 
     /// Runs `work`; returns `None` if the consumer stops first.
-    async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut demand = self.demand.clone();
         tokio::select! {
             biased;
@@ -91,24 +91,25 @@ impl Outlet {
         }
     }
 
-    async fn send(&self, outcome: Result<Vec<Stored>, Error>) {
-        let event = Event { origin: Arc::clone(&self.origin), outcome: outcome.map_err(Box::new) };
+    async fn send(&self, outcome: Result<Vec<OutboundMessage>, Error>) {
+        let event =
+            FeedEvent { origin: Arc::clone(&self.origin), outcome: outcome.map_err(Box::new) };
         // If the channel has closed, the messages are redelivered when their leases expire.
         let _ = self.events.send(event).await;
     }
 }
 
-async fn replies(mut mailbox: Mailbox, mut outlet: Outlet) {
-    while let Some(max) = outlet.asked().await {
-        let Some(first) = outlet.unless_ended(mailbox.next()).await else { return };
+async fn forward_replies(mut mailbox: Mailbox, mut sink: FeedSink) {
+    while let Some(max) = sink.next_demand().await {
+        let Some(first) = sink.unless_stopped(mailbox.next()).await else { return };
         let (mut messages, mut bytes, mut next) = (Vec::new(), 0, Some(first));
-        while let Some(Answer { body, headers, .. }) = next.take() {
+        while let Some(ReplyMessage { body, headers, .. }) = next.take() {
             bytes += body.len();
-            messages.push(Stored { body, headers, ..Stored::default() });
+            messages.push(OutboundMessage { body, headers, ..OutboundMessage::default() });
             if messages.len() < max && bytes < REPLIES_BYTES {
                 next = mailbox.next().now_or_never();
             }
         }
-        outlet.send(Ok(messages)).await;
+        sink.send(Ok(messages)).await;
     }
 }

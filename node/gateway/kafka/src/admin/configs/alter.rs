@@ -7,11 +7,11 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse, ApiKey};
 use kontiki_broker::access::{Kind, Right};
 
-use super::changes::{Change, Changes};
+use super::changes::{ConfigChange, SettingChanges};
 use super::{node, resource};
-use crate::admin::placing::Placing;
-use crate::admin::{Refusal, told};
-use crate::api::{Api, Call};
+use crate::admin::placement::Placement;
+use crate::admin::{AdminError, error_fields};
+use crate::api::{Api, RequestContext};
 
 pub(crate) struct AlterConfigs;
 
@@ -19,27 +19,28 @@ impl Api for AlterConfigs {
     const KEY: ApiKey = ApiKey::AlterConfigs;
     const VERSIONS: (i16, i16) = (0, 2);
     type Request = AlterConfigsRequest;
-    type Answer = AlterConfigsResponse;
+    type Response = AlterConfigsResponse;
 
-    async fn call(call: Call, request: AlterConfigsRequest) -> AlterConfigsResponse {
+    async fn handle(call: RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
         let mut responses = Vec::with_capacity(request.resources.len());
-        for wanted in request.resources {
-            let asked = wanted.configs.iter().map(|config| {
-                let change = config.value.as_ref().map_or(Change::Reset, |it| Change::Set(it));
+        for resource in request.resources {
+            let requested = resource.configs.iter().map(|config| {
+                let change =
+                    config.value.as_ref().map_or(ConfigChange::Reset, |it| ConfigChange::Set(it));
                 (config.name.as_str(), change)
             });
-            let alter = Alter {
-                kind: wanted.resource_type,
-                name: &wanted.resource_name,
-                others: Others::Reset,
+            let alter = ConfigAlteration {
+                kind: resource.resource_type,
+                name: &resource.resource_name,
+                unlisted: UnlistedConfigs::Reset,
                 validate_only: request.validate_only,
             };
-            let (code, why) = told(&alter.carry_out(&call, asked.collect()).await);
+            let (code, reason) = error_fields(&alter.apply(&call, requested.collect()).await);
             let response = AlterConfigsResourceResponse::default()
                 .with_error_code(code)
-                .with_error_message(why)
-                .with_resource_type(wanted.resource_type);
-            responses.push(response.with_resource_name(wanted.resource_name));
+                .with_error_message(reason)
+                .with_resource_type(resource.resource_type);
+            responses.push(response.with_resource_name(resource.resource_name));
         }
         AlterConfigsResponse::default()
             .with_throttle_time_ms(call.throttle_ms)
@@ -49,72 +50,81 @@ impl Api for AlterConfigs {
 
 /// Treatment of the configs that a request does not list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Others {
-    Stay,
+pub(super) enum UnlistedConfigs {
+    Keep,
     Reset,
 }
 
 /// A config change for one topic or broker.
-pub(super) struct Alter<'a> {
+pub(super) struct ConfigAlteration<'a> {
     pub(super) kind: i8,
     pub(super) name: &'a str,
-    pub(super) others: Others,
+    pub(super) unlisted: UnlistedConfigs,
     pub(super) validate_only: bool,
 }
 
-impl Alter<'_> {
-    pub(super) async fn carry_out(
+impl ConfigAlteration<'_> {
+    pub(super) async fn apply(
         &self,
-        call: &Call,
-        asked: Vec<(&str, Change<'_>)>,
-    ) -> Result<(), Refusal> {
-        let count = asked.len();
-        let asked: BTreeMap<&str, Change<'_>> = asked.into_iter().collect();
-        if asked.len() < count {
-            let why = "duplicate config name in the request";
-            return Err(Refusal::new(ResponseError::InvalidRequest, why));
+        call: &RequestContext,
+        requested: Vec<(&str, ConfigChange<'_>)>,
+    ) -> Result<(), AdminError> {
+        let count = requested.len();
+        let requested: BTreeMap<&str, ConfigChange<'_>> = requested.into_iter().collect();
+        if requested.len() < count {
+            let reason = "duplicate config name in the request";
+            return Err(AdminError::new(ResponseError::InvalidRequest, reason));
         }
         match self.kind {
             // Boxed, like every deeply nested future.
-            resource::TOPIC => Box::pin(self.topic(call, asked)).await,
-            resource::NODE => self.node(call, &asked),
+            resource::TOPIC => Box::pin(self.alter_topic(call, requested)).await,
+            resource::NODE => self.alter_broker(call, &requested),
             kind => {
-                let why = format!("resource type {kind} has no configs");
-                Err(Refusal::new(ResponseError::InvalidConfig, why))
+                let reason = format!("resource type {kind} has no configs");
+                Err(AdminError::new(ResponseError::InvalidConfig, reason))
             }
         }
     }
 
-    async fn topic(&self, call: &Call, asked: BTreeMap<&str, Change<'_>>) -> Result<(), Refusal> {
-        let mut changes = Changes::of_topic(asked, Placing::of(&call.session)?.quorum())?;
-        if self.others == Others::Reset {
-            changes.reset_others();
+    async fn alter_topic(
+        &self,
+        call: &RequestContext,
+        requested: BTreeMap<&str, ConfigChange<'_>>,
+    ) -> Result<(), AdminError> {
+        let mut changes =
+            SettingChanges::of_topic(requested, Placement::of(&call.session)?.quorum())?;
+        if self.unlisted == UnlistedConfigs::Reset {
+            changes.reset_unlisted();
         }
         let (set, reset) = (changes.set.clone(), changes.reset.clone());
         // A request without changes is still validated, so that a missing topic is an error.
-        let only = self.validate_only || set.is_empty() && reset.is_empty();
-        let altered = call.session.alter_topic(self.name, set, reset, only).await;
-        altered.map(drop).map_err(|error| changes.refused(&error))
+        let validate_only = self.validate_only || set.is_empty() && reset.is_empty();
+        let altered = call.session.alter_topic(self.name, set, reset, validate_only).await;
+        altered.map(drop).map_err(|error| changes.to_admin_error(&error))
     }
 
     /// Broker configs come from the configuration file, so only no-op changes are accepted.
-    fn node(&self, call: &Call, asked: &BTreeMap<&str, Change<'_>>) -> Result<(), Refusal> {
+    fn alter_broker(
+        &self,
+        call: &RequestContext,
+        requested: &BTreeMap<&str, ConfigChange<'_>>,
+    ) -> Result<(), AdminError> {
         let permitted = call.session.authorize("alter_configs", Right::Alter, Kind::Cluster, "");
-        permitted.map_err(Refusal::of_cluster)?;
+        permitted.map_err(AdminError::of_cluster)?;
         let settings = node::settings(call, self.name)?;
-        for (name, change) in asked {
-            let is_so = match change {
-                Change::Set(value) => {
+        for (name, change) in requested {
+            let is_unchanged = match change {
+                ConfigChange::Set(value) => {
                     settings.iter().any(|one| one.name == *name && one.value == *value)
                 }
-                Change::Reset | Change::Subtract(_) => true,
-                Change::Append(_) => false,
+                ConfigChange::Reset | ConfigChange::Subtract(_) => true,
+                ConfigChange::Append(_) => false,
             };
-            if !is_so {
-                let why = format!(
+            if !is_unchanged {
+                let reason = format!(
                     "cannot alter broker config {name}: change it in the node's configuration file"
                 );
-                return Err(Refusal::new(ResponseError::InvalidConfig, why));
+                return Err(AdminError::new(ResponseError::InvalidConfig, reason));
             }
         }
         Ok(())

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use kafka_protocol::ResponseError;
 use kontiki_broker::{Code, Error, Kind};
 
-use super::table::{self, Meaning, Row, Type};
-use crate::admin::Refusal;
+use super::table::{self, ConfigDefinition, ConfigMapping, ConfigType};
+use crate::admin::AdminError;
 
 /// An operation on one config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::admin) enum Change<'a> {
+pub(in crate::admin) enum ConfigChange<'a> {
     Set(&'a str),
     /// Restores the default.
     Reset,
@@ -22,22 +22,22 @@ pub(in crate::admin) enum Change<'a> {
 
 /// Topic settings to set and to reset, by their Kontiki names.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::admin) struct Changes {
+pub(in crate::admin) struct SettingChanges {
     pub(in crate::admin) set: BTreeMap<String, String>,
     pub(super) reset: Vec<String>,
 }
 
-impl Changes {
+impl SettingChanges {
     /// Translates changes that use Kafka's config names. Values that are already in effect are
     /// ignored; unsupported values are rejected.
     pub(in crate::admin) fn of_topic<'a>(
-        asked: impl IntoIterator<Item = (&'a str, Change<'a>)>,
+        requested: impl IntoIterator<Item = (&'a str, ConfigChange<'a>)>,
         quorum: u32,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, AdminError> {
         let mut changes = Self::default();
-        for (name, change) in asked {
+        for (name, change) in requested {
             let row = table::find(name).ok_or_else(|| {
-                refusal(format!(
+                invalid_config(format!(
                     "unknown topic config {name}: DescribeConfigs lists the valid names"
                 ))
             })?;
@@ -47,53 +47,60 @@ impl Changes {
     }
 
     /// Resets every setting that is not being set.
-    pub(super) fn reset_others(&mut self) {
-        let own = table::TOPIC.iter().filter_map(|row| match row.meaning {
-            Meaning::Own(name, _) => Some(name.to_owned()),
-            Meaning::Always(..) | Meaning::Tunes(_) | Meaning::Quorum => None,
+    pub(super) fn reset_unlisted(&mut self) {
+        let native_name = table::TOPIC.iter().filter_map(|row| match row.mapping {
+            ConfigMapping::Native(name, _) => Some(name.to_owned()),
+            ConfigMapping::Fixed(..) | ConfigMapping::Ignored(_) | ConfigMapping::Quorum => None,
         });
-        self.reset = own.filter(|name| !self.set.contains_key(name)).collect();
+        self.reset = native_name.filter(|name| !self.set.contains_key(name)).collect();
     }
 
-    fn add(&mut self, row: &Row, change: Change<'_>, quorum: u32) -> Result<(), Refusal> {
+    fn add(
+        &mut self,
+        row: &ConfigDefinition,
+        change: ConfigChange<'_>,
+        quorum: u32,
+    ) -> Result<(), AdminError> {
         let value = match change {
-            Change::Set(value) => value.trim(),
-            Change::Reset => {
-                if let Meaning::Own(name, _) = row.meaning {
+            ConfigChange::Set(value) => value.trim(),
+            ConfigChange::Reset => {
+                if let ConfigMapping::Native(name, _) = row.mapping {
                     self.reset.push(name.to_owned());
                 }
                 return Ok(());
             }
-            Change::Append(_) | Change::Subtract(_) if row.kind != Type::List => {
-                return Err(refusal(format!(
+            ConfigChange::Append(_) | ConfigChange::Subtract(_) if row.kind != ConfigType::List => {
+                return Err(invalid_config(format!(
                     "config {} is not a list: use the SET operation",
                     row.name
                 )));
             }
             // Each list config supports exactly one value.
-            Change::Append(value) => return check_item(row, value),
-            Change::Subtract(value) if check_item(row, value).is_err() || value.is_empty() => {
+            ConfigChange::Append(value) => return check_item(row, value),
+            ConfigChange::Subtract(value)
+                if check_item(row, value).is_err() || value.is_empty() =>
+            {
                 return Ok(());
             }
-            Change::Subtract(_) => {
-                return Err(refusal(format!("config {} must not be empty", row.name)));
+            ConfigChange::Subtract(_) => {
+                return Err(invalid_config(format!("config {} must not be empty", row.name)));
             }
         };
-        if !row.kind.fits(value) {
-            return Err(refusal(format!(
+        if !row.kind.accepts(value) {
+            return Err(invalid_config(format!(
                 "invalid value for config {}={value}: expected type {:?}",
                 row.name, row.kind
             )));
         }
-        match row.meaning {
-            Meaning::Own(name, words) => {
-                self.set.insert(name.to_owned(), own(row, words, value)?);
+        match row.mapping {
+            ConfigMapping::Native(name, value_map) => {
+                self.set.insert(name.to_owned(), translate_value(row, value_map, value)?);
                 Ok(())
             }
-            Meaning::Always(..) => check_item(row, value),
-            Meaning::Tunes(_) => Ok(()),
-            Meaning::Quorum if (1..=quorum).contains(&value.parse().unwrap_or(0)) => Ok(()),
-            Meaning::Quorum => Err(refusal(format!(
+            ConfigMapping::Fixed(..) => check_item(row, value),
+            ConfigMapping::Ignored(_) => Ok(()),
+            ConfigMapping::Quorum if (1..=quorum).contains(&value.parse().unwrap_or(0)) => Ok(()),
+            ConfigMapping::Quorum => Err(invalid_config(format!(
                 "{}={value} is not supported: writes are acknowledged once stored on {quorum} \
                  replicas",
                 row.name
@@ -103,33 +110,40 @@ impl Changes {
 
     /// Converts the broker's rejection of these changes into a Kafka error that uses Kafka's config
     /// names.
-    pub(in crate::admin) fn refused(&self, error: &Error) -> Refusal {
+    pub(in crate::admin) fn to_admin_error(&self, error: &Error) -> AdminError {
         if error.kind != Kind::Invalid || error.code == Code::NOT_A_TOPIC {
-            return Refusal::of_topic(error.clone());
+            return AdminError::of_topic(error.clone());
         }
-        let mut why = error.to_string();
+        let mut reason = error.to_string();
         for row in table::TOPIC {
-            if let Meaning::Own(name, _) = row.meaning {
-                why = why.replace(&format!("setting {name} "), &format!("setting {} ", row.name));
+            if let ConfigMapping::Native(name, _) = row.mapping {
+                reason =
+                    reason.replace(&format!("setting {name} "), &format!("setting {} ", row.name));
             }
         }
-        refusal(why)
+        invalid_config(reason)
     }
 }
 
 /// Translates a Kafka config value into the value of the Kontiki setting.
-fn own(row: &Row, words: &[(&str, &str)], value: &str) -> Result<String, Refusal> {
-    let word = words.iter().find(|(word, _)| *word == value);
+fn translate_value(
+    row: &ConfigDefinition,
+    value_map: &[(&str, &str)],
+    value: &str,
+) -> Result<String, AdminError> {
+    let word = value_map.iter().find(|(word, _)| *word == value);
     match word {
         Some((_, word)) => Ok((*word).to_owned()),
-        None if words.is_empty() || !matches!(row.kind, Type::String | Type::List) => {
+        None if value_map.is_empty()
+            || !matches!(row.kind, ConfigType::String | ConfigType::List) =>
+        {
             Ok(value.to_owned())
         }
         None => {
-            let offered: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-            let offered = offered.join(", ");
-            Err(refusal(format!(
-                "{}={value} is not supported (supported values: {offered})",
+            let supported: Vec<&str> = value_map.iter().map(|(word, _)| *word).collect();
+            let supported = supported.join(", ");
+            Err(invalid_config(format!(
+                "{}={value} is not supported (supported values: {supported})",
                 row.name
             )))
         }
@@ -137,29 +151,29 @@ fn own(row: &Row, words: &[(&str, &str)], value: &str) -> Result<String, Refusal
 }
 
 /// Checks a value against the config's fixed value or its allowed list items.
-fn check_item(row: &Row, value: &str) -> Result<(), Refusal> {
-    match row.meaning {
-        Meaning::Always(only, _) if only.eq_ignore_ascii_case(value) => Ok(()),
-        Meaning::Always(_, why) => {
-            Err(refusal(format!("{}={value} is not supported: {why}", row.name)))
+fn check_item(row: &ConfigDefinition, value: &str) -> Result<(), AdminError> {
+    match row.mapping {
+        ConfigMapping::Fixed(only, _) if only.eq_ignore_ascii_case(value) => Ok(()),
+        ConfigMapping::Fixed(_, reason) => {
+            Err(invalid_config(format!("{}={value} is not supported: {reason}", row.name)))
         }
-        Meaning::Own(_, words) => own(row, words, value).map(drop),
-        Meaning::Tunes(_) | Meaning::Quorum => Ok(()),
+        ConfigMapping::Native(_, value_map) => translate_value(row, value_map, value).map(drop),
+        ConfigMapping::Ignored(_) | ConfigMapping::Quorum => Ok(()),
     }
 }
 
-fn refusal(why: String) -> Refusal {
-    Refusal::new(ResponseError::InvalidConfig, why)
+fn invalid_config(reason: String) -> AdminError {
+    AdminError::new(ResponseError::InvalidConfig, reason)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(name: &str, change: Change<'_>) -> Result<Changes, String> {
-        Changes::of_topic([(name, change)], 2).map_err(|refusal| {
-            assert_eq!(refusal.code, ResponseError::InvalidConfig);
-            refusal.why
+    fn read(name: &str, change: ConfigChange<'_>) -> Result<SettingChanges, String> {
+        SettingChanges::of_topic([(name, change)], 2).map_err(|rejection| {
+            assert_eq!(rejection.code, ResponseError::InvalidConfig);
+            rejection.message
         })
     }
 
@@ -178,17 +192,17 @@ mod tests {
             ("message.timestamp.after.max.ms", "5", "timestamp_ahead_ms_max", "5"),
             ("kontiki.durability", "leader", "durability", "leader"),
         ];
-        for (name, value, own, translated) in rows {
-            let changes = read(name, Change::Set(value)).expect("the change is valid");
-            let set = BTreeMap::from([(own.to_owned(), translated.to_owned())]);
-            assert_eq!(changes, Changes { set, reset: Vec::new() });
+        for (name, value, native_name, translated) in rows {
+            let changes = read(name, ConfigChange::Set(value)).expect("the change is valid");
+            let set = BTreeMap::from([(native_name.to_owned(), translated.to_owned())]);
+            assert_eq!(changes, SettingChanges { set, reset: Vec::new() });
         }
-        let reset = read("retention.ms", Change::Reset).expect("the change is valid").reset;
+        let reset = read("retention.ms", ConfigChange::Reset).expect("the change is valid").reset;
         assert_eq!(reset, ["retention_ms"]);
     }
 
     #[test]
-    fn who_asks_for_what_is_so_anyway_changes_nothing() {
+    fn values_already_in_effect_change_nothing() {
         for (name, value) in [
             ("min.insync.replicas", "1"),
             ("min.insync.replicas", "2"),
@@ -197,38 +211,42 @@ mod tests {
             ("preallocate", "true"),
             ("remote.storage.enable", "false"),
         ] {
-            assert_eq!(read(name, Change::Set(value)), Ok(Changes::default()), "{name}={value}");
+            assert_eq!(
+                read(name, ConfigChange::Set(value)),
+                Ok(SettingChanges::default()),
+                "{name}={value}"
+            );
         }
-        for change in [Change::Append("delete"), Change::Subtract("compact")] {
-            assert_eq!(read("cleanup.policy", change), Ok(Changes::default()));
+        for change in [ConfigChange::Append("delete"), ConfigChange::Subtract("compact")] {
+            assert_eq!(read("cleanup.policy", change), Ok(SettingChanges::default()));
         }
         let throttled = "leader.replication.throttled.replicas";
-        assert_eq!(read(throttled, Change::Subtract("0:1")), Ok(Changes::default()));
+        assert_eq!(read(throttled, ConfigChange::Subtract("0:1")), Ok(SettingChanges::default()));
     }
 
     #[test]
-    fn what_there_is_not_is_refused_with_a_reason() {
-        for (name, change, why) in [
+    fn unsupported_changes_are_rejected_with_a_reason() {
+        for (name, change, reason) in [
             (
                 "cleanup.policy",
-                Change::Set("compact"),
+                ConfigChange::Set("compact"),
                 "is not supported (supported values: delete)",
             ),
             (
                 "cleanup.policy",
-                Change::Append("compact"),
+                ConfigChange::Append("compact"),
                 "is not supported (supported values: delete)",
             ),
-            ("cleanup.policy", Change::Subtract("delete"), "must not be empty"),
-            ("min.insync.replicas", Change::Set("3"), "once stored on 2 replicas"),
-            ("unclean.leader.election.enable", Change::Set("true"), "never elected leader"),
-            ("leader.replication.throttled.replicas", Change::Append("0:1"), "not throttled"),
-            ("segment.bytes", Change::Set("much"), "type Int"),
-            ("retention.ms", Change::Append("1"), "is not a list"),
-            ("retention", Change::Reset, "unknown topic config"),
+            ("cleanup.policy", ConfigChange::Subtract("delete"), "must not be empty"),
+            ("min.insync.replicas", ConfigChange::Set("3"), "once stored on 2 replicas"),
+            ("unclean.leader.election.enable", ConfigChange::Set("true"), "never elected leader"),
+            ("leader.replication.throttled.replicas", ConfigChange::Append("0:1"), "not throttled"),
+            ("segment.bytes", ConfigChange::Set("much"), "type Int"),
+            ("retention.ms", ConfigChange::Append("1"), "is not a list"),
+            ("retention", ConfigChange::Reset, "unknown topic config"),
         ] {
-            let refused = read(name, change).expect_err("the change is invalid");
-            assert!(refused.contains(why), "{refused}");
+            let message = read(name, change).expect_err("the change is invalid");
+            assert!(message.contains(reason), "{message}");
         }
     }
 }

@@ -5,12 +5,12 @@
 //! configuration file and are read-only.
 
 pub(super) mod alter;
-pub(super) mod alter_some;
 pub(super) mod changes;
 pub(super) mod describe;
+pub(super) mod entry;
+pub(super) mod incremental_alter;
 pub(super) mod list;
 mod node;
-pub(super) mod shown;
 mod table;
 
 /// Kafka's config resource type codes.

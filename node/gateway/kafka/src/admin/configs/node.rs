@@ -3,109 +3,132 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
-use kontiki_broker::metadata::Which;
+use kontiki_broker::metadata::TopicSelector;
 use kontiki_broker::options::GroupOptions;
 use kontiki_broker::topics::settings;
 
-use super::shown::{self, Shown, Source};
-use super::table::Type;
+use super::entry::{self, ConfigEntry, ConfigSource};
+use super::table::ConfigType;
 use crate::Options;
-use crate::admin::Refusal;
-use crate::admin::placing::Placing;
-use crate::api::Call;
+use crate::admin::AdminError;
+use crate::admin::placement::Placement;
+use crate::api::RequestContext;
 
 /// Returns the configs of the broker whose ID is `name`. An empty name means the cluster-wide
 /// dynamic defaults, which cannot be set and are always empty.
 ///
 /// Clients send this request to the broker in question. If all nodes share one address, another
 /// node may respond with its own configuration.
-pub(super) fn settings(call: &Call, name: &str) -> Result<Vec<Shown>, Refusal> {
-    let options = call.session.node_options().map_err(Refusal::of_cluster)?;
+pub(super) fn settings(call: &RequestContext, name: &str) -> Result<Vec<ConfigEntry>, AdminError> {
+    let options = call.session.node_options().map_err(AdminError::of_cluster)?;
     if name.is_empty() {
         return Ok(Vec::new());
     }
-    let found = call.session.metadata(Which::Named(Vec::new())).map_err(Refusal::of_cluster)?;
+    let found =
+        call.session.metadata(TopicSelector::ByName(Vec::new())).map_err(AdminError::of_cluster)?;
     let node = found.nodes.into_iter().find(|node| node.node.to_string() == name);
     let node = node.ok_or_else(|| {
-        let why = format!("broker {name} does not exist: DescribeCluster lists the brokers");
-        Refusal::new(ResponseError::InvalidRequest, why)
+        let reason = format!("broker {name} does not exist: DescribeCluster lists the brokers");
+        AdminError::new(ResponseError::InvalidRequest, reason)
     })?;
-    let placing = Placing::of(&call.session)?;
+    let placement = Placement::of(&call.session)?;
     let address = format!("PLAINTEXT://{}", node.client_address);
     let mut all = vec![
-        of_node("broker.id", Type::Int, name),
-        of_node("node.id", Type::Int, name),
-        of_node("advertised.listeners", Type::String, &address),
-        of_node("broker.rack", Type::String, node.rack.as_deref().unwrap_or_default()),
-        of_node("default.replication.factor", Type::Int, &placing.replicas.to_string()),
-        always("auto.leader.rebalance.enable", "true"),
-        always("delete.topic.enable", "true"),
+        static_config("broker.id", ConfigType::Int, name),
+        static_config("node.id", ConfigType::Int, name),
+        static_config("advertised.listeners", ConfigType::String, &address),
+        static_config("broker.rack", ConfigType::String, node.rack.as_deref().unwrap_or_default()),
+        static_config(
+            "default.replication.factor",
+            ConfigType::Int,
+            &placement.replicas.to_string(),
+        ),
+        fixed_config("auto.leader.rebalance.enable", "true"),
+        fixed_config("delete.topic.enable", "true"),
     ];
-    all.extend(of_gateway(&call.options));
-    all.extend(of_groups(&options.groups));
-    all.extend(of_topics(placing.quorum())?);
+    all.extend(gateway_configs(&call.options));
+    all.extend(group_configs(&options.groups));
+    all.extend(topic_defaults(placement.quorum())?);
     all.sort_unstable_by_key(|one| one.name);
     Ok(all)
 }
 
-fn of_node(name: &'static str, kind: Type, value: &str) -> Shown {
-    one(name, kind, value.to_owned(), None)
+fn static_config(name: &'static str, kind: ConfigType, value: &str) -> ConfigEntry {
+    config_entry(name, kind, value.to_owned(), None)
 }
 
-fn always(name: &'static str, value: &str) -> Shown {
-    one(name, Type::Boolean, value.to_owned(), Some(value.to_owned()))
+fn fixed_config(name: &'static str, value: &str) -> ConfigEntry {
+    config_entry(name, ConfigType::Boolean, value.to_owned(), Some(value.to_owned()))
 }
 
 /// Builds a broker config entry, with an optional default.
-fn one(name: &'static str, kind: Type, value: String, default: Option<String>) -> Shown {
-    let source = if default.as_ref() == Some(&value) { Source::Default } else { Source::Node };
+fn config_entry(
+    name: &'static str,
+    kind: ConfigType,
+    value: String,
+    default: Option<String>,
+) -> ConfigEntry {
+    let source =
+        if default.as_ref() == Some(&value) { ConfigSource::Default } else { ConfigSource::Node };
     let about = "Set in the node's configuration.";
-    Shown { name, source, default: (name, default.unwrap_or_default()), value, kind, about }
+    ConfigEntry {
+        name,
+        source,
+        default: (name, default.unwrap_or_default()),
+        value,
+        kind,
+        documentation: about,
+    }
 }
 
-fn of_gateway(options: &Options) -> Vec<Shown> {
+fn gateway_configs(options: &Options) -> Vec<ConfigEntry> {
     let rows = |options: &Options| {
         [
-            ("auto.create.topics.enable", Type::Boolean, options.create_topics.to_string()),
-            ("num.partitions", Type::Int, options.partitions.to_string()),
-            ("socket.request.max.bytes", Type::Int, options.produce_bytes_max.to_string()),
-            ("connections.max.idle.ms", Type::Long, options.idle_ms.to_string()),
+            ("auto.create.topics.enable", ConfigType::Boolean, options.create_topics.to_string()),
+            ("num.partitions", ConfigType::Int, options.partitions.to_string()),
+            ("socket.request.max.bytes", ConfigType::Int, options.produce_bytes_max.to_string()),
+            ("connections.max.idle.ms", ConfigType::Long, options.idle_ms.to_string()),
         ]
     };
     with_defaults(rows(options), rows(&Options::default()))
 }
 
-fn of_groups(options: &GroupOptions) -> Vec<Shown> {
+fn group_configs(options: &GroupOptions) -> Vec<ConfigEntry> {
     const MINUTE_MS: i64 = 60_000;
     let rows = |options: &GroupOptions| {
         let minutes = options.retention_ms / MINUTE_MS;
         [
-            ("group.consumer.session.timeout.ms", Type::Int, options.session_ms.to_string()),
-            ("group.initial.rebalance.delay.ms", Type::Int, options.first_wait_ms.to_string()),
-            ("group.max.session.timeout.ms", Type::Int, options.session_max_ms.to_string()),
-            ("group.max.size", Type::Int, options.members_max.to_string()),
-            ("group.min.session.timeout.ms", Type::Int, options.session_min_ms.to_string()),
-            ("offsets.retention.minutes", Type::Int, minutes.to_string()),
+            ("group.consumer.session.timeout.ms", ConfigType::Int, options.session_ms.to_string()),
+            (
+                "group.initial.rebalance.delay.ms",
+                ConfigType::Int,
+                options.first_wait_ms.to_string(),
+            ),
+            ("group.max.session.timeout.ms", ConfigType::Int, options.session_max_ms.to_string()),
+            ("group.max.size", ConfigType::Int, options.members_max.to_string()),
+            ("group.min.session.timeout.ms", ConfigType::Int, options.session_min_ms.to_string()),
+            ("offsets.retention.minutes", ConfigType::Int, minutes.to_string()),
         ]
     };
     with_defaults(rows(options), rows(&GroupOptions::default()))
 }
 
 fn with_defaults<const N: usize>(
-    rows: [(&'static str, Type, String); N],
-    defaults: [(&'static str, Type, String); N],
-) -> Vec<Shown> {
+    rows: [(&'static str, ConfigType, String); N],
+    defaults: [(&'static str, ConfigType, String); N],
+) -> Vec<ConfigEntry> {
     let rows = rows.into_iter().zip(defaults);
-    rows.map(|((name, kind, value), (.., default))| one(name, kind, value, Some(default))).collect()
+    rows.map(|((name, kind, value), (.., default))| config_entry(name, kind, value, Some(default)))
+        .collect()
 }
 
 /// Returns the topic defaults under their broker config names.
-fn of_topics(quorum: u32) -> Result<Vec<Shown>, Refusal> {
-    let defaults = settings::with(&BTreeMap::new()).map_err(Refusal::of_cluster)?;
-    let named = shown::of_topic(&defaults, quorum).into_iter().filter(|one| {
+fn topic_defaults(quorum: u32) -> Result<Vec<ConfigEntry>, AdminError> {
+    let defaults = settings::resolve(&BTreeMap::new()).map_err(AdminError::of_cluster)?;
+    let named = entry::of_topic(&defaults, quorum).into_iter().filter(|one| {
         let (default, _) = one.default;
         default != one.name || default == "min.insync.replicas"
     });
-    let of_node = |one: Shown| Shown { name: one.default.0, ..one };
+    let of_node = |one: ConfigEntry| ConfigEntry { name: one.default.0, ..one };
     Ok(named.map(of_node).collect())
 }

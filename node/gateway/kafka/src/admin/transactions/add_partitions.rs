@@ -6,8 +6,8 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ApiKey};
 
-use super::refused;
-use crate::api::{Api, Call};
+use super::unsupported_code;
+use crate::api::{Api, RequestContext};
 
 pub(crate) struct AddPartitionsToTxn;
 
@@ -15,19 +15,24 @@ impl Api for AddPartitionsToTxn {
     const KEY: ApiKey = ApiKey::AddPartitionsToTxn;
     const VERSIONS: (i16, i16) = (0, 5);
     type Request = AddPartitionsToTxnRequest;
-    type Answer = AddPartitionsToTxnResponse;
+    type Response = AddPartitionsToTxnResponse;
 
-    async fn call(call: Call, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
-        let answer = AddPartitionsToTxnResponse::default().with_throttle_time_ms(call.throttle_ms);
+    async fn handle(
+        call: RequestContext,
+        request: AddPartitionsToTxnRequest,
+    ) -> AddPartitionsToTxnResponse {
+        let response =
+            AddPartitionsToTxnResponse::default().with_throttle_time_ms(call.throttle_ms);
         if call.version <= 3 {
-            return answer.with_results_by_topic_v3_and_below(topics(request.v3_and_below_topics));
+            return response
+                .with_results_by_topic_v3_and_below(topics(request.v3_and_below_topics));
         }
         let transactions = request.transactions.into_iter().map(|transaction| {
             AddPartitionsToTxnResult::default()
                 .with_transactional_id(transaction.transactional_id)
                 .with_topic_results(topics(transaction.topics))
         });
-        answer.with_results_by_transaction(transactions.collect())
+        response.with_results_by_transaction(transactions.collect())
     }
 }
 
@@ -36,7 +41,7 @@ fn topics(topics: Vec<AddPartitionsToTxnTopic>) -> Vec<AddPartitionsToTxnTopicRe
         let partitions = topic.partitions.into_iter().map(|partition| {
             AddPartitionsToTxnPartitionResult::default()
                 .with_partition_index(partition)
-                .with_partition_error_code(refused())
+                .with_partition_error_code(unsupported_code())
         });
         AddPartitionsToTxnTopicResult::default()
             .with_name(topic.name)

@@ -5,8 +5,8 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 };
 use kafka_protocol::messages::{ApiKey, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::refused;
-use crate::api::{Api, Call};
+use super::unsupported_code;
+use crate::api::{Api, RequestContext};
 
 pub(crate) struct TxnOffsetCommit;
 
@@ -14,14 +14,17 @@ impl Api for TxnOffsetCommit {
     const KEY: ApiKey = ApiKey::TxnOffsetCommit;
     const VERSIONS: (i16, i16) = (0, 5);
     type Request = TxnOffsetCommitRequest;
-    type Answer = TxnOffsetCommitResponse;
+    type Response = TxnOffsetCommitResponse;
 
-    async fn call(call: Call, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+    async fn handle(
+        call: RequestContext,
+        request: TxnOffsetCommitRequest,
+    ) -> TxnOffsetCommitResponse {
         let topics = request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
                 TxnOffsetCommitResponsePartition::default()
                     .with_partition_index(partition.partition_index)
-                    .with_error_code(refused())
+                    .with_error_code(unsupported_code())
             });
             let partitions = partitions.collect();
             TxnOffsetCommitResponseTopic::default()

@@ -4,7 +4,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use kafka_protocol::messages::{ApiKey, DescribeTransactionsRequest, DescribeTransactionsResponse};
 
-use crate::api::{Api, Call};
+use crate::api::{Api, RequestContext};
 
 pub(crate) struct DescribeTransactions;
 
@@ -12,10 +12,10 @@ impl Api for DescribeTransactions {
     const KEY: ApiKey = ApiKey::DescribeTransactions;
     const VERSIONS: (i16, i16) = (0, 0);
     type Request = DescribeTransactionsRequest;
-    type Answer = DescribeTransactionsResponse;
+    type Response = DescribeTransactionsResponse;
 
-    async fn call(
-        call: Call,
+    async fn handle(
+        call: RequestContext,
         request: DescribeTransactionsRequest,
     ) -> DescribeTransactionsResponse {
         let unknown = request.transactional_ids.into_iter().map(|id| {

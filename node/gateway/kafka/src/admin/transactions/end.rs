@@ -2,8 +2,8 @@
 
 use kafka_protocol::messages::{ApiKey, EndTxnRequest, EndTxnResponse};
 
-use super::refused;
-use crate::api::{Api, Call};
+use super::unsupported_code;
+use crate::api::{Api, RequestContext};
 
 pub(crate) struct EndTxn;
 
@@ -11,9 +11,11 @@ impl Api for EndTxn {
     const KEY: ApiKey = ApiKey::EndTxn;
     const VERSIONS: (i16, i16) = (0, 5);
     type Request = EndTxnRequest;
-    type Answer = EndTxnResponse;
+    type Response = EndTxnResponse;
 
-    async fn call(call: Call, _: EndTxnRequest) -> EndTxnResponse {
-        EndTxnResponse::default().with_throttle_time_ms(call.throttle_ms).with_error_code(refused())
+    async fn handle(call: RequestContext, _: EndTxnRequest) -> EndTxnResponse {
+        EndTxnResponse::default()
+            .with_throttle_time_ms(call.throttle_ms)
+            .with_error_code(unsupported_code())
     }
 }

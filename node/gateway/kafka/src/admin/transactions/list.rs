@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::{ApiKey, ListTransactionsRequest, ListTransactionsResponse};
 
-use crate::api::{Api, Call};
+use crate::api::{Api, RequestContext};
 
 /// Kafka's transaction states.
 const STATES: [&str; 8] = [
@@ -22,9 +22,12 @@ impl Api for ListTransactions {
     const KEY: ApiKey = ApiKey::ListTransactions;
     const VERSIONS: (i16, i16) = (0, 2);
     type Request = ListTransactionsRequest;
-    type Answer = ListTransactionsResponse;
+    type Response = ListTransactionsResponse;
 
-    async fn call(call: Call, request: ListTransactionsRequest) -> ListTransactionsResponse {
+    async fn handle(
+        call: RequestContext,
+        request: ListTransactionsRequest,
+    ) -> ListTransactionsResponse {
         let mut unknown = request.state_filters;
         unknown.retain(|state| !STATES.contains(&state.as_str()));
         ListTransactionsResponse::default()

@@ -11,6 +11,6 @@ pub(super) mod end;
 pub(super) mod list;
 
 /// Returns the error code for transactional requests.
-fn refused() -> i16 {
+fn unsupported_code() -> i16 {
     crate::error::NO_TRANSACTIONS.code()
 }

@@ -77,10 +77,10 @@ messages! {
 pub fn feature_level_unsupported(
     node: &NodeId,
     level: &FeatureLevel,
-    speaks: &FeatureRange,
+    supported: &FeatureRange,
     f: &mut fmt::Formatter<'_>,
 ) -> fmt::Result {
-    let FeatureRange { oldest, newest } = speaks;
+    let FeatureRange { oldest, newest } = supported;
     write!(
         f,
         "node {node} supports feature levels {oldest} to {newest}, but not level {level}: run a \

@@ -1,0 +1,209 @@
+//! Applies assignment changes to a group consumer and starts fetching its partitions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_proto::v1;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+use v1::ErrorKind;
+use v1::list_offsets_request::query::At;
+
+use super::{Begin, GroupConsumer, GroupEvent};
+use crate::consumer::{FetchFailure, PartitionKey, offsets};
+use crate::{Error, Fetched, Position};
+
+/// The API's limit on the number of partitions in an offset lookup.
+const LOOKUP_PARTITIONS_MAX: usize = 1_024;
+/// Delay before a partition that failed is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The state of a partition that is assigned to this member.
+#[derive(Debug, Default)]
+pub(super) struct AssignedPartition {
+    /// The next offset to read; `None` until it is looked up.
+    pub(super) next: Option<u64>,
+    pub(super) paused: bool,
+    /// Whether the inner consumer is fetching the partition.
+    open: bool,
+    /// Whether the partition will be released when the application requests the next event.
+    revoked: bool,
+}
+
+impl GroupConsumer {
+    /// Marks the records returned last as processed.
+    pub(super) fn mark_processed(&mut self) {
+        if let Some((key, next)) = self.last_returned.take() {
+            self.store_offset(key, next);
+        }
+    }
+
+    pub(super) fn store_offset(&mut self, key: PartitionKey, offset: u64) {
+        match self.options.commit_ms {
+            0 => drop(self.processed.insert(key, offset)),
+            _ => self.shared.store_offset(key, offset),
+        }
+    }
+
+    /// Applies the latest assignment and returns the resulting event, if any.
+    pub(super) async fn apply_assignment(&mut self) -> Result<Option<GroupEvent>, Error> {
+        let assignment = self.assignments.borrow().clone();
+        if assignment.version == self.applied_version {
+            return Ok(None);
+        }
+        let lost = assignment.incarnation != self.incarnation;
+        let is_removed = |(key, partition): &(&PartitionKey, &AssignedPartition)| {
+            !partition.revoked && (lost || !assignment.partitions.contains_key(*key))
+        };
+        let removed: Vec<PartitionKey> =
+            self.partitions.iter().filter(is_removed).map(|(key, _)| key.clone()).collect();
+        for key in &removed {
+            self.stop_fetching(key).await?;
+        }
+        self.incarnation = assignment.incarnation;
+        if lost && !removed.is_empty() {
+            self.partitions.clear();
+            self.processed.clear();
+            return Ok(Some(GroupEvent::Lost(removed)));
+        }
+        if !removed.is_empty() {
+            let revoked = |key: &PartitionKey| {
+                self.partitions.get_mut(key).map(|partition| partition.revoked = true)
+            };
+            removed.iter().map(revoked).for_each(drop);
+            return Ok(Some(GroupEvent::Revoked(removed)));
+        }
+        // The application has finished with the revoked partitions.
+        self.partitions.retain(|_, partition| !partition.revoked);
+        self.processed.retain(|key, _| self.partitions.contains_key(key));
+        self.applied_version = assignment.version;
+        self.shared.update(|state| state.applied_version = assignment.version);
+        let new =
+            assignment.partitions.iter().filter(|(key, _)| !self.partitions.contains_key(*key));
+        let new: Vec<(PartitionKey, Option<u64>)> =
+            new.map(|(key, next)| (key.clone(), *next)).collect();
+        for (key, next) in &new {
+            self.partitions.insert(
+                key.clone(),
+                AssignedPartition { next: *next, ..AssignedPartition::default() },
+            );
+            self.to_open.push(key.clone());
+        }
+        let assigned: Vec<PartitionKey> = new.into_iter().map(|(key, _)| key).collect();
+        Ok((!assigned.is_empty()).then_some(GroupEvent::Assigned(assigned)))
+    }
+
+    /// Starts fetching newly assigned, resumed and repositioned partitions. Unknown start offsets
+    /// are looked up in the background.
+    pub(super) async fn start_fetching(&mut self) -> Result<(), Error> {
+        while let Some(key) = self.to_open.last() {
+            match self.partitions.get_mut(key) {
+                Some(partition) if partition.open || partition.paused || partition.revoked => {}
+                Some(AssignedPartition { next: None, .. }) => self.to_look_up.push(key.clone()),
+                Some(partition @ AssignedPartition { next: Some(_), .. }) => {
+                    let from = Position::Offset(partition.next.unwrap_or_default());
+                    self.consumer.assign(&key.0, key.1, from).await?;
+                    partition.open = true;
+                }
+                None => {}
+            }
+            self.to_open.pop();
+        }
+        if self.lookup.is_none() && !self.to_look_up.is_empty() {
+            let count = self.to_look_up.len().min(LOOKUP_PARTITIONS_MAX);
+            let keys: Vec<PartitionKey> = self.to_look_up.drain(..count).collect();
+            let at = match self.options.begin {
+                Begin::Earliest => At::Earliest(true),
+                Begin::Latest => At::Latest(true),
+            };
+            let client = self.client.clone();
+            let find = async move { offsets::find_all(&client, keys, at).await };
+            self.lookup = Some(tokio::spawn(find));
+        }
+        Ok(())
+    }
+
+    /// Applies looked-up start offsets and commits them immediately, so that the next owner of a
+    /// partition starts at the same offset.
+    pub(super) fn apply_start_offsets(
+        &mut self,
+        offsets: Vec<(PartitionKey, Result<u64, Error>)>,
+    ) -> Result<(), Error> {
+        let mut result = Ok(());
+        for (key, offset) in offsets {
+            let Some(partition) =
+                self.partitions.get_mut(&key).filter(|partition| partition.next.is_none())
+            else {
+                continue;
+            };
+            match offset {
+                Ok(offset) => {
+                    partition.next = Some(offset);
+                    self.to_open.push(key.clone());
+                    self.shared.update(|state| {
+                        state.pending.entry(key).or_insert(offset.into());
+                        state.urgent = true;
+                    });
+                }
+                Err(error) => result = self.schedule_retry(key, error),
+            }
+        }
+        result
+    }
+
+    /// Schedules a retry of a partition that failed, and returns the error unless it is transient.
+    /// NOT_FOUND counts as transient: the topic is either new or about to be unassigned.
+    fn schedule_retry(&mut self, key: PartitionKey, error: Error) -> Result<(), Error> {
+        tracing::debug!(topic = %key.0, partition = key.1, %error, "failed to read partition; \
+             retrying");
+        if self.retries.0.is_empty() {
+            self.retries.1 = Instant::now() + RETRY_DELAY;
+        }
+        self.retries.0.push(key);
+        let is_transient = error.is_retriable() || error.kind == ErrorKind::NotFound;
+        if is_transient { Ok(()) } else { Err(error) }
+    }
+
+    pub(super) fn handle_fetch(
+        &mut self,
+        result: Result<Fetched, FetchFailure>,
+    ) -> Result<Option<Fetched>, Error> {
+        let fetched = match result {
+            Ok(fetched) => fetched,
+            Err(FetchFailure { key: Some(key), is_final: true, error }) => {
+                self.partitions.entry(key.clone()).and_modify(|partition| partition.open = false);
+                return self.schedule_retry(key, error).map(|()| None);
+            }
+            Err(FetchFailure { error, .. }) => return Err(error),
+        };
+        let key = (Arc::clone(&fetched.topic), fetched.partition);
+        let Some(partition) = self.partitions.get_mut(&key) else { return Ok(None) };
+        partition.next = Some(fetched.next_offset);
+        self.last_returned = Some((key, fetched.next_offset));
+        if fetched.records.is_empty() {
+            self.mark_processed();
+            return Ok(None);
+        }
+        Ok(Some(fetched))
+    }
+
+    pub(super) async fn stop_fetching(&mut self, key: &PartitionKey) -> Result<(), Error> {
+        self.consumer.unassign(&key.0, key.1).await?;
+        if let Some(partition) = self.partitions.get_mut(key) {
+            partition.open = false;
+        }
+        Ok(())
+    }
+}
+
+/// Waits for the offset lookup task. Never completes if there is none.
+pub(super) async fn join_lookup<T>(lookup: &mut Option<JoinHandle<T>>) -> T {
+    if let Some(task) = lookup {
+        let offsets = task.await;
+        *lookup = None;
+        if let Ok(offsets) = offsets {
+            return offsets;
+        }
+    }
+    std::future::pending().await
+}

@@ -1,0 +1,135 @@
+//! This node's activity report: its traffic, and the contents of the shards that it leads.
+
+use std::sync::Arc;
+
+use kontiki_proto::node::ActivityPart;
+use kontiki_proto::node::activity_part::{Partition, Queue, Subscription, Traffic};
+use kontiki_raft::Shard;
+use kontiki_shards::wire::QueueCounts;
+use kontiki_state::partition::read as rows;
+use kontiki_storage::Error;
+use kontiki_storage::id::PartitionId;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use crate::services::Services;
+
+/// Partitions read per page.
+const PAGE_SIZE: usize = 250;
+/// Topics per part of the report.
+const TOPICS_PER_PART: usize = 1_000;
+/// Report parts buffered for the receiver.
+const BUFFERED_PARTS: usize = 4;
+
+/// Streams this node's report in parts, until it is complete or the receiver is dropped.
+pub(crate) fn stream_report(services: &Arc<Services>) -> mpsc::Receiver<ActivityPart> {
+    let (parts, receiver) = mpsc::channel(BUFFERED_PARTS);
+    let services = Arc::clone(services);
+    tokio::spawn(async move {
+        // An error only means that the receiver was dropped.
+        let _ = send_report(&services, &parts).await;
+    });
+    receiver
+}
+
+type SendResult = Result<(), mpsc::error::SendError<ActivityPart>>;
+
+/// Microseconds elapsed since `since`.
+fn busy_us(since: Instant) -> u32 {
+    u32::try_from(since.elapsed().as_micros()).unwrap_or(u32::MAX)
+}
+
+async fn send_report(services: &Services, parts: &mpsc::Sender<ActivityPart>) -> SendResult {
+    let started = Instant::now();
+    let lag = services.log.subscription_lags().into_iter().map(|(id, lag)| Subscription {
+        subscription: id.0,
+        records: lag.records,
+        oldest_ms: lag.oldest_ms.unwrap_or(0),
+    });
+    let (subscriptions, attached) = (lag.collect(), services.log.attached());
+    let traffic = traffic(services);
+    let busy_us = self::busy_us(started);
+    parts.send(ActivityPart { subscriptions, attached, busy_us, ..Default::default() }).await?;
+    for chunk in traffic.chunks(TOPICS_PER_PART) {
+        parts.send(ActivityPart { traffic: chunk.to_vec(), ..ActivityPart::default() }).await?;
+    }
+    for shard in services.node.led_shards() {
+        let mut after = None;
+        loop {
+            let started = Instant::now();
+            let (partitions, last) = match read_page(services, &shard, after) {
+                Ok(page) => page,
+                Err(error) => {
+                    tracing::debug!(shard = %shard.id(), %error, "failed to read partitions");
+                    break;
+                }
+            };
+            let busy_us = self::busy_us(started);
+            parts.send(ActivityPart { partitions, busy_us, ..Default::default() }).await?;
+            if last.is_none() {
+                break;
+            }
+            after = last;
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(())
+}
+
+fn traffic(services: &Services) -> Vec<Traffic> {
+    let topics = services.log.traffic();
+    let mut all: Vec<Traffic> = services.node.catalog.read(|catalog| {
+        let known = topics.into_iter().filter_map(|(name, counters)| {
+            Some(Traffic {
+                topic: catalog.topic_named(&name)?.topic.0,
+                records_in: counters.records_in,
+                bytes_in: counters.bytes_in,
+                records_out: counters.records_out,
+                bytes_out: counters.bytes_out,
+            })
+        });
+        known.collect()
+    });
+    all.extend(services.queues.traffic().into_iter().map(|(queue, [bytes_in, bytes_out])| {
+        Traffic { topic: queue.0, bytes_in, bytes_out, ..Traffic::default() }
+    }));
+    all
+}
+
+/// Reads a shard's next page of partitions. Also returns the last id if more may follow.
+fn read_page(
+    services: &Services,
+    shard: &Shard,
+    after: Option<PartitionId>,
+) -> Result<(Vec<Partition>, Option<PartitionId>), Error> {
+    let (view, space) = shard.view();
+    let found = rows::partitions(view.as_ref(), space, after, PAGE_SIZE)?;
+    drop(view);
+    let last = found.last().map(|(id, _)| *id).filter(|_| found.len() == PAGE_SIZE);
+    let mut partitions = Vec::with_capacity(found.len());
+    for (id, state) in found.iter().filter(|(_, state)| state.is_live()) {
+        let queue = match state.kind.queue() {
+            Some(_) => services.queues.count(shard, *id, state)?.map(queue_report),
+            None => None,
+        };
+        let (topic, records, bytes) = (state.topic.0, state.records(), state.bytes);
+        partitions.push(Partition { topic, records, bytes, queue });
+    }
+    Ok((partitions, last))
+}
+
+fn queue_report(counts: QueueCounts) -> Queue {
+    let [stored, delivered, ..] = counts.totals;
+    let consumers = counts.consumers.as_ref();
+    Queue {
+        available: counts.available,
+        leased: counts.leased,
+        scheduled: counts.scheduled,
+        moving: counts.moving,
+        oldest_ms: counts.oldest_ms,
+        stored,
+        delivered,
+        consumers: consumers.map_or(0, |known| known.count),
+        breaker: consumers.map_or(0, |known| known.breaker.into()),
+    }
+}

@@ -1,0 +1,110 @@
+//! Takes activity samples while clients request them. To bound the cost, the interval grows with
+//! the time that a sample takes.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::Activity;
+use super::sample::Sample;
+use crate::services::Services;
+
+/// Minimum interval between samples.
+const INTERVAL_MIN: Duration = Duration::from_secs(2);
+/// Ratio of the interval to the time spent on a sample; limits sampling to 1% of a core.
+const IDLE_RATIO: u32 = 100;
+/// Maximum interval between samples.
+const INTERVAL_MAX: Duration = Duration::from_secs(30);
+/// Minimum interval after the first sample, which has no rates.
+const FIRST_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the first request waits for a sample before it returns names without statistics.
+const FIRST_WAIT: Duration = Duration::from_millis(200);
+/// Sampling stops after this time without a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The latest activity statistics, and the state of the task that samples them.
+#[derive(Debug)]
+pub(crate) struct Sampler {
+    state: Mutex<SamplerState>,
+    latest: watch::Sender<Option<Arc<Activity>>>,
+}
+
+#[derive(Debug)]
+struct SamplerState {
+    running: bool,
+    /// Time of the last request.
+    last_request: Instant,
+}
+
+impl Default for Sampler {
+    fn default() -> Self {
+        let state = Mutex::new(SamplerState { running: false, last_request: Instant::now() });
+        Self { state, latest: watch::Sender::default() }
+    }
+}
+
+impl Sampler {
+    fn lock(&self) -> MutexGuard<'_, SamplerState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Marks sampling as stopped if there was no recent request. Returns whether it stopped.
+    fn stop_if_idle(&self) -> bool {
+        let mut state = self.lock();
+        state.running = state.last_request.elapsed() < IDLE_TIMEOUT;
+        if !state.running {
+            self.latest.send_replace(None);
+        }
+        !state.running
+    }
+}
+
+impl Services {
+    /// Returns the latest statistics, and starts sampling if it is not running.
+    pub(crate) async fn activity(self: &Arc<Self>) -> Arc<Activity> {
+        let mut latest = self.sampler.latest.subscribe();
+        let should_start = {
+            let mut state = self.sampler.lock();
+            state.last_request = Instant::now();
+            !std::mem::replace(&mut state.running, true)
+        };
+        if should_start {
+            tokio::spawn(run_sampler(Arc::clone(self)));
+        }
+        let first = tokio::time::timeout(FIRST_WAIT, latest.wait_for(Option::is_some)).await;
+        if let Some(found) = first.ok().and_then(Result::ok).and_then(|found| found.clone()) {
+            return found;
+        }
+        let names = Arc::new(Activity::from_sample(self, &Sample::empty(), None));
+        // Cache the names, so that the next request does not wait as well.
+        self.sampler.latest.send_if_modified(|latest| {
+            let is_first = latest.is_none();
+            latest.get_or_insert_with(|| Arc::clone(&names));
+            is_first
+        });
+        names
+    }
+}
+
+async fn run_sampler(services: Arc<Services>) {
+    let mut before: Option<Sample> = None;
+    loop {
+        let sample = Sample::collect(&services).await;
+        let started = Instant::now();
+        let activity = Activity::from_sample(&services, &sample, before.as_ref());
+        let idle = ((sample.busy + started.elapsed()) * IDLE_RATIO).min(INTERVAL_MAX);
+        let pause =
+            if before.is_none() { FIRST_INTERVAL.max(idle / 4) } else { INTERVAL_MIN.max(idle) };
+        services.sampler.latest.send_replace(Some(Arc::new(activity)));
+        before = Some(sample);
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            () = services.node.stopped() => return,
+        }
+        if services.sampler.stop_if_idle() {
+            return;
+        }
+    }
+}

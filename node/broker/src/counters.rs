@@ -1,0 +1,209 @@
+//! Counters of client requests, by protocol, verb and outcome.
+//!
+//! A request is counted once, when it completes. A request with several items (partitions,
+//! receipts) has the outcome of its first failed item.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use kontiki_access::{Kind, Right};
+use kontiki_shards::Kind as ErrorKind;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+
+use crate::session::Protocol;
+
+macro_rules! verbs {
+    ($($verb:ident $name:literal [$($right:ident $kind:ident)?],)*) => {
+        /// The type of a client request.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum Verb { $($verb,)* }
+
+        #[cfg(test)]
+        impl Verb {
+            pub(crate) const ALL: &[Self] = &[$(Self::$verb,)*];
+        }
+
+        /// Verb names for metrics and logs, indexed by verb.
+        const VERBS: &[&str] = &[$($name,)*];
+
+        /// Required permissions, indexed by verb.
+        const RIGHTS: &[&[(Right, Kind)]] = &[$(&[$((Right::$right, Kind::$kind))?],)*];
+    };
+}
+
+// Each verb lists the permission that it requires on the object that it names. List requests
+// require none: their results are filtered to what the client may see.
+verbs! {
+    CreateTopic "create_topic" [Create Topic],
+    AddPartitions "add_partitions" [Alter Topic],
+    AlterTopic "alter_topic" [Alter Topic],
+    DeleteTopic "delete_topic" [Delete Topic],
+    DescribeTopic "describe_topic" [Describe Topic],
+    ListTopics "list_topics" [],
+    Metadata "metadata" [],
+    Produce "produce" [Write Topic],
+    Fetch "fetch" [Read Topic],
+    OpenReader "open_reader" [],
+    ListOffsets "list_offsets" [Describe Topic],
+    DeleteRecords "delete_records" [Delete Topic],
+    InitProducer "init_producer" [],
+    DescribeProducers "describe_producers" [Read Topic],
+    Subscribe "subscribe" [Read Subscription],
+    CreateSubscription "create_subscription" [Create Subscription],
+    DeleteSubscription "delete_subscription" [Delete Subscription],
+    ListSubscriptions "list_subscriptions" [],
+    JoinGroup "join_group" [Read Group],
+    CommitOffsets "commit_offsets" [Read Group],
+    FetchOffsets "fetch_offsets" [Describe Group],
+    ResetOffsets "reset_offsets" [Alter Group],
+    DescribeGroup "describe_group" [Describe Group],
+    ListGroups "list_groups" [],
+    DeleteGroup "delete_group" [Delete Group],
+    CreateQueue "create_queue" [Create Queue],
+    AlterQueue "alter_queue" [Alter Queue],
+    DeleteQueue "delete_queue" [Delete Queue],
+    DescribeQueue "describe_queue" [Describe Queue],
+    ListQueues "list_queues" [],
+    PurgeQueue "purge_queue" [Delete Queue],
+    Send "send" [Write Queue],
+    Receive "receive" [Read Queue],
+    Settle "settle" [Read Queue],
+    Peek "peek" [Read Queue],
+    Redrive "redrive" [Read Queue],
+    ListRedrives "list_redrives" [Describe Queue],
+    CancelRedrive "cancel_redrive" [Read Queue],
+    CreateExchange "create_exchange" [Create Exchange],
+    AlterExchange "alter_exchange" [Alter Exchange],
+    SetParameter "set_parameter" [],
+    ClearParameter "clear_parameter" [],
+    DeleteExchange "delete_exchange" [Delete Exchange],
+    DescribeExchange "describe_exchange" [Describe Exchange],
+    ListExchanges "list_exchanges" [],
+    Bind "bind" [Read Exchange],
+    Unbind "unbind" [Read Exchange],
+    ListBindings "list_bindings" [],
+    Publish "publish" [Write Exchange],
+    Request "request" [Write Queue],
+    Reply "reply" [],
+    DescribeCluster "describe_cluster" [Describe Cluster],
+    AddNode "add_node" [Alter Cluster],
+    RemoveNode "remove_node" [Alter Cluster],
+    KeepNode "keep_node" [Alter Cluster],
+    MoveShard "move_shard" [Alter Cluster],
+    TransferLeadership "transfer_leadership" [Alter Cluster],
+    Rebalance "rebalance" [Alter Cluster],
+    RaiseFeatureLevel "raise_feature_level" [Alter Cluster],
+    BeginBackup "begin_backup" [Read Cluster],
+    KeepBackup "keep_backup" [Read Cluster],
+    ReadBackup "read_backup" [Read Cluster],
+    EndBackup "end_backup" [Read Cluster],
+    BeginRestore "begin_restore" [Alter Cluster],
+    RestorePart "restore_part" [Alter Cluster],
+    FinishRestore "finish_restore" [Alter Cluster],
+    WhoAmI "who_am_i" [],
+    CreateUser "create_user" [Alter Access],
+    AlterUser "alter_user" [Alter Access],
+    DeleteUser "delete_user" [Alter Access],
+    ListUsers "list_users" [Describe Access],
+    CreateAccessKey "create_access_key" [Alter Access],
+    DeleteAccessKey "delete_access_key" [Alter Access],
+    CreateRole "create_role" [Alter Access],
+    DeleteRole "delete_role" [Alter Access],
+    ListRoles "list_roles" [Describe Access],
+    AddRule "add_rule" [Alter Access],
+    DeleteRule "delete_rule" [Alter Access],
+    ListRules "list_rules" [Describe Access],
+    Overview "overview" [],
+    Activity "activity" [],
+}
+
+impl Verb {
+    pub(crate) fn name(self) -> &'static str {
+        VERBS[self as usize]
+    }
+
+    /// Returns the permission required on the named object; `None` if any client is allowed.
+    pub(crate) fn permission(self) -> Option<(Right, Kind)> {
+        RIGHTS[self as usize].first().copied()
+    }
+}
+
+/// Number of outcomes: success, and each error kind.
+const OUTCOMES: usize = 1 + ErrorKind::ALL.len();
+
+/// One protocol's counters, by verb and outcome. Preallocated, so counting is one atomic add.
+#[derive(Debug)]
+struct ProtocolCounters([[AtomicU64; OUTCOMES]; VERBS.len()]);
+
+/// The request counters of all protocols.
+#[derive(Debug)]
+pub(crate) struct RequestCounters([ProtocolCounters; Protocol::ALL.len()]);
+
+impl Default for RequestCounters {
+    fn default() -> Self {
+        let verb = || std::array::from_fn(|_| AtomicU64::new(0));
+        Self(std::array::from_fn(|_| ProtocolCounters(std::array::from_fn(|_| verb()))))
+    }
+}
+
+impl RequestCounters {
+    pub(crate) fn add(&self, protocol: Protocol, verb: Verb, failure: Option<ErrorKind>) {
+        let outcome = failure.map_or(0, |kind| kind.number() as usize);
+        self.0[protocol as usize].0[verb as usize][outcome].fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Exports the nonzero request counters as metrics.
+#[derive(Debug)]
+pub(crate) struct RequestCollector(pub(crate) Arc<RequestCounters>);
+
+impl Collector for RequestCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
+        let help = "Client requests completed by this node, by protocol, verb and outcome";
+        let name = "broker_requests";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        for (protocol, table) in Protocol::ALL.iter().zip(&self.0.0) {
+            for (verb, outcomes) in VERBS.iter().zip(&table.0) {
+                for (number, count) in (0_u32..).zip(outcomes) {
+                    let count = count.load(Ordering::Relaxed);
+                    if count == 0 {
+                        continue;
+                    }
+                    let outcome =
+                        if number == 0 { "ok" } else { ErrorKind::from_number(number).name() };
+                    let labels =
+                        [("protocol", protocol.name()), ("verb", verb), ("outcome", outcome)];
+                    ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus_client::registry::Registry;
+
+    use super::*;
+
+    #[test]
+    fn completed_requests_are_exported_with_their_outcome() {
+        let counters = Arc::new(RequestCounters::default());
+        counters.add(Protocol::Grpc, Verb::Send, None);
+        counters.add(Protocol::Grpc, Verb::Send, None);
+        counters.add(Protocol::Grpc, Verb::RaiseFeatureLevel, Some(ErrorKind::Internal));
+        let mut registry = Registry::default();
+        registry.register_collector(Box::new(RequestCollector(counters)));
+        let mut text = String::new();
+        prometheus_client::encoding::text::encode(&mut text, &registry).expect("encodable");
+        let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
+        let head = "broker_requests_total{protocol=\"grpc\",verb=";
+        let sent = format!("{head}\"send\",outcome=\"ok\"}} 2");
+        let raised = format!("{head}\"raise_feature_level\",outcome=\"internal\"}} 1");
+        assert_eq!(samples, [sent, raised]);
+    }
+}

@@ -1,0 +1,60 @@
+//! The services of a node, and the dispatch of shard read requests to them.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use kontiki_backup::Backups;
+use kontiki_groups::Groups;
+use kontiki_log::Log;
+use kontiki_queues::{QueueRequest, Queues};
+use kontiki_raft::Shard;
+use kontiki_shards::leader_read::{ReadContext, ReadOutput};
+use kontiki_shards::wire::Request;
+use kontiki_shards::{Error, Node, ReadHandler};
+use kontiki_storage::id::PartitionId;
+use kontiki_topics::Topics;
+use tokio::time::Instant;
+
+use crate::activity::Sampler;
+
+/// The services of one node, shared by all sessions.
+pub(crate) struct Services {
+    pub(crate) node: Arc<Node>,
+    pub(crate) topics: Arc<Topics>,
+    pub(crate) log: Arc<Log>,
+    pub(crate) queues: Arc<Queues>,
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) backups: Backups,
+    pub(crate) sampler: Sampler,
+}
+
+impl ReadHandler for Services {
+    fn serve(
+        self: Arc<Self>,
+        replica: Shard,
+        request: Request,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<ReadOutput, Error>> {
+        Box::pin(async move {
+            let (node, replica, started) = (&self.node, &replica, Instant::now());
+            let reading = ReadContext { node, replica, deadline, started };
+            let queue_request = match request {
+                Request::Fetch(fetch) => return Log::serve_fetch(&reading, &fetch).await,
+                Request::Offsets(queries) => return Log::serve_offsets(&reading, &queries).await,
+                Request::Select(select) => return self.log.serve_select(&reading, &select).await,
+                Request::Positions(query) => return Log::serve_positions(&reading, &query).await,
+                Request::Attach(attach) => return self.log.serve_attach(&reading, attach).await,
+                Request::Group { request: query, .. } => {
+                    return self.groups.serve(&reading, &query).await;
+                }
+                Request::Sizes(ids) => return Topics::sizes(&reading, &ids).await,
+                Request::Receive(receive) => QueueRequest::Receive(receive),
+                Request::Peek(peek) => QueueRequest::Peek(peek),
+                Request::Queues(ids) => QueueRequest::Counts(ids),
+                Request::Redrives(queue) => QueueRequest::Redrives(PartitionId(queue)),
+                Request::Consumer(consumer) => QueueRequest::Consumer(consumer),
+            };
+            self.queues.serve(&reading, queue_request).await
+        })
+    }
+}

@@ -1,0 +1,143 @@
+//! Concurrent sends and settlements are batched into shared Raft commands.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::node::{TestNode, node};
+use crate::queues::{Action, Create, NewMessage, Receive, Send, SendOutcome, Settle};
+use crate::{Code, Error, Kind};
+
+const CALLS: usize = 50;
+
+impl TestNode {
+    async fn queue_with(&self, settings: &[(&str, &str)]) {
+        let settings: BTreeMap<String, String> =
+            settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+        let queue = "q".to_owned();
+        let create = Create { queue, settings, validate_only: false, if_not_exists: false };
+        self.session.create_queue(create).await.expect("create succeeds");
+    }
+
+    fn send_numbered(
+        &self,
+        message: NewMessage,
+    ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + use<> {
+        let timeout = Duration::from_secs(10);
+        self.session.send(Send { queue: "q".to_owned(), messages: vec![message], timeout })
+    }
+
+    fn log_index(&self) -> u64 {
+        let (location, _) = self.broker.services.queues.queue("q").expect("the queue exists");
+        let shard = self.broker.node().raft.shard(location.shard).expect("the shard is local");
+        shard.status().last.0
+    }
+}
+
+fn numbered(number: usize) -> NewMessage {
+    NewMessage { body: number.to_string().into(), ..NewMessage::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_calls_are_batched_and_keep_their_order() {
+    let node = node().await;
+    node.queue_with(&[]).await;
+    let before = node.log_index();
+    let calls: Vec<_> = (0..CALLS).map(|number| node.send_numbered(numbered(number))).collect();
+    let sent = join_all(calls).await;
+    let ids: Vec<String> =
+        (sent.into_iter()).map(|sent| sent.expect("send succeeds").remove(0).message_id).collect();
+    let after = node.log_index();
+    assert!(after - before < 10, "{CALLS} calls became {} entries", after - before);
+
+    let queue = "q".to_owned();
+    let (max, consumer) = (100, String::new());
+    let receive = Receive {
+        queue,
+        max,
+        lease_ms: None,
+        wait_ms: 1_000,
+        consumer,
+        priority: 0,
+        ..Receive::default()
+    };
+    let received = node.session.receive(receive).await.expect("receive succeeds");
+    let received_ids: Vec<&str> = received.iter().map(|one| one.message_id.as_str()).collect();
+    assert_eq!(received_ids, ids, "messages keep call order and have their own ids");
+    let bodies: Vec<String> =
+        received.iter().map(|one| String::from_utf8_lossy(&one.body).into_owned()).collect();
+    assert_eq!(bodies, (0..CALLS).map(|number| number.to_string()).collect::<Vec<_>>());
+
+    let before = node.log_index();
+    let settle = |receipt: &str| {
+        let action = Action::Acknowledge;
+        let settle = Settle { receipt: receipt.to_owned(), action, cause: None };
+        node.session.settle("q", vec![settle])
+    };
+    // Settle one receipt twice: only the second call fails.
+    let twice = received.iter().chain(received.first());
+    let settled = join_all(twice.map(|one| settle(&one.receipt))).await;
+    let settled: Vec<_> =
+        settled.into_iter().map(|one| one.expect("a valid request").remove(0)).collect();
+    let late: Vec<usize> =
+        (0..).zip(&settled).filter(|(_, it)| it.is_err()).map(|(at, _)| at).collect();
+    assert_eq!(late, [CALLS]);
+    assert_eq!(settled[CALLS].as_ref().expect_err("late").code, Code::LEASE_ENDED);
+    let after = node.log_index();
+    assert!(after - before < 10, "{CALLS} settlements became {} entries", after - before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_message_does_not_fail_the_rest_of_its_batch() {
+    let node = node().await;
+    node.queue_with(&[("retention_ms", "60000")]).await;
+    let calls: Vec<_> = (0..CALLS)
+        .map(|number| {
+            // The state machine rejects this delay: retention would drop the message first.
+            let delay_ms = (number % 10 == 3).then_some(3_600_000);
+            node.send_numbered(NewMessage { delay_ms, ..numbered(number) })
+        })
+        .collect();
+    for (number, sent) in join_all(calls).await.into_iter().enumerate() {
+        match sent {
+            Ok(_) => assert_ne!(number % 10, 3),
+            Err(error) => {
+                assert_eq!((number % 10, error.kind), (3, Kind::Invalid), "{error}");
+                assert!(error.detail.contains("the delay of a message"), "{error}");
+            }
+        }
+    }
+    let described = node.session.describe_queue("q").await.expect("the queue exists");
+    assert_eq!(described.available, 45);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_is_accepted_up_to_the_queue_capacity() {
+    let node = node().await;
+    node.queue_with(&[("length_max", "20"), ("overflow", "reject")]).await;
+    let calls: Vec<_> = (0..CALLS).map(|number| node.send_numbered(numbered(number))).collect();
+    let sent = join_all(calls).await;
+    let accepted = sent.iter().filter(|sent| sent.is_ok()).count();
+    assert_eq!(accepted, 20);
+    assert!(sent[..20].iter().all(Result::is_ok), "the earliest sends are accepted");
+    let error = sent.into_iter().find_map(Result::err).expect("the later sends are rejected");
+    assert_eq!(error.kind, Kind::Throttled, "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_byte_limit_keeps_the_same_messages_however_they_are_batched() {
+    let mut kept = Vec::new();
+    for call in [1, 7, 150] {
+        let node = node().await;
+        node.queue_with(&[("bytes_max", "1000"), ("overflow", "drop-head")]).await;
+        let all: Vec<NewMessage> = (100..250).map(numbered).collect();
+        for messages in all.chunks(call).map(<[NewMessage]>::to_vec) {
+            let send = Send { queue: "q".to_owned(), messages, timeout: Duration::from_secs(10) };
+            node.session.send(send).await.expect("the oldest messages are dropped");
+        }
+        kept.push(node.session.describe_queue("q").await.expect("the queue exists").available);
+    }
+    // A record with a 3-byte body occupies 10 bytes.
+    assert_eq!(kept, [100; 3]);
+}

@@ -1,0 +1,70 @@
+//! Per-topic, per-subscription and per-queue metrics.
+
+use std::sync::atomic::Ordering;
+
+use kontiki_state::settings::Overrides;
+
+use super::node::{TestNode, eventually, node, record};
+use crate::subscriptions::SubscribeParams;
+
+impl TestNode {
+    /// Returns a subscription's lag in records and in seconds.
+    fn lag_metrics(&self, name: &str) -> Option<(u64, u64)> {
+        let metric = |suffix| {
+            self.try_metric(&format!(
+                "broker_subscription_behind_{suffix}{{subscription=\"{name}\"}}"
+            ))
+        };
+        metric("records").zip(metric("seconds"))
+    }
+
+    fn topic_metric(&self, suffix: &str, topic: &str) -> Option<u64> {
+        self.try_metric(&format!("topic_{suffix}_total{{topic=\"{topic}\"}}"))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn subscription_lag_and_topic_traffic_are_exported() {
+    let node = node().await;
+    node.create("t", 2, Overrides::default()).await;
+    node.create_subscription("billing", "t").await;
+    eventually("the lag is exported", || node.lag_metrics("billing") == Some((0, 0))).await;
+    for partition in [0, 1, 1] {
+        node.produce("t", partition, vec![record(b"x")]).await.expect("write succeeds");
+    }
+    node.time_ms.fetch_add(90_000, Ordering::SeqCst);
+    eventually("the lag grows", || node.lag_metrics("billing").is_some_and(|it| it.0 == 3)).await;
+    assert_eq!(node.topic_metric("produced_records", "t"), Some(3));
+    assert_eq!(node.topic_metric("fetched_records", "t"), Some(0));
+
+    let subscribe = SubscribeParams { name: "billing".to_owned(), ..SubscribeParams::default() };
+    let mut subscribed = node.session.subscribe(subscribe).await.expect("subscribe succeeds");
+    subscribed.credit(10).expect("the credit is within the limit");
+    let mut records = 0;
+    while records < 3 {
+        let output = subscribed.next().await.expect("no error").expect("the node runs");
+        if let crate::subscriptions::SubscriptionOutput::Records { position, records: new } = output
+        {
+            records += new.len();
+            subscribed.acknowledge(&position);
+        }
+    }
+    subscribed.close().await.expect("close commits the position");
+    eventually("the lag is zero again", || node.lag_metrics("billing") == Some((0, 0))).await;
+    assert_eq!(node.topic_metric("fetched_records", "t"), Some(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_letters_are_counted_per_queue() {
+    let node = node().await;
+    node.create_queue("dead", &[]).await;
+    node.create_queue("jobs", &[("dead_letter", "dead")]).await;
+    for _ in 0..2 {
+        node.send_one("jobs", b"poison".to_vec()).await;
+        let message = node.receive_one("jobs").await;
+        node.reject("jobs", message.receipt, "no").await;
+    }
+    let name = "broker_queue_dead_letters_total{queue=\"jobs\"}";
+    eventually("both are counted", || node.try_metric(name) == Some(2)).await;
+    assert_eq!(node.try_metric(&name.replace("jobs", "dead")), None);
+}

@@ -1,0 +1,172 @@
+//! Sends settlements (acknowledge, release, reject) to their queues. AMQP has no response to an
+//! acknowledgement, so a failed one is retried here for up to one lease duration.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_broker::queues::{Action, MESSAGES_MAX, Settle};
+use kontiki_broker::{Code, Kind};
+use tokio::time::{Instant, sleep};
+
+use crate::context::ConnectionContext;
+
+/// Receiving pauses while this many settlements are in flight.
+const IN_FLIGHT_MAX: usize = 8_192;
+/// Backoff after a transient failure.
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+/// Maximum time that publishes wait for a requeue, whose shard may be down while theirs are up.
+const REQUEUE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the action that requeues a message immediately, at its original position and marked as
+/// redelivered.
+pub(super) fn requeue(failed: bool) -> Action {
+    Action::Release { delay_ms: Some(0), failed }
+}
+
+/// Sends settlements, retrying transient errors. Returns false if it gave up.
+pub(super) async fn settle(conn: &ConnectionContext, queue: &str, settlements: &[Settle]) -> bool {
+    let deadline = Instant::now() + Duration::from_millis(conn.options.lease_ms.into());
+    let all_requeues = settlements.iter().all(|settlement| is_requeue(&settlement));
+    loop {
+        let host = conn.host();
+        let settled = match all_requeues {
+            true => host.session().release_held(queue, settlements.to_vec()).await,
+            false => host.session().settle(queue, settlements.to_vec()).await,
+        };
+        let Err(error) = settled else { return true };
+        if !error.is_retryable() || error.code == Code::STOPPING || Instant::now() >= deadline {
+            tracing::debug!(%error, "settlement failed, messages will be redelivered when their \
+                                     leases expire");
+            return error.kind == Kind::NotFound;
+        }
+        sleep(RETRY_BACKOFF).await;
+    }
+}
+
+fn is_requeue(settlement: &&Settle) -> bool {
+    matches!(settlement.action, Action::Release { .. } | Action::Return)
+}
+
+/// Tracks buffered and in-flight settlements that return a message to its queue.
+#[derive(Default)]
+struct PendingRequeues {
+    count: usize,
+    deadline: Option<Instant>,
+}
+
+impl PendingRequeues {
+    fn add(&mut self) {
+        self.count += 1;
+        self.deadline = Some(Instant::now() + REQUEUE_TIMEOUT);
+    }
+
+    fn active_deadline(&self) -> Option<Instant> {
+        self.deadline.filter(|deadline| self.count > 0 && Instant::now() < *deadline)
+    }
+}
+
+/// The buffered and in-flight settlements of one channel.
+pub(super) struct Settler {
+    conn: Arc<ConnectionContext>,
+    /// Settlements not sent yet, by native queue name.
+    buffered: BTreeMap<Arc<str>, Vec<Settle>>,
+    calls: FuturesUnordered<BoxFuture<'static, (Vec<Settle>, bool)>>,
+    in_flight: usize,
+    requeues: PendingRequeues,
+    /// Whether a request has failed permanently since this flag was last reset.
+    pub(super) has_failed: bool,
+}
+
+impl Settler {
+    pub(super) fn new(conn: &Arc<ConnectionContext>) -> Self {
+        let (conn, buffered, calls) = (Arc::clone(conn), BTreeMap::new(), FuturesUnordered::new());
+        Self {
+            conn,
+            buffered,
+            calls,
+            in_flight: 0,
+            requeues: PendingRequeues::default(),
+            has_failed: false,
+        }
+    }
+
+    /// Buffers a settlement. Stream messages and replies have no receipt and are ignored.
+    pub(super) fn add(&mut self, queue: &Arc<str>, receipt: Option<String>, action: Action) {
+        if let Some(receipt) = receipt {
+            let settlements = self.buffered.entry(Arc::clone(queue)).or_default();
+            let settlement = Settle { receipt, action, cause: None };
+            if is_requeue(&&settlement) {
+                self.requeues.add();
+            }
+            settlements.push(settlement);
+        }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.buffered.is_empty() && self.calls.is_empty()
+    }
+
+    /// Returns the deadline until which publishes wait for pending requeues; `None` if they need
+    /// not wait.
+    pub(super) fn requeue_deadline(&self) -> Option<Instant> {
+        self.requeues.active_deadline()
+    }
+
+    pub(super) fn permits_receiving(&self) -> bool {
+        self.requeues.count == 0 && self.in_flight < IN_FLIGHT_MAX
+    }
+
+    /// Sends the buffered settlements.
+    pub(super) fn start(&mut self) {
+        for (queue, all) in std::mem::take(&mut self.buffered) {
+            self.in_flight += all.len();
+            let mut all = all.into_iter();
+            while all.len() > 0 {
+                let chunk: Vec<Settle> = all.by_ref().take(MESSAGES_MAX).collect();
+                let (conn, queue) = (Arc::clone(&self.conn), Arc::clone(&queue));
+                self.calls.push(Box::pin(async move {
+                    let succeeded = settle(&conn, &queue, &chunk).await;
+                    (chunk, succeeded)
+                }));
+            }
+        }
+    }
+
+    /// Waits for one in-flight request to complete. Cancel safe.
+    pub(super) async fn complete_next(&mut self) {
+        let Some((chunk, succeeded)) = self.calls.next().await else {
+            return std::future::pending().await;
+        };
+        self.in_flight -= chunk.len();
+        self.requeues.count -= chunk.iter().filter(is_requeue).count();
+        self.has_failed |= !succeeded;
+    }
+
+    pub(super) async fn finish(&mut self) {
+        self.start();
+        while !self.is_idle() {
+            self.complete_next().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn publishes_wait_only_briefly_for_a_requeue_that_is_stuck() {
+        let mut requeues = PendingRequeues::default();
+        requeues.add();
+        assert_eq!(requeues.active_deadline(), Some(Instant::now() + REQUEUE_TIMEOUT));
+        sleep(REQUEUE_TIMEOUT).await;
+        assert_eq!(requeues.active_deadline(), None);
+        requeues.add();
+        assert!(requeues.active_deadline().is_some());
+        requeues.count -= 2;
+        assert_eq!(requeues.active_deadline(), None);
+    }
+}

@@ -1,0 +1,258 @@
+//! Background maintenance that completes work interrupted by a crash: deletes orphaned exclusive
+//! queues and applies policies. Only changed queues are read, unless the policies have changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_broker::cluster::ClusterDescription;
+use kontiki_broker::{Broker, Component, FeatureLevel, Parameter, Session, host};
+use tokio::time::Instant;
+
+use super::host::system_session;
+use super::hosts::lock;
+use super::{AmqpError, Hosts, Queue, QueueType, VirtualHost};
+
+/// Minimum interval between maintenance passes.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// The interval grows by this multiple of the last scan's duration, which bounds CPU use with many
+/// queues.
+const INTERVAL_FACTOR: u32 = 50;
+/// Passes to wait after a policy change, so that the request that made it can apply it first.
+const GRACE_PASSES: u8 = 3;
+/// A node's connections are considered lost once it has been unreachable for this long.
+const NODE_LOST_MS: i64 = 10_000;
+
+#[derive(Default)]
+struct MaintenanceState {
+    /// The catalog version last scanned.
+    version: Option<u64>,
+    /// The catalog version at which all policies were last applied.
+    applied: Option<u64>,
+    /// Node id and connection id of each exclusive queue's owner, by queue id.
+    owners: BTreeMap<u64, (u32, String)>,
+    /// Reverse index of `owners`. A node without exclusive queues has no entry.
+    owned: BTreeMap<u32, BTreeSet<(String, u64)>>,
+    scan_duration: Duration,
+    policies: [Vec<Arc<Parameter>>; 2],
+    limits_ready: bool,
+    /// Remaining passes before this task applies changed policies.
+    grace: u8,
+}
+
+impl MaintenanceState {
+    fn remove_queue(&mut self, queue: u64) {
+        let Some((node, connection)) = self.owners.remove(&queue) else { return };
+        let Some(owned) = self.owned.get_mut(&node) else { return };
+        owned.remove(&(connection, queue));
+        if owned.is_empty() {
+            self.owned.remove(&node);
+        }
+    }
+}
+
+/// The queues that changed since a catalog version, or all queues.
+struct QueueChanges {
+    /// Ids of the changed queues; `None` if all queues were read.
+    ids: Option<Vec<u64>>,
+    hosts: BTreeMap<String, (VirtualHost, Vec<Queue>)>,
+}
+
+impl QueueChanges {
+    fn read(broker: &Broker, session: &Session, since: Option<u64>) -> Result<Self, AmqpError> {
+        session.require_current_catalog()?;
+        // Read the changes before the virtual hosts, so that the virtual host of each changed queue
+        // is known.
+        let changed = since.and_then(|version| session.topics_changed_since(version));
+        let rows = session.parameters(Component::Host, None);
+        let names: BTreeSet<&str> =
+            rows.iter().map(|row| &*row.key.host).chain([host::DEFAULT]).collect();
+        let mut hosts = BTreeMap::new();
+        for name in names {
+            let host = VirtualHost::open(broker, session.clone(), name)?;
+            // Always read all streams: their declarations are parameters, whose changes are not
+            // listed.
+            let queues = if changed.is_some() { host.streams() } else { host.queues()? };
+            hosts.insert(name.to_owned(), (host, queues));
+        }
+        for native in changed.iter().flatten().filter_map(|(_, name)| name.as_deref()) {
+            let (owner, name) = host::split(native);
+            if let Some((host, queues)) = hosts.get_mut(&*owner)
+                && host.contains(native)
+            {
+                queues.extend(host.find(name)?.filter(|queue| queue.kind != QueueType::Stream));
+            }
+        }
+        let ids = changed.map(|changed| changed.into_iter().map(|(id, _)| id).collect());
+        Ok(Self { ids, hosts })
+    }
+}
+
+impl Hosts {
+    /// Runs the maintenance loop. Never returns.
+    pub async fn run(&self, broker: &Broker) {
+        let _guard = self.0.maintenance.lock().await;
+        let (session, mut state) = (system_session(broker), MaintenanceState::default());
+        loop {
+            let took = std::mem::take(&mut state.scan_duration);
+            tokio::time::sleep(INTERVAL_MIN + took * INTERVAL_FACTOR).await;
+            if let Err(failure) = Box::pin(self.run_pass(broker, &session, &mut state)).await {
+                tracing::debug!(%failure, "virtual host maintenance failed, will retry");
+            }
+        }
+    }
+
+    async fn run_pass(
+        &self,
+        broker: &Broker,
+        session: &Session,
+        state: &mut MaintenanceState,
+    ) -> Result<(), AmqpError> {
+        let (version, cluster) = (session.catalog_version(), broker.overview());
+        if state.version != Some(version) {
+            let started_at = Instant::now();
+            if let Err(failure) = self.scan(broker, session, state) {
+                // A node that cannot read the catalog cannot delete queues either.
+                lock(&self.0.unchecked).clear();
+                state.version = None;
+                return Err(failure);
+            }
+            (state.version, state.scan_duration) = (Some(version), started_at.elapsed());
+            let policies = [Component::Policy, Component::OperatorPolicy]
+                .map(|it| session.parameters(it, None));
+            if policies != state.policies {
+                (state.policies, state.grace, state.applied) = (policies, GRACE_PASSES, None);
+            }
+            let limits_ready = session.has_feature_level(FeatureLevel::MESSAGE_LIMITS);
+            if limits_ready != state.limits_ready {
+                (state.limits_ready, state.applied) = (limits_ready, None);
+            }
+        }
+        for queue in self.orphans(state, &cluster) {
+            if let Err(error) = Box::pin(session.delete_by_id(queue)).await {
+                tracing::debug!(queue, %error, "failed to delete exclusive queue, will retry");
+            }
+        }
+        if state.grace > 0 {
+            state.grace -= 1;
+        } else if !leads_catalog(&cluster) {
+            // Reset: policies may change and change back before this node is the catalog leader
+            // again.
+            state.applied = None;
+        } else if state.applied != Some(version) {
+            // The barrier keeps a deposed leader from applying outdated policies.
+            session.catalog_barrier().await?;
+            let mut applied = Ok(());
+            for (host, queues) in
+                QueueChanges::read(broker, session, state.applied)?.hosts.into_values()
+            {
+                applied = applied.and(host.apply_policies_to(queues).await);
+            }
+            applied?;
+            state.applied = Some(version);
+        }
+        Ok(())
+    }
+
+    /// Refreshes the index of exclusive queues, and returns the number of queues read.
+    fn scan(
+        &self,
+        broker: &Broker,
+        session: &Session,
+        state: &mut MaintenanceState,
+    ) -> Result<usize, AmqpError> {
+        let QueueChanges { ids, hosts } = QueueChanges::read(broker, session, state.version)?;
+        if lock(&self.0.connections).keys().any(|name| !hosts.contains_key(&**name)) {
+            self.0.deletions.send_replace(());
+        }
+        for queue in ids.unwrap_or_else(|| state.owners.keys().copied().collect()) {
+            state.remove_queue(queue);
+        }
+        let mut count = 0;
+        for queue in hosts.into_values().flat_map(|(_, queues)| queues) {
+            count += 1;
+            let Some((node, connection)) = queue.declaration.owner else { continue };
+            if node == session.node().0 {
+                lock(&self.0.unchecked).insert(connection.clone());
+            }
+            state.owned.entry(node).or_default().insert((connection.clone(), queue.id));
+            state.owners.insert(queue.id, (node, connection));
+        }
+        Ok(count)
+    }
+
+    /// Returns the ids of the exclusive queues whose connection has closed.
+    fn orphans(&self, state: &MaintenanceState, cluster: &ClusterDescription) -> Vec<u64> {
+        let mut orphans = Vec::new();
+        let unchecked = std::mem::take(&mut *lock(&self.0.unchecked));
+        for connection in unchecked {
+            let Some(owned) = state.owned.get(&cluster.answered_by.0) else { break };
+            if lock(&self.0.connections).values().any(|ids| ids.contains(&connection)) {
+                continue;
+            }
+            let before = orphans.len();
+            let queues = owned.range((connection.clone(), 0)..=(connection.clone(), u64::MAX));
+            orphans.extend(queues.map(|(_, queue)| *queue));
+            if orphans.len() > before {
+                // Check again in the next pass, in case the deletion fails.
+                lock(&self.0.unchecked).insert(connection);
+            }
+        }
+        for (_, owned) in state.owned.iter().filter(|(node, _)| is_lost(**node, cluster)) {
+            orphans.extend(owned.iter().map(|(_, queue)| *queue));
+        }
+        orphans
+    }
+}
+
+fn is_lost(node: u32, cluster: &ClusterDescription) -> bool {
+    // Only the catalog leader decides: a partitioned node would see all other nodes as lost.
+    node != cluster.answered_by.0
+        && leads_catalog(cluster)
+        && cluster.nodes.iter().find(|known| known.node.0 == node).is_none_or(|known| {
+            let since_ms = known.unreachable_since_ms;
+            known.is_removed() || since_ms.is_some_and(|ms| cluster.time_ms - ms >= NODE_LOST_MS)
+        })
+}
+
+fn leads_catalog(cluster: &ClusterDescription) -> bool {
+    let catalog = cluster.shards.iter().find(|shard| shard.shard.0 == 0);
+    catalog.is_some_and(|shard| shard.has_quorum && shard.leader == Some(cluster.answered_by))
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_broker::testing::{self, Disk};
+
+    use super::*;
+    use crate::topology::DeclareQueue;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_changed_queues_are_read_and_orphans_are_found() {
+        let broker = testing::run(testing::start(&Disk::new(), 1_800_000_000_000)).await;
+        let (hosts, session) = (Hosts::default(), system_session(&broker));
+        let connect = async |name: &str| {
+            let host = hosts.connect(&broker, session.clone(), "/").unwrap();
+            let name = name.to_owned();
+            let declare = DeclareQueue { name, exclusive: true, ..DeclareQueue::default() };
+            Box::pin(host.declare_queue(declare)).await.unwrap();
+            host
+        };
+        let _idle = [connect("a").await, connect("b").await, connect("c").await];
+        let mut state = MaintenanceState::default();
+        assert_eq!(hosts.scan(&broker, &session, &mut state).unwrap(), 3);
+        assert!(hosts.orphans(&state, &broker.overview()).is_empty());
+        assert!(lock(&hosts.0.unchecked).is_empty());
+
+        state.version = Some(session.catalog_version());
+        let temporary = connect("temporary").await;
+        assert_eq!(hosts.scan(&broker, &session, &mut state).unwrap(), 1);
+        assert!(hosts.orphans(&state, &broker.overview()).is_empty());
+        drop(temporary);
+        assert_eq!(hosts.orphans(&state, &broker.overview()).len(), 1);
+        for _ in 0..2 {
+            Box::pin(hosts.run_pass(&broker, &session, &mut state)).await.unwrap();
+        }
+        assert_eq!((state.owners.len(), lock(&hosts.0.unchecked).len()), (3, 0));
+    }
+}

@@ -1,0 +1,165 @@
+//! Authenticates each call and serves it on a session for its principal.
+//!
+//! Credentials come from the call's `authorization` metadata (see `access.proto`) or from the
+//! connection's client certificate. Only the health service needs no authentication.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::task::{Context, Poll};
+
+use kontiki_broker::access::AuthenticatedClient;
+use kontiki_broker::{Broker, Client, Error, Listener};
+use kontiki_gateway::authorization::Authorization;
+use kontiki_gateway::peer_info::PeerInfo;
+use tonic::body::Body;
+use tonic::codegen::{BoxFuture, Service as TowerService};
+use tonic::server::NamedService;
+
+use super::{Options, Service, error};
+
+/// The future of an HTTP response.
+type ResponseFuture = BoxFuture<http::Response<Body>, Infallible>;
+
+/// Authenticates calls and creates their sessions. Each listener has one.
+pub(super) struct CallAuthenticator {
+    broker: Broker,
+    listener: Listener,
+    options: Arc<Options>,
+    fetch_count: Arc<AtomicUsize>,
+    /// The session that all calls share if authentication is disabled.
+    anonymous: Option<Arc<Service>>,
+}
+
+impl CallAuthenticator {
+    pub(super) fn new(broker: Broker, listener: Listener, options: &Options) -> Arc<Self> {
+        let (options, fetch_count) = (Arc::new(options.clone()), Arc::default());
+        let requires_authentication = broker.authenticator().is_enabled();
+        let mut authenticator = Self { broker, listener, options, fetch_count, anonymous: None };
+        if !requires_authentication {
+            authenticator.anonymous = Some(authenticator.service(Client::anonymous()));
+        }
+        Arc::new(authenticator)
+    }
+
+    fn service(&self, client: Client) -> Arc<Service> {
+        let session = self.broker.session(self.listener.clone(), client);
+        let (options, fetch_count) = (Arc::clone(&self.options), Arc::clone(&self.fetch_count));
+        Arc::new(Service { session, options, fetch_count })
+    }
+
+    /// Charges the connection to the authenticated principal, and creates a session.
+    fn admit(
+        &self,
+        peer_info: &PeerInfo,
+        entry: AuthenticatedClient,
+    ) -> Result<Arc<Service>, Error> {
+        peer_info.charge_to(&entry.client)?;
+        Ok(self.service(entry.client))
+    }
+
+    /// Authenticates a call without blocking. Returns `None` if its credentials need verification.
+    fn authenticate_cached(
+        &self,
+        request: &http::Request<Body>,
+    ) -> Result<Option<Arc<Service>>, Error> {
+        if let Some(anonymous) = &self.anonymous {
+            return Ok(Some(Arc::clone(anonymous)));
+        }
+        let peer_info = peer_info(request);
+        let authorization = Authorization::from_headers(request.headers())?;
+        let remote = peer_info.remote_address().map(|remote| remote.ip());
+        let entry = self
+            .broker
+            .authenticator()
+            .authenticate_cached(authorization.credentials(&peer_info), remote);
+        entry.map(|entry| self.admit(&peer_info, entry)).transpose()
+    }
+
+    /// Verifies the credentials of a call and creates its session.
+    async fn authenticate(
+        &self,
+        peer_info: &PeerInfo,
+        authorization: &Authorization,
+    ) -> Result<Arc<Service>, Error> {
+        let remote = peer_info.remote_address().map(|remote| remote.ip());
+        let verifier = self.broker.authenticator().with_protocol(self.listener.protocol.name());
+        let entry = verifier.authenticate(authorization.credentials(peer_info), remote).await?;
+        self.admit(peer_info, entry)
+    }
+}
+
+/// Returns the peer's address, certificate and quota; empty if the connection did not come from the
+/// gateway's acceptor.
+fn peer_info(request: &http::Request<Body>) -> PeerInfo {
+    request.extensions().get::<PeerInfo>().cloned().unwrap_or_default()
+}
+
+/// A gRPC service that authenticates every call first.
+pub(super) struct Gate<S> {
+    authenticator: Arc<CallAuthenticator>,
+    serve: Arc<dyn Fn(Arc<Service>) -> S + Send + Sync>,
+}
+
+impl<S> Gate<S> {
+    /// `serve` builds the inner service. It runs once per call, which is cheap.
+    pub(super) fn new(
+        authenticator: &Arc<CallAuthenticator>,
+        serve: impl Fn(Arc<Service>) -> S + Send + Sync + 'static,
+    ) -> Self {
+        Self { authenticator: Arc::clone(authenticator), serve: Arc::new(serve) }
+    }
+}
+
+impl<S> Clone for Gate<S> {
+    fn clone(&self) -> Self {
+        Self { authenticator: Arc::clone(&self.authenticator), serve: Arc::clone(&self.serve) }
+    }
+}
+
+impl<S: NamedService> NamedService for Gate<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S> TowerService<http::Request<Body>> for Gate<S>
+where
+    S: TowerService<
+            http::Request<Body>,
+            Response = http::Response<Body>,
+            Error = Infallible,
+            Future = ResponseFuture,
+        > + Send
+        + 'static,
+{
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = ResponseFuture;
+
+    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> ResponseFuture {
+        match self.authenticator.authenticate_cached(&request) {
+            Ok(Some(service)) => (self.serve)(service).call(request),
+            Ok(None) => {
+                let (authenticator, serve) =
+                    (Arc::clone(&self.authenticator), Arc::clone(&self.serve));
+                Box::pin(async move {
+                    let peer_info = peer_info(&request);
+                    let authenticated = match Authorization::from_headers(request.headers()) {
+                        Ok(authorization) => {
+                            authenticator.authenticate(&peer_info, &authorization).await
+                        }
+                        Err(error) => Err(error),
+                    };
+                    match authenticated {
+                        Ok(service) => serve(service).call(request).await,
+                        Err(error) => Ok(error::plain_status(error).into_http()),
+                    }
+                })
+            }
+            Err(error) => Box::pin(async move { Ok(error::plain_status(error).into_http()) }),
+        }
+    }
+}

@@ -1,0 +1,307 @@
+//! Memory accounting for request bodies, before they are decoded.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use http_body::Frame;
+use kontiki_broker::Error;
+use kontiki_broker::memory::{Memory, Purpose, Share};
+use tonic::body::Body;
+use tonic::{Extensions, Status};
+
+use super::costs::{DecodeCosts, SizeScanner};
+use crate::error::plain_status;
+
+/// Size of the prefix of each gRPC message: compression flag and length.
+const PREFIX_BYTES: usize = 5;
+/// Minimum reservation for a message, in addition to its bytes.
+const MESSAGE_BYTES: usize = 4 << 10;
+/// Bytes reserved per request byte: one as received, and one as stored or forwarded.
+const MEMORY_FACTOR: usize = 2;
+/// Requests without records or messages are counted but never rejected up to this size.
+const SMALL_BYTES: usize = 256 << 10;
+
+/// The memory reservations of a call's unfinished requests, in arrival order.
+#[derive(Clone)]
+pub(crate) struct Reservations {
+    shares: Arc<Mutex<VecDeque<Share>>>,
+    /// Whether each request releases the previous reservation, because no handler takes them.
+    last_only: bool,
+}
+
+impl Reservations {
+    pub(super) fn new(last_only: bool) -> Self {
+        Self { shares: Arc::default(), last_only }
+    }
+
+    /// Returns the reservations of the call with these extensions.
+    pub(crate) fn from_extensions(extensions: &Extensions) -> Self {
+        extensions.get::<Self>().cloned().unwrap_or_else(|| Self::new(true))
+    }
+
+    /// Takes the reservation of a stream's next request, which the caller keeps until the request
+    /// completes. Call once per request, in order.
+    pub(crate) fn next(&self) -> Option<Share> {
+        self.lock().pop_front()
+    }
+
+    fn push(&self, share: Share) {
+        let mut shares = self.lock();
+        if self.last_only {
+            shares.clear();
+        }
+        shares.push_back(share);
+    }
+
+    /// Releases all reservations.
+    pub(super) fn clear(&self) {
+        self.lock().clear();
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, VecDeque<Share>> {
+        self.shares.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Properties of a call that determine how its requests are counted.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Limits {
+    /// Maximum message size. The decoder rejects a larger message from its length prefix.
+    pub(super) request_bytes_max: usize,
+    /// Whether the requests write records or messages.
+    pub(super) writes: bool,
+}
+
+impl Limits {
+    fn purpose(self, bytes: usize) -> Purpose {
+        if self.writes {
+            Purpose::Write
+        } else if bytes <= SMALL_BYTES {
+            Purpose::Small
+        } else {
+            Purpose::Open
+        }
+    }
+}
+
+/// A pending memory reservation.
+type PendingShare = BoxFuture<'static, Result<Share, Error>>;
+
+/// A request body that reserves memory for each message before passing it to the decoder.
+pub(super) struct MeteredRequest {
+    body: Body,
+    memory: Arc<Memory>,
+    costs: Arc<DecodeCosts>,
+    layout: usize,
+    limits: Limits,
+    reservations: Reservations,
+    /// The frame that is not yet passed on, and the number of its bytes already scanned.
+    data: Option<Bytes>,
+    scanned: usize,
+    step: FrameState,
+    /// The length, purpose and pending reservation of a message that waits for memory.
+    pending: Option<(usize, Purpose, PendingShare)>,
+}
+
+enum FrameState {
+    Prefix([u8; PREFIX_BYTES], usize),
+    Message(PartialMessage),
+    /// The message is too large: pass the rest on uncounted, for the decoder to reject.
+    Oversized,
+}
+
+/// A partly received message.
+struct PartialMessage {
+    left: usize,
+    scan: SizeScanner,
+    share: Share,
+    purpose: Purpose,
+    /// The decoded size, excluding the encoded bytes, that `share` currently covers.
+    reserved: usize,
+}
+
+/// The result of scanning a frame.
+enum ScanOutcome {
+    Complete,
+    Pending,
+    Rejected(Error),
+}
+
+impl MeteredRequest {
+    pub(super) fn new(
+        body: Body,
+        memory: Arc<Memory>,
+        costs: Arc<DecodeCosts>,
+        layout: usize,
+        limits: Limits,
+        reservations: Reservations,
+    ) -> Self {
+        Self {
+            body,
+            memory,
+            costs,
+            layout,
+            limits,
+            reservations,
+            data: None,
+            scanned: 0,
+            step: FrameState::Prefix([0; PREFIX_BYTES], 0),
+            pending: None,
+        }
+    }
+
+    /// Scans and counts a frame. Stops early if a message has to wait for memory.
+    fn scan_frame(&mut self, data: &[u8]) -> ScanOutcome {
+        while self.scanned < data.len() {
+            let bytes = &data[self.scanned..];
+            match &mut self.step {
+                FrameState::Oversized => self.scanned = data.len(),
+                FrameState::Prefix(prefix, count) => {
+                    let more = bytes.len().min(PREFIX_BYTES - *count);
+                    prefix[*count..*count + more].copy_from_slice(&bytes[..more]);
+                    *count += more;
+                    self.scanned += more;
+                    if *count == PREFIX_BYTES {
+                        let [_, length @ ..] = *prefix;
+                        let length = u32::from_be_bytes(length) as usize;
+                        if !self.reserve(length) {
+                            return ScanOutcome::Pending;
+                        }
+                    }
+                }
+                FrameState::Message(message) => {
+                    let more = bytes.len().min(message.left);
+                    message.scan.feed(&self.costs, &bytes[..more]);
+                    message.left -= more;
+                    self.scanned += more;
+                    if !message.ensure_reserved() {
+                        let bytes =
+                            message.share.bytes() + message.scan.decoded_bytes() - message.reserved;
+                        return ScanOutcome::Rejected(
+                            self.memory.limit_error(bytes, message.purpose),
+                        );
+                    }
+                    self.finish_message();
+                }
+            }
+        }
+        ScanOutcome::Complete
+    }
+
+    /// Reserves memory for a message. Returns `false` if the reservation is pending.
+    fn reserve(&mut self, length: usize) -> bool {
+        if length > self.limits.request_bytes_max {
+            self.step = FrameState::Oversized;
+            return true;
+        }
+        let bytes = length * MEMORY_FACTOR + MESSAGE_BYTES;
+        let purpose = self.limits.purpose(bytes);
+        if let Some(share) = self.memory.try_reserve(bytes, purpose) {
+            self.start_message(length, share, purpose);
+            return true;
+        }
+        let memory = Arc::clone(&self.memory);
+        let reserved = async move { memory.reserve(bytes, purpose).await };
+        self.pending = Some((length, purpose, reserved.boxed()));
+        false
+    }
+
+    /// Starts reading a message whose memory is reserved.
+    fn start_message(&mut self, length: usize, share: Share, purpose: Purpose) {
+        let scan = SizeScanner::new(self.layout, length as u64);
+        let reserved = MESSAGE_BYTES;
+        self.step =
+            FrameState::Message(PartialMessage { left: length, scan, share, purpose, reserved });
+        self.finish_message();
+    }
+
+    /// If the current message is complete, stores its reservation and expects the next prefix.
+    fn finish_message(&mut self) {
+        if !matches!(&self.step, FrameState::Message(message) if message.left == 0) {
+            return;
+        }
+        let next = FrameState::Prefix([0; PREFIX_BYTES], 0);
+        if let FrameState::Message(message) = std::mem::replace(&mut self.step, next) {
+            self.reservations.push(message.share);
+        }
+    }
+}
+
+impl PartialMessage {
+    /// Grows the reservation to cover the decoded size so far. Returns whether that succeeded.
+    fn ensure_reserved(&mut self) -> bool {
+        let decoded_bytes = self.scan.decoded_bytes();
+        if decoded_bytes <= self.reserved {
+            return true;
+        }
+        // Grow by at least half if possible, to avoid one reservation per item.
+        let needed = decoded_bytes - self.reserved;
+        let more = needed.max(self.share.bytes() / 2);
+        self.grow(more) || self.grow(needed)
+    }
+
+    fn grow(&mut self, more: usize) -> bool {
+        let is_small = self.purpose == Purpose::Small;
+        let grows_large = is_small && self.share.bytes() + more > SMALL_BYTES;
+        let purpose = if grows_large { Purpose::Open } else { self.purpose };
+        let grown = self.share.grow(more, purpose);
+        if grown {
+            self.reserved += more;
+        }
+        grown
+    }
+}
+
+impl http_body::Body for MeteredRequest {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let this = self.get_mut();
+        loop {
+            if let Some((length, purpose, reserved)) = &mut this.pending {
+                let (length, purpose) = (*length, *purpose);
+                let reserved = ready!(reserved.as_mut().poll(context));
+                this.pending = None;
+                match reserved {
+                    Ok(share) => this.start_message(length, share, purpose),
+                    Err(error) => return Poll::Ready(Some(Err(plain_status(error)))),
+                }
+            }
+            if let Some(data) = this.data.take() {
+                match this.scan_frame(&data) {
+                    ScanOutcome::Complete => {
+                        this.scanned = 0;
+                        return Poll::Ready(Some(Ok(Frame::data(data))));
+                    }
+                    ScanOutcome::Pending => {
+                        this.data = Some(data);
+                        continue;
+                    }
+                    ScanOutcome::Rejected(error) => {
+                        return Poll::Ready(Some(Err(plain_status(error))));
+                    }
+                }
+            }
+            match ready!(Pin::new(&mut this.body).poll_frame(context)) {
+                Some(Ok(frame)) => match frame.into_data() {
+                    Ok(data) => this.data = Some(data),
+                    Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
+                },
+                end @ (Some(Err(_)) | None) => return Poll::Ready(end),
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.data.is_none() && self.body.is_end_stream()
+    }
+}

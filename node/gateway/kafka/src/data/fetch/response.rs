@@ -1,0 +1,273 @@
+//! The `Fetch` response. It is encoded by hand so that records reach the socket without a copy.
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+use kafka_protocol::messages::{BrokerId, TopicName};
+use uuid::Uuid;
+
+use super::super::leaders::Endpoint;
+use super::IDS_SINCE;
+use crate::api::WriteResponse;
+use crate::frame::Frame;
+
+/// The first flexible version, with varint lengths and tagged fields.
+const COMPACT_SINCE: i16 = 12;
+
+/// A `Fetch` response.
+#[derive(Debug, Default)]
+pub(crate) struct FetchResult {
+    pub(super) throttle_ms: i32,
+    pub(super) error: i16,
+    /// Whether the isolation level is `read_committed`, which requires a list of aborted
+    /// transactions (always empty).
+    pub(super) read_committed: bool,
+    pub(super) topics: Vec<TopicResult>,
+    pub(super) endpoints: Vec<Endpoint>,
+}
+
+/// The results for one topic.
+#[derive(Debug)]
+pub(super) struct TopicResult {
+    pub(super) name: TopicName,
+    pub(super) id: Uuid,
+    /// The topic name, resolved from the ID if necessary.
+    pub(super) resolved_name: String,
+    pub(super) partitions: Vec<PartitionResult>,
+}
+
+/// The result for one partition.
+#[derive(Debug)]
+pub(super) struct PartitionResult {
+    pub(super) index: i32,
+    pub(super) error: i16,
+    pub(super) high_watermark: i64,
+    pub(super) log_start: i64,
+    /// The current leader and its epoch, if the client's metadata is stale.
+    pub(super) leader: Option<(BrokerId, i32)>,
+    pub(super) batches: Vec<Bytes>,
+}
+
+impl PartitionResult {
+    pub(super) fn new(index: i32) -> Self {
+        let (high_watermark, log_start) = (-1, -1);
+        Self { index, error: 0, high_watermark, log_start, leader: None, batches: Vec::new() }
+    }
+
+    pub(super) fn with_error(self, error: kafka_protocol::ResponseError) -> Self {
+        Self { error: error.code(), ..self }
+    }
+}
+
+/// Encodes lengths and tagged fields in the classic or the compact format.
+#[derive(Clone, Copy)]
+struct Encoding {
+    compact: bool,
+}
+
+impl Encoding {
+    fn put_length(self, to: &mut BytesMut, length: usize) {
+        let length = u32::try_from(length).expect("the response size is limited");
+        if self.compact { put_varint(to, length + 1) } else { to.put_u32(length) }
+    }
+
+    /// Writes a null array, or a null compact string.
+    fn put_null(self, to: &mut BytesMut) {
+        if self.compact { to.put_u8(0) } else { to.put_i32(-1) }
+    }
+
+    fn put_string(self, to: &mut BytesMut, text: &str) {
+        if self.compact {
+            self.put_length(to, text.len());
+        } else {
+            to.put_u16(u16::try_from(text.len()).expect("names are shorter than 64 KiB"));
+        }
+        to.put_slice(text.as_bytes());
+    }
+
+    /// Writes the tagged fields: at most one.
+    fn put_tagged_fields(self, to: &mut BytesMut, field: Option<(u32, BytesMut)>) {
+        if !self.compact {
+            return;
+        }
+        put_varint(to, u32::from(field.is_some()));
+        if let Some((tag, bytes)) = field {
+            put_varint(to, tag);
+            put_varint(to, u32::try_from(bytes.len()).expect("tagged fields are small"));
+            to.put(bytes);
+        }
+    }
+}
+
+/// Writes an unsigned varint.
+fn put_varint(to: &mut BytesMut, mut number: u32) {
+    while number >= 0x80 {
+        to.put_u8((number & 0x7f) as u8 | 0x80);
+        number >>= 7;
+    }
+    to.put_u8(number as u8);
+}
+
+impl WriteResponse for FetchResult {
+    fn write(self, version: i16, frame: &mut Frame) -> Result<bool, String> {
+        let encoding = Encoding { compact: version >= COMPACT_SINCE };
+        let to = frame.fields();
+        to.put_i32(self.throttle_ms);
+        if version >= 7 {
+            to.put_i16(self.error);
+            // Session ID 0: no fetch session.
+            to.put_i32(0);
+        }
+        encoding.put_length(to, self.topics.len());
+        for topic in self.topics {
+            let to = frame.fields();
+            if version >= IDS_SINCE {
+                to.put_slice(topic.id.as_bytes());
+            } else {
+                encoding.put_string(to, &topic.name);
+            }
+            encoding.put_length(to, topic.partitions.len());
+            for partition in topic.partitions {
+                partition.write(version, encoding, self.read_committed, frame);
+            }
+            encoding.put_tagged_fields(frame.fields(), None);
+        }
+        let endpoints = (version >= 16 && !self.endpoints.is_empty())
+            .then(|| (0, encode_endpoints(encoding, &self.endpoints)));
+        encoding.put_tagged_fields(frame.fields(), endpoints);
+        Ok(true)
+    }
+}
+
+impl PartitionResult {
+    fn write(self, version: i16, encoding: Encoding, read_committed: bool, frame: &mut Frame) {
+        let to = frame.fields();
+        to.put_i32(self.index);
+        to.put_i16(self.error);
+        to.put_i64(self.high_watermark);
+        // The last stable offset equals the high watermark, because there are no transactions.
+        to.put_i64(self.high_watermark);
+        if version >= 5 {
+            to.put_i64(self.log_start);
+        }
+        if read_committed {
+            encoding.put_length(to, 0)
+        } else {
+            encoding.put_null(to)
+        }
+        if version >= 11 {
+            // No preferred read replica.
+            to.put_i32(-1);
+        }
+        encoding.put_length(to, self.batches.iter().map(Bytes::len).sum());
+        for batch in self.batches {
+            frame.put_shared(batch);
+        }
+        let leader = self.leader.filter(|_| encoding.compact).map(|(node, epoch)| {
+            let mut leader = BytesMut::new();
+            leader.put_i32(node.0);
+            leader.put_i32(epoch);
+            encoding.put_tagged_fields(&mut leader, None);
+            (1, leader)
+        });
+        encoding.put_tagged_fields(frame.fields(), leader);
+    }
+}
+
+fn encode_endpoints(encoding: Encoding, endpoints: &[Endpoint]) -> BytesMut {
+    let mut to = BytesMut::new();
+    encoding.put_length(&mut to, endpoints.len());
+    for endpoint in endpoints {
+        to.put_i32(endpoint.node.0);
+        encoding.put_string(&mut to, &endpoint.host);
+        to.put_i32(endpoint.port);
+        match &endpoint.rack {
+            Some(rack) => encoding.put_string(&mut to, rack),
+            None => encoding.put_null(&mut to),
+        }
+        encoding.put_tagged_fields(&mut to, None);
+    }
+    to
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Buf as _;
+    use kafka_protocol::messages::FetchResponse;
+    use kafka_protocol::messages::fetch_response::{
+        FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    };
+    use kafka_protocol::protocol::{Encodable as _, StrBytes};
+
+    use super::*;
+
+    fn sample_response() -> FetchResult {
+        let partition = |index, error, leader| PartitionResult {
+            high_watermark: 9,
+            log_start: 1,
+            leader,
+            batches: vec![Bytes::from(vec![1; 5_000]), Bytes::from_static(b"small")],
+            error,
+            ..PartitionResult::new(index)
+        };
+        let topic = TopicResult {
+            name: StrBytes::from_static_str("orders").into(),
+            id: Uuid::from_u128(77),
+            resolved_name: String::new(),
+            partitions: vec![partition(0, 0, None), partition(1, 6, Some((BrokerId(2), 5)))],
+        };
+        let (host, rack) = (StrBytes::from_static_str("two"), Some(StrBytes::from_static_str("r")));
+        let endpoint = Endpoint { node: BrokerId(2), host, port: 9092, rack };
+        let topics = vec![topic];
+        FetchResult { throttle_ms: 3, endpoints: vec![endpoint], topics, ..FetchResult::default() }
+    }
+
+    /// The equivalent response, built with the `kafka-protocol` types.
+    fn reference_response(version: i16) -> FetchResponse {
+        let records = [&[1; 5_000][..], b"small"].concat();
+        let partition = |index: i32, error| {
+            let partition = PartitionData::default()
+                .with_partition_index(index)
+                .with_error_code(error)
+                .with_high_watermark(9)
+                .with_last_stable_offset(9)
+                .with_log_start_offset(if version >= 5 { 1 } else { -1 })
+                .with_aborted_transactions(None)
+                .with_records(Some(Bytes::from(records.clone())));
+            let leader = LeaderIdAndEpoch::default().with_leader_id(BrokerId(2));
+            let has_leader = error != 0 && version >= 12;
+            if has_leader {
+                partition.with_current_leader(leader.with_leader_epoch(5))
+            } else {
+                partition
+            }
+        };
+        let topic = FetchableTopicResponse::default()
+            .with_topic(StrBytes::from_static_str("orders").into())
+            .with_topic_id(if version >= 13 { Uuid::from_u128(77) } else { Uuid::nil() })
+            .with_partitions(vec![partition(0, 0), partition(1, 6)]);
+        let endpoint = NodeEndpoint::default()
+            .with_node_id(BrokerId(2))
+            .with_host(StrBytes::from_static_str("two"))
+            .with_port(9092)
+            .with_rack(Some(StrBytes::from_static_str("r")));
+        let endpoints = if version >= 16 { vec![endpoint] } else { Vec::new() };
+        FetchResponse::default()
+            .with_throttle_time_ms(3)
+            .with_responses(vec![topic])
+            .with_node_endpoints(endpoints)
+    }
+
+    #[test]
+    fn every_version_matches_the_reference_codec() {
+        for version in 4..=18 {
+            let mut frame = Frame::new(0, 0);
+            assert_eq!(sample_response().write(version, &mut frame), Ok(true));
+            let mut written = frame.finish();
+            let written = written.copy_to_bytes(written.remaining()).split_off(8);
+            let mut expected = BytesMut::new();
+            reference_response(version)
+                .encode(&mut expected, version)
+                .expect("the response is encodable");
+            assert!(written == expected, "version {version}");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+use super::*;
+
+const ANN: &str = "ann:pear";
+
+#[tokio::test]
+async fn imported_users_log_in_with_their_password_and_a_tag() {
+    let node = imported().await;
+    let export: Value = serde_json::from_str(EXPORT).unwrap();
+    let hash = format!("max:{}", export["users"][0]["password_hash"].as_str().unwrap());
+    assert_eq!(node.call("max:plum", "GET whoami", "").await.1["tags"], json!(["monitoring"]));
+    for login in ["ann:plum", &hash, "guest:guest", "app:fig"] {
+        assert_eq!(node.call(login, "GET whoami", "").await.0, 401, "{login}");
+    }
+    assert_eq!(node.send("Accept: */*", "GET overview", "").await.0, 401);
+    let (_, hashed) = node.call(ROOT, "GET auth/hash_password/new", "").await;
+    node.call(ROOT, "PUT users/pat", json!({ "password_hash": hashed["ok"] })).await;
+    assert_eq!(node.call("pat:new", "GET whoami", "").await.0, 200);
+}
+
+#[tokio::test]
+async fn tags_and_permissions_control_access() {
+    let node = imported().await;
+    let policy = json!({ "pattern": "^ann", "definition": { "dead-letter-exchange": "rest" } });
+    let get = json!({ "count": 1, "ackmode": "ack_requeue_true", "encoding": "auto" });
+    let all = json!({ "configure": ".*", "write": ".*", "read": ".*" });
+    let dead = json!({ "arguments": { "x-dead-letter-exchange": "" } });
+    let (none, message) = (json!({}), message("jobs"));
+    // Expected statuses for ann (management), max (monitoring) and pat (policymaker).
+    for (request, body, expected) in [
+        ("GET queues/shop", &none, [200, 200, 200]),
+        ("GET queues/%2F", &none, [401, 200, 401]),
+        ("GET queues/missing", &none, [401, 404, 401]),
+        ("GET nodes", &none, [401, 200, 401]),
+        ("PUT policies/shop/a", &policy, [401, 401, 201]),
+        ("PUT queues/shop/ann.q", &none, [201, 401, 401]),
+        ("POST bindings/shop/e/orders/q/ann.q", &none, [201, 401, 401]),
+        ("POST exchanges/shop/orders/publish", &message, [200, 401, 401]),
+        ("POST exchanges/shop/amq.default/publish", &message, [401, 401, 200]),
+        ("POST queues/shop/jobs/get", &get, [200, 401, 401]),
+        ("DELETE queues/shop/jobs/contents", &none, [204, 401, 401]),
+        ("POST bindings/shop/e/orders/q/jobs", &none, [401; 3]),
+        ("PUT queues/shop/other", &none, [401; 3]),
+        ("PUT queues/shop/ann.dead", &dead, [401; 3]),
+        ("DELETE queues/shop/jobs", &none, [401; 3]),
+        ("DELETE queues/shop/audit", &none, [401; 3]),
+        ("DELETE exchanges/shop/orders", &none, [401; 3]),
+        ("PUT policies/%2F/p", &policy, [401; 3]),
+        ("DELETE operator-policies/shop/cap", &none, [401; 3]),
+        ("DELETE vhost-limits/shop/max-queues", &none, [401; 3]),
+        ("PUT permissions/shop/ann", &all, [401; 3]),
+        ("PUT users/ann", &none, [401; 3]),
+        ("DELETE vhosts/shop", &none, [401; 3]),
+        ("GET definitions", &none, [401; 3]),
+        ("GET permissions", &none, [401; 3]),
+    ] {
+        for (login, expected) in [ANN, "max:plum", "pat:lime"].into_iter().zip(expected) {
+            let (status, response) = node.call(login, request, body).await;
+            assert_eq!(status, expected, "{login} {request}: {response}");
+        }
+    }
+    let (_, visible) = node.call(ANN, "GET queues?columns=name", "").await;
+    assert_eq!(visible, json!([{ "name": "ann.q" }, { "name": "jobs" }]));
+    node.call(ROOT, "DELETE permissions/shop/ann", "").await;
+    eventually("ann is denied", async || node.call(ANN, "GET queues/shop", "").await.0 == 401)
+        .await;
+    node.call(ROOT, "DELETE users/pat", "").await;
+    assert_eq!(node.call(ROOT, "GET permissions/shop/pat", "").await.0, 404);
+}
+
+#[tokio::test]
+async fn changes_and_denials_are_audited() {
+    let mut file = kontiki_broker::testing::AuditFile::default();
+    let node = node::node_with(file.options()).await;
+    assert_eq!(node.call(ROOT, "POST definitions", EXPORT).await.0, 204);
+    let entries = file.take(&node.broker);
+    for start in
+        ["root amqp create_user user ann ok", "root amqp bind exchange vhost:shop:orders ok"]
+    {
+        assert!(entries.iter().any(|entry| entry.starts_with(start)), "{start}: {entries:#?}");
+    }
+    for (login, request, expected) in [
+        (ANN, "GET queues", None),
+        (ANN, "GET exchanges", None),
+        (ANN, "GET connections", None),
+        ("ann:wrong", "GET whoami", Some("anonymous amqp login user ann denied: ")),
+        (ANN, "DELETE users/max", Some("ann amqp DELETE path /api/users/max denied: ")),
+        (ANN, "GET queues/%2F", Some("ann amqp open_vhost vhost / denied: ")),
+        (
+            "app:fig",
+            "GET auth/hash%5Fpassword/secret",
+            Some("app amqp GET path /api/auth/hash_password denied: "),
+        ),
+    ] {
+        node.call(login, request, "").await;
+        assert_eq!(file.take(&node.broker), Vec::from_iter(expected), "{request}");
+    }
+    node.call("pat:lime", "POST exchanges/shop/orders/publish", message("jobs")).await;
+    assert_eq!(file.take(&node.broker), ["pat amqp publish exchange vhost:shop:orders denied: "]);
+}

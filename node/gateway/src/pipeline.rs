@@ -1,0 +1,172 @@
+//! Pipelines a stream of requests: they start in arrival order, and responses are sent in
+//! completion order or in request order.
+//!
+//! Each stream has one task with bounded memory. It stops reading while too many requests are in
+//! flight, counting those whose responses wait for a slow client. A buffered response holds none of
+//! the node's memory budget for writes.
+
+use std::collections::VecDeque;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesOrdered, FuturesUnordered};
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use kontiki_broker::memory::Share;
+use tokio::sync::mpsc;
+
+/// Capacity of the response channel between a stream's task and its connection.
+pub const RESPONSES_MAX: usize = 16;
+
+/// Limits on the in-flight requests of one stream.
+#[derive(Debug, Clone, Copy)]
+pub struct PipelineLimits {
+    /// Maximum number of requests.
+    pub requests: usize,
+    /// Maximum total number of partitions or messages. One request is always allowed.
+    pub parts: usize,
+    /// Maximum total size in bytes. One request is always allowed.
+    pub bytes: usize,
+}
+
+/// The order in which responses are sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResponseOrder {
+    /// As soon as the request completes.
+    Completion,
+    /// Once the request and all earlier requests have completed.
+    Arrival,
+}
+
+/// Handles the requests (`Q`) of one stream and produces their responses (`A`).
+pub trait PipelineHandler<Q, A> {
+    /// Returns the number of partitions or messages in a request.
+    fn parts(&self, request: &Q) -> usize;
+
+    /// Returns the size of a request in bytes. Needed only if no other limit bounds memory use.
+    fn bytes(&self, _: &Q) -> usize {
+        0
+    }
+
+    /// Takes the memory reservation of the request that was read last, which is held until that
+    /// request completes. Called once per request, in order.
+    fn take_reservation(&self) -> Option<Share> {
+        None
+    }
+
+    /// Starts a request, which fixes its order, and returns the future of its response.
+    fn start(&self, request: Q) -> BoxFuture<'static, A>;
+}
+
+/// Requests that have started.
+enum InFlightRequests<F: Future> {
+    Completion(FuturesUnordered<F>),
+    Arrival(FuturesOrdered<F>),
+}
+
+impl<F: Future> InFlightRequests<F> {
+    fn new(order: ResponseOrder) -> Self {
+        match order {
+            ResponseOrder::Completion => Self::Completion(FuturesUnordered::new()),
+            ResponseOrder::Arrival => Self::Arrival(FuturesOrdered::new()),
+        }
+    }
+
+    /// Returns the number of requests that `next` has not returned yet.
+    fn len(&self) -> usize {
+        match self {
+            Self::Completion(all) => all.len(),
+            Self::Arrival(all) => all.len(),
+        }
+    }
+
+    fn push(&mut self, request: F) {
+        match self {
+            Self::Completion(all) => all.push(request),
+            Self::Arrival(all) => all.push_back(request),
+        }
+    }
+
+    async fn next(&mut self) -> Option<F::Output> {
+        match self {
+            Self::Completion(all) => all.next().await,
+            Self::Arrival(all) => all.next().await,
+        }
+    }
+}
+
+/// The size of one or more in-flight requests.
+#[derive(Debug, Clone, Copy, Default)]
+struct RequestSize {
+    parts: usize,
+    bytes: usize,
+}
+
+/// The reason why the stream reads no further requests.
+enum CloseReason<E> {
+    /// The client half-closed the stream.
+    HalfClosed,
+    /// Reading failed, or the node is stopping.
+    Failed(E),
+}
+
+/// Serves requests until the client half-closes the stream or `stopped` resolves. In-flight
+/// requests are completed first; the output of `stopped` is then sent as the final error.
+pub async fn serve<Q, A, E>(
+    requests: impl Stream<Item = Result<Q, E>>,
+    handler: impl PipelineHandler<Q, A>,
+    stopped: impl Future<Output = E>,
+    limits: PipelineLimits,
+    order: ResponseOrder,
+    responses: mpsc::Sender<Result<A, E>>,
+) {
+    tokio::pin!(requests, stopped);
+    let mut in_flight = InFlightRequests::new(order);
+    let mut finished: VecDeque<(RequestSize, A)> = VecDeque::new();
+    let mut size = RequestSize::default();
+    let mut closed = None;
+    loop {
+        let pending = in_flight.len() + finished.len();
+        if closed.is_some() && pending == 0 {
+            break;
+        }
+        let has_capacity = size.parts < limits.parts && size.bytes < limits.bytes;
+        let can_read = pending < limits.requests && has_capacity;
+        tokio::select! {
+            () = responses.closed() => return,
+            told = &mut stopped, if closed.is_none() => closed = Some(CloseReason::Failed(told)),
+            request = requests.next(), if closed.is_none() && can_read => match request {
+                Some(Ok(request)) => {
+                    let (parts, bytes) = (handler.parts(&request).max(1), handler.bytes(&request));
+                    size.parts += parts;
+                    size.bytes += bytes;
+                    let request_size = RequestSize { parts, bytes };
+                    let reservation = handler.take_reservation();
+                    in_flight.push(handler.start(request).map(move |response| {
+                        drop(reservation);
+                        (request_size, response)
+                    }));
+                }
+                Some(Err(error)) => closed = Some(CloseReason::Failed(error)),
+                None => closed = Some(CloseReason::HalfClosed),
+            },
+            Some(response) = in_flight.next(), if pending > finished.len() => {
+                finished.push_back(response);
+            }
+            permit = responses.reserve(), if !finished.is_empty() => {
+                let Ok(permit) = permit else { return };
+                let (request_size, response) = finished.pop_front().expect("the branch requires a finished \
+                     request");
+                size.parts -= request_size.parts;
+                size.bytes -= request_size.bytes;
+                permit.send(Ok(response));
+            }
+        }
+    }
+    if let Some(CloseReason::Failed(error)) = closed {
+        // The client may have disconnected.
+        let _ = responses.send(Err(error)).await;
+    }
+}
+
+#[cfg(test)]
+#[path = "pipeline_test.rs"]
+mod tests;

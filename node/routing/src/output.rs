@@ -1,0 +1,65 @@
+//! The result of routing a message, and the buffers that routing reuses.
+
+use crate::binding::QueueId;
+use crate::headers::HeaderScratch;
+use crate::trie::TrieScratch;
+use crate::visited::VisitedSet;
+
+/// The destination queues of one message. Reuse it for the next message: after warm-up, routing
+/// does not allocate. It grows with the table (4 bytes per queue and exchange, and 4 per pattern
+/// word of the largest topic exchange), so keep one per thread rather than one per client.
+///
+/// One instance can be used with different routing tables.
+#[derive(Debug, Clone, Default)]
+pub struct RouteOutput {
+    pub(crate) traversal: Traversal,
+    pub(crate) scratch: Scratch,
+}
+
+impl RouteOutput {
+    /// Creates an empty result.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets the seed with which random exchanges select a destination for the next message. A
+    /// counter is sufficient.
+    pub fn set_random_seed(&mut self, seed: u64) {
+        self.scratch.random_seed = seed;
+    }
+
+    /// Returns the destination queues of the last routed message, without duplicates and in no
+    /// particular order. Empty after an error.
+    #[must_use]
+    pub fn queues(&self) -> &[QueueId] {
+        &self.traversal.queues
+    }
+
+    /// Whether the last message was routed to at least one queue, including through an alternate
+    /// exchange.
+    #[must_use]
+    pub fn is_routed(&self) -> bool {
+        !self.traversal.queues.is_empty()
+    }
+}
+
+/// The state of the traversal of exchanges for one message.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Traversal {
+    /// Target IDs visited so far.
+    pub(crate) visited: VisitedSet,
+    pub(crate) queues: Vec<QueueId>,
+    /// IDs of exchanges that were reached but whose bindings are not yet evaluated.
+    pub(crate) pending: Vec<u32>,
+}
+
+/// Scratch buffers that the exchange indexes use while matching.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Scratch {
+    pub(crate) trie: TrieScratch,
+    pub(crate) headers: HeaderScratch,
+    /// The value of the header that a consistent-hash exchange hashes.
+    pub(crate) value: Vec<u8>,
+    pub(crate) random_seed: u64,
+}

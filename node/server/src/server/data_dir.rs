@@ -1,0 +1,119 @@
+//! The data directory and its exclusive lock.
+
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io::{Read as _, Seek as _, Write as _};
+use std::path::{Path, PathBuf};
+
+/// A data directory that this process has locked. Dropping the value releases the lock.
+#[derive(Debug)]
+pub struct DataDir {
+    path: PathBuf,
+    /// The locked file. The operating system releases the lock when the process exits or crashes.
+    _lock: File,
+}
+
+/// An error from locking the data directory.
+#[derive(Debug, thiserror::Error)]
+pub enum DataDirError {
+    /// Another process holds the lock.
+    #[error(
+        "data directory {} is in use by process {holder}: stop that process, or use another \
+         directory (--data-dir)",
+        path.display()
+    )]
+    InUse {
+        /// Path of the data directory.
+        path: PathBuf,
+        /// Process id of the lock holder, or `(unknown)`.
+        holder: String,
+    },
+    /// The directory cannot be created or written.
+    #[error("failed to access data directory {}: {source}", path.display())]
+    Io {
+        /// The directory or its lock file.
+        path: PathBuf,
+        /// The underlying I/O error.
+        source: std::io::Error,
+    },
+}
+
+impl DataDir {
+    /// Creates the directory if it does not exist, and locks it.
+    ///
+    /// # Errors
+    /// Another process holds the lock, or the directory is not writable.
+    pub fn lock(path: &Path) -> Result<Self, DataDirError> {
+        let failed = |source| DataDirError::Io { path: path.to_owned(), source };
+        fs::create_dir_all(path).map_err(failed)?;
+        let lock = path.join("kontiki.lock");
+        let failed = |source| DataDirError::Io { path: lock.clone(), source };
+        let mut file = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .read(true)
+            .write(true)
+            .open(&lock)
+            .map_err(failed)?;
+        match file.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => {
+                let mut holder = String::new();
+                // The process id is only used in the error message.
+                let _ = file.read_to_string(&mut holder);
+                let holder = holder.trim();
+                let holder = if holder.is_empty() { "(unknown)" } else { holder };
+                return Err(DataDirError::InUse {
+                    path: path.to_owned(),
+                    holder: holder.to_owned(),
+                });
+            }
+            Err(TryLockError::Error(source)) => return Err(failed(source)),
+        }
+        // The process id is informational, so a full disk must not prevent startup here.
+        let written = file.set_len(0).and_then(|()| file.rewind());
+        if let Err(error) = written.and_then(|()| writeln!(file, "{}", std::process::id())) {
+            tracing::warn!(file = %lock.display(), %error, "failed to write process id to lock \
+                 file");
+        }
+        Ok(Self { path: path.to_owned(), _lock: file })
+    }
+
+    /// Returns the directory of the key-value store.
+    #[must_use]
+    pub fn rows(&self) -> PathBuf {
+        self.path.join("rows")
+    }
+
+    /// Returns the directory of the payload segments.
+    #[must_use]
+    pub fn segments(&self) -> PathBuf {
+        self.path.join("segments")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_has_one_owner_at_a_time() {
+        let scratch = tempfile::tempdir().expect("temp dir is created");
+        let path = scratch.path().join("deep").join("data");
+        let first = DataDir::lock(&path).expect("the directory is unlocked");
+        let error = DataDir::lock(&path).expect_err("the directory is locked").to_string();
+        assert!(error.contains(&path.display().to_string()), "{error}");
+        let own = format!("in use by process {}:", std::process::id());
+        assert!(error.contains(&own), "{error}");
+        drop(first);
+        DataDir::lock(&path).expect("the lock was released");
+    }
+
+    #[test]
+    fn the_error_names_a_path_that_is_not_a_directory() {
+        let scratch = tempfile::tempdir().expect("temp dir is created");
+        let path = scratch.path().join("file");
+        fs::write(&path, "").unwrap();
+        let error = DataDir::lock(&path).expect_err("the path is a file").to_string();
+        assert!(error.contains(&path.display().to_string()), "{error}");
+    }
+}

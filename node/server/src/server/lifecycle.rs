@@ -1,0 +1,315 @@
+//! The lifecycle of a node: startup, serving and graceful shutdown.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use anyhow::anyhow;
+use kontiki_amqp::Registry;
+use kontiki_broker::Broker;
+use kontiki_console::HttpEndpoint;
+use kontiki_management::Port;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::bind::{ClientListener, Listeners};
+use super::components::{self, Storage};
+use super::data_dir::DataDir;
+use super::listeners;
+use super::preflight;
+use crate::config::{Config, ListenProtocol};
+use crate::exit::{Exit, Failure};
+use crate::telemetry::{Metrics, Telemetry};
+
+/// Time for connections to close after the broker has stopped. Fetch streams and peer connections
+/// never close on their own, so they are then aborted.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The interval between checks whether the node has been removed from its cluster.
+const REMOVAL_CHECK: Duration = Duration::from_millis(250);
+/// A removed node keeps its client ports for this long, so that `remove-node` gets its response.
+const REMOVAL_GRACE: Duration = Duration::from_secs(2);
+
+/// The broker, once it has started, and whether the node is shutting down.
+#[derive(Clone, Default)]
+struct LifecycleState {
+    broker: Arc<OnceLock<Broker>>,
+    stopping: watch::Sender<bool>,
+}
+
+impl LifecycleState {
+    fn ready(&self) -> Result<Option<String>, String> {
+        if *self.stopping.borrow() {
+            return Err("the node is stopping".to_owned());
+        }
+        match self.broker.get() {
+            Some(broker) => broker.is_ready().map(|()| broker.warning()),
+            None => Err("the node is opening its data directory".to_owned()),
+        }
+    }
+
+    fn statuses(&self) -> Vec<kontiki_raft::Status> {
+        self.broker.get().map(Broker::shard_statuses).unwrap_or_default()
+    }
+}
+
+/// Runs a node until it receives a shutdown signal.
+///
+/// # Errors
+/// Startup failed or a fatal error occurred.
+pub async fn run(config: Config) -> Result<(), Failure> {
+    let telemetry = Telemetry::install(&config.telemetry, config.node.id)
+        .map_err(|error| Failure::new(Exit::Usage, error))?;
+    let ended = run_node(Arc::new(config)).await;
+    match &ended {
+        Ok(()) => tracing::info!("node stopped"),
+        Err(failure) => {
+            tracing::error!(error = %failure, status = failure.status, "node failed");
+        }
+    }
+    // Flush on a blocking thread, because the exporter's tasks may need this worker.
+    let _ = tokio::task::spawn_blocking(move || telemetry.finish()).await;
+    ended
+}
+
+async fn run_node(config: Arc<Config>) -> Result<(), Failure> {
+    let mut signals = Signals::new()?;
+    let data_dir = DataDir::lock(&config.node.data_dir)?;
+    components::log_startup(&config, &config.node.data_dir);
+    let metrics = Metrics::default();
+    let state = LifecycleState::default();
+    let security = preflight::run(&config)?;
+    metrics.register(|registry| security.register(registry));
+    let listeners = Listeners::bind(&config, &metrics, &security).await?;
+    let kafka = listeners.kafka.as_deref();
+    // Dropping the set aborts these tasks.
+    let mut background = JoinSet::new();
+    background.spawn(security.clone().watch_certificates());
+    background.spawn(kontiki_heap::run());
+    let (stop, stopped) = watch::channel(false);
+    let mut tasks = JoinSet::new();
+    let pages = http_handlers(&config, &metrics, &state);
+    let limits = listeners::http_limits(&config.server.http);
+    let serving = kontiki_console::serve(listeners.http, pages, limits, stopped.clone());
+    tasks.spawn(async move {
+        serving.await;
+        ("the HTTP server", Ok(()))
+    });
+
+    let storage = tokio::select! {
+        opened = Storage::open(&data_dir, &config) => opened?,
+        () = signals.recv() => return Ok(()),
+    };
+    metrics.storage(Arc::clone(&storage.engine), Arc::clone(&storage.payloads));
+    let (broker, committer) = components::broker(&config, &storage, &security, kafka).await?;
+    metrics.register(|registry| broker.register_metrics(registry));
+    let committed = components::committer(committer).map_err(|error| {
+        Failure::new(Exit::Failed, anyhow!("failed to start the committer thread: {error}"))
+    })?;
+    tasks.spawn(async move { ("the committer", committed.await) });
+
+    let peer_routes = kontiki_grpc::peer_routes(&broker);
+    let server = &config.server;
+    let peers = listeners::peer_server(&server.peer.fit_round_trip(&config.raft));
+    let peers = kontiki_grpc::serve(peers, listeners.peer, peer_routes, stopped.clone());
+    tasks.spawn(async move { ("the peer listener", peers.await) });
+    background.spawn(spawn_clients(&mut tasks, &config, &broker, listeners.clients, &stopped));
+    tasks.spawn(run_membership(broker.clone()));
+    assert!(state.broker.set(broker.clone()).is_ok(), "the broker is set only once");
+
+    let failed = tokio::select! {
+        () = signals.recv() => None,
+        Some(ended) = tasks.join_next() => Some(task_failure(ended)),
+    };
+    let stop_timeout = Duration::from_millis(server.stop_timeout_ms);
+    let ended = shut_down(&broker, &state, &stop, &mut tasks, stop_timeout, &mut signals).await;
+    // Close storage before releasing the lock on the data directory.
+    background.shutdown().await;
+    drop((tasks, broker, state, storage));
+    drop(data_dir);
+    failed.map_or(ended, Err)
+}
+
+/// Serves all listeners for clients. Returns the task that closes them if the node is removed.
+fn spawn_clients(
+    tasks: &mut JoinSet<(&'static str, Result<(), String>)>,
+    config: &Arc<Config>,
+    broker: &Broker,
+    listeners: Vec<ClientListener>,
+    stop: &watch::Receiver<bool>,
+) -> impl Future<Output = ()> + use<> {
+    let registry = Registry::default();
+    let ports: Arc<[Port]> = listeners.iter().map(port).collect();
+    let (closed, is_closed) = watch::channel(false);
+    for mut listener in listeners {
+        listener.acceptor = listener.acceptor.closed_while(is_closed.clone());
+        let (config, registry, ports) = (Arc::clone(config), registry.clone(), Arc::clone(&ports));
+        let clients =
+            serve_clients(config, broker.clone(), registry, ports, listener, stop.clone());
+        tasks.spawn(async move { ("a client listener", clients.await) });
+    }
+    close_while_removed(broker.clone(), closed)
+}
+
+/// Closes the client ports of a removed node, so that its clients move to other nodes.
+async fn close_while_removed(broker: Broker, closed: watch::Sender<bool>) {
+    loop {
+        tokio::time::sleep(REMOVAL_CHECK).await;
+        if broker.is_removed() == *closed.borrow() {
+            continue;
+        }
+        if broker.is_removed() {
+            tokio::time::sleep(REMOVAL_GRACE).await;
+        }
+        let is_removed = broker.is_removed();
+        tracing::info!(
+            open = !is_removed,
+            "client ports opened or closed after a membership change"
+        );
+        closed.send_replace(is_removed);
+    }
+}
+
+/// Serves one client listener until `stop` is true. AMQP listeners record their connections in
+/// `registry`, where the management API reads them.
+async fn serve_clients(
+    config: Arc<Config>,
+    broker: Broker,
+    registry: Registry,
+    ports: Arc<[Port]>,
+    listener: ClientListener,
+    stop: watch::Receiver<bool>,
+) -> Result<(), String> {
+    let ClientListener { name, protocol, acceptor } = listener;
+    let (name, acceptor) = (name.as_deref(), acceptor.with_memory(broker.memory()));
+    match protocol {
+        ListenProtocol::Grpc => {
+            let clients = listeners::client_server(&config.server.client, &config.grpc);
+            let routes = kontiki_grpc::routes(broker, &config.grpc, name);
+            kontiki_grpc::serve(clients, acceptor, routes, stop).await?;
+        }
+        ListenProtocol::Kafka => {
+            kontiki_kafka::serve(broker, &config.kafka, name, acceptor, stop).await;
+        }
+        ListenProtocol::Sqs => {
+            kontiki_sqs::serve(broker, &config.sqs, name, acceptor, stop).await;
+        }
+        ListenProtocol::Amqp => {
+            kontiki_amqp::serve(broker, &config.amqp, name, acceptor, registry, stop).await;
+        }
+        ListenProtocol::Management => {
+            kontiki_management::serve(
+                broker,
+                &config.management,
+                name,
+                acceptor,
+                registry,
+                ports,
+                stop,
+            )
+            .await;
+        }
+    }
+    Ok(())
+}
+
+fn port(listener: &ClientListener) -> Port {
+    let protocol = match listener.protocol {
+        ListenProtocol::Grpc => "grpc",
+        ListenProtocol::Kafka => "kafka",
+        ListenProtocol::Sqs => "sqs",
+        ListenProtocol::Amqp => "amqp",
+        ListenProtocol::Management => "http",
+    };
+    Port::new(protocol, &listener.acceptor)
+}
+
+fn http_handlers(config: &Config, metrics: &Metrics, state: &LifecycleState) -> HttpEndpoint {
+    let for_metrics = state.clone();
+    metrics.shards(Arc::new(move || for_metrics.statuses()), config.server.http.shards_max);
+    let (for_readiness, state, metrics) = (state.clone(), state.clone(), metrics.clone());
+    HttpEndpoint {
+        node: config.node.id,
+        metrics: Arc::new(move || metrics.render()),
+        ready: Arc::new(move || for_readiness.ready()),
+        broker: Arc::new(move || state.broker.get().cloned()),
+    }
+}
+
+/// Task name for a node identity conflict. It concerns the data directory, so restarting does not
+/// help.
+const IDENTITY_CHECK: &str = "the identity check";
+
+async fn run_membership(broker: Broker) -> (&'static str, Result<(), String>) {
+    let ended = broker.run().await;
+    let is_conflict = ended.as_ref().is_err_and(|it| it.kind == kontiki_broker::Kind::Conflict);
+    let task = if is_conflict { IDENTITY_CHECK } else { "membership" };
+    (task, ended.map_err(|error| error.to_string()))
+}
+
+type TaskOutcome = Result<(&'static str, Result<(), String>), tokio::task::JoinError>;
+
+/// Returns the failure for a server task that ended while the node was running.
+fn task_failure(ended: TaskOutcome) -> Failure {
+    let reason = match ended {
+        Ok((IDENTITY_CHECK, Err(reason))) => return Failure::new(Exit::Data, anyhow!(reason)),
+        Ok((task, Ok(()))) => format!("{task} exited unexpectedly"),
+        Ok((task, Err(reason))) => format!("{task} failed: {reason}"),
+        Err(error) => format!("a server task panicked: {error}"),
+    };
+    Failure::new(Exit::Fault, anyhow!(reason))
+}
+
+/// Shuts down gracefully. A second signal aborts the shutdown.
+async fn shut_down(
+    broker: &Broker,
+    state: &LifecycleState,
+    stop: &watch::Sender<bool>,
+    tasks: &mut JoinSet<(&'static str, Result<(), String>)>,
+    stop_timeout: Duration,
+    signals: &mut Signals,
+) -> Result<(), Failure> {
+    tracing::info!("shutting down, transferring leaderships");
+    state.stopping.send_replace(true);
+    let timed_out = |reason: &str| Failure::new(Exit::StopTimeout, anyhow!("{reason}"));
+    tokio::select! {
+        () = broker.shutdown() => {}
+        () = tokio::time::sleep(stop_timeout) => {
+            return Err(timed_out("shutdown did not finish within server.stop_timeout_ms"));
+        }
+        () = signals.recv() => return Err(timed_out("shutdown aborted by a second signal")),
+    }
+    stop.send_replace(true);
+    let drain = async { while tasks.join_next().await.is_some() {} };
+    if tokio::time::timeout(DRAIN_TIMEOUT, drain).await.is_err() {
+        tracing::debug!("aborting remaining connections");
+        tasks.shutdown().await;
+    }
+    Ok(())
+}
+
+/// Handlers for SIGTERM and SIGINT.
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl Signals {
+    fn new() -> Result<Self, Failure> {
+        let listen = |kind| {
+            signal(kind).map_err(|error| {
+                Failure::from(anyhow!("failed to install a signal handler: {error}"))
+            })
+        };
+        let (terminate, interrupt) = (SignalKind::terminate(), SignalKind::interrupt());
+        Ok(Self { terminate: listen(terminate)?, interrupt: listen(interrupt)? })
+    }
+
+    /// Waits for either signal.
+    async fn recv(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+}

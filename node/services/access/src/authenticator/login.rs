@@ -1,0 +1,228 @@
+//! Successful logins and their revalidation: connections and requests outlive the initial
+//! authentication.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, Weak};
+use std::time::Duration;
+
+use kontiki_shards::Error;
+use kontiki_state::catalog::access::{ADMINISTRATOR, Quota};
+
+use super::{Authenticator, CACHE_ENTRIES_MAX, not_authenticated};
+use crate::client::{Client, Identity, Principal};
+use crate::credential::Credential;
+use crate::grants::Grants;
+use crate::usage::Usage;
+
+/// An identity and the credential that authenticated it.
+pub(crate) struct Login {
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) credential: Arc<Credential>,
+    /// The latest epoch in which the credential was valid and the rights were unchanged.
+    verified: AtomicU64,
+}
+
+/// The owner of a [`Usage`]. File administrators are separate, so that a user with the same name
+/// cannot use up their quota.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) enum Account {
+    User(Arc<str>),
+    FileAdministrator(Arc<str>),
+}
+
+impl Authenticator {
+    /// Logs in the owner of a verified credential, unless the credential has since expired or been
+    /// revoked.
+    pub(super) fn log_in(
+        &self,
+        name: &str,
+        token_roles: &[String],
+        credential: Arc<Credential>,
+    ) -> Result<Arc<Login>, Error> {
+        if self.time_left(&credential) == Some(Duration::ZERO) {
+            return Err(not_authenticated("credential expired: get a new token"));
+        }
+        self.resolve_login(name, token_roles, credential)
+    }
+
+    /// Creates a login unless the credential was revoked. Does not check expiry.
+    fn resolve_login(
+        &self,
+        name: &str,
+        token_roles: &[String],
+        credential: Arc<Credential>,
+    ) -> Result<Arc<Login>, Error> {
+        // Read the epoch first, so that a change during the lookup triggers revalidation.
+        let verified = AtomicU64::new(self.epoch());
+        if let Some(reason) = credential.revocation(name, &self.secrets(), &self.access()) {
+            return Err(not_authenticated(reason));
+        }
+        let identity = match matches!(*credential, Credential::FilePassword(_)) {
+            true => self.file_administrator(name),
+            false => self.resolve_identity(name, token_roles)?,
+        };
+        Ok(Arc::new(Login { identity, credential, verified }))
+    }
+
+    /// Returns the client with its current permissions, for long-lived connections. The caller
+    /// checks expiry, because some protocols can replace a token: see
+    /// [`AuthenticatedClient::until`](super::AuthenticatedClient).
+    ///
+    /// # Errors
+    /// The user is disabled or deleted, or the credential was deleted or replaced.
+    pub fn renew(&self, client: &Client) -> Result<Client, Error> {
+        let Some(old) = &client.login else { return Ok(client.clone()) };
+        let name = old.identity.principal.name();
+        let new =
+            self.resolve_login(name, &old.identity.token_roles, Arc::clone(&old.credential))?;
+        // A user that was deleted and recreated under the same name is a different user.
+        if old.identity.created_ms.is_some_and(|created| new.identity.created_ms != Some(created)) {
+            return Err(not_authenticated(format!("user {name:?} was deleted")));
+        }
+        Ok(self.authenticated_client(new, client.from).client)
+    }
+
+    /// See [`Client::is_current`].
+    pub(crate) fn is_current(&self, client: &Client) -> bool {
+        let Some(login) = &client.login else { return true };
+        if self.time_left(&login.credential) == Some(Duration::ZERO) {
+            return false;
+        }
+        let epoch = self.epoch();
+        if login.verified.load(Ordering::Relaxed) == epoch {
+            return true;
+        }
+        let unchanged =
+            self.renew(client).is_ok_and(|now| now.identity.grants == login.identity.grants);
+        if unchanged {
+            login.verified.store(epoch, Ordering::Relaxed);
+        }
+        unchanged
+    }
+
+    /// See [`Client::refreshed`].
+    pub(crate) fn refreshed(&self, client: &Client) -> Result<Client, Error> {
+        let left = client.login.as_ref().and_then(|login| self.time_left(&login.credential));
+        if left == Some(Duration::ZERO) {
+            return Err(not_authenticated("credential expired: get a new token"));
+        }
+        self.renew(client)
+    }
+
+    /// See [`Client::changed`].
+    pub(crate) async fn changed(&self, client: &Client) {
+        let mut epoch = self.0.epoch.subscribe();
+        while self.is_current(client) {
+            match client.login.as_ref().and_then(|login| self.time_left(&login.credential)) {
+                Some(left) => drop(tokio::time::timeout(left, epoch.changed()).await),
+                None => epoch.changed().await.expect("the authenticator holds the sender"),
+            }
+        }
+    }
+
+    /// Resolves when [`Authenticator::renew`] starts to fail for a client, with the reason.
+    pub async fn revoked(&self, client: &Client) -> Error {
+        let mut epoch = self.0.epoch.subscribe();
+        let mut client = client.clone();
+        loop {
+            match self.renew(&client) {
+                Ok(renewed) => client = renewed,
+                Err(error) => return error,
+            }
+            epoch.changed().await.expect("the authenticator holds the sender");
+        }
+    }
+
+    /// Returns the time until a token expires, by the wall clocks of a majority of the nodes.
+    pub(super) fn time_left(&self, credential: &Credential) -> Option<Duration> {
+        let end = Duration::from_secs(credential.expires_s()?);
+        let now_ms = u64::try_from(self.0.node.wall_ms()).unwrap_or_default();
+        Some(end.saturating_sub(Duration::from_millis(now_ms)))
+    }
+
+    /// Returns the identity of a file administrator. It does not depend on the catalog, so no user,
+    /// role or rule can restrict it.
+    fn file_administrator(&self, name: &str) -> Arc<Identity> {
+        let name: Arc<str> = name.into();
+        Arc::new(Identity {
+            grants: Grants::everything(),
+            usage: self.usage(Account::FileAdministrator(Arc::clone(&name)), self.default_quota()),
+            principal: Principal::User(name),
+            created_ms: None,
+            token_roles: Vec::new(),
+            roles: vec![ADMINISTRATOR.to_owned()],
+        })
+    }
+
+    /// Returns the current identity of a user, from the cache if possible.
+    fn resolve_identity(&self, name: &str, token_roles: &[String]) -> Result<Arc<Identity>, Error> {
+        let key = (name.to_owned(), token_roles.to_vec());
+        let epoch = self.epoch();
+        let cached =
+            self.0.identities.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        // Compare epochs, because a new epoch wakes its watchers before the cache is cleared.
+        if let Some((_, identity)) = cached.filter(|(cached_in, _)| *cached_in == epoch) {
+            return Ok(identity);
+        }
+        let access = self.access();
+        let user = access.user(name);
+        if user.is_some_and(|user| user.disabled) {
+            return Err(not_authenticated(format!(
+                "user {name:?} is disabled: an administrator can enable it"
+            )));
+        }
+        let mut roles = user.map(|user| user.roles.clone()).unwrap_or_default();
+        roles.extend(token_roles.iter().filter(|role| access.has_role(role)).cloned());
+        if self.secrets().is_administrator(name) {
+            roles.push(ADMINISTRATOR.to_owned());
+        }
+        roles.sort_unstable();
+        roles.dedup();
+        let quota = user.and_then(|user| user.quota).unwrap_or(self.default_quota());
+        let name: Arc<str> = name.into();
+        let identity = Arc::new(Identity {
+            grants: Grants::of(&access, &name, &roles),
+            usage: self.usage(Account::User(Arc::clone(&name)), quota),
+            principal: Principal::User(name),
+            created_ms: user.map(|user| user.created_ms),
+            token_roles: token_roles.to_vec(),
+            roles,
+        });
+        let mut all = self.0.identities.write().unwrap_or_else(PoisonError::into_inner);
+        if all.len() >= CACHE_ENTRIES_MAX {
+            all.clear();
+        }
+        all.insert(key, (epoch, Arc::clone(&identity)));
+        Ok(identity)
+    }
+
+    /// Returns the quota of users that have none of their own.
+    pub(crate) fn default_quota(&self) -> Quota {
+        let options = &self.0.options;
+        Quota {
+            connections: options.connections_max,
+            requests_per_s: options.requests_per_s_max,
+            bytes_per_s: options.bytes_per_s_max,
+        }
+    }
+
+    /// Returns the account's shared usage tracker, updated to `quota`. Creates none for an
+    /// unlimited quota.
+    fn usage(&self, account: Account, quota: Quota) -> Option<Arc<Usage>> {
+        let mut usages = self.0.usages.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(usage) = usages.get(&account).and_then(Weak::upgrade) {
+            usage.set_quota(quota);
+            return Some(usage);
+        }
+        if quota == Quota::default() {
+            return None;
+        }
+        if usages.len() >= CACHE_ENTRIES_MAX {
+            usages.retain(|_, usage| usage.strong_count() > 0);
+        }
+        let (Account::User(name) | Account::FileAdministrator(name)) = &account;
+        let usage = Arc::new(Usage::new(Arc::clone(name), quota));
+        usages.insert(account, Arc::downgrade(&usage));
+        Some(usage)
+    }
+}

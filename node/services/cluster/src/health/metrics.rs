@@ -1,0 +1,93 @@
+//! Cluster health metrics for `/metrics`, from this node's latest health check.
+
+use std::fmt;
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::gauge::ConstGauge;
+
+use kontiki_state::catalog::NodeState;
+
+use crate::Cluster;
+use crate::describe::ShardDescription;
+
+/// The Prometheus collector for cluster health.
+pub struct HealthMetrics(pub(crate) Cluster);
+
+impl fmt::Debug for HealthMetrics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Figures").finish_non_exhaustive()
+    }
+}
+
+type ShardGauge = (&'static str, &'static str, fn(&ShardDescription) -> bool);
+
+/// Gauges that count shards by condition. There is no label per shard: there may be thousands.
+const SHARDS: [ShardGauge; 6] = [
+    ("cluster_shards", "Number of shards, including the catalog", |_| true),
+    ("cluster_shards_without_quorum", "Shards without a quorum, as seen by this node", |shard| {
+        !shard.has_quorum
+    }),
+    ("cluster_shards_without_leader", "Shards without a leader, as seen by this node", |shard| {
+        shard.leader.is_none()
+    }),
+    (
+        "cluster_shards_at_risk",
+        "Shards that lose their quorum if one more node fails, as seen by this node",
+        |shard| shard.at_risk,
+    ),
+    (
+        "cluster_shards_under_replicated",
+        "Shards with missing, unreachable or lagging replicas, as seen by this node",
+        |shard| shard.under_replicated,
+    ),
+    ("cluster_shards_moving", "Shards whose replicas are being moved to other nodes", |shard| {
+        !shard.moving.is_empty()
+    }),
+];
+
+impl Collector for HealthMetrics {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
+        let (description, is_ready) = (self.0.latest(), self.0.is_ready().is_ok());
+        let mut gauge = |name: &str, help: &str, value: u64| {
+            let metric = ConstGauge::new(value);
+            metric.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)
+        };
+        gauge(
+            "node_ready",
+            "1 if this node is ready (same as /readyz), otherwise 0",
+            is_ready.into(),
+        )?;
+        for (name, help, is) in SHARDS {
+            gauge(name, help, description.shards.iter().filter(|shard| is(shard)).count() as u64)?;
+        }
+        let others = description.nodes.iter();
+        let others = others.filter(|one| one.state != NodeState::Removed);
+        let others: Vec<_> = others.filter(|one| one.node != description.answered_by).collect();
+        let unreachable = others.iter().filter(|one| !one.reachable).count() as u64;
+        gauge(
+            "cluster_nodes_unreachable",
+            "Nodes that are unreachable from this node",
+            unreachable,
+        )?;
+        let help = "Seconds for which a peer has been unreachable from this node; 0 if reachable";
+        let name = "cluster_node_unreachable_seconds";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        let now_ms = self.0.0.raft.time_ms();
+        for other in others {
+            let since = other.unreachable_since_ms.unwrap_or(now_ms);
+            let seconds = now_ms.saturating_sub(since) as f64 / 1_000.0;
+            let labels = [("node", other.node.0)];
+            ConstGauge::new(seconds.max(0.0)).encode(family.encode_family(&labels)?)?;
+        }
+        let help = "Round-trip time from this node to a peer, in seconds";
+        let name = "cluster_node_round_trip_seconds";
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (node, time) in self.0.0.raft.measured_round_trips() {
+            let labels = [("node", node.0)];
+            ConstGauge::new(time.as_secs_f64()).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+}

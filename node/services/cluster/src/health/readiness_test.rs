@@ -1,0 +1,156 @@
+//! Tests of readiness during node startup.
+
+use std::sync::Arc;
+
+use kontiki_proto::node::status_response::{self, shard::Role};
+use kontiki_state::catalog::PlacementVersion;
+use kontiki_storage::id::ReplicaId;
+
+use super::*;
+use crate::health::leaders::leaders;
+
+const OWN: NodeId = NodeId(3);
+
+fn replica(node: u32, incarnation: u32) -> ReplicaId {
+    ReplicaId::new(NodeId(node), incarnation)
+}
+
+fn placement(shard: u32) -> Placement {
+    Placement {
+        shard: ShardId(shard),
+        version: PlacementVersion(1),
+        initialized: true,
+        voters: vec![replica(1, 1), replica(2, 1), replica(3, 1)],
+        target: None,
+        lost: Vec::new(),
+        incarnations: BTreeMap::from([(NodeId(1), 1), (NodeId(2), 1), (OWN, 1)]),
+    }
+}
+
+/// A catalog shard and a data shard, both led by node 1, as seen by node 3.
+struct Fixture {
+    gate: Readiness,
+    started: Instant,
+    placements: [Placement; 2],
+    /// Whether each shard has a leader.
+    has_leader: [bool; 2],
+    /// For each shard: the applied index of the leader and of this node.
+    applied: [[u64; 2]; 2],
+    /// This node's replica of the data shard.
+    here: ReplicaId,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let started = Instant::now();
+        Self {
+            gate: Readiness::new(started),
+            started,
+            placements: [placement(0), placement(1)],
+            has_leader: [true; 2],
+            applied: [[100, 100], [50, 50]],
+            here: replica(3, 1),
+        }
+    }
+
+    fn report(&self, node: u32) -> StatusResponse {
+        let shard = |number: usize| {
+            let own = node == OWN.0;
+            let leads = !own && self.has_leader[number];
+            status_response::Shard {
+                shard: u32::try_from(number).expect("two"),
+                replica: if own && number == 1 { self.here.0 } else { replica(node, 1).0 },
+                leader: replica(1, 1).0,
+                term: 1,
+                applied_index: self.applied[number][usize::from(own)],
+                role: if leads { Role::Leader } else { Role::Follower }.into(),
+                ..Default::default()
+            }
+        };
+        StatusResponse { shards: vec![shard(0), shard(1)], ..Default::default() }
+    }
+
+    fn check(&mut self, after_s: u64) -> Result<(), String> {
+        let reports = [1, 3].map(|node| (NodeId(node), Arc::new(self.report(node))));
+        let view =
+            ClusterView { observer: OWN, reports: reports.into(), unreachable: BTreeMap::new() };
+        let leaders = leaders(&view.reports);
+        let shard = |number: usize| ShardDescription {
+            shard: self.placements[number].shard,
+            leader: self.has_leader[number].then_some(NodeId(1)),
+            term: 1,
+            voters: vec![NodeId(1), NodeId(2), OWN],
+            moving: Vec::new(),
+            partitions: 0,
+            replicas: Vec::new(),
+            replicas_wanted: 3,
+            has_quorum: true,
+            at_risk: false,
+            under_replicated: false,
+        };
+        let shards = vec![shard(0), shard(1)];
+        let description = ClusterDescription { shards, ..ClusterDescription::unknown(OWN) };
+        let served = Availability { description: &description, reason: "it is broken".to_owned() };
+        let placements: Vec<&Placement> = self.placements.iter().collect();
+        let now = self.started + Duration::from_secs(after_s);
+        self.gate.check(&placements, &served, &view, &leaders, now)
+    }
+}
+
+#[test]
+fn replicas_must_reach_the_index_of_the_first_check() {
+    let mut fixture = Fixture::new();
+    fixture.applied = [[100, 40], [50, 20]];
+    let catalog = Err("this node's copy of the catalog has not caught up yet".to_owned());
+    assert_eq!(fixture.check(0), catalog);
+    // The leader advances; reaching its index from the first check is enough.
+    fixture.applied = [[200, 100], [50, 20]];
+    let data = Err("1 of 2 replicas on this node have not caught up yet: shard 1".to_owned());
+    assert_eq!(fixture.check(1), data);
+    fixture.applied = [[300, 299], [90, 50]];
+    assert_eq!(fixture.check(2), Ok(()));
+    // Lag after startup does not affect readiness.
+    fixture.applied[1] = [9_000, 60];
+    assert_eq!(fixture.check(3), Ok(()));
+}
+
+#[test]
+fn a_lost_replica_counts_once_its_replacement_votes() {
+    let mut fixture = Fixture::new();
+    fixture.placements[1].lost = vec![replica(3, 1)];
+    assert!(fixture.check(0).is_err(), "no replacement is planned yet");
+    let new = replica(3, 2);
+    fixture.placements[1].target = Some(vec![replica(1, 1), replica(2, 1), new]);
+    fixture.here = new;
+    assert!(fixture.check(20).is_err(), "the new replica is still catching up");
+    fixture.placements[1].lost.clear();
+    fixture.placements[1].voters = fixture.placements[1].target.take().expect("set above");
+    assert_eq!(fixture.check(21), Ok(()));
+}
+
+#[test]
+fn a_ready_node_stays_ready_briefly_without_leaders() {
+    let mut fixture = Fixture::new();
+    fixture.has_leader = [false; 2];
+    assert_eq!(fixture.check(0), Err("it is broken".to_owned()), "the node was never ready");
+    fixture.has_leader = [true; 2];
+    assert_eq!(fixture.check(1), Ok(()));
+    fixture.has_leader = [false; 2];
+    assert_eq!(fixture.check(2), Ok(()));
+    assert_eq!(fixture.check(4), Err("it is broken".to_owned()));
+    fixture.has_leader = [true; 2];
+    assert_eq!(fixture.check(5), Ok(()));
+}
+
+#[test]
+fn waiting_for_a_shard_without_quorum_times_out() {
+    let mut fixture = Fixture::new();
+    let mut third = placement(2);
+    third.voters = vec![replica(3, 1), replica(4, 1), replica(5, 1)];
+    fixture.placements[0].shard = ShardId::CATALOG;
+    // Shard 1 works, but no node reports on shard 2.
+    fixture.placements[1] = third;
+    fixture.has_leader = [true, true];
+    assert!(fixture.check(1).is_err());
+    assert_eq!(fixture.check(11), Ok(()));
+}

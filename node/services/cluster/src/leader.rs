@@ -1,0 +1,300 @@
+//! Tasks of a Raft group's leader: changes the group's membership to match the catalog's placement,
+//! and reports the result. The catalog's leader also plans repairs and drains. Leaders are balanced
+//! here too.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kontiki_raft::{ControlError, Shard, Status};
+use kontiki_state::catalog::{Catalog, Command, NodeState, Placement, PlacementVersion, plan};
+use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
+
+use super::{Cluster, is_follower, peers};
+
+/// The time that a new replica has to catch up before the membership change is restarted.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The largest lag, in entries, at which a replica can take over as leader without a pause.
+pub(super) const CAUGHT_UP_LAG_MAX: u64 = 1_000;
+
+impl Cluster {
+    /// Checks every Raft group that this node leads. Each group's change runs in a separate task.
+    pub(super) fn check_groups(&self) {
+        let current = self.catalog_is_current();
+        for shard in self.0.raft.shards() {
+            if !shard.role().ready || shard.has_failed() {
+                continue;
+            }
+            let placement = self.with_catalog(|catalog| catalog.placement(shard.id()).cloned());
+            let Some(placement) = placement else {
+                if shard.id() == ShardId::CATALOG {
+                    self.spawn(shard, |cluster, _| async move {
+                        cluster.init_cluster().await;
+                    });
+                }
+                continue;
+            };
+            // Without a quorum, every attempt would fail.
+            if !current || self.matches_placement(&shard, &placement) || !shard.status().has_quorum
+            {
+                continue;
+            }
+            self.spawn(shard, move |cluster, shard| async move {
+                let version = placement.version;
+                let changed = tokio::select! {
+                    biased;
+                    changed = cluster.change(&shard, placement) => changed,
+                    () = cluster.placement_changed(shard.id(), version) => {
+                        Err("the placement changed in the meantime".to_owned())
+                    }
+                };
+                if let Err(reason) = changed {
+                    tracing::info!(shard = %shard.id(), reason, "membership change failed; retrying");
+                }
+            });
+        }
+        if self.0.raft.shard(ShardId::CATALOG).is_some_and(|catalog| catalog.role().ready) {
+            let cluster = self.clone();
+            self.spawn_once(ShardId::NODE, async move { cluster.plan().await });
+        }
+    }
+
+    /// Waits until the shard's placement changes, so that an obsolete replica is not waited for.
+    async fn placement_changed(&self, shard: ShardId, version: PlacementVersion) {
+        let mut versions = self.0.shards.catalog.watch();
+        loop {
+            let now = self.with_catalog(|catalog| catalog.placement(shard).map(|it| it.version));
+            if now != Some(version) {
+                return;
+            }
+            if versions.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn matches_placement(&self, shard: &Shard, placement: &Placement) -> bool {
+        let status = shard.status();
+        let mut voters = status.voters.clone();
+        voters.sort_unstable();
+        let stray = status
+            .learners
+            .iter()
+            .any(|learner| self.is_stray(placement, &status.learners, *learner));
+        placement.initialized && placement.target.is_none() && voters == placement.voters && !stray
+    }
+
+    /// Whether a learner is no longer needed.
+    fn is_stray(&self, placement: &Placement, learners: &[ReplicaId], learner: ReplicaId) -> bool {
+        if placement.replicas().contains(&learner) {
+            return false;
+        }
+        if placement.shard != ShardId::CATALOG {
+            return true;
+        }
+        let node = learner.node();
+        let removed = self.with_catalog(|catalog| {
+            catalog.node(node).is_none_or(|known| known.state == NodeState::Removed)
+        });
+        let votes = placement.replica_on(node).is_some_and(|r| placement.voters.contains(&r));
+        // A former voter stays until its node has a follower replica with another id.
+        let follows = |other: &ReplicaId| other.node() == node && is_follower(*other);
+        let replaced = !is_follower(learner) && learners.iter().any(follows);
+        removed || votes || replaced
+    }
+
+    fn spawn<F>(&self, shard: Shard, change: impl FnOnce(Self, Shard) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let id = shard.id();
+        self.spawn_once(id, change(self.clone(), shard));
+    }
+
+    /// Spawns a change of a Raft group, unless one is already running for it.
+    fn spawn_once(&self, shard: ShardId, change: impl Future<Output = ()> + Send + 'static) {
+        let fresh = self.0.busy.lock().expect("nothing panics under this lock").insert(shard);
+        if !fresh {
+            return;
+        }
+        let cluster = self.clone();
+        tokio::spawn(async move {
+            change.await;
+            cluster.0.busy.lock().expect("nothing panics under this lock").remove(&shard);
+        });
+    }
+
+    /// Moves a Raft group's membership toward its placement, and reports the result to the catalog.
+    async fn change(&self, shard: &Shard, placement: Placement) -> Result<(), String> {
+        let text = |error: ControlError| error.to_string();
+        if let Some(target) = placement.target.clone().filter(|_| placement.initialized) {
+            let status = shard.status();
+            let known: BTreeSet<ReplicaId> =
+                status.voters.iter().chain(&status.learners).copied().collect();
+            for replica in target.iter().filter(|replica| !known.contains(replica)) {
+                shard.add_learner(*replica).await.map_err(text)?;
+            }
+            let voters: BTreeSet<ReplicaId> = status.voters.iter().copied().collect();
+            let wanted: BTreeSet<ReplicaId> = target.iter().copied().collect();
+            if voters != wanted {
+                self.wait_caught_up(shard, &wanted).await?;
+                // A node that stops being a catalog voter still needs catalog updates about its
+                // other replicas, so it remains a learner until it has created a follower.
+                let retain = shard.id() == ShardId::CATALOG;
+                shard.change_voters(wanted.clone(), retain).await.map_err(text)?;
+            }
+            if !wanted.contains(&shard.replica())
+                && let Some(to) = self.successor(&shard.status(), &wanted)
+            {
+                // Best effort: the group elects a leader in any case.
+                let _ = shard.transfer_leader(to).await;
+            }
+        }
+        let status = shard.status();
+        for learner in &status.learners {
+            if self.is_stray(&placement, &status.learners, *learner) {
+                shard.remove_learner(*learner).await.map_err(text)?;
+            }
+        }
+        self.report(shard, placement.version).await
+    }
+
+    /// Waits for the new replicas to catch up: a lagging voter would delay commits.
+    async fn wait_caught_up(
+        &self,
+        shard: &Shard,
+        wanted: &BTreeSet<ReplicaId>,
+    ) -> Result<(), String> {
+        let started = tokio::time::Instant::now();
+        loop {
+            let status = shard.status();
+            let behind = wanted.iter().find(|replica| {
+                **replica != shard.replica() && lag(&status, **replica) > CAUGHT_UP_LAG_MAX
+            });
+            let Some(behind) = behind else { return Ok(()) };
+            if !status.learners.contains(behind) && !status.voters.contains(behind) {
+                return Err(format!("replica {behind} is no longer a member"));
+            }
+            if !shard.role().leads {
+                return Err("leadership lost".to_owned());
+            }
+            if started.elapsed() > CATCH_UP_TIMEOUT {
+                return Err(format!("timed out waiting for replica {behind} to catch up"));
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Confirms leadership, then reports the group's voters to the catalog.
+    async fn report(&self, shard: &Shard, version: PlacementVersion) -> Result<(), String> {
+        shard.read_barrier().await.map_err(|error| error.to_string())?;
+        let voters = shard.status().voters;
+        let command = Command::CommitPlacement { shard: shard.id(), version, voters };
+        self.propose(command).await.map(|_| ()).map_err(|error| error.to_string())
+    }
+
+    /// Proposes replica moves and the removal of drained nodes. Runs on the catalog's leader.
+    async fn plan(&self) {
+        let commands = self.with_catalog(plan_commands);
+        for command in commands {
+            if let Err(error) = self.propose(command).await {
+                tracing::debug!(%error, "failed to propose a planned change");
+            }
+        }
+    }
+
+    /// Transfers leaderships to their preferred nodes, once those nodes have been reachable for
+    /// `leader_return_ms`.
+    pub(super) async fn check_leaders(&self, peers: &peers::PeerTracker) {
+        let preferred = self.with_catalog(plan::leader_preferences);
+        let mut moved = 0;
+        for shard in self.0.raft.shards() {
+            let Some(to) = preferred.get(&shard.id()).copied() else { continue };
+            let status = shard.status();
+            let stays =
+                !status.ready || to == self.0.node || status.failed || self.is_known_low(to);
+            let settled = peers.led_for(shard.id(), self.0.options.leader_keep_ms)
+                && peers.reachable_for(to, self.0.options.leader_return_ms);
+            if stays || !settled {
+                continue;
+            }
+            let Some(replica) = status.voters.iter().copied().find(|r| r.node() == to) else {
+                continue;
+            };
+            if lag(&status, replica) > CAUGHT_UP_LAG_MAX {
+                continue;
+            }
+            match shard.transfer_leader(replica).await {
+                Ok(()) => tracing::info!(shard = %shard.id(), %to, "transferring leadership"),
+                Err(error) => {
+                    tracing::debug!(shard = %shard.id(), %error, "leadership transfer failed")
+                }
+            }
+            moved += 1;
+            if moved == self.0.options.leader_moves_max {
+                return;
+            }
+        }
+    }
+
+    /// Picks the next leader: the voter with the least lag whose disk is not stalled.
+    fn successor(&self, status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
+        let eligible =
+            among.iter().copied().filter(|replica| !self.is_known_stalled(replica.node()));
+        closest(status, &eligible.collect())
+    }
+
+    /// Transfers all leaderships of this node to other nodes. Called before shutdown.
+    pub async fn transfer_leaderships(&self) {
+        for shard in self.0.raft.shards() {
+            let status = shard.status();
+            if !shard.role().leads {
+                continue;
+            }
+            let others: BTreeSet<ReplicaId> =
+                status.voters.iter().copied().filter(|r| *r != shard.replica()).collect();
+            let reachable: BTreeSet<ReplicaId> =
+                others.into_iter().filter(|r| self.0.raft.reachable(r.node())).collect();
+            if let Some(to) = self.successor(&status, &reachable)
+                && shard.transfer_leader(to).await.is_ok()
+            {
+                let mut role = shard.watch();
+                let handed = role.wait_for(|role| !role.leads);
+                let _ = tokio::time::timeout(Duration::from_millis(500), handed).await;
+            }
+        }
+    }
+}
+
+/// Returns a replica's lag in entries; `u64::MAX` if it has acknowledged none, as it may not exist
+/// yet.
+pub(super) fn lag(status: &Status, replica: ReplicaId) -> u64 {
+    let matched = status.matched.iter().find(|(id, at)| *id == replica && at.0 > 0);
+    matched.map_or(u64::MAX, |(_, at)| status.last.0.saturating_sub(at.0))
+}
+
+fn closest(status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
+    let others = among.iter().copied().filter(|replica| *replica != status.replica);
+    others.filter(|replica| status.voters.contains(replica)).min_by_key(|r| lag(status, *r))
+}
+
+/// Plans repairs first, then moves off draining nodes and the removal of drained nodes.
+fn plan_commands(catalog: &Catalog) -> Vec<Command> {
+    let repairs = plan::plan_repair(catalog);
+    let mut commands: Vec<Command> = repairs.into_iter().map(plan::Move::command).collect();
+    let draining: Vec<NodeId> = catalog
+        .nodes()
+        .filter(|node| node.state == NodeState::Draining)
+        .map(|node| node.spec.node)
+        .collect();
+    for node in draining {
+        let holds = |placement: &Placement| placement.replicas().iter().any(|r| r.node() == node);
+        if catalog.placements().any(holds) {
+            let moves = plan::plan_drain(catalog, node).moves;
+            commands.extend(moves.into_iter().map(plan::Move::command));
+        } else {
+            commands.push(Command::RemoveNode { node });
+        }
+    }
+    commands
+}

@@ -1,0 +1,113 @@
+//! Tracks whether this node is still a member. A removed node stays out until it is invited again,
+//! or restarted with `cluster.rejoin`.
+//!
+//! The node rejoins without its data. Nothing is lost: a node is removed only after all its
+//! replicas have moved to other nodes. The data left on its disk is stale, and replicas that kept
+//! it would vote with outdated Raft state.
+
+use std::sync::MutexGuard;
+
+use kontiki_state::catalog::NodeState;
+use kontiki_storage::id::ShardId;
+
+use super::{Cluster, Identity};
+use kontiki_shards::Error;
+
+/// The membership state of this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MemberState {
+    /// The process has just started, and the catalog on disk may be stale.
+    Unknown,
+    /// The catalog's leader lists this node as a member.
+    Member,
+    /// The node was removed, and stays out.
+    Removed,
+    /// The node was removed, and has been invited again.
+    Invited,
+}
+
+/// The `acted_at` value of a node that has started to rejoin. It exceeds every catalog version, so
+/// the node ignores its stale data even after a crash.
+const REJOINING: u64 = u64::MAX;
+
+/// The log and readiness message of a removed node.
+pub(crate) const REMOVED: &str = "this node has been removed from the cluster: stop it, or run \
+                                  `kontiki cluster add-node` to rejoin it without its data";
+
+impl Cluster {
+    pub(crate) fn member_state(&self) -> MutexGuard<'_, MemberState> {
+        self.0.member_state.lock().expect("nothing panics under this lock")
+    }
+
+    /// Whether this node has been removed from its cluster and not invited again.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        *self.member_state() == MemberState::Removed
+    }
+
+    /// Updates the membership state. Returns whether the node has to rejoin without its data.
+    pub(super) fn check_member_state(&self) -> bool {
+        let membership = self.identity().membership;
+        if membership.is_some_and(|membership| membership.acted_at == REJOINING) {
+            return true;
+        }
+        let disk = self.disk();
+        let listed_as_removed = self.with_catalog(|catalog| {
+            let own = catalog.node(self.0.node);
+            own.is_some_and(|own| own.state == NodeState::Removed && own.spec.disk == disk)
+        });
+        let removed = listed_as_removed || self.is_reported_removed();
+        let mut member_state = self.member_state();
+        match (*member_state, removed) {
+            (MemberState::Invited, _) => return true,
+            (MemberState::Unknown, true) if self.0.options.rejoin => return true,
+            (MemberState::Unknown, false) if self.is_catalog_member() => {
+                *member_state = MemberState::Member
+            }
+            (MemberState::Unknown | MemberState::Member, true) => {
+                tracing::warn!("{REMOVED}");
+                *member_state = MemberState::Removed;
+            }
+            (MemberState::Unknown | MemberState::Member, false) | (MemberState::Removed, _) => {}
+        }
+        false
+    }
+
+    /// Whether the leader of the catalog has this node's replica among its members.
+    fn is_catalog_member(&self) -> bool {
+        let Some(here) = self.0.raft.shard(ShardId::CATALOG) else { return false };
+        let replica = here.replica().0;
+        self.catalog_leader_reports(|leader| {
+            leader.voters.contains(&replica) || leader.learners.contains(&replica)
+        })
+    }
+
+    /// Drops all replicas and resets the node's identity, in a crash-safe order.
+    pub(super) async fn reset_for_rejoin(&self) -> Result<(), Error> {
+        let internal = |error: &dyn std::fmt::Display| Error::internal(error.to_string());
+        tracing::warn!("this node was removed from the cluster; deleting its data and rejoining");
+        if let Some(mut membership) = self.identity().membership {
+            membership.acted_at = REJOINING;
+            self.store_membership(membership).await.map_err(|error| internal(&error))?;
+        }
+        let raft = &self.0.raft;
+        let mut replicas: Vec<_> =
+            raft.shards().iter().map(|shard| (shard.id(), shard.replica())).collect();
+        replicas.extend(raft.failed());
+        for (shard, replica) in replicas {
+            raft.drop_replica(shard, replica).await.map_err(|error| internal(&error))?;
+        }
+        self.0.shards.catalog.reset();
+        self.0.health.reset();
+        raft.set_peers(&std::collections::BTreeMap::new());
+        let known = self.identity().membership.map(|membership| membership.members);
+        let others = known.into_iter().flatten().filter(|(node, _)| *node != self.0.node.0);
+        let others = others.map(|(_, address)| address);
+        self.0.join.lock().expect("nothing panics under this lock").extend(others);
+        let identity = Identity::new(self.0.node, (self.0.random)());
+        identity.store(self.0.engine.as_ref()).await.map_err(|error| internal(&error))?;
+        *self.0.identity.lock().expect("nothing panics under this lock") = identity;
+        *self.member_state() = MemberState::Unknown;
+        Ok(())
+    }
+}

@@ -1,0 +1,117 @@
+//! Deletes unused groups after the retention period, and the offsets of deleted topics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_raft::Shard;
+use kontiki_shards::{Error, is_ready_leader};
+use kontiki_state::group::{
+    Command, CommittedOffset, GroupSummary, OFFSETS_MAX, TopicPartition, read,
+};
+use kontiki_storage::id::ShardId;
+use tokio::time::Instant;
+
+use crate::Groups;
+use crate::recent::used_ms;
+
+/// Number of groups to scan before yielding to other tasks.
+const PAGE: usize = 100;
+/// Maximum delay before a shard is scanned after this node becomes its leader.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Number of groups scanned per `timers.expiry_check_ms`. With more groups, scans run less often,
+/// so that their cost stays constant.
+const GROUPS_PER_CHECK: usize = 1_000;
+
+/// Scans the shards that this node leads periodically. Never returns.
+pub(crate) async fn run(groups: &Arc<Groups>) {
+    let interval = Duration::from_millis(groups.node.options.timers.expiry_check_ms);
+    // The term and the time of each shard's last scan.
+    let mut scanned: BTreeMap<ShardId, (u64, Instant)> = BTreeMap::new();
+    loop {
+        let led = groups.node.led_shards();
+        let is_led = |id: ShardId| led.iter().any(|shard| shard.id() == id);
+        scanned.retain(|id, _| is_led(*id));
+        groups.recent.retain(is_led);
+        let checks = groups.recent.count().div_ceil(GROUPS_PER_CHECK).max(1);
+        let pause = interval.saturating_mul(u32::try_from(checks).unwrap_or(u32::MAX));
+        for shard in &led {
+            let term = shard.role().term;
+            let last = scanned.get(&shard.id()).copied().filter(|(known, _)| *known == term);
+            if last.is_some_and(|(_, at)| at.elapsed() < pause) {
+                continue;
+            }
+            if let Err(error) = scan(groups, shard).await {
+                // Retry soon: until a scan completes, the lag metrics miss the groups after the
+                // error.
+                tracing::debug!(shard = %shard.id(), %error, "group maintenance scan failed");
+                continue;
+            }
+            scanned.insert(shard.id(), (term, Instant::now()));
+            if last.is_none() {
+                groups.lags.refresh.notify_one();
+            }
+        }
+        tokio::time::sleep(interval.min(POLL_INTERVAL)).await;
+    }
+}
+
+/// Scans all groups of a shard, and deletes expired groups and the offsets of deleted topics.
+async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
+    let (mut after, mut count) = (String::new(), 0_usize);
+    while is_ready_leader(shard) {
+        let (view, space) = shard.view();
+        let found = read::groups(view.as_ref(), space, &after, PAGE)?;
+        let is_last = found.len() < PAGE;
+        for (name, head) in found {
+            let committed = read::all_committed(view.as_ref(), space, &name)?;
+            let command = cleanup_command(groups, name.clone(), &head, &committed);
+            let is_expired = matches!(command, Some(Command::Delete { .. }));
+            if head.members > 0 {
+                // Start the task, so that members that died with the previous coordinator time out.
+                groups.ensure_task(shard, &name);
+            } else if is_expired {
+                groups.recent.remove(shard.id(), &name);
+            } else {
+                groups.recent.record_use(shard.id(), &name, used_ms(&head, &committed));
+            }
+            if let Some(command) = command {
+                let deadline = groups.node.default_deadline();
+                // The command has no effect if the group has changed since it was read.
+                groups.node.call_group(shard.id(), command, deadline).await?;
+                groups.metrics.expired.inc_by(is_expired.into());
+            }
+            count += usize::from(!is_expired);
+            after = name;
+        }
+        if is_last {
+            groups.recent.update_count(shard.id(), |_| count);
+            break;
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+fn cleanup_command(
+    groups: &Groups,
+    group: String,
+    head: &GroupSummary,
+    committed: &[(TopicPartition, CommittedOffset)],
+) -> Option<Command> {
+    let (node, version) = (&groups.node, head.version);
+    let expires_ms = used_ms(head, committed).saturating_add(node.options.groups.retention_ms);
+    if head.members == 0 && expires_ms <= node.time_ms() {
+        return Some(Command::Delete { group, version });
+    }
+    let is_deleted = |at: &TopicPartition| {
+        node.catalog.read(|catalog| {
+            // A lagging catalog copy lacks new topics, whose ids are higher; they are not deleted.
+            let is_known = catalog.topic(at.topic).is_some_and(|topic| topic.is_active());
+            !is_known && at.topic < catalog.next_topic()
+        })
+    };
+    let deleted = committed.iter().map(|(at, _)| *at).filter(is_deleted).take(OFFSETS_MAX);
+    let partitions: Vec<TopicPartition> = deleted.collect();
+    (!partitions.is_empty()).then_some(Command::DeleteOffsets { group, version, partitions })
+}

@@ -1,0 +1,161 @@
+//! Requests to the leader of a group's shard, and their encoding between nodes: one version byte,
+//! then CBOR whose field numbers are only ever appended.
+
+use std::time::Duration;
+
+use kontiki_coordinator::{Committer, CoordinatorRequest, CoordinatorResponse, Heartbeat};
+use kontiki_shards::wire::{Request, Response};
+use kontiki_shards::{Error, Routing};
+use kontiki_state::codec;
+use kontiki_state::group::{CommittedOffset, GroupSummary, PartitionCommit, TopicPartition};
+use kontiki_storage::id::ShardId;
+use minicbor::{Decode, Encode};
+use tokio::time::Instant;
+
+use crate::Groups;
+
+const VERSION: u8 = 1;
+/// Maximum time that a sync request waits for the group leader's assignments.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct GroupRequest {
+    /// Group name; for a list request, the name after which the page starts.
+    #[n(0)]
+    pub(crate) group: String,
+    #[n(1)]
+    pub(crate) operation: GroupOperation,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) enum GroupOperation {
+    /// A request for the group's coordinator.
+    #[n(0)]
+    Coordinator(#[n(0)] CoordinatorRequest),
+    /// Commits offsets.
+    #[n(1)]
+    Commit {
+        #[n(0)]
+        by: Committer,
+        #[n(1)]
+        offsets: Vec<PartitionCommit>,
+    },
+    /// Reads the committed offsets of these partitions; `None` for all partitions.
+    #[n(2)]
+    Committed(#[n(0)] Option<Vec<TopicPartition>>),
+    /// Deletes the committed offsets of these partitions, if the group has no members.
+    #[n(3)]
+    DeleteOffsets(#[n(0)] Vec<TopicPartition>),
+    /// Deletes the group, if it has no members.
+    #[n(4)]
+    Delete,
+    /// Lists up to this many groups of the shard.
+    #[n(5)]
+    List(#[n(0)] u32),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) enum GroupResponse {
+    #[n(0)]
+    Coordinator(#[n(0)] CoordinatorResponse),
+    #[n(1)]
+    Committed(#[n(0)] Vec<(TopicPartition, CommittedOffset)>),
+    #[n(2)]
+    Done,
+    #[n(3)]
+    Listed(#[n(0)] Vec<(String, GroupSummary)>),
+}
+
+impl GroupOperation {
+    /// Returns how long the operation may block, in addition to the default request timeout.
+    fn extra_timeout(&self) -> Duration {
+        let ms = |ms: u32| Duration::from_millis(ms.into());
+        match self {
+            Self::Coordinator(CoordinatorRequest::Join(join)) => ms(join.rebalance_ms),
+            Self::Coordinator(CoordinatorRequest::Heartbeat(Heartbeat { wait_ms, .. })) => {
+                ms(*wait_ms)
+            }
+            Self::Coordinator(CoordinatorRequest::Sync(_)) => SYNC_TIMEOUT,
+            Self::Coordinator(
+                CoordinatorRequest::ClassicHeartbeat(_)
+                | CoordinatorRequest::Leave(_)
+                | CoordinatorRequest::Commit { .. }
+                | CoordinatorRequest::Describe
+                | CoordinatorRequest::CheckEmpty,
+            )
+            | Self::Commit { .. }
+            | Self::Committed(_)
+            | Self::DeleteOffsets(_)
+            | Self::Delete
+            | Self::List(_) => Duration::ZERO,
+        }
+    }
+
+    /// Whether the operation can safely be retried after a lost response.
+    fn is_idempotent(&self) -> bool {
+        match self {
+            Self::Coordinator(CoordinatorRequest::Heartbeat(beat)) => !beat.member.is_empty(),
+            Self::Coordinator(
+                CoordinatorRequest::ClassicHeartbeat(_)
+                | CoordinatorRequest::Describe
+                | CoordinatorRequest::CheckEmpty
+                | CoordinatorRequest::Commit { .. },
+            )
+            | Self::Commit { .. }
+            | Self::Committed(_)
+            | Self::DeleteOffsets(_)
+            | Self::List(_) => true,
+            Self::Coordinator(
+                CoordinatorRequest::Join(_)
+                | CoordinatorRequest::Sync(_)
+                | CoordinatorRequest::Leave(_),
+            )
+            | Self::Delete => false,
+        }
+    }
+}
+
+impl GroupRequest {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Error> {
+        Ok(codec::decode(VERSION, bytes)?)
+    }
+}
+
+impl From<GroupResponse> for Response {
+    fn from(response: GroupResponse) -> Self {
+        Self::Group(codec::encode(VERSION, &response).into())
+    }
+}
+
+impl Groups {
+    /// Sends an operation to the leader of the group's shard.
+    pub(crate) async fn call_leader(
+        &self,
+        group: &str,
+        operation: GroupOperation,
+        routing: Routing,
+    ) -> Result<GroupResponse, Error> {
+        let shard = self.shard_of(group)?;
+        self.call_shard(shard, GroupRequest { group: group.to_owned(), operation }, routing).await
+    }
+
+    pub(crate) async fn call_shard(
+        &self,
+        shard: ShardId,
+        group_request: GroupRequest,
+        routing: Routing,
+    ) -> Result<GroupResponse, Error> {
+        let deadline: Instant =
+            self.node.default_deadline() + group_request.operation.extra_timeout();
+        let once = !group_request.operation.is_idempotent();
+        let request =
+            Request::Group { request: codec::encode(VERSION, &group_request).into(), once };
+        let (response, _) = self.node.read(shard, request, deadline, routing).await?;
+        let Response::Group(bytes) = response else { return Err(Self::unexpected_response()) };
+        Ok(codec::decode(VERSION, &bytes)?)
+    }
+
+    pub(crate) fn unexpected_response() -> Error {
+        Error::internal("unexpected response from the group coordinator")
+    }
+}

@@ -1,0 +1,427 @@
+//! The task that runs one group's coordinator on the leader of its shard.
+//!
+//! There is one task for each group that has members or had a recent request. It drains all queued
+//! requests, passes them to the coordinator, stores the changes and then responds, so many
+//! concurrent joins cost one write. Offset commits are proposed in order, and the task does not
+//! wait for one to complete before it handles other requests.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_coordinator::{
+    Coordinator, CoordinatorRequest, CoordinatorResponse, Environment, GroupRejection, Limits,
+    Step, StoredGroup, Token,
+};
+use kontiki_raft::Shard;
+use kontiki_shards::leader_read::ReadContext;
+use kontiki_shards::options::GroupOptions;
+use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::group::{Command, PartitionCommit, Reply, SaveGroup, TopicPartition, read};
+use kontiki_storage::View;
+use kontiki_storage::id::ShardId;
+use kontiki_storage::key::Space;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use crate::Groups;
+use crate::error::{check_feature_level, rejection_error, unknown_group};
+use crate::offsets::Offset;
+use crate::request::{GroupOperation, GroupResponse};
+use crate::topics::CatalogTopics;
+
+/// Maximum number of queued requests per group.
+const QUEUED_MAX: usize = 1_024;
+/// The task of a group without members ends after this long without a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bounds of the heartbeat interval, which grows with the number of groups on this node.
+const HEARTBEAT_MS: std::ops::RangeInclusive<u32> = 500..=5_000;
+
+/// Handle to the task of a group that this node coordinates.
+pub(crate) struct TaskHandle {
+    /// The Raft term in which the task was started.
+    term: u64,
+    requests: mpsc::Sender<QueuedRequest>,
+}
+
+/// A queued request and the channel for its response.
+pub(crate) struct QueuedRequest {
+    operation: GroupOperation,
+    response: oneshot::Sender<Result<GroupResponse, Error>>,
+}
+
+/// The action to perform once the coordinator has accepted a request.
+enum PendingAction {
+    Respond,
+    Commit(Vec<PartitionCommit>),
+    DeleteOffsets(Vec<TopicPartition>),
+    Delete,
+}
+
+struct GroupTask {
+    groups: Arc<Groups>,
+    shard: Shard,
+    term: u64,
+    name: String,
+    coordinator: Coordinator,
+    /// Number of times that the group was stored; 0 if it does not exist yet.
+    version: u64,
+    pending: HashMap<Token, (PendingAction, oneshot::Sender<Result<GroupResponse, Error>>)>,
+    last_token: Token,
+    started: Instant,
+}
+
+impl Groups {
+    /// Sends a request to the group's task on this node, and waits for the response.
+    pub(crate) async fn call_task(
+        self: &Arc<Self>,
+        reading: &ReadContext<'_>,
+        group: String,
+        operation: GroupOperation,
+    ) -> Result<GroupResponse, Error> {
+        let (response, receiver) = oneshot::channel();
+        let queued = QueuedRequest { operation, response };
+        self.enqueue(reading.replica, group, queued).await;
+        let timed_out = |_| Error::leader_timeout("the group's coordinator");
+        let response =
+            tokio::time::timeout_at(reading.deadline, receiver).await.map_err(timed_out)?;
+        response.unwrap_or_else(|_| Err(not_leader(reading.replica)))
+    }
+
+    async fn enqueue(self: &Arc<Self>, shard: &Shard, group: String, mut queued: QueuedRequest) {
+        loop {
+            let requests = self.task_sender(shard, &group);
+            match requests.send(queued).await {
+                Ok(()) => return,
+                // The task has just ended: the next iteration starts a new one.
+                Err(mpsc::error::SendError(back)) => queued = back,
+            }
+        }
+    }
+
+    /// Starts the group's task unless it is running, so that its members' sessions can time out.
+    pub(crate) fn ensure_task(self: &Arc<Self>, shard: &Shard, group: &str) {
+        self.task_sender(shard, group);
+    }
+
+    /// Returns the request channel of the group's task in the current term, starting the task if
+    /// necessary.
+    fn task_sender(self: &Arc<Self>, shard: &Shard, group: &str) -> mpsc::Sender<QueuedRequest> {
+        let term = shard.role().term;
+        let mut tasks = self.tasks.lock().expect("the lock is not poisoned");
+        let key = (shard.id(), group.to_owned());
+        if let Some(known) = tasks.get(&key)
+            && known.term == term
+            && !known.requests.is_closed()
+        {
+            return known.requests.clone();
+        }
+        let (requests, queued) = mpsc::channel(QUEUED_MAX);
+        tasks.insert(key, TaskHandle { term, requests: requests.clone() });
+        let (groups, shard, name) = (Arc::clone(self), shard.clone(), group.to_owned());
+        tokio::spawn(async move {
+            groups.run_task(shard, term, name, queued).await;
+        });
+        requests
+    }
+
+    async fn run_task(
+        self: Arc<Self>,
+        shard: Shard,
+        term: u64,
+        name: String,
+        mut queued: mpsc::Receiver<QueuedRequest>,
+    ) {
+        let key = (shard.id(), name.clone());
+        let failed = match GroupTask::load(&self, &shard, term, name).await {
+            Ok(mut task) => {
+                if let Err(error) = task.run(&mut queued).await {
+                    tracing::debug!(group = task.name, %error, "group task stopped");
+                    for (_, (_, response)) in task.pending.drain() {
+                        let _ = response.send(Err(error.clone()));
+                    }
+                }
+                None
+            }
+            Err(error) => Some(error),
+        };
+        // Unregister before closing the channel. Otherwise this could remove a successor task of
+        // the same term.
+        let mut tasks = self.tasks.lock().expect("the lock is not poisoned");
+        if tasks.get(&key).is_some_and(|known| known.term == term) {
+            tasks.remove(&key);
+        }
+        drop(tasks);
+        // Forward the requests that are still queued to a new task.
+        queued.close();
+        while let Ok(one) = queued.try_recv() {
+            if let Some(error) = &failed {
+                let _ = one.response.send(Err(error.clone()));
+                continue;
+            }
+            let (groups, shard, group) = (Arc::clone(&self), shard.clone(), key.1.clone());
+            tokio::spawn(async move { groups.enqueue(&shard, group, one).await });
+        }
+    }
+
+    /// Returns the groups with a running task, in no particular order. This includes every group
+    /// with members.
+    pub(crate) fn active_groups(&self) -> Vec<(ShardId, String)> {
+        self.tasks.lock().expect("the lock is not poisoned").keys().cloned().collect()
+    }
+
+    /// Returns the number of running group tasks.
+    pub(crate) fn active_count(&self) -> usize {
+        self.tasks.lock().expect("the lock is not poisoned").len()
+    }
+}
+
+fn not_leader(shard: &Shard) -> Error {
+    Error::not_leader(&format!("shard {}", shard.id()), None)
+}
+
+fn limits(options: &GroupOptions) -> Limits {
+    Limits {
+        members_max: options.members_max,
+        session_min_ms: options.session_min_ms,
+        session_max_ms: options.session_max_ms,
+        session_ms: options.session_ms,
+        first_wait_ms: options.first_wait_ms,
+        ..Limits::default()
+    }
+}
+
+impl GroupTask {
+    async fn load(
+        groups: &Arc<Groups>,
+        shard: &Shard,
+        term: u64,
+        name: String,
+    ) -> Result<Self, Error> {
+        let (node, started) = (&groups.node, Instant::now());
+        let deadline = node.default_deadline();
+        let reading = ReadContext { node, replica: shard, deadline, started };
+        let read_group = |view: &dyn View, space: Space| read::group(view, space, &name);
+        let found = reading.read_confirmed(read_group).await?;
+        if shard.role().term != term {
+            return Err(not_leader(shard));
+        }
+        let limits = limits(&node.options.groups);
+        let (coordinator, version) = match found {
+            None => (Coordinator::new(limits), 0),
+            Some((head, state)) => match Coordinator::load(limits, head.epoch, &state, 0) {
+                Ok(coordinator) => (coordinator, head.version),
+                Err(error) => {
+                    return Err(reading.fail_replica(&format!("group {name}: {error}")).await);
+                }
+            },
+        };
+        let (groups, shard, pending) = (Arc::clone(groups), shard.clone(), HashMap::new());
+        Ok(Self {
+            groups,
+            shard,
+            term,
+            name,
+            coordinator,
+            version,
+            pending,
+            last_token: 0,
+            started,
+        })
+    }
+
+    /// Handles requests and timeouts. Returns an error if this node may have lost leadership, and
+    /// `Ok` when the group is idle.
+    async fn run(&mut self, queued: &mut mpsc::Receiver<QueuedRequest>) -> Result<(), Error> {
+        let mut role = self.shard.watch();
+        let node = Arc::clone(&self.groups.node);
+        let mut batch = Vec::new();
+        loop {
+            let due = self.coordinator.due_ms().map(|ms| self.started + Duration::from_millis(ms));
+            let is_idle = self.coordinator.is_empty() && self.pending.is_empty();
+            let wake = due.unwrap_or_else(|| Instant::now() + IDLE_TIMEOUT);
+            tokio::select! {
+                biased;
+                changed = role.wait_for(|role| role.term != self.term || !role.ready) => {
+                    drop(changed);
+                    return Err(not_leader(&self.shard));
+                }
+                () = node.stopped() => return Err(Error::stopping()),
+                count = queued.recv_many(&mut batch, QUEUED_MAX) => {
+                    if count == 0 {
+                        return Ok(());
+                    }
+                }
+                () = tokio::time::sleep_until(wake) => {
+                    if is_idle && due.is_none() {
+                        return Ok(());
+                    }
+                }
+            }
+            self.step(&mut batch).await?;
+        }
+    }
+
+    async fn step(&mut self, batch: &mut Vec<QueuedRequest>) -> Result<(), Error> {
+        let Step { save, responses } = self.handle_batch(batch);
+        if let Some(save) = save {
+            self.save(save).await?;
+        }
+        for (token, response) in responses {
+            self.respond(token, response).await?;
+        }
+        Ok(())
+    }
+
+    fn handle_batch(&mut self, batch: &mut Vec<QueuedRequest>) -> Step {
+        let interval = u32::try_from(self.groups.active_count()).unwrap_or(u32::MAX);
+        self.coordinator
+            .set_heartbeat_interval(interval.clamp(*HEARTBEAT_MS.start(), *HEARTBEAT_MS.end()));
+        let now_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let node = Arc::clone(&self.groups.node);
+        let groups = Arc::clone(&self.groups);
+        let topics = CatalogTopics { catalog: &node.catalog, index: &groups.topics };
+        let new_name = || node.random_name();
+        let env = Environment { now_ms, topics: &topics, new_name: &new_name };
+        for QueuedRequest { operation, response } in batch.drain(..) {
+            self.last_token += 1;
+            let (request, pending) = match operation {
+                GroupOperation::Coordinator(request) => (request, PendingAction::Respond),
+                GroupOperation::Commit { by, offsets } => {
+                    let partitions = offsets.iter().map(|one| one.topic_partition).collect();
+                    (CoordinatorRequest::Commit { by, partitions }, PendingAction::Commit(offsets))
+                }
+                GroupOperation::DeleteOffsets(partitions) => {
+                    (CoordinatorRequest::CheckEmpty, PendingAction::DeleteOffsets(partitions))
+                }
+                GroupOperation::Delete => (CoordinatorRequest::CheckEmpty, PendingAction::Delete),
+                GroupOperation::Committed(_) | GroupOperation::List(_) => {
+                    let _ = response.send(Err(Groups::unexpected_response()));
+                    continue;
+                }
+            };
+            let requires_group =
+                matches!(request, CoordinatorRequest::Describe | CoordinatorRequest::CheckEmpty);
+            if requires_group && self.version == 0 && self.coordinator.is_empty() {
+                let _ = response.send(Err(unknown_group(&self.name)));
+                continue;
+            }
+            self.pending.insert(self.last_token, (pending, response));
+            self.coordinator.handle(&env, self.last_token, request);
+        }
+        self.coordinator.tick(&env);
+        self.coordinator.take_step()
+    }
+
+    async fn respond(
+        &mut self,
+        token: Token,
+        response: Result<CoordinatorResponse, GroupRejection>,
+    ) -> Result<(), Error> {
+        let Some((pending, sender)) = self.pending.remove(&token) else { return Ok(()) };
+        let response = match response {
+            Ok(response) => response,
+            Err(rejection) => {
+                let _ = sender.send(Err(rejection_error(&self.name, rejection)));
+                return Ok(());
+            }
+        };
+        let group = self.name.clone();
+        let command = match pending {
+            PendingAction::Respond => {
+                let _ = sender.send(Ok(GroupResponse::Coordinator(response)));
+                return Ok(());
+            }
+            PendingAction::Commit(mut offsets) => {
+                if self.version == 0 {
+                    // Create the group first, so that it can be listed and described.
+                    let saved = self.coordinator.to_stored();
+                    self.save(saved).await?;
+                }
+                let removed = offsets.extract_if(.., |one| one.offset == Offset::NONE);
+                let partitions: Vec<TopicPartition> =
+                    removed.map(|one| one.topic_partition).collect();
+                if !partitions.is_empty() {
+                    let (group, version) = (group.clone(), self.version);
+                    self.propose(Command::DeleteOffsets { group, version, partitions }).await?;
+                }
+                if self.coordinator.is_empty() {
+                    self.record_use();
+                }
+                Command::Commit { group, version: self.version, offsets }
+            }
+            PendingAction::DeleteOffsets(partitions) => {
+                Command::DeleteOffsets { group, version: self.version, partitions }
+            }
+            PendingAction::Delete => {
+                let command = Command::Delete { group, version: self.version };
+                self.propose(command).await?;
+                self.groups.recent.remove(self.shard.id(), &self.name);
+                self.groups.recent.update_count(self.shard.id(), |count| count.saturating_sub(1));
+                self.version = 0;
+                self.coordinator = Coordinator::new(limits(&self.groups.node.options.groups));
+                let _ = sender.send(Ok(GroupResponse::Done));
+                return Ok(());
+            }
+        };
+        // The command is already ordered, so other requests need not wait for its result.
+        let node = &self.groups.node;
+        let done = node.call_group(self.shard.id(), command, node.default_deadline());
+        let shard = self.shard.clone();
+        tokio::spawn(async move {
+            let result = match done.await {
+                Ok(Reply::Done { .. }) => Ok(GroupResponse::Done),
+                Ok(Reply::VersionConflict { .. }) => Err(not_leader(&shard)),
+                Err(error) => Err(error),
+            };
+            let _ = sender.send(result);
+        });
+        Ok(())
+    }
+
+    async fn save(&mut self, saved: StoredGroup) -> Result<(), Error> {
+        let node = &self.groups.node;
+        check_feature_level(node)?;
+        let StoredGroup { kind, epoch, members, protocol, state } = saved;
+        let limit = node.options.groups.members_bytes_max;
+        if state.len() > limit {
+            let detail = format!(
+                "member metadata of group {} is {} bytes, which exceeds \
+                 broker.groups.members_bytes_max = {limit}: use fewer members, or raise the limit",
+                self.name,
+                state.len()
+            );
+            return Err(Error::new(Kind::Throttled, Code::GROUP_FULL, detail));
+        }
+        let (group, version) = (self.name.clone(), self.version);
+        let save = SaveGroup { group, version, kind, epoch, members, protocol, state };
+        self.version = self.propose(Command::Save(save)).await?;
+        self.groups.metrics.saved.inc();
+        if version == 0 {
+            self.groups.recent.update_count(self.shard.id(), |count| count + 1);
+        }
+        if members == 0 {
+            self.record_use();
+        } else {
+            self.groups.recent.remove(self.shard.id(), &self.name);
+        }
+        Ok(())
+    }
+
+    fn record_use(&self) {
+        self.groups.recent.record_use(self.shard.id(), &self.name, self.groups.node.time_ms());
+    }
+
+    /// Proposes a command and returns the group's new version. After a failure or an unknown
+    /// outcome, the caller must restart from the stored state.
+    async fn propose(&self, command: Command) -> Result<u64, Error> {
+        let node = &self.groups.node;
+        let deadline = node.default_deadline();
+        match node.call_group(self.shard.id(), command, deadline).await {
+            Ok(Reply::Done { version }) => Ok(version),
+            Ok(Reply::VersionConflict { .. }) => Err(not_leader(&self.shard)),
+            Err(error) if error.kind == Kind::Unknown => Err(not_leader(&self.shard)),
+            Err(error) => Err(error),
+        }
+    }
+}

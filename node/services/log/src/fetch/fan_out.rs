@@ -1,0 +1,315 @@
+//! Fans a fetch of several partitions out to the leaders of their shards, concurrently.
+//!
+//! With one shard, its leader does the waiting. With several, all are first read without waiting.
+//! If that yields less than `min_bytes`, each shard is long-polled for more until the total is
+//! reached.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_shards::options::bounds;
+use kontiki_shards::wire::{Fetch, FetchPart};
+use kontiki_shards::{Error, Routing};
+use kontiki_storage::id::ShardId;
+use tokio::time::Instant;
+
+use super::{ByteBudget, FetchedRecords, Request};
+use crate::Log;
+use crate::serve::PartitionBatches;
+
+/// Additional time that the remaining shards get once one shard has responded.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) async fn fetch(
+    log: &Arc<Log>,
+    request: &Request,
+) -> Result<Vec<Result<FetchedRecords, Error>>, Error> {
+    let mut fan_out = FanOut::new(log, request)?;
+    match fan_out.shard_fetches.len() {
+        0 => {}
+        1 => fan_out.fetch_single_shard().await,
+        _ => {
+            fan_out.read_all().await;
+            fan_out.wait_for_min_bytes().await;
+        }
+    }
+    let outcomes = fan_out.finish();
+    let with_partition = |(at, outcome): (usize, Result<FetchedRecords, Error>)| {
+        let requested = &request.partitions[at];
+        outcome.map_err(|error| match error.code {
+            // The error already names the topic.
+            kontiki_shards::Code::UNKNOWN_TOPIC => error,
+            _ => error.about(format_args!("{}/{}", requested.topic, requested.partition)),
+        })
+    };
+    Ok(outcomes.into_iter().enumerate().map(with_partition).collect())
+}
+
+type ShardResponse = (usize, Result<Vec<Result<PartitionBatches, Error>>, Error>);
+
+struct FanOut<'a> {
+    log: &'a Arc<Log>,
+    routing: Routing,
+    min_bytes: u32,
+    max_bytes: u32,
+    started: Instant,
+    until: Instant,
+    shard_fetches: Vec<ShardFetch>,
+    /// One result per partition of the request; `None` until its shard has responded.
+    outcomes: Vec<Option<Result<PartitionBatches, Error>>>,
+}
+
+/// The part of a fetch that belongs to one shard.
+struct ShardFetch {
+    shard: ShardId,
+    /// Indexes of these partitions in the request.
+    indexes: Vec<usize>,
+    parts: Vec<FetchPart>,
+    max_bytes: u32,
+}
+
+impl<'a> FanOut<'a> {
+    fn new(log: &'a Arc<Log>, request: &Request) -> Result<Self, Error> {
+        let (min_bytes, max_bytes) = validated_limits(request)?;
+        let mut shards: BTreeMap<ShardId, ShardFetch> = BTreeMap::new();
+        let mut outcomes = Vec::with_capacity(request.partitions.len());
+        for (at, requested) in request.partitions.iter().enumerate() {
+            let bytes = requested.bytes_max()?;
+            let place = match log.node.catalog.locate(&requested.topic, requested.partition) {
+                Ok(place) => place,
+                Err(error) => {
+                    outcomes.push(Some(Err(error)));
+                    continue;
+                }
+            };
+            outcomes.push(None);
+            let shard = place.shard;
+            let shard_fetch = shards.entry(shard).or_insert_with(|| ShardFetch {
+                shard,
+                indexes: Vec::new(),
+                parts: Vec::new(),
+                max_bytes,
+            });
+            shard_fetch.indexes.push(at);
+            let (partition, offset) = (place.partition.0, requested.offset);
+            shard_fetch.parts.push(FetchPart { partition, offset, max_bytes: bytes });
+        }
+        let mut shard_fetches: Vec<ShardFetch> = shards.into_values().collect();
+        let count = u32::try_from(shard_fetches.len()).expect("at most one shard per partition");
+        let share = max_bytes.checked_div(count).unwrap_or(0);
+        for shard_fetch in &mut shard_fetches {
+            shard_fetch.max_bytes = share.max(max_bytes.min(bounds::PARTITION_BYTES_DEFAULT));
+        }
+        let started = Instant::now();
+        Ok(Self {
+            log,
+            routing: request.routing,
+            min_bytes,
+            max_bytes,
+            started,
+            until: started + request.max_wait,
+            shard_fetches,
+            outcomes,
+        })
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.log.node.options.route.timeout_ms)
+    }
+
+    /// Fetches from one shard. If `wait` is set, the leader waits for `min_bytes` until the fetch's
+    /// maximum wait has elapsed.
+    fn fetch_shard(
+        &self,
+        at: usize,
+        min_bytes: u32,
+        wait: bool,
+    ) -> BoxFuture<'static, ShardResponse> {
+        let shard_fetch = &self.shard_fetches[at];
+        let left = self.until.saturating_duration_since(Instant::now());
+        let wait_ms = u32::try_from(left.as_millis()).unwrap_or(bounds::WAIT_MS_MAX);
+        let fetch = Fetch {
+            partitions: shard_fetch.parts.clone(),
+            min_bytes,
+            max_bytes: shard_fetch.max_bytes,
+            wait_ms: if wait { wait_ms } else { 0 },
+        };
+        let (log, shard, routing) = (Arc::clone(self.log), shard_fetch.shard, self.routing);
+        let deadline = if wait { self.until } else { self.started } + self.timeout();
+        Box::pin(async move { (at, log.read_records(shard, fetch, deadline, routing).await) })
+    }
+
+    fn record_response(
+        &mut self,
+        at: usize,
+        response: Result<Vec<Result<PartitionBatches, Error>>, Error>,
+    ) {
+        let indexes = &self.shard_fetches[at].indexes;
+        match response {
+            Ok(parts) => {
+                for (place, part) in indexes.iter().zip(parts) {
+                    self.outcomes[*place] = Some(part);
+                }
+            }
+            Err(error) => {
+                for place in indexes {
+                    // Keep the result of an earlier response, which is still valid.
+                    self.outcomes[*place].get_or_insert_with(|| Err(error.clone()));
+                }
+            }
+        }
+    }
+
+    /// Fetches when all partitions are on one shard.
+    async fn fetch_single_shard(&mut self) {
+        let failed = self.outcomes.iter().any(Option::is_some);
+        let (at, response) = self.fetch_shard(0, self.min_bytes, !failed).await;
+        self.record_response(at, response);
+    }
+
+    /// Reads all shards once, without waiting for new records.
+    async fn read_all(&mut self) {
+        let mut in_flight: FuturesUnordered<_> =
+            (0..self.shard_fetches.len()).map(|at| self.fetch_shard(at, 0, false)).collect();
+        let mut deadline = self.started + self.timeout();
+        loop {
+            tokio::select! {
+                response = in_flight.next() => {
+                    let Some((at, response)) = response else { return };
+                    self.record_response(at, response);
+                    deadline = deadline.min(self.until.max(Instant::now() + STRAGGLER_TIMEOUT));
+                }
+                () = tokio::time::sleep_until(deadline) => return,
+            }
+        }
+    }
+
+    /// Long-polls all shards until their records add up to `min_bytes`, or the wait times out.
+    async fn wait_for_min_bytes(&mut self) {
+        if !self.should_wait() {
+            return;
+        }
+        let mut in_flight: FuturesUnordered<_> = (0..self.shard_fetches.len())
+            .map(|at| self.fetch_shard(at, self.next_min_bytes(at), true))
+            .collect();
+        while self.should_wait() {
+            tokio::select! {
+                response = in_flight.next() => {
+                    let Some((at, response)) = response else { return };
+                    let failed = response.is_err();
+                    let before = self.buffered_bytes(at);
+                    self.record_response(at, response);
+                    if failed {
+                        return;
+                    }
+                    // A shard that responds early with nothing new is shutting down; do not poll it
+                    // again.
+                    let buffered = self.buffered_bytes(at);
+                    let full = buffered >= u64::from(self.shard_fetches[at].max_bytes);
+                    if buffered > before && !full && self.should_wait() {
+                        in_flight.push(self.fetch_shard(at, self.next_min_bytes(at), true));
+                    }
+                }
+                () = tokio::time::sleep_until(self.until) => return,
+            }
+        }
+    }
+
+    /// Whether to keep waiting: `min_bytes` is not reached, time remains, and no partition has an
+    /// error to report.
+    fn should_wait(&self) -> bool {
+        let good =
+            |outcome: &Option<Result<PartitionBatches, Error>>| matches!(outcome, Some(Ok(_)));
+        let all: u64 = (0..self.shard_fetches.len()).map(|at| self.buffered_bytes(at)).sum();
+        self.outcomes.iter().all(good)
+            && all < u64::from(self.min_bytes)
+            && Instant::now() < self.until
+    }
+
+    fn buffered_bytes(&self, at: usize) -> u64 {
+        let outcomes = self.shard_fetches[at].indexes.iter().map(|place| &self.outcomes[*place]);
+        outcomes.flatten().flatten().map(|part| bytes(&part.batches)).sum()
+    }
+
+    fn next_min_bytes(&self, at: usize) -> u32 {
+        u32::try_from(self.buffered_bytes(at) + 1).unwrap_or(u32::MAX)
+    }
+
+    fn finish(self) -> Vec<Result<FetchedRecords, Error>> {
+        let or_timeout = |outcome: Option<Result<PartitionBatches, Error>>| {
+            outcome.unwrap_or_else(|| Err(Error::leader_timeout("the partition's shard")))
+        };
+        let outcomes = self.outcomes.into_iter().map(or_timeout);
+        let mut outcomes: Vec<_> = outcomes.map(|part| part.map(FetchedRecords::from)).collect();
+        if self.shard_fetches.len() > 1 {
+            let mut offsets = vec![0; outcomes.len()];
+            for shard_fetch in &self.shard_fetches {
+                for (place, part) in shard_fetch.indexes.iter().zip(&shard_fetch.parts) {
+                    offsets[*place] = part.offset;
+                }
+            }
+            trim_to_limit(&mut outcomes, &offsets, self.max_bytes, self.log.node.reads.rotation());
+        }
+        outcomes
+    }
+}
+
+fn bytes(batches: &[Bytes]) -> u64 {
+    batches.iter().map(|batch| batch.len() as u64).sum()
+}
+
+/// Validates a request's limits, and returns its effective `min_bytes` and `max_bytes`.
+fn validated_limits(request: &Request) -> Result<(u32, u32), Error> {
+    let count = request.partitions.len();
+    if count == 0 || count > bounds::PARTITIONS_MAX {
+        let expected = format!("1 to {}", bounds::PARTITIONS_MAX);
+        return Err(Error::invalid("the number of partitions", count, &expected));
+    }
+    if request.max_bytes > bounds::FETCH_BYTES_MAX {
+        let expected = format!("0 to {}", bounds::FETCH_BYTES_MAX);
+        return Err(Error::invalid("max_bytes", request.max_bytes, &expected));
+    }
+    let wait = request.max_wait.as_millis();
+    if wait > u128::from(bounds::WAIT_MS_MAX) {
+        let expected = format!("0 to {}", bounds::WAIT_MS_MAX);
+        return Err(Error::invalid("max_wait_ms", wait, &expected));
+    }
+    let max_bytes = match request.max_bytes {
+        0 => bounds::FETCH_BYTES_DEFAULT,
+        bytes => bytes,
+    };
+    Ok((request.min_bytes.clamp(1, max_bytes), max_bytes))
+}
+
+/// Trims the combined responses of several shards to `max_bytes`. The next fetch returns the
+/// removed batches.
+fn trim_to_limit(
+    outcomes: &mut [Result<FetchedRecords, Error>],
+    offsets: &[u64],
+    max_bytes: u32,
+    turn: usize,
+) {
+    let buffered = |outcome: &Result<FetchedRecords, Error>| match outcome {
+        Ok(fetched) => u32::try_from(bytes(&fetched.batches)).unwrap_or(u32::MAX),
+        Err(_) => 0,
+    };
+    let wanted: Vec<u32> = outcomes.iter().map(buffered).collect();
+    if wanted.iter().copied().map(u64::from).sum::<u64>() <= u64::from(max_bytes) {
+        return;
+    }
+    let mut budget = ByteBudget::new(max_bytes.into(), wanted, turn);
+    while let Some((at, allowed)) = budget.next() {
+        let Ok(fetched) = &mut outcomes[at] else { continue };
+        let count = allowed.count(fetched.batches.iter().map(|batch| batch.len() as u64));
+        fetched.truncate(count, offsets[at]);
+        budget.consume(bytes(&fetched.batches));
+    }
+}
+
+#[cfg(test)]
+#[path = "fan_out_test.rs"]
+mod tests;

@@ -1,0 +1,293 @@
+//! Coalesces small unencoded writes to a partition into one batch while an earlier write is in
+//! flight.
+//!
+//! A write to an idle partition is proposed immediately; there is no linger time. Writes of
+//! idempotent producers are never coalesced, because each of their batches has its own sequence
+//! numbers.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use kontiki_shards::{Claim, Error, PartitionLocation, Router, Routing};
+use kontiki_state::settings::{Settings, UNLIMITED};
+use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::{Acks, Data, PartitionName, PartitionWrite, ProduceAck, Record, RecordSet, check};
+use crate::Log;
+
+type ResultSender = oneshot::Sender<Result<ProduceAck, Error>>;
+
+/// Pending writes by partition. Their size is bounded by the node's admission limit for writes.
+#[derive(Debug, Default)]
+pub(crate) struct Batcher(Mutex<HashMap<PartitionId, PartitionBuffer>>);
+
+#[derive(Debug)]
+struct PartitionBuffer {
+    /// Number of this partition's batches in flight.
+    in_flight: usize,
+    place: PartitionLocation,
+    name: PartitionName,
+    settings: Settings,
+    pending: Vec<PendingWrite>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct PendingWrite {
+    set: RecordSet,
+    deadline: Instant,
+    result: ResultSender,
+    /// Claimed either when the write is proposed or when its caller times out, whichever comes
+    /// first.
+    claim: Claim,
+}
+
+/// Counts one batch of a partition as in flight until it is dropped.
+pub(super) struct InFlightGuard {
+    log: Arc<Log>,
+    partition: PartitionId,
+}
+
+/// A write that may be coalesced with others.
+pub(super) struct SmallWrite {
+    pub(super) place: PartitionLocation,
+    pub(super) name: PartitionName,
+    pub(super) settings: Settings,
+    pub(super) set: RecordSet,
+    pub(super) deadline: Instant,
+}
+
+impl Batcher {
+    fn lock(&self) -> MutexGuard<'_, HashMap<PartitionId, PartitionBuffer>> {
+        self.0.lock().expect("the lock is not poisoned")
+    }
+}
+
+impl Log {
+    /// Whether a write may share a batch with others.
+    pub(super) fn can_coalesce(
+        &self,
+        data: &Data,
+        settings: &Settings,
+        acks: Acks,
+        routing: Routing,
+    ) -> bool {
+        let Data::Records(set) = data else { return false };
+        let limit = self.node.options.produce.gather_bytes_max;
+        acks == Acks::Quorum
+            && routing == Routing::Forward
+            && set.producer.is_none()
+            && data.bytes() <= limit / 2
+            && self.has_safe_timestamps(set, settings)
+    }
+
+    /// Whether all timestamps are well within the topic's limits. `apply` rejects a whole batch for
+    /// one bad timestamp, so a write near a limit is not coalesced.
+    fn has_safe_timestamps(&self, set: &RecordSet, settings: &Settings) -> bool {
+        let mut now = None;
+        let within = |distance: i64, limit: i64| limit == UNLIMITED || distance <= limit / 2;
+        set.records.iter().map(|record| record.timestamp_ms).filter(|ms| *ms != 0).all(|ms| {
+            let now = *now.get_or_insert_with(|| self.node.timestamp_ms());
+            within(ms.saturating_sub(now), settings.timestamp_ahead_ms_max)
+                && within(now.saturating_sub(ms), settings.timestamp_behind_ms_max)
+        })
+    }
+
+    /// Proposes the write immediately if its partition has no batch in flight, and buffers it
+    /// otherwise.
+    pub(super) fn write_small(
+        self: &Arc<Self>,
+        small: SmallWrite,
+    ) -> Result<PartitionWrite, Error> {
+        let SmallWrite { place, name, settings, set, deadline } = small;
+        let partition = place.partition;
+        // Validate first, so that an invalid write cannot fail a shared batch.
+        check::record_set(&set, &settings, &self.node.options.produce)?;
+        let options = &self.node.options.produce;
+        let mut buffers = self.batcher.lock();
+        let buffer = buffers.entry(partition).or_insert_with(|| PartitionBuffer {
+            in_flight: 0,
+            place,
+            name: name.clone(),
+            settings: settings.clone(),
+            pending: Vec::new(),
+            bytes: 0,
+        });
+        if buffer.in_flight == 0 {
+            buffer.in_flight = 1;
+            drop(buffers);
+            let guard = InFlightGuard { log: Arc::clone(self), partition };
+            return self.propose_set(place, name, &settings, set, deadline, Some(guard));
+        }
+        let bytes: usize = set.records.iter().map(check::record_bytes).sum();
+        let full = buffer.bytes + bytes > options.gather_bytes_max
+            || buffer.pending.len() >= options.gather_requests_max
+            || buffer.pending.first().is_some_and(|w| w.set.compression != set.compression);
+        let flushed = full.then(|| buffer.take());
+        let (sender, result) = oneshot::channel();
+        let claim = Claim::default();
+        let pending = PendingWrite { set, deadline, result: sender, claim: claim.clone() };
+        buffer.pending.push(pending);
+        buffer.bytes += bytes;
+        // Propose while holding the lock, so that later writes cannot overtake this batch.
+        if let Some(batch) = flushed {
+            self.propose_coalesced(batch);
+        }
+        let (router, shard) = (self.node.router.clone(), place.shard);
+        Ok(PartitionWrite::Coalesced(CoalescedWrite { result, claim, router, shard, name }))
+    }
+
+    /// Proposes a partition's buffered writes, so that they precede the next write.
+    pub(super) fn flush(self: &Arc<Self>, partition: PartitionId) {
+        let mut buffers = self.batcher.lock();
+        let Some(buffer) = buffers.get_mut(&partition) else { return };
+        if !buffer.pending.is_empty() {
+            let batch = buffer.take();
+            self.propose_coalesced(batch);
+        }
+    }
+
+    fn propose_coalesced(self: &Arc<Self>, batch: CoalescedBatch) {
+        let CoalescedBatch { place, name, settings, mut pending } = batch;
+        pending.retain(|pending| pending.claim.take());
+        let partition = place.partition;
+        let guard = InFlightGuard { log: Arc::clone(self), partition };
+        let deadline = pending.iter().map(|pending| pending.deadline).max();
+        let deadline = deadline.unwrap_or_else(|| self.node.default_deadline());
+        if pending.is_empty() {
+            // Drop the guard in another task: it takes the lock, which the caller may hold.
+            tokio::spawn(async move { drop(guard) });
+            return;
+        }
+        let mut counts = Vec::with_capacity(pending.len());
+        let mut senders = Vec::with_capacity(pending.len());
+        let mut records: Vec<Record> = Vec::new();
+        let mut compression = kontiki_records::Compression::None;
+        for pending in pending {
+            compression = pending.set.compression;
+            counts.push(pending.set.records.len() as u64);
+            records.extend(pending.set.records);
+            senders.push(pending.result);
+        }
+        let set = RecordSet { records, compression, producer: None };
+        let write = self.propose_set(place, name, &settings, set, deadline, None);
+        tokio::spawn(async move {
+            // Drop the guard in this task: it takes the lock, which the caller of `send` may hold.
+            let _guard = guard;
+            let outcome = match write {
+                Ok(write) => write.outcome(deadline).await,
+                Err(error) => Err(error),
+            };
+            distribute(&outcome, &counts, senders);
+        });
+    }
+}
+
+/// A write that is part of a shared batch, whose result a separate task delivers.
+pub(super) struct CoalescedWrite {
+    result: oneshot::Receiver<Result<ProduceAck, Error>>,
+    claim: Claim,
+    router: Router,
+    shard: ShardId,
+    name: PartitionName,
+}
+
+impl CoalescedWrite {
+    pub(super) async fn outcome(mut self, deadline: Instant) -> Result<ProduceAck, Error> {
+        match tokio::time::timeout_at(deadline, &mut self.result).await {
+            Ok(Ok(outcome)) => outcome,
+            // The task was dropped because the process is stopping.
+            Ok(Err(_)) => Err(Error::stopping().about(&self.name)),
+            // The write is not in a batch yet, and the claim keeps it out of later ones.
+            Err(_) if self.claim.take() => Err(self.router.no_leader(self.shard).about(&self.name)),
+            Err(_) => Err(self.router.outcome_unknown(self.shard).about(&self.name)),
+        }
+    }
+}
+
+/// Sends each coalesced write its result, with its own base offset.
+fn distribute(outcome: &Result<ProduceAck, Error>, counts: &[u64], senders: Vec<ResultSender>) {
+    let mut before = 0;
+    for (count, result) in counts.iter().zip(senders) {
+        let own = outcome.clone().map(|produced| ProduceAck {
+            base_offset: produced.base_offset.map(|base| base + before),
+            ..produced
+        });
+        before += count;
+        // The caller may have stopped waiting.
+        let _ = result.send(own);
+    }
+}
+
+/// Buffered writes that are proposed as one batch.
+struct CoalescedBatch {
+    place: PartitionLocation,
+    name: PartitionName,
+    settings: Settings,
+    pending: Vec<PendingWrite>,
+}
+
+impl PartitionBuffer {
+    fn take(&mut self) -> CoalescedBatch {
+        self.bytes = 0;
+        self.in_flight += 1;
+        CoalescedBatch {
+            place: self.place,
+            name: self.name.clone(),
+            settings: self.settings.clone(),
+            pending: std::mem::take(&mut self.pending),
+        }
+    }
+}
+
+impl Drop for InFlightGuard {
+    fn drop(&mut self) {
+        let mut buffers = self.log.batcher.lock();
+        let Some(buffer) = buffers.get_mut(&self.partition) else { return };
+        buffer.in_flight -= 1;
+        if buffer.in_flight > 0 {
+            return;
+        }
+        if buffer.pending.is_empty() {
+            buffers.remove(&self.partition);
+        } else {
+            let batch = buffer.take();
+            self.log.propose_coalesced(batch);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::produce::Durability;
+
+    #[tokio::test]
+    async fn each_write_gets_its_own_base_offset() {
+        let produced = ProduceAck {
+            base_offset: Some(100),
+            append_time_ms: 5,
+            log_start_offset: 0,
+            duplicate: false,
+            uses_append_time: false,
+            durability: Durability::QuorumFsync,
+        };
+        let (first, first_result) = oneshot::channel();
+        let (abandoned, _) = oneshot::channel();
+        let (third, third_result) = oneshot::channel();
+        distribute(&Ok(produced), &[2, 3, 1], vec![first, abandoned, third]);
+        assert_eq!(first_result.await.unwrap().unwrap().base_offset, Some(100));
+        assert_eq!(third_result.await.unwrap().unwrap().base_offset, Some(105));
+    }
+
+    #[tokio::test]
+    async fn each_write_gets_the_batch_error() {
+        let (first, first_result) = oneshot::channel();
+        let (second, second_result) = oneshot::channel();
+        distribute(&Err(Error::stopping()), &[1, 1], vec![first, second]);
+        assert_eq!(first_result.await.unwrap(), Err(Error::stopping()));
+        assert_eq!(second_result.await.unwrap(), Err(Error::stopping()));
+    }
+}

@@ -1,0 +1,64 @@
+//! Lists the idempotent producers that a partition tracks.
+
+use kontiki_shards::Error;
+use kontiki_shards::leader_read::ReadContext;
+use kontiki_state::partition::{ProducerState, read};
+use kontiki_storage::id::ProducerId;
+use tokio::time::Instant;
+
+use crate::Log;
+
+/// Upper bound of the `producers_max` setting: no partition tracks more producers.
+const PRODUCERS_MAX: usize = 50_000;
+
+/// The state that a partition stores for an idempotent producer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ProducerInfo {
+    /// Producer id.
+    pub id: u64,
+    /// The producer's latest epoch.
+    pub epoch: i16,
+    /// Sequence number of the producer's last record.
+    pub last_sequence: i32,
+    /// Time of the producer's last append, in milliseconds since the Unix epoch.
+    pub last_append_ms: i64,
+}
+
+impl ProducerInfo {
+    fn from_state((id, state): (ProducerId, ProducerState)) -> Self {
+        Self {
+            id: id.0,
+            epoch: state.epoch.0,
+            last_sequence: state.last().last_sequence().0,
+            last_append_ms: state.last_append_ms(),
+        }
+    }
+}
+
+impl Log {
+    /// Returns the producers that a partition tracks, sorted by id.
+    ///
+    /// # Errors
+    /// The partition does not exist, or another node leads it.
+    pub async fn describe_producers(
+        &self,
+        topic: &str,
+        partition: u32,
+    ) -> Result<Vec<ProducerInfo>, Error> {
+        let node = &self.node;
+        let with_partition = |error: Error| error.about(format_args!("{topic}/{partition}"));
+        let place = node.catalog.locate(topic, partition)?;
+        let replica = node.raft.shard(place.shard);
+        let not_leader = || Error::not_leader(&format!("shard {}", place.shard), None);
+        let replica = replica.ok_or_else(not_leader).map_err(with_partition)?;
+        let (deadline, started) = (node.default_deadline(), Instant::now());
+        let reading = ReadContext { node, replica: &replica, deadline, started };
+        let found = reading
+            .read_confirmed(|view, space| {
+                read::producers(view, space, place.partition, PRODUCERS_MAX)
+            })
+            .await
+            .map_err(with_partition)?;
+        Ok(found.into_iter().map(ProducerInfo::from_state).collect())
+    }
+}

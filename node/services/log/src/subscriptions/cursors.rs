@@ -1,0 +1,263 @@
+//! The partitions of one open subscription, and its position in each.
+//!
+//! Memory: about 200 bytes per partition, for at most `broker.subscribe.partitions_max` partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kontiki_routing::Pattern;
+use kontiki_shards::NameFilter;
+use kontiki_state::catalog::{Catalog, CatalogVersion, Topic};
+use kontiki_storage::id::{PartitionId, ShardId, TopicId};
+
+use super::PartitionPosition;
+use super::commit::ByShard;
+
+/// A subscription's offsets in one partition.
+#[derive(Debug, Clone)]
+pub(super) struct PartitionCursor {
+    pub(super) topic: Arc<str>,
+    pub(super) number: u32,
+    pub(super) shard: ShardId,
+    /// Offset of the next request to the leader.
+    pub(super) next: u64,
+    /// All records below this offset were delivered or do not match.
+    pub(super) delivered: u64,
+    /// Offset after the last delivered record. Beyond it, no acknowledgment is needed to commit.
+    last_record: u64,
+    /// The client has acknowledged all records below this offset.
+    acknowledged: u64,
+    committed: u64,
+    /// Whether the leader returned an error. The partition is then skipped until the next catalog
+    /// refresh.
+    pub(super) failed: bool,
+}
+
+impl PartitionCursor {
+    pub(super) fn position(&self) -> PartitionPosition {
+        let (topic, partition) = (Arc::clone(&self.topic), self.number);
+        PartitionPosition { topic, partition, offset: self.delivered }
+    }
+
+    /// Returns the offset that a durable subscription may commit.
+    fn committable(&self) -> u64 {
+        if self.acknowledged >= self.last_record { self.delivered } else { self.acknowledged }
+    }
+}
+
+/// The partitions that a catalog refresh added and removed.
+#[derive(Debug, Default)]
+pub(super) struct PartitionChanges {
+    pub(super) joined: ByShard<()>,
+    pub(super) left: Vec<PartitionId>,
+}
+
+/// The matching partitions of one open subscription, each with its cursor.
+#[derive(Debug)]
+pub(super) struct Cursors {
+    pattern: Pattern,
+    /// The topics that the client may read.
+    readable: NameFilter,
+    /// Matching topics, each with the number of its partitions that have a cursor.
+    topics: BTreeMap<TopicId, usize>,
+    /// Topics with a lower id have already been matched against the pattern.
+    next_topic: TopicId,
+    /// Catalog version at the last refresh.
+    version: CatalogVersion,
+    pub(super) all: BTreeMap<PartitionId, PartitionCursor>,
+    numbers: BTreeMap<(Arc<str>, u32), PartitionId>,
+    /// Partitions whose position has changed since it was last sent to the client.
+    moved: BTreeSet<PartitionId>,
+    /// Partitions whose position has changed since it was last committed.
+    uncommitted: BTreeSet<PartitionId>,
+}
+
+impl Cursors {
+    pub(super) fn new(pattern: Pattern, readable: NameFilter) -> Self {
+        Self {
+            pattern,
+            readable,
+            topics: BTreeMap::new(),
+            next_topic: TopicId(0),
+            version: CatalogVersion(0),
+            all: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            moved: BTreeSet::new(),
+            uncommitted: BTreeSet::new(),
+        }
+    }
+
+    /// Whether `catalog` is older than at the last refresh, which happens while a corrupt copy is
+    /// rebuilt. Topics that are missing from such a copy must not be treated as deleted.
+    pub(super) fn is_ahead_of(&self, catalog: &Catalog) -> bool {
+        catalog.version() < self.version
+    }
+
+    /// Adds and removes partitions to match the catalog, unless [the catalog is
+    /// stale](Self::is_ahead_of). New partitions start at their log start offset unless
+    /// [`set_start`](Self::set_start) sets another. Each topic is matched against the pattern only once.
+    pub(super) fn refresh(&mut self, catalog: &Catalog) -> PartitionChanges {
+        let mut change = PartitionChanges::default();
+        if self.is_ahead_of(catalog) {
+            return change;
+        }
+        self.version = catalog.version();
+        let deleted: Vec<TopicId> = (self.topics.keys().copied())
+            .filter(|id| !catalog.topic(*id).is_some_and(Topic::is_active))
+            .collect();
+        if !deleted.is_empty() {
+            self.topics.retain(|id, _| !deleted.contains(id));
+            let exists = |id: &PartitionId| {
+                let place = catalog.partition(*id);
+                place.is_some_and(|place| self.topics.contains_key(&place.topic))
+            };
+            let left = self.all.keys().copied().filter(|id| !exists(id));
+            change.left = left.collect();
+        }
+        for id in &change.left {
+            self.remove(*id);
+        }
+        let known: Vec<TopicId> = self.topics.keys().copied().collect();
+        let known = known.into_iter().filter_map(|id| catalog.topic(id));
+        let fresh = catalog.topics_from(self.next_topic).filter(|topic| {
+            let is_topic = topic.is_active() && topic.queue.is_none();
+            is_topic && self.pattern.matches(&topic.name) && self.readable.allows(&topic.name)
+        });
+        let matching: Vec<&Topic> = known.chain(fresh).collect();
+        for topic in matching {
+            let before = self.topics.insert(topic.topic, topic.partitions.len()).unwrap_or(0);
+            if before == topic.partitions.len() {
+                continue;
+            }
+            let name: Arc<str> = topic.name.as_str().into();
+            for (number, place) in (0..).zip(&topic.partitions).skip(before) {
+                change.joined.entry(place.shard).or_default().push((place.partition, ()));
+                self.insert(place.partition, Arc::clone(&name), number, place.shard);
+            }
+        }
+        self.next_topic = catalog.next_topic();
+        self.all.values_mut().for_each(|cursor| cursor.failed = false);
+        change
+    }
+
+    fn insert(&mut self, id: PartitionId, topic: Arc<str>, number: u32, shard: ShardId) {
+        self.numbers.insert((Arc::clone(&topic), number), id);
+        let cursor = PartitionCursor {
+            topic,
+            number,
+            shard,
+            next: 0,
+            delivered: 0,
+            last_record: 0,
+            acknowledged: 0,
+            committed: 0,
+            failed: false,
+        };
+        self.all.insert(id, cursor);
+        self.moved.insert(id);
+    }
+
+    fn remove(&mut self, id: PartitionId) {
+        if let Some(cursor) = self.all.remove(&id) {
+            let name = (cursor.topic, cursor.number);
+            // The name may now belong to a newer topic.
+            if self.numbers.get(&name) == Some(&id) {
+                self.numbers.remove(&name);
+            }
+        }
+        self.moved.remove(&id);
+        self.uncommitted.remove(&id);
+    }
+
+    /// Sets a partition's start offset.
+    pub(super) fn set_start(&mut self, id: PartitionId, offset: u64) {
+        if let Some(cursor) = self.all.get_mut(&id) {
+            cursor.next = offset;
+            cursor.delivered = offset;
+            cursor.last_record = offset;
+            cursor.acknowledged = offset;
+            cursor.committed = offset;
+        }
+    }
+
+    /// Rewinds a cursor to the log end offset. A position beyond it stems from a deleted topic with
+    /// the same name.
+    pub(super) fn rewind(&mut self, id: PartitionId, end: u64) {
+        let Some(cursor) = self.all.get_mut(&id) else { return };
+        cursor.next = end;
+        cursor.delivered = cursor.delivered.min(end);
+        cursor.last_record = cursor.last_record.min(end);
+        cursor.acknowledged = cursor.acknowledged.min(end);
+        self.moved.insert(id);
+    }
+
+    /// Returns the id of the partition that a position refers to.
+    pub(super) fn partition_id(&self, position: &PartitionPosition) -> Option<PartitionId> {
+        self.numbers.get(&(Arc::clone(&position.topic), position.partition)).copied()
+    }
+
+    /// Records that all records below `offset` were delivered or do not match. `last_record` is the
+    /// offset after the last delivered record, if there was one.
+    pub(super) fn deliver(&mut self, id: PartitionId, offset: u64, last_record: Option<u64>) {
+        let Some(cursor) = self.all.get_mut(&id) else { return };
+        cursor.delivered = cursor.delivered.max(offset);
+        self.uncommitted.insert(id);
+        match last_record {
+            Some(next) => {
+                cursor.last_record = next;
+                self.moved.remove(&id);
+            }
+            None => {
+                self.moved.insert(id);
+            }
+        }
+    }
+
+    /// Acknowledges all records below a position, capped at the delivered offset. Higher offsets
+    /// stem from a deleted topic with the same name, or were delivered by another node and will be
+    /// redelivered.
+    pub(super) fn acknowledge(&mut self, position: &PartitionPosition) {
+        let Some(id) = self.partition_id(position) else { return };
+        let Some(cursor) = self.all.get_mut(&id) else { return };
+        let offset = position.offset.min(cursor.delivered);
+        if offset > cursor.acknowledged {
+            cursor.acknowledged = offset;
+            self.uncommitted.insert(id);
+        }
+    }
+
+    /// Takes up to `max` positions that have not been sent to the client yet.
+    pub(super) fn take_moved(&mut self, max: usize) -> Vec<PartitionPosition> {
+        let ids: Vec<PartitionId> = self.moved.iter().take(max).copied().collect();
+        let mut positions = Vec::with_capacity(ids.len());
+        for id in ids {
+            self.moved.remove(&id);
+            positions.extend(self.all.get(&id).map(PartitionCursor::position));
+        }
+        positions
+    }
+
+    /// Takes the positions that need to be committed.
+    pub(super) fn take_uncommitted(&mut self) -> ByShard<u64> {
+        let mut positions = ByShard::new();
+        for id in std::mem::take(&mut self.uncommitted) {
+            let Some(cursor) = self.all.get_mut(&id) else { continue };
+            let committable = cursor.committable();
+            if committable > cursor.committed {
+                cursor.committed = committable;
+                positions.entry(cursor.shard).or_default().push((id, committable));
+            }
+        }
+        positions
+    }
+
+    /// Marks positions as uncommitted again after a failed commit.
+    pub(super) fn mark_uncommitted(&mut self, positions: &ByShard<u64>) {
+        for (id, _) in positions.values().flatten() {
+            if let Some(cursor) = self.all.get_mut(id) {
+                cursor.committed = 0;
+                self.uncommitted.insert(*id);
+            }
+        }
+    }
+}

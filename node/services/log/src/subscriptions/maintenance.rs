@@ -1,0 +1,43 @@
+//! Leader maintenance for durable subscriptions: deletes the positions of deleted subscriptions,
+//! and records when this node became the catalog's leader, which controls attachments.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_shards::is_ready_leader;
+use kontiki_storage::id::ShardId;
+use tokio::time::Instant;
+
+use crate::Log;
+
+/// Interval at which a node checks whether it leads the catalog.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(crate) async fn run(log: &Arc<Log>) {
+    let interval = Duration::from_millis(log.node.options.timers.expiry_check_ms);
+    let mut cleanup_at = Instant::now() + interval;
+    loop {
+        tokio::time::sleep(LEADER_CHECK_INTERVAL.min(interval)).await;
+        if let Some(catalog) = log.node.raft.shard(ShardId::CATALOG).filter(is_ready_leader) {
+            log.attachments.record_leadership(catalog.role().term, Instant::now());
+        }
+        if Instant::now() < cleanup_at {
+            continue;
+        }
+        for shard in log.node.led_shards() {
+            let mut after = None;
+            while is_ready_leader(&shard) {
+                match log.delete_orphaned_positions(&shard, after).await {
+                    Ok(Some(last)) => after = Some(last),
+                    Ok(None) => break,
+                    Err(error) => {
+                        tracing::debug!(shard = %shard.id(), %error, "failed to delete positions \
+                             of deleted subscriptions");
+                        break;
+                    }
+                }
+            }
+        }
+        cleanup_at = Instant::now() + interval;
+    }
+}

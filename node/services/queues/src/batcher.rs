@@ -1,0 +1,94 @@
+//! The per-queue task that proposes the calls buffered in `pending_calls` as shared commands.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use kontiki_shards::{Error, PartitionLocation};
+use kontiki_storage::id::PartitionId;
+
+use crate::message::BATCH_BYTES;
+use crate::pending_calls::{Admission, BatchItem, PendingCalls, Size};
+use crate::state::Queues;
+
+/// A kind of call that is coalesced into shared commands.
+pub(crate) trait BatchedCall: BatchItem {
+    /// Returns the buffer for this kind of call.
+    fn pending(queues: &Queues) -> &PendingCalls<Self>;
+
+    /// Proposes one command for all the calls, and responds to each when it completes.
+    fn propose(
+        queues: Arc<Queues>,
+        place: PartitionLocation,
+        all: Vec<Self>,
+    ) -> BoxFuture<'static, ()>;
+}
+
+impl Queues {
+    /// Submits a call after the queue's earlier calls. Fails as throttled if the buffer is full.
+    pub(crate) fn submit_call<T: BatchedCall>(
+        self: &Arc<Self>,
+        place: PartitionLocation,
+        request: T,
+    ) -> Result<(), Error> {
+        let queue = place.partition;
+        let limit = self.node.options.queues.waiting_max;
+        let admission = T::pending(self).lock().admit(queue, request, limit);
+        match admission {
+            Admission::Propose(request) => {
+                let queues = Arc::clone(self);
+                let task = BatchTask { queues, queue, ended: false, kind: PhantomData::<T> };
+                tokio::spawn(task.run(place, request));
+                Ok(())
+            }
+            Admission::Buffered => Ok(()),
+            Admission::Full => {
+                let retry_ms = self.node.options.produce.retry_after_ms;
+                Err(Error::throttled("broker.queues.waiting_max", limit, retry_ms))
+            }
+        }
+    }
+}
+
+/// A queue's batching task. If it ends early, dropping it fails the buffered calls.
+struct BatchTask<T: BatchedCall> {
+    queues: Arc<Queues>,
+    queue: PartitionId,
+    /// Whether the task has marked the queue as idle, so another task may own it now.
+    ended: bool,
+    kind: PhantomData<T>,
+}
+
+impl<T: BatchedCall> BatchTask<T> {
+    async fn run(mut self, place: PartitionLocation, first: T) {
+        let mut all = vec![first];
+        while !all.is_empty() {
+            T::propose(Arc::clone(&self.queues), place, all).await;
+            all = self.next(place);
+        }
+    }
+
+    /// Takes the calls for the next command; if there are none, the task ends.
+    fn next(&mut self, place: PartitionLocation) -> Vec<T> {
+        let limit = self.limit(place);
+        let all = T::pending(&self.queues).lock().take(self.queue, limit);
+        self.ended = all.is_empty();
+        all
+    }
+
+    fn limit(&self, place: PartitionLocation) -> Size {
+        let options = &self.queues.node.options.queues;
+        // A coalesced batch must not exceed the size limit of a single send.
+        let batch = self.queues.node.catalog.settings_of(place.topic).message_bytes_max as usize;
+        let bytes = options.gather_bytes_max.min(batch.saturating_sub(BATCH_BYTES));
+        Size { messages: options.gather_messages_max, bytes }
+    }
+}
+
+impl<T: BatchedCall> Drop for BatchTask<T> {
+    fn drop(&mut self) {
+        if !self.ended {
+            T::pending(&self.queues).lock().drop_queue(self.queue);
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! Background task for the queues that this node leads: evicts timed-out consumers and deletes
+//! unused queues (`exclusive`, `auto_delete`, `expires_ms`).
+//!
+//! Only queues with these settings are swept. The catalog is scanned for them after a catalog or
+//! leadership change, at most once per [`SCAN_INTERVAL`]. A queue is swept only when it or one of its
+//! consumers may have timed out, or on request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt as _};
+use kontiki_raft::Shard;
+use kontiki_state::catalog::{AlterTopic, Catalog, CatalogVersion, Topic};
+use kontiki_state::queue::read as rows;
+use kontiki_state::settings::Overrides;
+use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::time::Instant;
+
+use crate::consumers::ConsumerTracker;
+use crate::consumers::DeleteReason;
+use crate::limits::PROPOSALS_MAX;
+use crate::state::Queues;
+
+/// Interval between two rounds of the task.
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest time between two sweeps of a queue. It bounds the entries of deleted queues.
+const SWEEP_MAX: Duration = Duration::from_secs(60);
+/// Minimum interval between two catalog scans.
+const SCAN_INTERVAL: Duration = Duration::from_secs(2);
+/// Timeout of a catalog request; short, because it delays other queues.
+const CATALOG_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval for pruning unused in-memory state.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of queues that one round labels.
+const LABELS_PER_ROUND: usize = 64;
+
+/// Label that records for later leaders whether an `auto_delete` queue has had a consumer. The
+/// queue's creator sets it to `false`. Without the label, any past delivery counts as a consumer.
+pub const CONSUMED_LABEL: &str = "kontiki.consumed";
+
+/// The time of each queue's next sweep.
+#[derive(Default)]
+struct Sweeps {
+    by_queue: BTreeMap<PartitionId, Instant>,
+    by_time: BTreeSet<(Instant, PartitionId)>,
+}
+
+impl Sweeps {
+    fn set(&mut self, queue: PartitionId, at: Instant) {
+        if let Some(before) = self.by_queue.insert(queue, at) {
+            self.by_time.remove(&(before, queue));
+        }
+        self.by_time.insert((at, queue));
+    }
+
+    /// Removes and returns the queues that are woken or due.
+    fn take(&mut self, mut woken: BTreeSet<PartitionId>, now: Instant) -> BTreeSet<PartitionId> {
+        let due = self.by_time.iter().take_while(|(at, _)| *at <= now);
+        woken.extend(due.map(|(_, queue)| *queue));
+        for queue in &woken {
+            if let Some(at) = self.by_queue.remove(queue) {
+                self.by_time.remove(&(at, *queue));
+            }
+        }
+        woken
+    }
+}
+
+pub(super) async fn run(queues: &Arc<Queues>) {
+    let mut sweeps = Sweeps::default();
+    let mut found: Option<(CatalogVersion, BTreeMap<ShardId, u64>)> = None;
+    let mut pruned: Option<CatalogVersion> = None;
+    let (mut scan_at, mut prune_at) = (Instant::now(), Instant::now() + PRUNE_INTERVAL);
+    loop {
+        tokio::time::sleep(ROUND_INTERVAL).await;
+        let shards: BTreeMap<ShardId, Shard> =
+            queues.node.led_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
+        let now = Instant::now();
+        let terms: BTreeMap<ShardId, u64> =
+            shards.iter().map(|(id, shard)| (*id, shard.role().term)).collect();
+        found.take_if(|(_, known)| *known != terms);
+        let version = queues.node.catalog.read(Catalog::version);
+        let since = found.as_ref().map(|(version, _)| *version);
+        if now >= scan_at && since != Some(version) {
+            scan_catalog(queues, since, &terms);
+            found = Some((version, terms));
+            scan_at = now + SCAN_INTERVAL;
+        }
+        // Collect catalog changes first, so that slow requests do not delay the other sweeps.
+        let (mut expired, mut labelling) = (Vec::new(), Vec::new());
+        for queue in sweeps.take(queues.consumers.take_woken(), now) {
+            let Some(known) = queues.consumers.tracker(queue).filter(|known| known.is_watched())
+            else {
+                continue;
+            };
+            let Some(shard) = shards.get(&known.shard) else { continue };
+            if let Some(reason) = sweep(queues, shard, queue, &known) {
+                expired.push((queue, reason, Arc::clone(&known)));
+            } else if labelling.len() < LABELS_PER_ROUND && lacks_label(queues, queue, &known) {
+                labelling.push(label(queues, queue));
+            }
+            sweeps.set(queue, known.lock().next_sweep(now).min(now + SWEEP_MAX));
+        }
+        let expired = stream::iter(expired);
+        let deleted = expired.map(|(queue, reason, known)| delete(queues, queue, reason, known));
+        deleted.buffer_unordered(PROPOSALS_MAX).collect::<()>().await;
+        join_all(labelling).await;
+        if now >= prune_at {
+            queues.consumers.prune(|shard| shards.contains_key(&shard));
+            if pruned.replace(version) != Some(version) {
+                prune_deleted(queues);
+            }
+            prune_at = now + PRUNE_INTERVAL;
+        }
+    }
+}
+
+/// Frees the memory that this node has for deleted queues.
+fn prune_deleted(queues: &Queues) {
+    let mut gone = queues.consumers.queues();
+    queues.node.catalog.read(|catalog| {
+        gone.retain(|queue| catalog.is_purged(*queue));
+        queues.traffic.retain(|queue| catalog.topic(queue).is_some());
+        queues.metrics.queue.dead_letters.retain(|queue| !catalog.is_purged(queue));
+    });
+    for queue in gone {
+        queues.consumers.remove(queue);
+    }
+}
+
+/// Applies the settings of the queues changed since a catalog version, and requests their sweep.
+fn scan_catalog(
+    queues: &Arc<Queues>,
+    since: Option<CatalogVersion>,
+    terms: &BTreeMap<ShardId, u64>,
+) {
+    let changed: Vec<_> = queues.node.catalog.read(|catalog| {
+        let topics = catalog.topics_changed_since(since).into_iter();
+        let some = topics.filter(|topic| topic.is_active()).filter_map(|topic| {
+            let settings = topic.queue.as_ref()?;
+            let at = topic.partitions.first()?;
+            terms.get(&at.shard).map(|term| (at.partition, at.shard, *term, settings.clone()))
+        });
+        some.collect()
+    });
+    for (queue, shard, term, settings) in changed {
+        let is_watched = || queues.consumers.tracker(queue).is_some_and(|known| known.is_watched());
+        if settings.is_transient() || is_watched() {
+            let known = queues.consumers.get_or_create(queue, shard, term);
+            known.apply_settings(&mut known.lock_term(term), &settings);
+            known.wake();
+        }
+    }
+}
+
+/// Sweeps a queue's consumers. Returns a reason if the queue must be deleted.
+pub(crate) fn sweep(
+    queues: &Queues,
+    shard: &Shard,
+    queue: PartitionId,
+    known: &ConsumerTracker,
+) -> Option<DeleteReason> {
+    let (view, space) = shard.view();
+    let mut registry = known.lock_term(shard.role().term);
+    // Treat an unreadable lease as live, so that a read error never deletes a queue.
+    let is_live = |offset, lease| {
+        rows::lease(view.as_ref(), space, queue, offset).map_or(true, |held| held == Some(lease))
+    };
+    let has_delivered = || {
+        let state = rows::queue(view.as_ref(), space, queue);
+        state.is_ok_and(|state| state.is_some_and(|state| state.totals.acquired > 0))
+    };
+    let consumed = registry.needs_history()
+        && consumed_label(queues, queue)
+            .unwrap_or_else(|| !registry.had_unregistered && has_delivered());
+    registry.sweep(Instant::now(), consumed, &is_live)
+}
+
+/// Returns the value of the queue's [`CONSUMED_LABEL`].
+fn consumed_label(queues: &Queues, queue: PartitionId) -> Option<bool> {
+    queues.queue_settings(queue)?.labels.get(CONSUMED_LABEL)?.parse().ok()
+}
+
+/// Whether a queue has a consumer although its label is still `false`.
+fn lacks_label(queues: &Queues, queue: PartitionId, known: &ConsumerTracker) -> bool {
+    let mut registry = known.lock();
+    if registry.is_labelled || !registry.has_consumer() {
+        return false;
+    }
+    registry.is_labelled = consumed_label(queues, queue) != Some(false);
+    !registry.is_labelled
+}
+
+/// Sets the [`CONSUMED_LABEL`]. By id: a new queue of the same name may have had no consumer.
+async fn label(queues: &Queues, queue: PartitionId) {
+    let found = queues.node.catalog.read(|catalog| {
+        let topic = catalog.topic(catalog.partition(queue)?.topic)?;
+        let mut settings = topic.queue.as_deref()?.clone();
+        settings.labels.insert(CONSUMED_LABEL.to_owned(), true.to_string());
+        let alter = AlterTopic {
+            topic: topic.topic,
+            set: Overrides::default(),
+            reset: Vec::new(),
+            settings_version: Some(topic.settings_version),
+            validate_only: false,
+            queue: Some(settings),
+        };
+        Some((topic.name.clone(), alter))
+    });
+    let Some((name, alter)) = found else { return };
+    if let Err(error) =
+        queues.topics.apply_alter(&name, alter, Instant::now() + CATALOG_TIMEOUT).await
+    {
+        tracing::debug!(queue = name, %error, "failed to label the queue as consumed; retrying");
+    }
+}
+
+pub(crate) async fn delete(
+    queues: &Arc<Queues>,
+    queue: PartitionId,
+    reason: DeleteReason,
+    known: Arc<ConsumerTracker>,
+) {
+    let found = queues.node.catalog.read(|catalog| {
+        let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
+        let is_permanent = |topic: &Topic| topic.queue.as_ref().is_some_and(|q| !q.is_transient());
+        let topic = topic.filter(|topic| topic.is_active());
+        topic.map(|topic| (topic.topic, topic.name.clone(), is_permanent(topic)))
+    });
+    let (topic, name) = match found {
+        Some((topic, name, false)) => (topic, name),
+        // The settings were just changed, and the queue is no longer deleted automatically.
+        Some((_, _, true)) => return known.lock().cancel_deletion(),
+        None => return queues.consumers.remove(queue),
+    };
+    match queues.topics.delete_by_id(topic, &name, Instant::now() + CATALOG_TIMEOUT).await {
+        Ok(()) => {
+            tracing::info!(queue = name, why = reason.text(), "deleted unused queue");
+            queues.metrics.queues_gone.inc();
+            queues.consumers.remove(queue);
+        }
+        Err(error) => {
+            tracing::warn!(queue = name, %error, "failed to delete unused queue; retrying");
+            known.lock().cancel_deletion();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_state::queue::QueueSettings;
+
+    use super::*;
+    use crate::consumers::Consumers;
+
+    #[test]
+    fn an_idle_queue_is_swept_once_per_consumer_timeout() {
+        let (consumers, mut sweeps) = (Consumers::default(), Sweeps::default());
+        let settings = QueueSettings {
+            auto_delete: true,
+            consumer_timeout_ms: Some(10_000),
+            ..QueueSettings::default()
+        };
+        let (start, mut swept) = (Instant::now(), 0);
+        for queue in 0..100 {
+            let known = consumers.get_or_create(PartitionId(queue), ShardId(1), 1);
+            let mut registry = known.lock();
+            known.apply_settings(&mut registry, &settings);
+            registry.register(start, &Arc::from("idle"), 0, true).unwrap();
+            registry.is_labelled = true;
+        }
+        for round in 0..40 {
+            let now = start + ROUND_INTERVAL * round;
+            for queue in sweeps.take(consumers.take_woken(), now) {
+                swept += 1;
+                sweeps.set(queue, consumers.tracker(queue).unwrap().lock().next_sweep(now));
+            }
+        }
+        assert_eq!(swept, 200);
+        consumers.tracker(PartitionId(7)).unwrap().wake();
+        assert_eq!(sweeps.take(consumers.take_woken(), start), [PartitionId(7)].into());
+        assert_eq!((sweeps.by_queue.len(), sweeps.by_time.len()), (99, 99));
+    }
+}

@@ -1,0 +1,230 @@
+//! Transfers messages to all their targets, then removes them from the source. Messages that a
+//! target rejects are parked: set aside for a later retry.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, StreamExt as _};
+use kontiki_shards::batch;
+use kontiki_shards::{Error, Kind, PartitionLocation};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::{
+    Attributes, Command, DropReason, Enqueue, Origin, ParkedRange, Reply, Shared, SparseRange,
+};
+use kontiki_storage::id::PartitionId;
+use tokio::time::Instant;
+
+use crate::limits::PROPOSALS_MAX;
+use crate::limits::STEP_TIMEOUT;
+use crate::lookup::unexpected_reply;
+use crate::outbox::plan::{Target, TransferBatch};
+use crate::outbox::{OutboxMessage, Source, Step, TransferGoal, TransferRoute};
+use crate::requests::caller_deadline;
+use crate::send::{may_be_message_error, priority_and_group};
+use crate::state::Queues;
+
+/// How long the outbox retries an unreachable target before it parks the messages.
+const PARK_AFTER_MS: i64 = 5_000;
+
+/// A target that did not get the messages. `None`: skipped, since it has earlier parked messages.
+type TargetFailure = (PartitionId, Option<Error>);
+
+/// Transfers all messages or only the first, or parks them for the targets that reject them.
+pub(super) async fn deliver(
+    queues: &Arc<Queues>,
+    source: &Source<'_>,
+    route: &TransferRoute,
+    mut run: TransferBatch,
+) -> Result<Step, Error> {
+    let is_queue = |target: &Target| !target.is_stream;
+    let mut failures = send_to_targets(queues, source, route, &run, is_queue).await?;
+    let needs_split = |(_, error): &TargetFailure| error.as_ref().is_some_and(may_be_message_error);
+    if run.messages.len() > 1 && failures.iter().any(needs_split) {
+        // Retry with one message: the batch may contain duplicates of an earlier transfer, exceed
+        // the target's capacity, or have a single invalid message.
+        let others = run.messages.split_off(1);
+        let again = send_to_targets(queues, source, route, &run, is_queue).await?;
+        if failures.iter().all(|(queue, _)| again.iter().any(|(other, _)| other == queue)) {
+            // The same targets reject even one message, so handle the whole batch together.
+            run.messages.extend(others);
+        }
+        failures = again;
+    }
+    let since_ms = run.messages[0].0.outgoing.since_ms;
+    let waited_ms = source.shard.time_ms().saturating_sub(since_ms);
+    let parks = route.parked.is_none() && queues.node.supports(FeatureLevel::PARKING);
+    let waits = |error: &Error| parks && should_park(error, waited_ms);
+    if let Some(at) =
+        (failures.iter()).position(|(_, error)| error.as_ref().is_some_and(|error| !waits(error)))
+    {
+        let (_, error) = failures.swap_remove(at);
+        return Err(error.unwrap_or_else(|| Error::internal("transfer rejected without an error")));
+    }
+    // Streams do not deduplicate, so write to them last, once no queue can force a retry.
+    for failure in send_to_targets(queues, source, route, &run, |target| target.is_stream).await? {
+        match failure {
+            (_, Some(error)) if !parks => return Err(error),
+            failure => failures.push(failure),
+        }
+    }
+    if failures.is_empty() {
+        return remove_from_source(queues, source, route, &run).await;
+    }
+    if let Some((_, Some(error))) = failures.first() {
+        tracing::warn!(
+            queue = source.name, %error,
+            "target did not accept messages; parking them so that other transfers continue"
+        );
+    }
+    let shared = (run.targets.len() > failures.len()).then_some(Shared::Yes);
+    let failed = failures.into_iter().map(|(queue, _)| queue).collect();
+    let messages: Vec<OutboxMessage> =
+        run.messages.into_iter().map(|(message, _)| message).collect();
+    source.park(queues, route, &messages, failed, shared).await
+}
+
+/// Whether to park messages after this error. If they did arrive, the target deduplicates them.
+fn should_park(error: &Error, waited_ms: i64) -> bool {
+    let is_full = error.kind == Kind::Throttled && error.code.is_state_machine_code();
+    is_full || error.is_retryable() && waited_ms > PARK_AFTER_MS
+}
+
+/// Sends messages to the targets that match `chosen`. Returns the targets that did not get them.
+async fn send_to_targets(
+    queues: &Arc<Queues>,
+    source: &Source<'_>,
+    route: &TransferRoute,
+    run: &TransferBatch,
+    chosen: fn(&Target) -> bool,
+) -> Result<Vec<TargetFailure>, Error> {
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    let mut failures = Vec::new();
+    let mut sends: Vec<BoxFuture<'_, Option<TargetFailure>>> =
+        Vec::with_capacity(run.targets.len());
+    for target in run.targets.iter().filter(|target| chosen(target)) {
+        let queue = target.place.partition;
+        if route.parked.is_none() && source.has_parked(queue)? {
+            failures.push((queue, None));
+            continue;
+        }
+        sends.push(Box::pin(async move {
+            let sends = send_to_target(queues, source, route, run, target, deadline).await;
+            sends.err().map(|error| (queue, Some(error)))
+        }));
+    }
+    let sends = stream::iter(sends).buffer_unordered(PROPOSALS_MAX);
+    // Try every target even if one fails, so that only the failed ones need a retry.
+    failures.extend(sends.filter_map(std::future::ready).collect::<Vec<_>>().await);
+    Ok(failures)
+}
+
+/// Whether messages stay in the source until a `Transferred` command. Otherwise, if the target is
+/// on the same shard, the command that enqueues them also removes them from the source.
+fn stays_in_source(route: &TransferRoute, run: &TransferBatch) -> Option<Shared> {
+    let has_stream = run.targets.iter().any(|target| target.is_stream);
+    (has_stream || run.targets.len() > 1 || route.parked.is_some()).then_some(Shared::Yes)
+}
+
+/// Removes messages from the source after they reached all targets, or if they have no target.
+async fn remove_from_source(
+    queues: &Arc<Queues>,
+    source: &Source<'_>,
+    route: &TransferRoute,
+    run: &TransferBatch,
+) -> Result<Step, Error> {
+    let dropped = (run.targets.is_empty() && !route.shared).then_some(DropReason::Unroutable);
+    let (first, last) = (&run.messages[0].0, &run.messages[run.messages.len() - 1].0);
+    let metrics = &queues.metrics.queue;
+    let is_manual = first.outgoing.transfer.explicit_target().is_some();
+    let counter = match &route.goal {
+        TransferGoal::Back => &metrics.came_back,
+        TransferGoal::Queue(_) | TransferGoal::Exchange { .. } if is_manual => &metrics.redriven,
+        TransferGoal::Queue(_) | TransferGoal::Exchange { .. } => &metrics.dead_lettered,
+    };
+    if route.parked.is_none() && dropped.is_none() {
+        let count = run.messages.len() as u64;
+        counter.inc_by(count);
+        if !is_manual && route.goal != TransferGoal::Back {
+            metrics.dead_letters.add(source.queue, count);
+        }
+    }
+    let here = run.targets.first().map(|target| target.place.shard) == Some(source.shard.id());
+    if here && stays_in_source(route, run).is_none() {
+        return Ok(Step::done());
+    }
+    let (queue, through) = (source.queue, last.number);
+    let parked = route.parked.map(|target| ParkedRange { target, first: first.number });
+    let command = Command::Transferred { queue, through, dropped, parked };
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    let reply = queues.node.call_queue(source.shard.id(), command, Vec::new(), deadline).await?;
+    let Reply::Transferred { removed } = reply else { return Err(unexpected_reply(&reply)) };
+    if route.parked.is_some() && dropped.is_none() {
+        // A message with several targets is counted when it reaches the last one.
+        counter.inc_by(removed);
+    }
+    if run.is_cycle {
+        queues.metrics.queue.went_round.inc_by(removed);
+        tracing::warn!(
+            queue = source.name, offset = %first.outgoing.offset, count = removed,
+            "dropped dead letters caught in a dead-letter cycle"
+        );
+    } else if dropped.is_some() {
+        queues.metrics.unroutable_dead_letters.inc_by(removed);
+    }
+    Ok(Step::done())
+}
+
+async fn send_to_target(
+    queues: &Arc<Queues>,
+    source: &Source<'_>,
+    route: &TransferRoute,
+    run: &TransferBatch,
+    target: &Target,
+    deadline: Instant,
+) -> Result<(), Error> {
+    let records = run.messages.iter().map(|(_, record)| record);
+    if target.is_stream {
+        let appended = queues.append_records(target.place, records.collect(), deadline).await;
+        return appended.map(drop).map_err(|it| it.about(format_args!("topic {}", target.name)));
+    }
+    let mut attributes = Vec::new();
+    let PartitionLocation { partition, shard, .. } = target.place;
+    for (number, (message, record)) in (0..).zip(&run.messages) {
+        let own = &message.outgoing.message;
+        // Read the headers: the source may not have stored a priority or group that the target
+        // uses.
+        let (priority, group) = priority_and_group(&record.headers);
+        let priority = priority.unwrap_or(u8::MAX - own.class);
+        let group = group.or(own.group).filter(|_| target.grouped);
+        // Only a message that returns to its own queue keeps its expiry time.
+        let expires_at_ms = match message.outgoing.transfer.explicit_target() {
+            _ if partition == source.queue => own.expires_ms,
+            // A redriven request expires at its caller's deadline.
+            Some(_) => {
+                caller_deadline(&record.headers).map(|at| queues.node.raft.time_at_wall_ms(at))
+            }
+            None => None,
+        };
+        let own = Attributes { number, priority, group, expires_at_ms, ..Attributes::default() };
+        if own != (Attributes { number, ..Attributes::default() }) {
+            attributes.push(own);
+        }
+    }
+    let (header, payload) = batch::build_for_transfer(records.clone())?;
+    let sizes = queues.sizes(partition, records);
+    let (first, last) = (&run.messages[0].0, &run.messages[run.messages.len() - 1].0);
+    let gapped = SparseRange { through: last.dedup_number, renumbered: route.renumbered };
+    let origin = Some(Origin {
+        queue: source.queue,
+        first_sequence: first.dedup_number,
+        shared: stays_in_source(route, run),
+        gapped: route.parked.map(|_| gapped),
+    });
+    let enqueue = Enqueue { queue: partition, payload: 0, header, attributes, origin, sizes };
+    let bytes = payload.len();
+    let proposal =
+        queues.node.call_queue(shard, Command::Enqueue(enqueue), vec![payload], deadline);
+    proposal.await.map_err(|error| error.about(format_args!("queue {}", target.name)))?;
+    queues.traffic.add_in(target.place.topic, bytes);
+    Ok(())
+}

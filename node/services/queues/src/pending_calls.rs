@@ -1,0 +1,164 @@
+//! Buffers the calls for a queue while a command is in flight, to coalesce them into the next one.
+//!
+//! There is no linger time: a call on an idle queue is proposed at once. Each queue has one command
+//! of each kind in flight, so a node proposes in call order even if some calls are rejected.
+//!
+//! Memory: at most `broker.queues.waiting_max` buffered messages of each kind, each about 100 bytes
+//! plus its record. Records count against the node's memory limit for client requests.
+
+use std::collections::{HashMap, VecDeque};
+use std::fmt;
+use std::sync::{Mutex, MutexGuard};
+
+use kontiki_storage::id::PartitionId;
+
+/// A call that can share a command with other calls of its kind.
+pub(crate) trait BatchItem: Sized + Send + 'static {
+    /// Returns the call's size in messages and bytes.
+    fn size(&self) -> Size;
+}
+
+/// The size of a call, or the size limit of a command.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Size {
+    pub(crate) messages: usize,
+    pub(crate) bytes: usize,
+}
+
+/// Buffered calls, by queue.
+pub(crate) struct PendingCalls<T>(Mutex<CallBuffer<T>>);
+
+pub(crate) struct CallBuffer<T> {
+    /// A queue has an entry while one of its commands is in flight.
+    queues: HashMap<PartitionId, VecDeque<T>>,
+    /// Buffered messages over all queues.
+    messages: usize,
+}
+
+/// The outcome of submitting a call.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Admission<T> {
+    /// The queue has no command in flight: propose the call now.
+    Propose(T),
+    Buffered,
+    /// The buffer limit is reached.
+    Full,
+}
+
+impl<T> Default for PendingCalls<T> {
+    fn default() -> Self {
+        Self(Mutex::new(CallBuffer { queues: HashMap::new(), messages: 0 }))
+    }
+}
+
+impl<T: BatchItem> CallBuffer<T> {
+    pub(crate) fn admit(&mut self, queue: PartitionId, request: T, limit: usize) -> Admission<T> {
+        let Some(waiting) = self.queues.get_mut(&queue) else {
+            self.queues.insert(queue, VecDeque::new());
+            return Admission::Propose(request);
+        };
+        let messages = request.size().messages;
+        if self.messages + messages > limit {
+            return Admission::Full;
+        }
+        self.messages += messages;
+        waiting.push_back(request);
+        Admission::Buffered
+    }
+
+    /// Takes as many calls as fit in one command. If there are none, marks the queue as idle.
+    pub(crate) fn take(&mut self, queue: PartitionId, limit: Size) -> Vec<T> {
+        let Some(waiting) = self.queues.get_mut(&queue) else { return Vec::new() };
+        let count = fitting(waiting.iter().map(BatchItem::size), limit);
+        let all: Vec<T> = waiting.drain(..count).collect();
+        self.messages -= all.iter().map(|request| request.size().messages).sum::<usize>();
+        if all.is_empty() {
+            self.queues.remove(&queue);
+        }
+        all
+    }
+
+    pub(crate) fn drop_queue(&mut self, queue: PartitionId) {
+        let dropped = self.queues.remove(&queue).unwrap_or_default();
+        self.messages -= dropped.iter().map(|request| request.size().messages).sum::<usize>();
+    }
+}
+
+impl<T> fmt::Debug for PendingCalls<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pools").finish_non_exhaustive()
+    }
+}
+
+impl<T> PendingCalls<T> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, CallBuffer<T>> {
+        self.0.lock().expect("nothing panics under this lock")
+    }
+}
+
+/// Returns how many leading calls fit in one command; the first always fits.
+fn fitting(sizes: impl Iterator<Item = Size>, limit: Size) -> usize {
+    let mut sum = Size::default();
+    sizes
+        .enumerate()
+        .take_while(|(number, size)| {
+            sum.messages += size.messages;
+            sum.bytes += size.bytes;
+            *number == 0 || (sum.messages <= limit.messages && sum.bytes <= limit.bytes)
+        })
+        .count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A call with this number of messages.
+    #[derive(Debug, PartialEq, Eq)]
+    struct Call(usize);
+
+    impl BatchItem for Call {
+        fn size(&self) -> Size {
+            Size { messages: self.0, bytes: 0 }
+        }
+    }
+
+    #[test]
+    fn buffered_calls_are_bounded_across_queues_and_taken_in_order() {
+        let (one, other) = (PartitionId(1), PartitionId(2));
+        let pending = PendingCalls::default();
+        let mut waiting = pending.lock();
+        let limit = Size { messages: 5, bytes: 0 };
+        assert_eq!(waiting.admit(one, Call(100), 10), Admission::Propose(Call(100)));
+        assert_eq!(waiting.admit(one, Call(4), 10), Admission::Buffered);
+        assert_eq!(waiting.admit(other, Call(1), 10), Admission::Propose(Call(1)));
+        assert_eq!(waiting.admit(other, Call(5), 10), Admission::Buffered);
+        assert_eq!(waiting.admit(one, Call(2), 10), Admission::Full);
+        assert_eq!(waiting.admit(one, Call(1), 10), Admission::Buffered);
+        assert_eq!(waiting.take(one, limit), [Call(4), Call(1)]);
+        assert_eq!(waiting.admit(one, Call(5), 10), Admission::Buffered, "capacity was freed");
+        waiting.drop_queue(other);
+        assert_eq!(waiting.messages, 5);
+        assert_eq!(waiting.take(one, limit), [Call(5)]);
+        assert_eq!(waiting.take(one, limit), []);
+        assert_eq!(
+            waiting.admit(one, Call(7), 0),
+            Admission::Propose(Call(7)),
+            "the queue is idle"
+        );
+    }
+
+    #[test]
+    fn a_command_has_limits_and_the_first_always_fits() {
+        let limit = Size { messages: 10, bytes: 100 };
+        let fits = |sizes: &[(usize, usize)]| {
+            let sizes =
+                sizes.iter().map(|(messages, bytes)| Size { messages: *messages, bytes: *bytes });
+            fitting(sizes, limit)
+        };
+        assert_eq!(fits(&[]), 0);
+        assert_eq!(fits(&[(50, 1_000), (1, 1)]), 1);
+        assert_eq!(fits(&[(5, 10), (5, 10), (1, 10)]), 2);
+        assert_eq!(fits(&[(1, 60), (1, 40), (1, 0), (1, 1)]), 3);
+    }
+}

@@ -1,0 +1,59 @@
+//! Background task that advances the redrives of the queues that this node leads, each at its own
+//! rate. A stalled redrive does not block the others.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_storage::id::PartitionId;
+use tokio::time::Instant;
+
+use crate::limits::PROPOSALS_MAX;
+use crate::redrive_step::advance;
+use crate::state::Queues;
+
+/// The longest pause between two checks of a redrive; bounds the delay of a cancellation.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The pause after a failed step.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(queues: &Arc<Queues>) {
+    let mut not_before: HashMap<PartitionId, Instant> = HashMap::new();
+    let mut busy: HashSet<PartitionId> = HashSet::new();
+    let mut in_flight = FuturesUnordered::new();
+    loop {
+        let now = Instant::now();
+        not_before.retain(|_, at| *at > now);
+        for shard in queues.node.led_shards() {
+            let capacity = PROPOSALS_MAX.saturating_sub(in_flight.len());
+            let free =
+                |queue: &PartitionId| !busy.contains(queue) && !not_before.contains_key(queue);
+            for queue in queues.timers.redriving(shard.id(), capacity, free) {
+                busy.insert(queue);
+                let shard = shard.clone();
+                in_flight
+                    .push(async move { (queue, Box::pin(advance(queues, &shard, queue)).await) });
+            }
+        }
+        let next_check = now + PAUSE_MAX;
+        let until = not_before.values().copied().fold(next_check, Instant::min);
+        tokio::select! {
+            Some((queue, done)) = in_flight.next(), if !in_flight.is_empty() => {
+                busy.remove(&queue);
+                let pause = match done {
+                    Ok(pause) => pause.unwrap_or(PAUSE_MAX).min(PAUSE_MAX),
+                    Err(error) => {
+                        tracing::warn!(%queue, %error, "redrive step failed; retrying");
+                        RETRY_PAUSE
+                    }
+                };
+                if !pause.is_zero() {
+                    not_before.insert(queue, Instant::now() + pause);
+                }
+            }
+            () = queues.timers.redrive_started() => {}
+            () = tokio::time::sleep_until(until) => {}
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! One step of a redrive, on the queue's leader: selects the next messages and their targets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_filter::{Evaluation, Filter, Meta};
+use kontiki_raft::Shard;
+use kontiki_shards::filters::{self, NamedHeaders, YieldBudget};
+use kontiki_shards::options::bounds;
+use kontiki_shards::{Error, Kind};
+use kontiki_state::queue::read as rows;
+use kontiki_state::queue::{
+    Command, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
+    Reply, redrive_limits as limits,
+};
+use kontiki_storage::id::{Offset, PartitionId};
+
+use crate::lookup::unexpected_reply;
+use crate::origins::origin;
+use crate::peek::{DeliveryState, PeekPage};
+use crate::receipt::offset_of;
+use crate::receive::Message;
+use crate::requests::caller_deadline;
+use crate::state::Queues;
+
+/// Maximum number of messages that one step examines.
+const PAGE_SIZE: u32 = 200;
+
+/// Advances a queue's running redrive by one step. Returns the delay until the next step; `None`:
+/// there is nothing to do.
+///
+/// # Errors
+/// All errors are transient: retry the same step.
+pub(crate) async fn advance(
+    queues: &Arc<Queues>,
+    shard: &Shard,
+    queue: PartitionId,
+) -> Result<Option<Duration>, Error> {
+    let name = queues.node.catalog.read(|catalog| {
+        let topic = catalog.partition(queue).and_then(|found| catalog.topic(found.topic));
+        topic.filter(|topic| topic.is_active()).map(|topic| topic.name.clone())
+    });
+    // The queue is being deleted, or is not in the local catalog yet.
+    let Some(name) = name else { return Ok(None) };
+    let (view, space) = shard.view();
+    let tasks = rows::redrives(view.as_ref(), space, queue)?;
+    drop(view);
+    let found = tasks.into_iter().rev().find(|(_, task)| task.status.is_active());
+    let Some((number, task)) = found else { return Ok(None) };
+    let left_ms = task.not_before_ms.saturating_sub(shard.time_ms());
+    if task.status == RedriveStatus::Running && left_ms > 0 {
+        return Ok(Some(Duration::from_millis(left_ms.unsigned_abs())));
+    }
+    let step = match task.status {
+        // After a cancellation, any step ends the task, so propose an empty one.
+        RedriveStatus::Cancelling => empty_step(number, &task),
+        RedriveStatus::Running
+        | RedriveStatus::Completed
+        | RedriveStatus::Cancelled
+        | RedriveStatus::Failed => next_step(queues, shard, (queue, &name), number, &task).await?,
+    };
+    queues.metrics.queue.filter_errors.inc_by(step.counted.filter_errors);
+    let command = Command::StepRedrive { queue, step };
+    let reply = queues
+        .node
+        .call_queue(shard.id(), command, Vec::new(), queues.node.default_deadline())
+        .await?;
+    let Reply::Redriving { status, .. } = reply else { return Err(unexpected_reply(&reply)) };
+    Ok(status.is_active().then_some(Duration::ZERO))
+}
+
+fn empty_step(redrive: u64, task: &RedriveTask) -> RedriveStep {
+    RedriveStep {
+        redrive,
+        from: task.position,
+        to: Offset(task.position.0.saturating_add(1)),
+        counted: RedriveProgress::default(),
+        moves: Vec::new(),
+        failure: None,
+    }
+}
+
+async fn next_step(
+    queues: &Arc<Queues>,
+    shard: &Shard,
+    (queue, name): (PartitionId, &str),
+    redrive: u64,
+    task: &RedriveTask,
+) -> Result<RedriveStep, Error> {
+    let failed = |cause: String| {
+        let cause = cause.chars().take(limits::FAILURE_BYTES_MAX / 4).collect();
+        Ok(RedriveStep { failure: Some(cause), ..empty_step(redrive, task) })
+    };
+    let filter = match task.spec.filter.as_ref().map(filters::compile).transpose() {
+        Ok(filter) => filter,
+        Err(cause) => return failed(format!("filter: {cause}")),
+    };
+    if let Some(target) = &task.spec.target
+        && let Err(error) = queues.queue(target)
+    {
+        // The local catalog may be stale, so confirm that the target does not exist.
+        match queues.node.with_current_topic(target, queues.node.default_deadline(), |_| ()).await {
+            Err(gone) if gone.kind == Kind::NotFound => return failed(error.detail),
+            Err(other) => return Err(other),
+            Ok(()) => {
+                queues.queue(target)?;
+            }
+        }
+    }
+    let page = queues.peek_at(shard.id(), queue, task.position.0, PAGE_SIZE).await?;
+    let mut selector = MessageSelector {
+        queues,
+        name,
+        spec: &task.spec,
+        matcher: RedriveFilter { filter, turn: YieldBudget::default() },
+        counted: RedriveProgress::default(),
+        moves: BTreeMap::new(),
+    };
+    let to = selector.select(task, page).await;
+    let MessageSelector { mut counted, moves, .. } = selector;
+    if !task.spec.dry_run {
+        // The state machine counts the moves, since some messages may be gone by then.
+        counted.moved = 0;
+    }
+    let to = Offset(to.max(task.position.0.saturating_add(1)));
+    let moves = moves.into_iter().map(|(target, offsets)| RedriveMove { target, offsets });
+    let moves = if task.spec.dry_run { Vec::new() } else { moves.collect() };
+    Ok(RedriveStep { redrive, from: task.position, to, counted, moves, failure: None })
+}
+
+struct MessageSelector<'a> {
+    queues: &'a Queues,
+    name: &'a str,
+    spec: &'a RedriveSpec,
+    matcher: RedriveFilter,
+    counted: RedriveProgress,
+    moves: BTreeMap<String, Vec<Offset>>,
+}
+
+/// A redrive's filter and its CPU budget between yields.
+struct RedriveFilter {
+    filter: Option<Filter>,
+    turn: YieldBudget,
+}
+
+impl MessageSelector<'_> {
+    /// Selects messages from a page, within the task's limit and rate. Returns the next offset.
+    async fn select(&mut self, task: &RedriveTask, page: PeekPage) -> u64 {
+        let left = match self.spec.max {
+            0 => u64::MAX,
+            max => max.saturating_sub(task.progress.moved),
+        };
+        // Move at most one second's quota per step.
+        let quota = match self.spec.per_second {
+            0 => u64::MAX,
+            per_second => per_second.into(),
+        };
+        let PeekPage { messages, next } = page;
+        let mut position = task.position.0;
+        for (message, standing) in messages {
+            let Some(offset) = offset_of(&message.message_id) else { continue };
+            if offset >= task.end {
+                return task.end.0;
+            }
+            if self.counted.moved >= left.min(quota) {
+                return position;
+            }
+            position = offset.0 + 1;
+            if standing != DeliveryState::Available {
+                continue;
+            }
+            self.counted.examined += 1;
+            let matches = self.matcher.matches(self.name, &message).await;
+            self.counted.filter_errors += u64::from(matches.is_err());
+            if matches == Ok(true)
+                && let Some(target) = self.target_of(&message)
+            {
+                self.moves.entry(target).or_default().push(offset);
+            }
+        }
+        next.map_or(task.end.0, |next| next.min(task.end.0))
+    }
+
+    /// Returns a message's target, if it has one, and counts the message as moved or stranded.
+    fn target_of(&mut self, message: &Message) -> Option<String> {
+        // Skip a request whose caller has timed out: its reply would be discarded.
+        if caller_deadline(&message.headers)
+            .is_some_and(|until_ms| until_ms <= self.queues.node.wall_ms())
+        {
+            self.counted.stranded += 1;
+            return None;
+        }
+        let target = self.spec.target.clone().or_else(|| origin(message));
+        let target = target.filter(|name| self.accepts(name, message));
+        match &target {
+            Some(_) => self.counted.moved += 1,
+            None => self.counted.stranded += 1,
+        }
+        target
+    }
+
+    /// Whether the target exists, is not the source, and accepts the message's size: the original
+    /// message plus the headers that the redrive sets, excluding the broker's headers.
+    fn accepts(&self, target: &str, message: &Message) -> bool {
+        if target == self.name {
+            return false;
+        }
+        let Ok((place, _)) = self.queues.queue(target) else { return false };
+        let limit = self.queues.node.catalog.settings_of(place.topic).message_bytes_max as usize;
+        let set = self.spec.set_headers.iter().map(|(name, value)| name.len() + value.len());
+        let reserved = bounds::RESERVED_PREFIX.as_bytes();
+        let own = (message.headers.iter())
+            .filter(|one| !one.name.starts_with(reserved))
+            .map(|one| one.name.len() + one.value.as_ref().map_or(0, bytes::Bytes::len));
+        let key = message.key.as_ref().map_or(0, bytes::Bytes::len);
+        let bytes = message.body.len() + key + set.chain(own).sum::<usize>();
+        bytes <= limit
+    }
+}
+
+impl RedriveFilter {
+    /// Returns whether a message matches, or an error if the filter fails to evaluate.
+    async fn matches(&mut self, queue: &str, message: &Message) -> Result<bool, ()> {
+        let Some(filter) = &self.filter else { return Ok(true) };
+        let Evaluation { matches, steps } = evaluate(filter, queue, message);
+        self.turn.consume(steps).await;
+        matches.map_err(|_| ())
+    }
+}
+
+fn evaluate(filter: &Filter, queue: &str, message: &Message) -> Evaluation {
+    let meta = Meta {
+        topic: queue,
+        partition: 0,
+        offset: offset_of(&message.message_id).map_or(0, |offset| offset.0),
+        timestamp_ms: message.sent_ms,
+        priority: message.priority,
+        attempts: message.acquired,
+    };
+    let names = NamedHeaders(&message.headers);
+    let key = message.key.as_deref();
+    let seen = kontiki_filter::Message::new(&names, key, &message.body, meta);
+    filter.evaluate_with_cost(&seen)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kontiki_shards::filters::counting_yields;
+
+    fn message(body: &str) -> Message {
+        Message {
+            message_id: "1-1".to_owned(),
+            receipt: String::new(),
+            key: None,
+            body: body.to_owned().into(),
+            headers: Vec::new(),
+            sent_ms: 0,
+            acquired: 0,
+            failed: 0,
+            lease_until_ms: 0,
+            first_received_ms: 0,
+            group: String::new(),
+            priority: 0,
+        }
+    }
+
+    /// Evaluates a filter on `count` messages. Returns the results and the number of yields.
+    async fn evaluate_many(filter: &str, body: &str, count: usize) -> (Vec<Result<bool, ()>>, u64) {
+        let filter = Filter::cel(filter).expect("valid filter");
+        let mut matcher = RedriveFilter { filter: Some(filter), turn: YieldBudget::default() };
+        let message = message(body);
+        let all = async {
+            let mut all = Vec::new();
+            for _ in 0..count {
+                all.push(matcher.matches("dead", &message).await);
+            }
+            all
+        };
+        counting_yields(all).await
+    }
+
+    #[tokio::test]
+    async fn an_expensive_filter_yields() {
+        let filter = "body.l.all(x, body.l.all(y, x + y > 0))";
+        let body = |count: usize| format!("{{\"l\": [{}]}}", vec!["1"; count].join(","));
+        assert_eq!(evaluate_many(filter, &body(80), 20).await, (vec![Ok(true); 20], 20));
+        // Evaluation fails if it exceeds the cost limit.
+        assert_eq!(evaluate_many(filter, &body(800), 3).await, (vec![Err(()); 3], 3));
+        assert_eq!(evaluate_many(filter, &body(2), 20).await, (vec![Ok(true); 20], 0));
+    }
+}

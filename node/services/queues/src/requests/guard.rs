@@ -1,0 +1,91 @@
+//! A guard for a request whose caller is waiting. Dropping it withdraws the request's message from
+//! the queue, unless a worker has leased it.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use kontiki_shards::{Error, PartitionLocation, ShutdownGuard};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::{Action, Command, Settlement};
+use tokio::runtime::Handle;
+
+use crate::message::SendOutcome;
+use crate::receipt::offset_of;
+use crate::state::Queues;
+
+type SendFuture = BoxFuture<'static, Result<Vec<SendOutcome>, Error>>;
+
+pub(super) struct RequestGuard {
+    queues: Arc<Queues>,
+    place: PartitionLocation,
+    /// The send, while it is in flight.
+    sending: Option<SendFuture>,
+    sent: Vec<SendOutcome>,
+    /// Delays node shutdown until the message is withdrawn, since shutdown ends all callers.
+    shutdown: Option<ShutdownGuard>,
+}
+
+impl RequestGuard {
+    pub(super) fn new(queues: &Arc<Queues>, place: PartitionLocation, sending: SendFuture) -> Self {
+        let (sending, shutdown) = (Some(sending), Some(queues.node.shutdown_guard()));
+        Self { queues: Arc::clone(queues), place, sending, sent: Vec::new(), shutdown }
+    }
+
+    /// Resolves once, when the message is stored.
+    ///
+    /// # Errors
+    /// The send failed, or its outcome is unknown.
+    pub(super) async fn sent(&mut self) -> Result<(), Error> {
+        let Some(sending) = &mut self.sending else { return std::future::pending().await };
+        let sent = sending.await;
+        self.sending = None;
+        self.sent = sent?;
+        Ok(())
+    }
+
+    /// Disarms the guard: the replier settles the message, or the message expires.
+    pub(super) fn disarm(mut self) {
+        (self.sending, self.sent) = (None, Vec::new());
+    }
+}
+
+impl Drop for RequestGuard {
+    fn drop(&mut self) {
+        let (sending, sent) = (self.sending.take(), std::mem::take(&mut self.sent));
+        if sending.is_none() && sent.is_empty() {
+            return;
+        }
+        // No runtime: the process is exiting.
+        let Ok(runtime) = Handle::try_current() else { return };
+        let (queues, place, shutdown) =
+            (Arc::clone(&self.queues), self.place, self.shutdown.take());
+        runtime.spawn(async move {
+            let sent = match sending {
+                Some(sending) => sending.await.unwrap_or_default(),
+                None => sent,
+            };
+            if let Err(error) = withdraw(&queues, place, &sent).await {
+                tracing::debug!(%error, "failed to withdraw an abandoned request; it will expire");
+            }
+            drop(shutdown);
+        });
+    }
+}
+
+async fn withdraw(
+    queues: &Arc<Queues>,
+    place: PartitionLocation,
+    sent: &[SendOutcome],
+) -> Result<(), Error> {
+    let offsets = sent.iter().filter(|sent| !sent.duplicate);
+    let offsets = offsets.filter_map(|sent| offset_of(&sent.message_id));
+    let action = Action::Withdraw;
+    let settlements: Vec<Settlement> =
+        offsets.map(|offset| Settlement { offset, lease: 0, action }).collect();
+    if settlements.is_empty() || !queues.node.supports(FeatureLevel::PARKING) {
+        return Ok(());
+    }
+    let command = Command::Settle { queue: place.partition, settlements, reasons: Vec::new() };
+    let deadline = queues.node.default_deadline();
+    queues.node.call_queue(place.shard, command, Vec::new(), deadline).await.map(drop)
+}

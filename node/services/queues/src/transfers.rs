@@ -1,0 +1,367 @@
+//! Background task that transfers messages between queues. Outboxes are scheduled per source queue;
+//! parked messages (set aside until their target accepts them) are scheduled per target.
+//!
+//! A target that rejects messages is retried with exponential backoff, for one source at a time.
+//! Once it accepts, all sources take turns. The cost is independent of the number parked.
+//!
+//! Memory: about 100 bytes per paused outbox, and per pair of source and target with parked
+//! messages.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_raft::Shard;
+use kontiki_shards::{Error, check_corruption};
+use kontiki_state::queue::read as rows;
+use kontiki_storage::id::{PartitionId, ShardId};
+use tokio::time::Instant;
+
+use crate::limits::PROPOSALS_MAX;
+use crate::outbox;
+use crate::outbox::ParkedCursor;
+use crate::outbox::{MISSING_TARGET, Step, TRANSFER_BATCH_MAX};
+use crate::state::Queues;
+
+/// The longest pause between two scans.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// Maximum number of queues per shard that one scan for parked messages reads.
+const QUEUES_PER_SCAN: usize = 256;
+/// Page size for reading the targets of a queue's parked messages.
+const TARGETS_PER_PAGE: usize = 1_000;
+
+/// One unit of transfer work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum TransferJob {
+    /// The outbox of a queue.
+    Outbox(PartitionId),
+    /// The messages that a source queue has parked for a target.
+    Parked(Target, PartitionId),
+}
+
+/// The target of parked messages: a queue, or `MISSING_TARGET` and the source that has no destination.
+type Target = (PartitionId, Option<PartitionId>);
+
+type JobFuture<'a> = BoxFuture<'a, (TransferJob, Result<(Step, u64), Error>)>;
+
+pub(super) async fn run(queues: &Arc<Queues>) {
+    let timers = &queues.node.options.timers;
+    let first = Duration::from_millis(timers.refused_again_ms);
+    let longest = Duration::from_millis(timers.refused_again_ms_max).max(first);
+    let mut state = TransferState::new(RetryBackoff { first, longest });
+    let mut in_flight: FuturesUnordered<JobFuture<'_>> = FuturesUnordered::new();
+    let mut next_scan = Instant::now();
+    loop {
+        let now = Instant::now();
+        let led = queues.node.led_shards();
+        if now >= next_scan {
+            next_scan = now + PAUSE_MAX;
+            for shard in &led {
+                state.find_parked(queues, shard).await;
+            }
+        }
+        state.paused.retain(|_, at| *at > now);
+        state.round = state.round.wrapping_add(1);
+        for shard in led.iter().cycle().skip(state.round % led.len().max(1)).take(led.len()) {
+            let capacity = PROPOSALS_MAX.saturating_sub(state.busy.len());
+            let free = |queue: &PartitionId| {
+                !state.busy.contains(queue) && !state.paused.contains_key(queue)
+            };
+            let last = state.last.get(&shard.id()).copied().unwrap_or(PartitionId(0));
+            for queue in queues.timers.moving(shard.id(), last, capacity, free) {
+                state.busy.insert(queue);
+                state.last.insert(shard.id(), queue);
+                let shard = shard.clone();
+                in_flight.push(Box::pin(async move {
+                    let done = outbox::transfer_head(queues, &shard, queue).await;
+                    (TransferJob::Outbox(queue), done.map(|step| (step, 0)))
+                }));
+            }
+        }
+        while let Some((target, source, from)) = state.retries.next(now) {
+            let shard = state.known.get(&source).map(|known| known.shard);
+            let shard = shard.and_then(|id| led.iter().find(|shard| shard.id() == id)).cloned();
+            let job = TransferJob::Parked(target, source);
+            in_flight.push(Box::pin(async move {
+                let Some(shard) = shard else { return (job, Ok((Step::default(), 0))) };
+                (job, outbox::one_parked(queues, &shard, source, from).await)
+            }));
+        }
+        let until = state.paused.values().copied().chain(state.retries.next_at());
+        let until = until.fold(now + PAUSE_MAX, Instant::min);
+        tokio::select! {
+            Some((job, done)) = in_flight.next(), if !in_flight.is_empty() => {
+                state.finish(job, done, Instant::now());
+            }
+            () = queues.timers.outbox_filled() => {}
+            () = tokio::time::sleep_until(until) => {}
+        }
+    }
+}
+
+/// Scan state of a source queue with parked messages.
+#[derive(Debug, Clone, Copy)]
+struct ParkedSource {
+    shard: ShardId,
+    /// The term in which this node read the queue's targets; `None`: they must be read again.
+    term: Option<u64>,
+    /// Number of targets for which the queue has parked messages.
+    targets: usize,
+}
+
+/// Backoff bounds for a target that rejected messages.
+#[derive(Debug, Clone, Copy)]
+struct RetryBackoff {
+    first: Duration,
+    longest: Duration,
+}
+
+#[derive(Debug)]
+struct TransferState {
+    /// Outboxes with a transfer in flight.
+    busy: HashSet<PartitionId>,
+    /// Paused outboxes, with the time at which each resumes.
+    paused: HashMap<PartitionId, Instant>,
+    /// The outbox served last on each shard, for round-robin order.
+    last: HashMap<ShardId, PartitionId>,
+    /// Round counter, so that each round starts with a different shard.
+    round: usize,
+    known: HashMap<PartitionId, ParkedSource>,
+    retries: ParkedTargets,
+}
+
+impl TransferState {
+    fn new(backoff: RetryBackoff) -> Self {
+        let (busy, paused, last, known) = Default::default();
+        Self { busy, paused, last, round: 0, known, retries: ParkedTargets::new(backoff) }
+    }
+
+    /// Reads the targets of parked messages, for the queues where they may have changed.
+    async fn find_parked(&mut self, queues: &Arc<Queues>, shard: &Shard) {
+        let term = Some(shard.role().term);
+        let changed =
+            |queue: &PartitionId| self.known.get(queue).is_none_or(|known| known.term != term);
+        for queue in queues.timers.parked(shard.id(), QUEUES_PER_SCAN, changed) {
+            let (view, space) = shard.view();
+            let known = ParkedSource { shard: shard.id(), term: None, targets: 0 };
+            let known = self.known.entry(queue).or_insert(known);
+            let mut after = None;
+            loop {
+                let limit = TARGETS_PER_PAGE;
+                let found = rows::parked_targets(view.as_ref(), space, queue, after, limit);
+                let Some(found) = check_corruption(shard, found).await else { return };
+                after = found.last().copied();
+                for target in &found {
+                    let only = (*target == MISSING_TARGET).then_some(queue);
+                    known.targets += usize::from(self.retries.add((*target, only), queue));
+                }
+                if found.len() < limit {
+                    break;
+                }
+            }
+            known.term = term;
+        }
+    }
+
+    fn finish(&mut self, job: TransferJob, done: Result<(Step, u64), Error>, now: Instant) {
+        let (TransferJob::Outbox(source) | TransferJob::Parked(_, source)) = job;
+        // The source's targets may have changed. A command that timed out may have been applied.
+        let changed = match &done {
+            Ok((step, _)) => step.parked || !step.more,
+            Err(_) => matches!(job, TransferJob::Outbox(_)),
+        };
+        if changed && let Some(known) = self.known.get_mut(&source) {
+            known.term = None;
+        }
+        match job {
+            TransferJob::Outbox(queue) => {
+                self.busy.remove(&queue);
+                match done {
+                    Ok((Step { more: true, .. }, _)) => return,
+                    // Another node leads the queue now, or it is not in the local catalog (yet).
+                    Ok(_) => {}
+                    Err(error) => tracing::warn!(
+                        %queue, %error,
+                        "failed to transfer messages to another queue; keeping them and retrying"
+                    ),
+                }
+                self.paused.insert(queue, now + self.retries.backoff.first);
+            }
+            TransferJob::Parked(target, source) => {
+                if let Err(error) = &done {
+                    tracing::debug!(%source, target = %target.0, %error, "messages remain parked");
+                }
+                let done = done.map(|(step, number)| step.more.then_some(number));
+                if self.retries.finish(target, source, done.map_err(drop), now) {
+                    self.remove_target(source);
+                }
+            }
+        }
+    }
+
+    /// Decrements a source's target count, and removes its entry at zero.
+    fn remove_target(&mut self, source: PartitionId) {
+        let Some(known) = self.known.get_mut(&source) else { return };
+        known.targets -= 1;
+        if known.targets == 0 {
+            self.known.remove(&source);
+        }
+    }
+}
+
+/// The retry schedule of targets that have parked messages.
+#[derive(Debug)]
+struct ParkedTargets {
+    backoff: RetryBackoff,
+    queues: HashMap<Target, TargetState>,
+    /// The next retry time of each target, except those with an attempt in flight.
+    due: BTreeSet<(Instant, Target)>,
+}
+
+#[derive(Debug)]
+struct TargetState {
+    /// The sources with parked messages, each with the number of its next message.
+    sources: BTreeMap<PartitionId, u64>,
+    /// The source served last, for round-robin order.
+    last: PartitionId,
+    /// Number of messages to offer in the next attempt.
+    batch_size: usize,
+    pause: Duration,
+}
+
+impl ParkedTargets {
+    fn new(backoff: RetryBackoff) -> Self {
+        let (queues, due) = Default::default();
+        Self { backoff, queues, due }
+    }
+
+    /// Records that a source has parked messages for a target. Returns whether the pair is new.
+    fn add(&mut self, target: Target, source: PartitionId) -> bool {
+        let Self { backoff: RetryBackoff { first, .. }, queues, due } = self;
+        let queue = queues.entry(target).or_insert_with(|| {
+            // Start with a pause: the target has probably just rejected a transfer.
+            due.insert((Instant::now() + *first, target));
+            let (sources, last) = (BTreeMap::new(), PartitionId(0));
+            TargetState { sources, last, batch_size: 1, pause: *first }
+        });
+        let is_new = !queue.sources.contains_key(&source);
+        queue.sources.entry(source).or_insert(0);
+        is_new
+    }
+
+    /// Whether the limit on in-flight attempts is reached.
+    fn is_busy(&self) -> bool {
+        self.queues.len() - self.due.len() >= PROPOSALS_MAX
+    }
+
+    /// Starts the next attempt, if a target is due and the in-flight limit allows it.
+    fn next(&mut self, now: Instant) -> Option<(Target, PartitionId, ParkedCursor)> {
+        if self.is_busy() {
+            return None;
+        }
+        let (_, target) = *self.due.first().filter(|(at, _)| *at <= now)?;
+        self.due.pop_first();
+        let queue = self.queues.get_mut(&target).expect("every due target has an entry");
+        let behind = queue.sources.range(PartitionId(queue.last.0 + 1)..).next();
+        let (source, number) = behind.or_else(|| queue.sources.first_key_value())?;
+        queue.last = *source;
+        let from = ParkedCursor { target: target.0, number: *number, batch_size: queue.batch_size };
+        Some((target, *source, from))
+    }
+
+    fn next_at(&self) -> Option<Instant> {
+        self.due.first().filter(|_| !self.is_busy()).map(|(at, _)| *at)
+    }
+
+    /// Records an attempt's result: the next message number, `None` if no messages remain, or an
+    /// error if the target rejected them. Returns whether the source was removed.
+    fn finish(
+        &mut self,
+        target: Target,
+        source: PartitionId,
+        done: Result<Option<u64>, ()>,
+        now: Instant,
+    ) -> bool {
+        let queue = self.queues.get_mut(&target).expect("an in-flight target has an entry");
+        let mut at = now;
+        match done {
+            Ok(Some(number)) => {
+                queue.sources.insert(source, number);
+                queue.batch_size = (queue.batch_size * 4).min(TRANSFER_BATCH_MAX);
+                queue.pause = Duration::ZERO;
+            }
+            Ok(None) => drop(queue.sources.remove(&source)),
+            Err(()) => {
+                queue.batch_size = 1;
+                queue.pause = (queue.pause * 2).clamp(self.backoff.first, self.backoff.longest);
+                at += queue.pause;
+            }
+        }
+        if queue.sources.is_empty() {
+            self.queues.remove(&target);
+        } else {
+            self.due.insert((at, target));
+        }
+        done == Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TARGET: Target = (PartitionId(9), None);
+    const ONE: PartitionId = PartitionId(1);
+    const TWO: PartitionId = PartitionId(2);
+    const FIRST: Duration = Duration::from_secs(1);
+
+    fn retries() -> ParkedTargets {
+        ParkedTargets::new(RetryBackoff { first: FIRST, longest: Duration::from_secs(8) })
+    }
+
+    fn turn(retries: &mut ParkedTargets, at: Instant) -> Option<(PartitionId, usize)> {
+        retries.next(at).map(|(_, source, from)| (source, from.batch_size))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rejecting_target_backs_off_and_then_sources_take_turns() {
+        let mut retries = retries();
+        let begin = Instant::now();
+        assert!(retries.add(TARGET, ONE) && retries.add(TARGET, TWO) && !retries.add(TARGET, ONE));
+        assert_eq!(turn(&mut retries, begin), None, "a new target starts with a pause");
+        let mut at = begin + FIRST;
+        for (source, pause_s) in [(ONE, 2), (TWO, 4), (ONE, 8), (TWO, 8)] {
+            assert_eq!(turn(&mut retries, at), Some((source, 1)));
+            assert_eq!(turn(&mut retries, at), None, "one attempt per target at a time");
+            assert!(!retries.finish(TARGET, source, Err(()), at));
+            at += Duration::from_secs(pause_s);
+            assert_eq!(retries.next_at(), Some(at));
+        }
+        for (source, batch_size) in [(ONE, 1), (TWO, 4), (ONE, 16)] {
+            assert_eq!(turn(&mut retries, at), Some((source, batch_size)));
+            assert!(!retries.finish(TARGET, source, Ok(Some(7)), at));
+        }
+        assert_eq!(turn(&mut retries, at), Some((TWO, 64)));
+        assert!(retries.finish(TARGET, TWO, Ok(None), at));
+        assert_eq!(retries.next(at).map(|(_, source, from)| (source, from.number)), Some((ONE, 7)));
+        assert!(retries.finish(TARGET, ONE, Ok(None), at));
+        assert_eq!((retries.next_at(), retries.queues.len()), (None, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn in_flight_attempts_are_limited() {
+        let mut retries = retries();
+        let count = 2 * PROPOSALS_MAX as u64;
+        for target in 0..count {
+            retries.add((PartitionId(target), None), ONE);
+        }
+        let at = Instant::now() + FIRST;
+        let started = std::iter::from_fn(|| retries.next(at)).count();
+        assert_eq!(started, PROPOSALS_MAX);
+        assert_eq!(retries.next_at(), None, "no timer while at the in-flight limit");
+        retries.finish((PartitionId(0), None), ONE, Err(()), at);
+        assert_eq!(retries.next_at(), Some(at));
+    }
+}

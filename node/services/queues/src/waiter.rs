@@ -1,0 +1,32 @@
+//! Pending receives, and the channels to the dispatcher tasks that serve them.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use kontiki_shards::Error;
+use kontiki_state::queue::Acquire;
+use kontiki_storage::id::PartitionId;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use crate::leased::LeaseGuard;
+
+/// A pending receive.
+pub(crate) struct ReceiveWaiter {
+    pub(crate) wanted: Acquire,
+    /// Whether the caller receives without registering as a consumer.
+    pub(crate) unregistered: bool,
+    /// Whether to share the available messages evenly with receives of equal priority.
+    pub(crate) evenly: bool,
+    /// Whether the consumer is exclusive.
+    pub(crate) sole: bool,
+    pub(crate) until: Instant,
+    /// The consumer id; empty: anonymous.
+    pub(crate) consumer: Arc<str>,
+    pub(crate) priority: i32,
+    pub(crate) responder: oneshot::Sender<Result<LeaseGuard, Error>>,
+}
+
+/// The channel to each queue's dispatcher.
+#[derive(Debug, Default)]
+pub(crate) struct Dispatchers(pub(crate) Mutex<HashMap<PartitionId, mpsc::Sender<ReceiveWaiter>>>);

@@ -1,0 +1,118 @@
+//! Removes the last rows that refer to deleted partitions: their deletion markers, and the origin
+//! rows (transfer deduplication state) in the queues that they transferred messages to. Also
+//! removes such rows left by earlier releases.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_raft::Shard;
+use kontiki_shards::{Node, check_corruption, is_ready_leader};
+use kontiki_state::catalog::{Catalog, FeatureLevel};
+use kontiki_state::partition::{Command, Phase, Reply, read};
+use kontiki_storage::Error;
+use kontiki_storage::id::PartitionId;
+
+/// An origin row outlives its source queue by at least this time, and normally by at most twice
+/// that. By then every node that may lead the target has seen the purge, and rejects a repeated
+/// transfer.
+const ORIGIN_GRACE: Duration = Duration::from_secs(300);
+/// Rows read in one step.
+const PAGE: usize = 1_000;
+
+/// Raises the shard's floor (the lowest partition id that can be created) to `below`, if that
+/// removes a deletion marker. All active partitions of the shard with a lower id must already
+/// exist. Returns whether no marker below `below` is left.
+pub(crate) async fn remove_markers(node: &Node, shard: &Shard, below: PartitionId) -> bool {
+    match check_corruption(shard, has_marker(shard, below)).await {
+        None => return false,
+        Some(false) => return true,
+        Some(true) => {}
+    }
+    let limit = node.options.timers.purge_rows;
+    while is_ready_leader(shard) {
+        match node
+            .call_partitions_default(shard.id(), Command::RemoveMarkers { below, limit })
+            .await
+        {
+            Ok(Reply::Expired { more: true, .. }) => {}
+            Ok(_) => return true,
+            Err(error) => {
+                tracing::debug!(shard = %shard.id(), %error, "removing markers failed; retrying");
+                break;
+            }
+        }
+    }
+    false
+}
+
+fn has_marker(shard: &Shard, below: PartitionId) -> Result<bool, Error> {
+    let (view, space) = shard.view();
+    let mut after = read::floor(view.as_ref(), space)?.0.checked_sub(1).map(PartitionId);
+    loop {
+        let page = read::partitions(view.as_ref(), space, after, PAGE)?;
+        if let Some((id, _)) = page.iter().find(|(_, it)| matches!(it.phase, Phase::Deleted { .. }))
+        {
+            return Ok(*id < below);
+        }
+        let Some((last, _)) = page.last() else { return Ok(false) };
+        after = Some(*last);
+    }
+}
+
+/// A snapshot of the catalog's partition ids. Uses 8 bytes per partition.
+struct PartitionSnapshot {
+    /// Sorted in ascending order.
+    ids: Vec<PartitionId>,
+    next: PartitionId,
+}
+
+impl PartitionSnapshot {
+    fn of(catalog: &Catalog) -> Self {
+        let ids = catalog.partitions_from(PartitionId(0)).map(|(id, _)| id).collect();
+        Self { ids, next: catalog.next_partition() }
+    }
+
+    fn was_purged(&self, partition: PartitionId) -> bool {
+        partition < self.next && self.ids.binary_search(&partition).is_err()
+    }
+}
+
+/// Removes the origin rows of purged source queues from the shards that this node leads. Never
+/// returns.
+pub(crate) async fn run(node: &Arc<Node>) {
+    loop {
+        let earlier = node.catalog.read(PartitionSnapshot::of);
+        tokio::time::sleep(ORIGIN_GRACE).await;
+        if !node.supports(FeatureLevel::DELETED_CLEANUP) {
+            continue;
+        }
+        for shard in node.led_shards() {
+            for renumbered in [false, true] {
+                remove_origins(node, &shard, renumbered, &earlier).await;
+            }
+        }
+    }
+}
+
+async fn remove_origins(node: &Node, shard: &Shard, renumbered: bool, earlier: &PartitionSnapshot) {
+    let mut after = None;
+    while is_ready_leader(shard) {
+        let (view, space) = shard.view();
+        let page = read::origins(view.as_ref(), space, renumbered, after, PAGE);
+        drop(view);
+        let Some(mut rows) = check_corruption(shard, page).await else { return };
+        after = rows.last().copied();
+        if after.is_none() {
+            return;
+        }
+        rows.retain(|row| earlier.was_purged(row.source));
+        if rows.is_empty() {
+            tokio::task::yield_now().await;
+        } else if let Err(error) =
+            node.call_partitions_default(shard.id(), Command::RemoveOrigins(rows)).await
+        {
+            tracing::debug!(shard = %shard.id(), %error, "removing origin rows failed; retrying");
+            return;
+        }
+    }
+}

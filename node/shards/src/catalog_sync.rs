@@ -1,0 +1,207 @@
+//! Waits for committed catalog changes to reach the copies on this node or on all nodes.
+//!
+//! Each node applies a committed change at its own pace. A client that receives "created" may use
+//! any node next, so the request waits until every node has applied the change or lost its lease
+//! (`catalog_lease`).
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kontiki_proto::node::{BarrierRequest, StatusRequest};
+use kontiki_state::catalog::{Catalog, FeatureLevel, NodeState, Topic};
+use kontiki_storage::id::{LogIndex, NodeId, ShardId};
+use tokio::time::Instant;
+
+use crate::catalog_lease::LEASE;
+use crate::error::Error;
+use crate::node::Node;
+
+/// The initial interval for polling a lagging node; it doubles up to [`BACKOFF_MAX`].
+const BACKOFF_MIN: Duration = Duration::from_millis(1);
+const BACKOFF_MAX: Duration = Duration::from_millis(20);
+
+/// The timeout of a barrier request. It is then retried, because the leader may have changed.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Node {
+    /// Waits until no node can serve a copy that lacks a change committed so far. Call it before a
+    /// change is acknowledged.
+    pub async fn sync_catalog_all(&self) {
+        // Without a leader to report on them, the leases have to expire.
+        let expired = Instant::now() + LEASE;
+        let leases = async {
+            if self.wait_for_barrier(true, expired).await.is_err() {
+                tokio::time::sleep_until(expired).await;
+            }
+        };
+        let earlier_releases = async {
+            if !self.supports(FeatureLevel::CATALOG_LEASES) {
+                Box::pin(self.poll_reachable_nodes()).await;
+            }
+        };
+        tokio::join!(Box::pin(leases), earlier_releases);
+    }
+
+    /// Waits for the copies of nodes that may hold no leases, for `topics.visible_ms` at most.
+    async fn poll_reachable_nodes(&self) {
+        let limit = self.visibility_deadline();
+        let (newest, indexes) = self.newest_catalog(limit).await;
+        let here = self.wait_local_index(newest, limit);
+        let lagging = indexes.into_iter().filter(|(_, applied)| *applied < newest);
+        let remote = lagging.map(|(node, _)| self.wait_peer_index(node, newest, limit));
+        tokio::join!(here, join_all(remote));
+    }
+
+    /// Waits until this node's copy is as new as that of any reachable node, for at most
+    /// `topics.visible_ms`.
+    pub async fn sync_catalog_local(&self) {
+        let limit = self.visibility_deadline();
+        let (newest, _) = self.newest_catalog(limit).await;
+        self.wait_local_index(newest, limit).await;
+    }
+
+    /// Waits until this node's copy has every change that the catalog's leader acknowledged before
+    /// the call, so that later lookups are current.
+    ///
+    /// # Errors
+    /// No leader responded in time.
+    pub async fn catalog_barrier(&self, deadline: Instant) -> Result<(), Error> {
+        tokio::select! {
+            biased;
+            done = Box::pin(self.wait_for_barrier(false, deadline)) => done,
+            shortfall = self.router.quorum_timeout(ShardId::CATALOG, Instant::now()) => {
+                Err(Error::no_quorum(&shortfall))
+            }
+        }
+    }
+
+    /// Brings the catalog copy up to date, then runs a closure on an active topic.
+    ///
+    /// # Errors
+    /// The topic does not exist, or the catalog is unavailable.
+    pub async fn with_current_topic<T>(
+        &self,
+        name: &str,
+        deadline: Instant,
+        read: impl Fn(&Topic) -> T,
+    ) -> Result<T, Error> {
+        let find = |catalog: &Catalog| match catalog.cluster() {
+            None => Err(Error::not_ready()),
+            Some(_) => Ok(catalog.topic_named(name).map(&read)),
+        };
+        self.catalog.read(|catalog| find(catalog).map(drop))?;
+        self.catalog_barrier(deadline).await?;
+        self.catalog.read(find)?.ok_or_else(|| Error::unknown_topic(name))
+    }
+
+    async fn wait_for_barrier(
+        &self,
+        wait_for_leases: bool,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let request = BarrierRequest { wait_for_leases, ..BarrierRequest::default() };
+        let backoff = Duration::from_millis(self.options.route.retry_ms);
+        loop {
+            if let Some(index) = self.catalog_index(request, deadline).await
+                && let Some(replica) = self.raft.shard(ShardId::CATALOG)
+            {
+                // The local copy cannot advance until the stalled disk recovers.
+                if replica.is_withdrawn() && replica.applied().0 < index {
+                    return Err(Error::not_caught_up());
+                }
+                let reached = replica.wait_applied(LogIndex(index));
+                if tokio::time::timeout_at(deadline, reached).await.is_ok() {
+                    return Ok(());
+                }
+            }
+            if Instant::now() + backoff >= deadline {
+                return Err(self.router.no_leader(ShardId::CATALOG));
+            }
+            tokio::time::sleep(backoff).await;
+        }
+    }
+
+    /// Returns the applied index of the catalog's leader, after it has confirmed its leadership.
+    pub(crate) async fn catalog_index(
+        &self,
+        request: BarrierRequest,
+        deadline: Instant,
+    ) -> Option<u64> {
+        let leader = self.router.leader(ShardId::CATALOG)?;
+        let longest =
+            if request.wait_for_leases { BARRIER_TIMEOUT + LEASE } else { BARRIER_TIMEOUT };
+        let limit = deadline.min(Instant::now() + longest);
+        let timeout_ms = u32::try_from(BARRIER_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
+        let request = BarrierRequest { shard: ShardId::CATALOG.0, timeout_ms, ..request };
+        let response = if leader == self.id {
+            tokio::time::timeout_at(limit, Box::pin(self.serve_barrier(request))).await.ok()?
+        } else {
+            // Renewals of the lease must not queue behind the barriers of clients.
+            let mut client = if request.lease.is_some() {
+                self.router.control_peer(leader)?
+            } else {
+                self.router.peer(leader)?
+            };
+            let rpc = tokio::select! {
+                biased;
+                rpc = tokio::time::timeout_at(limit, client.barrier(request)) => rpc,
+                // Abandon an unresponsive leader as soon as another node leads.
+                _ = self.router.successor(ShardId::CATALOG, leader) => return None,
+            };
+            rpc.ok()?.ok()?.into_inner()
+        };
+        response.failure.is_none().then_some(response.applied_index)
+    }
+
+    fn visibility_deadline(&self) -> Instant {
+        Instant::now() + Duration::from_millis(self.options.topics.visible_ms)
+    }
+
+    /// Returns the highest catalog index that any node has applied, and each peer's index. The
+    /// leader applies a change before it responds, so the index covers every acknowledged change.
+    async fn newest_catalog(&self, limit: Instant) -> (u64, Vec<(NodeId, u64)>) {
+        let nodes: Vec<NodeId> = self.catalog.read(|catalog| {
+            let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
+            nodes.map(|node| node.spec.node).collect()
+        });
+        let others = nodes.into_iter().filter(|node| *node != self.id);
+        let others = others.filter(|node| self.raft.reachable(*node));
+        let rpc = others.map(|node| async move {
+            self.applied_on(node, limit).await.map(|applied| (node, applied))
+        });
+        let indexes: Vec<(NodeId, u64)> = join_all(rpc).await.into_iter().flatten().collect();
+        let here = self.raft.shard(ShardId::CATALOG).map_or(0, |replica| replica.applied().0);
+        let newest = indexes.iter().map(|(_, applied)| *applied).fold(here, u64::max);
+        (newest, indexes)
+    }
+
+    async fn wait_local_index(&self, index: u64, limit: Instant) {
+        if let Some(replica) = self.raft.shard(ShardId::CATALOG) {
+            // A timeout is not an error: users of the copy check again.
+            let _ = tokio::time::timeout_at(limit, replica.wait_applied(LogIndex(index))).await;
+        }
+    }
+
+    async fn wait_peer_index(&self, node: NodeId, index: u64, limit: Instant) {
+        let mut backoff = BACKOFF_MIN;
+        while Instant::now() + backoff < limit {
+            tokio::time::sleep(backoff).await;
+            match self.applied_on(node, limit).await {
+                Some(applied) if applied < index => backoff = (backoff * 2).min(BACKOFF_MAX),
+                Some(_) | None => return,
+            }
+        }
+        tracing::debug!(%node, index, "timed out waiting for a node's catalog copy");
+    }
+
+    /// Returns a node's applied catalog index; `None` if it does not respond or has no copy.
+    async fn applied_on(&self, node: NodeId, limit: Instant) -> Option<u64> {
+        let mut client = self.router.peer(node)?;
+        let rpc = tokio::time::timeout_at(limit, client.status(StatusRequest::default())).await;
+        let status = rpc.ok()?.ok()?.into_inner();
+        let of_catalog = |shard: &&kontiki_proto::node::status_response::Shard| {
+            shard.shard == ShardId::CATALOG.0 && !shard.failed
+        };
+        status.shards.iter().find(of_catalog).map(|shard| shard.applied_index)
+    }
+}

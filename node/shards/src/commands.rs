@@ -1,0 +1,264 @@
+//! Sends commands to the leader of a shard, on whichever node, and decodes the replies.
+
+use bytes::Bytes;
+use kontiki_state::catalog::{self, Catalog, FeatureLevel};
+use kontiki_state::restore::{BackupId, QueueEnds, RestoreCommand, RestoreStatus};
+use kontiki_state::shard::{self, decode_outcome};
+use kontiki_state::{group, partition, queue};
+use kontiki_storage::id::ShardId;
+use tokio::time::Instant;
+
+use crate::error::{Error, Kind};
+use crate::node::Node;
+use crate::route::{ProposeOptions, Retries, Routing};
+
+impl Node {
+    /// Whether the cluster has reached a feature level, so that all nodes support its features.
+    #[must_use]
+    pub fn supports(&self, level: FeatureLevel) -> bool {
+        let now = self.catalog.read(|catalog| catalog.cluster().map(|one| one.feature_level));
+        now.is_some_and(|now| now >= level)
+    }
+
+    /// The cluster's feature level, according to this node's copy of the catalog.
+    #[must_use]
+    pub fn feature_level(&self) -> FeatureLevel {
+        let level = |catalog: &Catalog| catalog.cluster().map(|cluster| cluster.feature_level);
+        self.catalog.read(level).unwrap_or(FeatureLevel::OLDEST)
+    }
+
+    /// The feature level that data shards should adopt. `None` while the level is so low that nodes
+    /// may run a release that does not support the `RaiseLevel` command.
+    #[must_use]
+    pub fn shard_level(&self) -> Option<FeatureLevel> {
+        Some(self.feature_level()).filter(|level| *level >= FeatureLevel::QUEUE_SETTINGS)
+    }
+
+    /// Proposes a partition command to a shard, and returns the reply.
+    ///
+    /// # Errors
+    /// The command is rejected, or the shard is unavailable.
+    pub async fn call_partitions(
+        &self,
+        shard: ShardId,
+        command: partition::Command,
+        deadline: Instant,
+    ) -> Result<partition::Reply, Error> {
+        let options =
+            ProposeOptions::applied_by(deadline).fail_fast().with_retries(retry_safety(&command));
+        let command = shard::Command::from(command).encode();
+        match self.call(shard, command, Vec::new(), options).await? {
+            shard::Reply::Partition(reply) => Ok(reply),
+            shard::Reply::Catalog(_)
+            | shard::Reply::Queue(_)
+            | shard::Reply::Group(_)
+            | shard::Reply::Restored(_) => {
+                Err(Error::internal("unexpected reply to a partition command"))
+            }
+        }
+    }
+
+    /// Proposes a partition command with the default deadline.
+    ///
+    /// # Errors
+    /// As [`call_partitions`](Self::call_partitions).
+    pub async fn call_partitions_default(
+        &self,
+        shard: ShardId,
+        command: partition::Command,
+    ) -> Result<partition::Reply, Error> {
+        self.call_partitions(shard, command, self.default_deadline()).await
+    }
+
+    /// Proposes a command to the catalog, and returns the reply.
+    ///
+    /// # Errors
+    /// The command is rejected, or the catalog is unavailable.
+    pub async fn call_catalog(
+        &self,
+        command: catalog::Command,
+        deadline: Instant,
+    ) -> Result<catalog::Reply, Error> {
+        let options = ProposeOptions::applied_by(deadline).fail_fast();
+        let reply = self.call_catalog_with(command, options).await;
+        // Clients treat "already exists" as success, and may use the object on any node next.
+        if reply.as_ref().is_err_and(|error| error.kind == Kind::Exists) {
+            Box::pin(self.sync_catalog_all()).await;
+        }
+        reply
+    }
+
+    /// Proposes a command to the catalog with explicit options.
+    ///
+    /// # Errors
+    /// As [`call_catalog`](Self::call_catalog).
+    pub async fn call_catalog_with(
+        &self,
+        command: catalog::Command,
+        options: ProposeOptions,
+    ) -> Result<catalog::Reply, Error> {
+        let command = shard::Command::from(command).encode();
+        match self.call(ShardId::CATALOG, command, Vec::new(), options).await? {
+            shard::Reply::Catalog(reply) => Ok(reply),
+            shard::Reply::Partition(_)
+            | shard::Reply::Queue(_)
+            | shard::Reply::Group(_)
+            | shard::Reply::Restored(_) => {
+                Err(Error::internal("unexpected reply to a catalog command"))
+            }
+        }
+    }
+
+    /// Proposes a queue command to a shard. The command's order in the shard is fixed when this
+    /// function returns, before the future is polled.
+    pub fn call_queue(
+        &self,
+        shard: ShardId,
+        command: queue::Command,
+        payloads: Vec<Bytes>,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<queue::Reply, Error>> + Send + use<> {
+        let options = ProposeOptions::applied_by(deadline).fail_fast();
+        self.call_queue_with(shard, command, payloads, options)
+    }
+
+    /// Proposes a queue command with explicit options.
+    pub fn call_queue_with(
+        &self,
+        shard: ShardId,
+        command: queue::Command,
+        payloads: Vec<Bytes>,
+        options: ProposeOptions,
+    ) -> impl Future<Output = Result<queue::Reply, Error>> + Send + use<> {
+        let options = ProposeOptions { brings: command.consumer_wakeup(), ..options };
+        let command = shard::Command::from(command).encode();
+        let request = self.call(shard, command, payloads, options);
+        async move {
+            match request.await? {
+                shard::Reply::Queue(reply) => Ok(reply),
+                shard::Reply::Partition(_)
+                | shard::Reply::Catalog(_)
+                | shard::Reply::Group(_)
+                | shard::Reply::Restored(_) => {
+                    Err(Error::internal("unexpected reply to a queue command"))
+                }
+            }
+        }
+    }
+
+    /// Proposes a consumer group command to a shard that this node leads. The command's order in
+    /// the shard is fixed when this function returns, before the future is polled.
+    pub fn call_group(
+        &self,
+        shard: ShardId,
+        command: group::Command,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<group::Reply, Error>> + Send + use<> {
+        let routing = Routing::LeaderOnly;
+        let options = ProposeOptions { routing, ..ProposeOptions::applied_by(deadline) };
+        let command = shard::Command::from(command).encode();
+        let request = self.call(shard, command, Vec::new(), options.fail_fast());
+        async move {
+            match request.await? {
+                shard::Reply::Group(reply) => Ok(reply),
+                shard::Reply::Partition(_)
+                | shard::Reply::Catalog(_)
+                | shard::Reply::Queue(_)
+                | shard::Reply::Restored(_) => {
+                    Err(Error::internal("unexpected reply to a consumer group command"))
+                }
+            }
+        }
+    }
+
+    /// Proposes a step of a backup restore to a data shard or the catalog. Idempotent.
+    ///
+    /// # Errors
+    /// The command is rejected, or the shard is unavailable.
+    pub async fn call_restore(
+        &self,
+        shard: ShardId,
+        request: RestoreCommand,
+        payloads: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<RestoreStatus, Error> {
+        let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
+        let command = shard::Command::from(request).encode();
+        match self.call(shard, command, payloads, options).await? {
+            shard::Reply::Restored(done) => Ok(done),
+            shard::Reply::Partition(_)
+            | shard::Reply::Catalog(_)
+            | shard::Reply::Group(_)
+            | shard::Reply::Queue(_) => {
+                Err(Error::internal("unexpected reply to a restore command"))
+            }
+        }
+    }
+
+    /// Returns the end offsets of a shard's queues, once all parts of a backup are restored.
+    ///
+    /// # Errors
+    /// No leader responded in time.
+    pub async fn call_queue_ends(
+        &self,
+        shard: ShardId,
+        backup: BackupId,
+        deadline: Instant,
+    ) -> Result<QueueEnds, Error> {
+        let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);
+        let command = shard::Command::from(RestoreCommand::QueueEnds { backup }).encode();
+        let reply = self.call(shard, command, Vec::new(), options).await?;
+        let shard::Reply::Queue(queue::Reply::Ends(ends)) = reply else {
+            return Err(Error::internal("unexpected reply to a request for queue end offsets"));
+        };
+        Ok(ends)
+    }
+
+    fn call(
+        &self,
+        shard: ShardId,
+        command: Bytes,
+        payloads: Vec<Bytes>,
+        options: ProposeOptions,
+    ) -> impl Future<Output = Result<shard::Reply, Error>> + Send + use<> {
+        let mut proposal = self.router.propose(shard, command, payloads, options);
+        let router = self.router.clone();
+        let ProposeOptions { quorum_deadline, deadline, .. } = options;
+        async move {
+            let response = tokio::select! {
+                biased;
+                response = tokio::time::timeout_at(deadline, &mut proposal) => response.ok(),
+                _ = router.quorum_timeout(shard, quorum_deadline), if quorum_deadline < deadline => None,
+            };
+            let reply = response.unwrap_or_else(|| Err(proposal.timeout_error()))?;
+            decode_outcome(&reply)?.map_err(Error::from)
+        }
+    }
+}
+
+/// Whether a command is idempotent, and may therefore be retried after a lost response.
+fn retry_safety(command: &partition::Command) -> Retries {
+    use partition::Command;
+    match command {
+        Command::CreatePartition { .. }
+        | Command::DeletePartition { .. }
+        | Command::DrainPartition { .. }
+        | Command::UpdateSettings { .. }
+        | Command::Retain { .. }
+        | Command::DeleteRecords { before: Some(_), .. }
+        | Command::Expire { .. }
+        | Command::DeletePositions(_)
+        | Command::RemoveMarkers { .. }
+        | Command::RemoveOrigins(_)
+        | Command::RaiseLevel { .. } => Retries::Safe,
+        // Positions only increase, and a reset with a generation is applied only once.
+        Command::CommitPositions(positions) => {
+            let is_plain_reset =
+                |position: &partition::CommitPosition| position.reset && position.generation == 0;
+            if positions.iter().any(is_plain_reset) { Retries::Unsafe } else { Retries::Safe }
+        }
+        Command::Append(_)
+        | Command::AppendAt { .. }
+        | Command::DeleteRecords { before: None, .. } => Retries::Unsafe,
+    }
+}

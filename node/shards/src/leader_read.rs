@@ -1,0 +1,231 @@
+//! Serves reads on the leader of a shard, for local and forwarded requests.
+//!
+//! Rows are read first and leadership is checked afterwards, so that a pause in between is
+//! harmless. If the leader lease has expired, a quorum confirms the leadership and the rows are
+//! read again; they then include every write that was acknowledged before the request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_raft::Shard;
+use kontiki_records::TimestampType;
+use kontiki_state::partition::read::Batch;
+use kontiki_state::partition::{PartitionState, read};
+use kontiki_storage::View;
+use kontiki_storage::id::PartitionId;
+use kontiki_storage::key::Space;
+use kontiki_storage::payload::PayloadRef;
+use tokio::time::Instant;
+
+use crate::batch::STORED_LIMITS;
+use crate::error::{Code, Error, Kind};
+use crate::hub::PartitionWatch;
+use crate::node::Node;
+pub use crate::read::ReadOutput;
+
+/// The time to wait for a partition that is in the catalog but not yet in its shard.
+const CREATION_WAIT: Duration = Duration::from_secs(2);
+
+/// The polling interval for changes whose notification may be missed.
+pub const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The context of one read while it is being served.
+pub struct ReadContext<'a> {
+    /// This node.
+    pub node: &'a Arc<Node>,
+    /// The replica that is read.
+    pub replica: &'a Shard,
+    /// The time at which the caller stops waiting for the response.
+    pub deadline: Instant,
+    /// The time at which the read started.
+    pub started: Instant,
+}
+
+/// The result of reading rows from storage.
+pub type StorageResult<T> = Result<T, kontiki_storage::Error>;
+
+impl ReadContext<'_> {
+    /// Runs a linearizable read: `look` reads the rows, and this replica's leadership is confirmed.
+    pub async fn read_confirmed<T>(
+        &self,
+        read_rows: impl Fn(&dyn View, Space) -> StorageResult<T>,
+    ) -> Result<T, Error> {
+        let before = self.replica.role();
+        if before.ready {
+            let found = self.read_rows(&read_rows);
+            if self.replica.lease_holds() && self.replica.role().term == before.term {
+                return self.check_corruption(found).await;
+            }
+        }
+        let shard = self.replica.id();
+        let barrier = tokio::time::timeout_at(self.deadline, self.replica.read_barrier()).await;
+        let timed_out = |_| Error::leader_timeout(&format!("shard {shard}"));
+        barrier.map_err(timed_out)?.map_err(|error| Error::read(shard, &error))?;
+        let found = self.read_rows(&read_rows);
+        self.check_corruption(found).await
+    }
+
+    /// Reads rows from one consistent state; retries if a snapshot replaces the state meanwhile.
+    pub fn read_rows<T>(
+        &self,
+        read_rows: impl Fn(&dyn View, Space) -> StorageResult<T>,
+    ) -> StorageResult<T> {
+        loop {
+            let (view, space) = self.replica.view();
+            let found = read_rows(view.as_ref(), space);
+            if self.replica.view().1 == space {
+                return found;
+            }
+        }
+    }
+
+    /// Converts a storage result. Corruption takes this replica out of service, and the returned
+    /// error makes the caller retry on another one.
+    pub async fn check_corruption<T>(&self, found: StorageResult<T>) -> Result<T, Error> {
+        match found {
+            Ok(found) => Ok(found),
+            Err(error) if error.is_corrupt() => {
+                self.replica.quarantine_for(&error).await;
+                Err(self.corruption_error(&error.to_string()))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Takes the replica out of service as corrupt, and returns the error for the caller.
+    pub async fn fail_replica(&self, reason: &str) -> Error {
+        self.replica.quarantine(reason).await;
+        self.corruption_error(reason)
+    }
+
+    fn corruption_error(&self, reason: &str) -> Error {
+        let shard = self.replica.id();
+        let detail = format!(
+            "the replica of shard {shard} on node {} is corrupt ({reason}) and is being replaced; no \
+             corrupt data was returned: retry",
+            self.node.id
+        );
+        Error::new(Kind::Unavailable, Code::SHARD_FAILED, detail)
+    }
+
+    /// Subscribes to changes of these partitions.
+    #[must_use]
+    pub fn watch(&self, ids: impl Iterator<Item = u64>) -> PartitionWatch {
+        self.node.hub.watch(ids.map(PartitionId).collect())
+    }
+
+    /// Waits until a watched partition changes, leadership changes, the node stops, or `until`.
+    pub async fn wait(&self, watch: &PartitionWatch, until: Instant) {
+        let mut role = self.replica.watch();
+        role.mark_unchanged();
+        if !self.replica.role().leads {
+            return;
+        }
+        tokio::select! {
+            () = watch.changed() => {}
+            _ = role.changed() => {}
+            () = self.node.stopped() => {}
+            () = tokio::time::sleep_until(until) => {}
+        }
+    }
+
+    /// Returns the state of each partition. Waits briefly for partitions that are still being
+    /// created.
+    pub async fn states(&self, ids: &[u64]) -> Result<Vec<Result<PartitionState, Error>>, Error> {
+        let read_rows = |view: &dyn View, space: Space| {
+            let states = ids.iter().map(|id| {
+                let state = read::partition(view, space, PartitionId(*id))?;
+                let is_deleted = state.is_none() && is_purged(view, space, PartitionId(*id))?;
+                Ok(if is_deleted { Some(Err(deleted_error())) } else { state.map(live) })
+            });
+            states.collect::<StorageResult<Vec<_>>>()
+        };
+        let mut watch = None;
+        loop {
+            let found = self.read_confirmed(read_rows).await?;
+            let missing = found.iter().any(Option::is_none);
+            if !missing || Instant::now() >= self.creation_deadline() || self.node.is_stopping() {
+                let states = found.into_iter().zip(ids);
+                let states =
+                    states.map(|(state, id)| state.unwrap_or_else(|| Err(self.missing_error(*id))));
+                return Ok(states.collect());
+            }
+            match &watch {
+                // Reads once more, to see changes from before the watch was created.
+                None => watch = Some(self.watch(ids.iter().copied())),
+                Some(watch) => self.wait(watch, Instant::now() + RECHECK_INTERVAL).await,
+            }
+        }
+    }
+
+    /// The deadline for waiting for a partition that is still being created.
+    pub fn creation_deadline(&self) -> Instant {
+        (self.started + CREATION_WAIT).min(self.deadline)
+    }
+
+    /// Returns the error for a partition that is not in the shard: deleted, or still being created.
+    #[must_use]
+    pub fn missing_error(&self, id: u64) -> Error {
+        let known = self.node.catalog.read(|catalog| catalog.partition(PartitionId(id)).is_some());
+        if !known {
+            return deleted_error();
+        }
+        let detail = "the topic or queue is still being created: retry";
+        let error = Error::new(Kind::Unavailable, Code::NOT_READY, detail);
+        Error { retry_after_ms: 200, ..error }
+    }
+
+    /// Loads a stored batch for a client, setting its offsets, its leader epoch and, if it uses log
+    /// append time, its timestamp.
+    ///
+    /// # Errors
+    /// The batch is corrupt, or cannot be read.
+    pub async fn batch(&self, batch: Batch) -> Result<kontiki_records::Batch, Error> {
+        let Batch { base_offset, row } = batch;
+        let parsed = match row.payload {
+            PayloadRef::Inline(bytes) => kontiki_records::Batch::parse(bytes, &STORED_LIMITS),
+            PayloadRef::Stored(location) => {
+                let bytes = self.node.payloads.read(location);
+                let bytes = self.check_corruption(bytes).await?;
+                kontiki_records::Batch::from_verified(bytes, &STORED_LIMITS)
+            }
+        };
+        let batch = match parsed {
+            Ok(batch) => batch,
+            Err(error) => {
+                let reason = format!("the batch at offset {base_offset}: {error}");
+                return Err(self.fail_replica(&reason).await);
+            }
+        };
+        let batch = match batch.header().timestamp_type {
+            TimestampType::Create => batch,
+            // After the wall clocks jump ahead, only `max_timestamp` has the wall time.
+            TimestampType::LogAppend => {
+                batch.with_log_append_time(row.append_time.max(row.max_timestamp))
+            }
+        };
+        let offset = i64::try_from(base_offset.0).unwrap_or(i64::MAX);
+        let epoch = i32::try_from(row.leader_epoch).unwrap_or(i32::MAX);
+        Ok(batch.at(offset, epoch))
+    }
+}
+
+fn live(state: PartitionState) -> Result<PartitionState, Error> {
+    if state.is_live() { Ok(state) } else { Err(deleted_error()) }
+}
+
+/// Whether a partition is purged: it has no row and can never get one.
+///
+/// # Errors
+/// Storage fails.
+pub fn is_purged(view: &dyn View, space: Space, id: PartitionId) -> StorageResult<bool> {
+    // The floor is read first: a partition may be created, and the floor raised, between two reads.
+    Ok(id < read::floor(view, space)? && read::partition(view, space, id)?.is_none())
+}
+
+/// Returns the error for a deleted partition.
+#[must_use]
+pub fn deleted_error() -> Error {
+    let detail = "the topic or queue was deleted: correct the name, or stop reading it";
+    Error::new(Kind::NotFound, Code::UNKNOWN_PARTITION, detail)
+}

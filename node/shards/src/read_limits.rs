@@ -1,0 +1,125 @@
+//! Limits shared by all reads of a node: memory for fetched records, and the number of waiting
+//! reads.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use prometheus_client::metrics::gauge::Gauge;
+
+use crate::budget::{Budget, Share};
+use crate::error::Error;
+use crate::memory::{self, Memory, Purpose};
+use crate::options::FetchOptions;
+
+/// The node's limits on read memory and on waiting reads.
+#[derive(Debug)]
+pub struct ReadLimits {
+    memory: Arc<Memory>,
+    budget: Arc<Budget>,
+    bytes_max: usize,
+    waiting: Arc<AtomicUsize>,
+    waiting_max: usize,
+    gauge: Gauge,
+    retry_after_ms: u32,
+    recheck_interval: Duration,
+    rotation: AtomicUsize,
+}
+
+impl ReadLimits {
+    /// Creates the limits. `gauge` reports the number of waiting reads.
+    #[must_use]
+    pub fn new(options: &FetchOptions, gauge: Gauge, memory: &Arc<Memory>) -> Self {
+        Self {
+            memory: Arc::clone(memory),
+            budget: Budget::new(options.response_bytes_max),
+            bytes_max: options.response_bytes_max,
+            waiting: Arc::default(),
+            waiting_max: options.waiting_max,
+            gauge,
+            retry_after_ms: options.retry_after_ms,
+            recheck_interval: Duration::from_millis(options.stream_check_ms),
+            rotation: AtomicUsize::new(0),
+        }
+    }
+
+    /// The interval at which a waiting read rechecks, in case it missed a notification.
+    #[must_use]
+    pub fn recheck_interval(&self) -> Duration {
+        self.recheck_interval
+    }
+
+    /// Returns an increasing counter, so that reads start at different partitions.
+    pub fn rotation(&self) -> usize {
+        self.rotation.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Reserves memory for records that are about to be read.
+    ///
+    /// # Errors
+    /// Throttled: the read budget or the client memory budget is exhausted.
+    pub fn reserve(&self, bytes: u64) -> Result<ReadReservation, Error> {
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        let name = "broker.fetch.response_bytes_max";
+        let share = self.budget.try_reserve(bytes);
+        let throttled = || Error::throttled(name, self.bytes_max, self.retry_after_ms);
+        let share = share.ok_or_else(throttled)?;
+        let memory = self.memory.try_reserve(bytes, Purpose::Read);
+        let memory = memory.ok_or_else(|| self.memory.limit_error(0, Purpose::Read))?;
+        Ok(ReadReservation(Arc::new((share, memory))))
+    }
+
+    /// Acquires a permit for a read to wait for records.
+    ///
+    /// # Errors
+    /// Throttled: `broker.fetch.waiting_max` is reached.
+    pub fn wait_permit(&self) -> Result<WaitPermit, Error> {
+        let before = self.waiting.fetch_add(1, Ordering::AcqRel);
+        self.gauge.inc();
+        let permit = WaitPermit { waiting: Arc::clone(&self.waiting), gauge: self.gauge.clone() };
+        let name = "broker.fetch.waiting_max";
+        let throttled = || Error::throttled(name, self.waiting_max, self.retry_after_ms);
+        (before < self.waiting_max).then_some(permit).ok_or_else(throttled)
+    }
+}
+
+/// Counts a read as waiting until it is dropped.
+#[derive(Debug)]
+pub struct WaitPermit {
+    waiting: Arc<AtomicUsize>,
+    gauge: Gauge,
+}
+
+impl Drop for WaitPermit {
+    fn drop(&mut self) {
+        self.waiting.fetch_sub(1, Ordering::AcqRel);
+        self.gauge.dec();
+    }
+}
+
+/// Memory reserved for fetched records; released when this and all attached buffers are dropped.
+#[derive(Debug, Clone)]
+pub struct ReadReservation(Arc<(Share, memory::Share)>);
+
+impl ReadReservation {
+    /// Attaches the reservation to a buffer, so that it lasts as long as any slice of the buffer.
+    pub fn attach(&self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(ReservedBytes { bytes, _share: Arc::clone(&self.0) })
+    }
+}
+
+struct ReservedBytes {
+    bytes: Bytes,
+    _share: Arc<(Share, memory::Share)>,
+}
+
+impl AsRef<[u8]> for ReservedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+#[cfg(test)]
+#[path = "read_limits_test.rs"]
+mod tests;

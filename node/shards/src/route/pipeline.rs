@@ -1,0 +1,435 @@
+//! Keeps the proposals of one shard in order across leader changes.
+//!
+//! The caller holds each proposal's future; the pipeline tracks their order. While proposals are in
+//! flight, a task watches for leader changes, and recalls the proposals that the former leader does
+//! not respond to.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::poll_fn;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_storage::id::{NodeId, ShardId};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+
+use super::proposal::{InFlight, PipelinePosition, Queued, ResponseReceiver, is_reroutable};
+use super::{Ack, ProposalFuture, Request, Router, Routing};
+use crate::error::Error;
+
+type Responder = oneshot::Sender<Result<Bytes, Error>>;
+
+/// The time for which an idle pipeline keeps its watcher task, so that sparse proposals do not each
+/// spawn one.
+const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The ordered proposals of one shard on this node.
+#[derive(Debug)]
+pub(super) struct Pipeline {
+    shard: ShardId,
+    state: Mutex<State>,
+    /// Notified when no proposal is in flight any more.
+    all_completed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The sequence number of the next proposal.
+    next: u64,
+    /// Incremented when proposals go to another leader; responses from earlier rounds are not
+    /// counted.
+    round: u64,
+    /// The number of in-flight proposals of this round.
+    in_flight: usize,
+    /// The leader that the in-flight proposals were sent to.
+    leader: Option<NodeId>,
+    /// Proposals that wait for a leader, by sequence number.
+    waiting: BTreeMap<u64, QueuedProposal>,
+    /// Whether a task is running to send the waiting proposals.
+    draining: bool,
+    /// Whether a task is watching for leader changes.
+    watched: bool,
+    /// The node that last rejected a proposal, and when. It is not retried immediately.
+    last_rejection: Option<(NodeId, Instant)>,
+}
+
+#[derive(Debug)]
+struct QueuedProposal {
+    request: Request,
+    responder: Responder,
+}
+
+/// The next step for a draining pipeline.
+enum DrainStep {
+    /// No proposal is waiting.
+    Done,
+    /// No leader is available yet.
+    Wait,
+    /// Send the waiting proposals to this node.
+    SendTo(NodeId),
+    /// Wait for the in-flight proposals first. Holds the former leader if the leader has changed.
+    WaitInFlight(Option<NodeId>),
+}
+
+/// A proposal that was dequeued and sent to a leader.
+struct DequeuedProposal {
+    position: PipelinePosition,
+    leader: NodeId,
+    request: Request,
+    responder: Responder,
+    receiver: Result<ResponseReceiver, Error>,
+}
+
+impl Pipeline {
+    pub(super) fn new(shard: ShardId) -> Self {
+        Self { shard, state: Mutex::default(), all_completed: Notify::new() }
+    }
+
+    pub(super) fn shard(&self) -> ShardId {
+        self.shard
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("nothing panics under this lock")
+    }
+
+    /// Assigns the next sequence number, and sends the proposal to the leader or queues it.
+    pub(super) fn propose(self: &Arc<Self>, router: &Router, request: Request) -> ProposalFuture {
+        let leader = router.leader(self.shard);
+        if request.options.routing == Routing::LeaderOnly && leader != Some(router.0.node) {
+            let subject = format!("shard {}", self.shard);
+            return ProposalFuture::failed(self.shard, Error::not_leader(&subject, leader));
+        }
+        let mut state = self.lock();
+        let number = state.next;
+        state.next += 1;
+        let moved = state.leader != leader && state.in_flight > 0;
+        // Without a quorum, keep the proposal out of the log: then it is definitely not applied.
+        let can_send = !state.draining && !moved && router.shortfall(self.shard).is_none();
+        let Some(leader) = leader.filter(|_| can_send) else {
+            return self.enqueue(router, &mut state, number, request);
+        };
+        match self.submit(router, leader, &request) {
+            Ok(receiver) => {
+                state.leader = Some(leader);
+                state.in_flight += 1;
+                let position = PipelinePosition { number, round: state.round };
+                self.start_watcher(router, &mut state);
+                drop(state);
+                let (router, pipeline) = (router.clone(), Arc::clone(self));
+                let (request, receiver) = (Some(request), Some(receiver));
+                let sent = InFlight { router, pipeline, position, leader, request, receiver };
+                ProposalFuture::sent(self.shard, sent)
+            }
+            Err(error) if is_reroutable(&error) => {
+                self.enqueue(router, &mut state, number, request)
+            }
+            Err(error) => ProposalFuture::failed(self.shard, error),
+        }
+    }
+
+    fn enqueue(
+        self: &Arc<Self>,
+        router: &Router,
+        state: &mut State,
+        number: u64,
+        request: Request,
+    ) -> ProposalFuture {
+        let limit = router.0.options.waiting_max;
+        if !router.enter_waiting(limit) {
+            let retry_ms = u32::try_from(router.0.options.retry_ms).unwrap_or(u32::MAX);
+            let error = Error::throttled("broker.route.waiting_max", limit, retry_ms);
+            return ProposalFuture::failed(self.shard, error);
+        }
+        let (sender, answer) = oneshot::channel();
+        state.waiting.insert(number, QueuedProposal { request, responder: sender });
+        self.start_drain(router, state);
+        let (router, pipeline) = (router.clone(), Arc::clone(self));
+        ProposalFuture::queued(self.shard, Queued { router, pipeline, number, response: answer })
+    }
+
+    /// Removes a waiting proposal. Returns `None` if it was already sent or completed.
+    pub(super) fn cancel(&self, router: &Router, number: u64) -> Option<Request> {
+        let waiting = self.lock().waiting.remove(&number)?;
+        router.leave_waiting();
+        Some(waiting.request)
+    }
+
+    /// Submits a proposal to a local or remote leader.
+    fn submit(
+        &self,
+        router: &Router,
+        leader: NodeId,
+        request: &Request,
+    ) -> Result<ResponseReceiver, Error> {
+        if leader != router.0.node {
+            if request.options.routing == Routing::LeaderOnly {
+                let subject = format!("shard {}", self.shard);
+                return Err(Error::not_leader(&subject, Some(leader)));
+            }
+            let link = router.link(leader);
+            let link = link.ok_or_else(|| Error::unreachable(leader, "its address is unknown"))?;
+            return link.send(router, self.shard, request).map(ResponseReceiver::Remote);
+        }
+        let subject = format_args!("shard {}", self.shard).to_string();
+        let replica = router.0.raft.shard(self.shard);
+        let replica = replica.ok_or_else(|| Error::not_leader(&subject, None))?;
+        let pending = replica.submit(request.command.clone(), request.payloads.clone());
+        if let Some(brings) = request.options.brings {
+            router.0.queues.submitted(&replica, brings);
+        }
+        Ok(match request.options.ack {
+            Ack::Applied => ResponseReceiver::Local(pending),
+            Ack::Accepted => ResponseReceiver::Accepted(Box::pin(pending.accepted())),
+        })
+    }
+
+    /// Records that a proposal has received its response, or that its caller has dropped it.
+    pub(super) fn completed(&self, position: PipelinePosition) {
+        let mut state = self.lock();
+        if position.round == state.round {
+            state.in_flight -= 1;
+            if state.in_flight == 0 && state.draining {
+                self.all_completed.notify_one();
+            }
+        }
+    }
+
+    /// Queues a proposal that a leader has rejected, at its original position.
+    pub(super) fn requeue(
+        self: &Arc<Self>,
+        router: &Router,
+        position: PipelinePosition,
+        leader: NodeId,
+        request: Request,
+        answer: Responder,
+    ) {
+        router.enter_waiting(usize::MAX);
+        let mut state = self.lock();
+        state.waiting.insert(position.number, QueuedProposal { request, responder: answer });
+        state.last_rejection = Some((leader, Instant::now()));
+        self.start_drain(router, &mut state);
+        drop(state);
+        self.completed(position);
+    }
+
+    fn start_drain(self: &Arc<Self>, router: &Router, state: &mut State) {
+        if state.draining {
+            return;
+        }
+        state.draining = true;
+        tokio::spawn(Arc::clone(self).drain(router.clone()));
+    }
+
+    fn start_watcher(self: &Arc<Self>, router: &Router, state: &mut State) {
+        if !state.watched {
+            state.watched = true;
+            tokio::spawn(Arc::clone(self).watch_leader(router.clone()));
+        }
+    }
+
+    /// Watches for leader changes while proposals are in flight.
+    async fn watch_leader(self: Arc<Self>, router: Router) {
+        let mut busy_at = Instant::now();
+        loop {
+            let mut changes = router.leader_watch(self.shard);
+            let leader = router.leader(self.shard);
+            {
+                let mut state = self.lock();
+                if state.in_flight > 0 {
+                    busy_at = Instant::now();
+                    if leader.is_some() && leader != state.leader {
+                        self.start_drain(&router, &mut state);
+                    }
+                } else if busy_at.elapsed() >= WATCH_IDLE_TIMEOUT {
+                    state.watched = false;
+                    return;
+                }
+            }
+            // A timeout is not an error: the loop checks again.
+            let _ = tokio::time::timeout(WATCH_IDLE_TIMEOUT, changes.changed()).await;
+        }
+    }
+
+    /// Waits for the in-flight proposals, then sends the waiting ones to the current leader.
+    async fn drain(self: Arc<Self>, router: Router) {
+        let mut attempt = 0;
+        // The candidate leader for which the in-flight proposals have already been waited for.
+        let mut waited_for = None;
+        loop {
+            self.expire(&router);
+            let candidate = router.candidate(self.shard, attempt);
+            let has_waited = waited_for.is_some() && waited_for == candidate;
+            match self.next_step(&router, candidate, has_waited) {
+                DrainStep::Done => return,
+                DrainStep::Wait => {
+                    attempt += 1;
+                    router.wait_for_leader(self.shard).await;
+                }
+                DrainStep::WaitInFlight(former) => {
+                    self.wait_for_former_leader(&router, former).await;
+                    waited_for = candidate;
+                }
+                DrainStep::SendTo(leader) => {
+                    let dequeued = self.send_waiting(&router, leader);
+                    if !dequeued.is_empty() {
+                        tokio::spawn(drive(Arc::clone(&self), router, dequeued));
+                    }
+                    return;
+                }
+            }
+        }
+    }
+
+    fn next_step(&self, router: &Router, candidate: Option<NodeId>, has_waited: bool) -> DrainStep {
+        let known = router.leader(self.shard);
+        let pause = Duration::from_millis(router.0.options.retry_ms);
+        let mut state = self.lock();
+        let moved = state.in_flight > 0 && known.is_some() && known != state.leader;
+        if state.waiting.is_empty() && !moved {
+            state.draining = false;
+            return DrainStep::Done;
+        }
+        let Some(leader) = candidate else { return DrainStep::Wait };
+        if state.in_flight > 0 && !has_waited {
+            return DrainStep::WaitInFlight(state.leader.filter(|_| moved));
+        }
+        let just_rejected = state
+            .last_rejection
+            .is_some_and(|(node, when)| node == leader && when.elapsed() < pause);
+        if just_rejected || router.shortfall(self.shard).is_some() {
+            return DrainStep::Wait;
+        }
+        DrainStep::SendTo(leader)
+    }
+
+    /// Waits for responses to the in-flight proposals. If the leader has changed, the remaining
+    /// ones then fail with an unknown outcome; idempotent ones are queued again.
+    async fn wait_for_former_leader(&self, router: &Router, former: Option<NodeId>) {
+        let link = former.and_then(|former| router.known_link(former));
+        // Time for which the former leader has already been unresponsive counts toward the wait.
+        let unresponsive_for = link.as_ref().map_or(Duration::ZERO, |link| link.unresponsive_for());
+        if self.wait_in_flight(router.failover_grace().saturating_sub(unresponsive_for)).await {
+            return;
+        }
+        if let Some(link) = link {
+            tracing::debug!(shard = %self.shard, ?former, "abandoning unresponsive leader");
+            link.abandon(self.shard);
+            self.wait_in_flight(router.failover_grace()).await;
+        }
+    }
+
+    /// Waits for all in-flight proposals to complete. Returns `false` on timeout.
+    async fn wait_in_flight(&self, within: Duration) -> bool {
+        let all_completed = async {
+            while self.lock().in_flight > 0 {
+                self.all_completed.notified().await;
+            }
+        };
+        tokio::time::timeout(within, all_completed).await.is_ok()
+    }
+
+    /// Fails the waiting proposals whose deadline has passed. Those never sent were not applied.
+    fn expire(&self, router: &Router) {
+        let now = Instant::now();
+        let mut state = self.lock();
+        let expired: Vec<u64> = state
+            .waiting
+            .iter()
+            .filter(|(_, waiting)| {
+                waiting.request.options.deadline <= now || waiting.responder.is_closed()
+            })
+            .map(|(number, _)| *number)
+            .collect();
+        for number in expired {
+            let waiting =
+                state.waiting.remove(&number).expect("the key was collected under the same lock");
+            router.leave_waiting();
+            let answer =
+                waiting.request.final_result(self.shard, Err(router.no_leader(self.shard)));
+            // The caller may have dropped the receiver.
+            let _ = waiting.responder.send(answer);
+        }
+    }
+
+    /// Sends all waiting proposals to `leader`, in order.
+    fn send_waiting(self: &Arc<Self>, router: &Router, leader: NodeId) -> Vec<DequeuedProposal> {
+        let mut state = self.lock();
+        if state.leader != Some(leader) || state.in_flight == 0 {
+            state.round += 1;
+            state.leader = Some(leader);
+            state.in_flight = 0;
+        }
+        state.draining = false;
+        let waiting = std::mem::take(&mut state.waiting);
+        state.in_flight += waiting.len();
+        let round = state.round;
+        if !waiting.is_empty() {
+            self.start_watcher(router, &mut state);
+        }
+        let dequeued = waiting.into_iter().map(|(number, waiting)| {
+            router.leave_waiting();
+            let QueuedProposal { request, responder: answer } = waiting;
+            let receiver = self.submit(router, leader, &request);
+            DequeuedProposal {
+                position: PipelinePosition { number, round },
+                leader,
+                request,
+                responder: answer,
+                receiver,
+            }
+        });
+        dequeued.collect()
+    }
+}
+
+/// Waits for the responses to dequeued proposals, and forwards them to their callers.
+async fn drive(pipeline: Arc<Pipeline>, router: Router, dequeued: Vec<DequeuedProposal>) {
+    let shard = pipeline.shard;
+    let mut in_flight: FuturesUnordered<_> = dequeued
+        .into_iter()
+        .map(|dequeued| async move {
+            let DequeuedProposal { position, leader, request, responder: answer, receiver } =
+                dequeued;
+            let outcome = match receiver {
+                Ok(mut receiver) => poll_fn(|context| receiver.poll(shard, context)).await,
+                Err(error) => Err(error),
+            };
+            (position, leader, request, answer, outcome)
+        })
+        .collect();
+    while let Some((position, leader, mut request, answer, outcome)) = in_flight.next().await {
+        if request.should_retry(&outcome) {
+            if let Err(error) = outcome {
+                router.record_rejection(shard, leader, &error);
+            }
+            pipeline.requeue(&router, position, leader, request, answer);
+        } else {
+            // The caller may have dropped the receiver.
+            let _ = answer.send(request.final_result(shard, outcome));
+            pipeline.completed(position);
+        }
+    }
+}
+
+impl Router {
+    fn enter_waiting(&self, limit: usize) -> bool {
+        use std::sync::atomic::Ordering::AcqRel;
+        let before = self.0.waiting.fetch_add(1, AcqRel);
+        if before >= limit {
+            self.0.waiting.fetch_sub(1, AcqRel);
+            return false;
+        }
+        true
+    }
+
+    fn leave_waiting(&self) {
+        self.0.waiting.fetch_sub(1, std::sync::atomic::Ordering::AcqRel);
+    }
+
+    fn known_link(&self, node: NodeId) -> Option<Arc<super::Link>> {
+        self.0.links.lock().expect("nothing panics under this lock").get(&node).cloned()
+    }
+}

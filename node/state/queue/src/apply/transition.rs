@@ -1,0 +1,263 @@
+//! Message transitions: settling, dropping, dead-lettering and requeueing after a lease.
+//!
+//! Most functions take a detached message: one that was removed from its rows and indexes.
+
+use kontiki_storage::Error;
+use kontiki_storage::id::Offset;
+use kontiki_storage::key::queue as keys;
+
+use super::QueueUpdate;
+use super::expiry::ExpiryCause;
+use super::settle::{DeliveryEnd, Failure};
+use crate::delivery::{DeliveryRow, DeliveryState};
+use crate::history::FailureHistory;
+use crate::message::{Location, MessageRow, OutboxRow};
+use crate::mutant::{self, Mutant};
+use crate::search::{self, Detached};
+use crate::settings::UNLIMITED;
+use crate::{AttemptCounter, Retry, Transfer, batches};
+use crate::{fair, fifo};
+
+impl QueueUpdate<'_> {
+    /// Settles a detached message and releases its bytes.
+    pub(super) fn settle(&mut self, next: &Detached) -> Result<(), Error> {
+        self.release_bytes(next)?;
+        self.settle_moved(next)
+    }
+
+    /// Settles a message whose bytes are already released, such as one from the outbox (the
+    /// messages in transit to other queues).
+    pub(super) fn settle_moved(&mut self, next: &Detached) -> Result<(), Error> {
+        let offset = next.offset;
+        if next.message.history {
+            self.ctx.delete(keys::history(self.ctx.space, self.ctx.id, offset));
+        }
+        self.settle_in_batch(next.base.unwrap_or(offset), 1)?;
+        self.queue.state.unsettled -= 1;
+        if offset >= self.queue.state.cursor {
+            let row = MessageRow { message: crate::Message::plain(), location: Location::Settled };
+            search::insert_row(self.queue, &mut self.ctx, offset, &row);
+        }
+        Ok(())
+    }
+
+    /// Transfers a detached message to another queue, or drops it if there is no target.
+    pub(super) fn dispose(&mut self, next: Detached, transfer: Transfer) -> Result<(), Error> {
+        let exhausted = matches!(transfer, Transfer::AttemptsExhausted);
+        let moves = transfer.explicit_target().is_some()
+            || self.settings.has_dead_letter() && !(exhausted && mutant::is(Mutant::DropExhausted));
+        if moves {
+            self.release_bytes(&next)?;
+            self.push_to_outbox(next, transfer);
+            self.unblock(next.message.group)
+        } else {
+            self.discard(next)
+        }
+    }
+
+    /// Drops a detached message.
+    pub(super) fn discard(&mut self, next: Detached) -> Result<(), Error> {
+        self.settle(&next)?;
+        self.queue.state.totals.dropped += 1;
+        self.unblock(next.message.group)
+    }
+
+    /// Expires a detached message. If retention ended before its time to live, the message is
+    /// dropped rather than dead-lettered.
+    pub(super) fn expire(&mut self, mut next: Detached) -> Result<(), Error> {
+        let retention_ms = self.settings.retention_ms;
+        if !self.ctx.is_legacy() {
+            let retained = retention_ms != UNLIMITED;
+            let cause = if retained { self.expiry_cause(&mut next, None)? } else { None };
+            return self.expire_by(next, cause.unwrap_or(ExpiryCause::TimeToLive));
+        }
+        if retention_ms != UNLIMITED {
+            let batch = batches::containing(&mut self.ctx, next.offset)?;
+            next.base = Some(batch.base_offset);
+            let stored_ms = batch.row.append_time;
+            let retention_end_ms = stored_ms.saturating_add(retention_ms);
+            let queue_ttl_end_ms = match self.settings.time_to_live_ms {
+                UNLIMITED => None,
+                time => (next.message.acquired == 0).then_some(stored_ms.saturating_add(time)),
+            };
+            let own_ms = next.message.expires_ms.into_iter().chain(queue_ttl_end_ms).min();
+            let now_ms = self.ctx.stamp.time_ms;
+            if retention_end_ms <= now_ms && own_ms.is_none_or(|own_ms| retention_end_ms <= own_ms)
+            {
+                return self.discard(next);
+            }
+        }
+        self.dispose(next, Transfer::Expired)
+    }
+
+    /// Drops or dead-letters a detached message, depending on which time limit it exceeded.
+    pub(super) fn expire_by(&mut self, next: Detached, cause: ExpiryCause) -> Result<(), Error> {
+        match cause {
+            ExpiryCause::Retention => self.discard(next),
+            ExpiryCause::TimeToLive => self.dispose(next, Transfer::Expired),
+        }
+    }
+
+    /// Resumes a FIFO group after one of its messages was removed.
+    pub(super) fn unblock(&mut self, group: Option<u64>) -> Result<(), Error> {
+        if self.settings.fifo {
+            fifo::unblock(self.queue, &mut self.ctx, group)?;
+        }
+        Ok(())
+    }
+
+    fn push_to_outbox(&mut self, next: Detached, transfer: Transfer) {
+        let sequence = self.queue.state.outbox_next;
+        self.queue.state.outbox_next += 1;
+        let (space, id) = (self.ctx.space, self.ctx.id);
+        let since_ms = self.ctx.stamp.time_ms;
+        let Detached { offset, message, .. } = next;
+        let outgoing = OutboxRow { offset, transfer, message, since_ms };
+        self.ctx.put(keys::outbox(space, id, sequence), outgoing.encode());
+        let row =
+            MessageRow { message, location: Location::Outbox { sequence, extra_targets: None } };
+        search::insert_row(self.queue, &mut self.ctx, offset, &row);
+    }
+
+    /// Detaches an unleased message out of delivery order.
+    pub(super) fn detach(&mut self, offset: Offset, row: &MessageRow) -> Result<Detached, Error> {
+        let group = row.message.group;
+        let was_next = self.queue.resume_points.contains_key(&offset);
+        if was_next && self.settings.fifo {
+            self.queue.clear_resume_point(&mut self.ctx, offset);
+        } else if was_next {
+            self.queue.unskip_group(&mut self.ctx, offset);
+        }
+        search::remove_row(self.queue, &mut self.ctx, offset, row);
+        if was_next && !self.settings.fifo {
+            fair::advance_group(self.queue, &mut self.ctx, group)?;
+        }
+        self.unblock(group)?;
+        Ok(Detached { offset, message: row.message, base: None })
+    }
+
+    /// Detaches a message that is leased or awaiting redelivery.
+    pub(super) fn detach_delivery(&mut self, offset: Offset) -> Result<Detached, Error> {
+        let delivery = self.queue.remove_delivery(offset);
+        let next = Detached { offset, message: delivery.message, base: Some(delivery.base) };
+        match delivery.state {
+            DeliveryState::Leased { .. } => {
+                let size = self.size(&next)?;
+                let state = &mut self.queue.state;
+                state.leased -= 1;
+                state.leased_bytes = state.leased_bytes.saturating_sub(size);
+            }
+            DeliveryState::Returned { .. } => self.queue.state.returned -= 1,
+        }
+        self.ctx.delete(keys::delivery(self.ctx.space, self.ctx.id, offset));
+        Ok(next)
+    }
+
+    /// Requeues, dead-letters or drops a detached message after an unsuccessful delivery.
+    pub(super) fn requeue_or_dispose(
+        &mut self,
+        mut next: Detached,
+        end: DeliveryEnd<'_>,
+        delay_ms: Option<i64>,
+    ) -> Result<(), Error> {
+        let totals = &mut self.queue.state.totals;
+        let failure = match end {
+            DeliveryEnd::Failed(failure) => Some(failure),
+            DeliveryEnd::Released | DeliveryEnd::Undelivered => None,
+        };
+        match failure {
+            Some(_) => totals.failed += 1,
+            None => totals.released += 1,
+        }
+        let legacy = self.ctx.is_legacy();
+        let cause = if legacy { None } else { self.expiry_cause(&mut next, None)? };
+        if legacy && next.offset.0 < self.queue.state.retained_to
+            || cause == Some(ExpiryCause::Retention)
+        {
+            return self.discard(next);
+        }
+        let mut backoff = self.settings.backoff;
+        if let Some(failure) = failure {
+            self.record_failure(&mut next, failure)?;
+            let class = failure.reason.map_or("", |reason| reason.class.as_str());
+            match self.settings.backoff_classes.get(class) {
+                Some(Retry::Backoff(own)) => backoff = *own,
+                Some(Retry::Reject) => return self.dispose(next, Transfer::Rejected),
+                Some(Retry::Never) => return self.dispose(next, Transfer::AttemptsExhausted),
+                None => {}
+            }
+        }
+        if self.is_last_attempt(&next, end) {
+            return self.dispose(next, Transfer::AttemptsExhausted);
+        }
+        let now_ms = self.ctx.stamp.time_ms;
+        let was_offered = self.is_immediate(&next) && !matches!(end, DeliveryEnd::Undelivered);
+        if let Some(cause) = cause.or(was_offered.then_some(ExpiryCause::TimeToLive)) {
+            return self.expire_by(next, cause);
+        }
+        if legacy && next.message.expires_ms.is_some_and(|expires| expires <= now_ms) {
+            return self.expire(next);
+        }
+        if !legacy {
+            self.rewind_expiry_scan(&next);
+        }
+        let failed = failure.is_some();
+        let backoff = || {
+            let seed = next.offset.0 ^ (u64::from(next.message.failed) << 48);
+            backoff.delay_ms(next.message.failed, seed)
+        };
+        let delay_ms = delay_ms.unwrap_or_else(|| if failed { backoff() } else { 0 });
+        let due_ms = (delay_ms > 0).then(|| now_ms.saturating_add(delay_ms));
+        match due_ms {
+            Some(due_ms) if !self.settings.fifo => {
+                let row = MessageRow { message: next.message, location: Location::Due { due_ms } };
+                search::insert_row(self.queue, &mut self.ctx, next.offset, &row);
+            }
+            due_ms => {
+                let base = next.base.expect("a leased message has a base offset");
+                let state = DeliveryState::Returned { due_ms };
+                self.queue.state.returned += 1;
+                let delivery = DeliveryRow { message: next.message, base, state, attempt: None };
+                self.queue.add_delivery(&mut self.ctx, next.offset, delivery);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a message has used all its attempts. This is checked when a delivery ends, so that
+    /// every queued message is deliverable.
+    fn is_last_attempt(&self, next: &Detached, end: DeliveryEnd<'_>) -> bool {
+        let legacy = self.ctx.is_legacy();
+        let (attempts, counts) = match (self.settings.attempts_counted, end) {
+            (AttemptCounter::Acquired, DeliveryEnd::Failed(_)) => (next.message.acquired, true),
+            (AttemptCounter::Acquired, DeliveryEnd::Released) => (next.message.acquired, !legacy),
+            (AttemptCounter::Failed, DeliveryEnd::Failed(_)) => (next.message.failed, true),
+            (AttemptCounter::Failed, DeliveryEnd::Released) | (_, DeliveryEnd::Undelivered) => {
+                (0, false)
+            }
+        };
+        counts && self.settings.attempts_max > 0 && attempts >= self.settings.attempts_max
+    }
+
+    /// Counts a failed delivery. If the queue has a dead-letter target, also records the failure in
+    /// the message's history.
+    pub(super) fn record_failure(
+        &mut self,
+        next: &mut Detached,
+        failure: Failure<'_>,
+    ) -> Result<(), Error> {
+        next.message.failed = next.message.failed.saturating_add(1);
+        if !self.settings.has_dead_letter() {
+            return Ok(());
+        }
+        let key = keys::history(self.ctx.space, self.ctx.id, next.offset);
+        let known = if next.message.history { self.ctx.get(&key)? } else { None };
+        let known =
+            known.map(|row| FailureHistory::decode(self.ctx.space.shard, &row)).transpose()?;
+        let mut history = known.unwrap_or_default();
+        history.record(self.ctx.stamp.time_ms, failure.kind, failure.reason);
+        self.ctx.put(key, history.encode());
+        next.message.history = true;
+        Ok(())
+    }
+}

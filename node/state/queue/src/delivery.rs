@@ -1,0 +1,72 @@
+//! The rows of in-flight messages: those that are leased or awaiting redelivery.
+
+use bytes::Bytes;
+use kontiki_storage::Error;
+use kontiki_storage::id::{Offset, ShardId};
+use minicbor::{Decode, Encode};
+
+use super::Message;
+use crate::codec;
+
+const VERSION: u8 = 1;
+
+/// The state of an in-flight message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub enum DeliveryState {
+    /// Leased to a consumer.
+    #[n(0)]
+    Leased {
+        /// The lease number.
+        #[n(0)]
+        lease: u64,
+        /// Lease expiry, in milliseconds since 1970.
+        #[n(1)]
+        until_ms: i64,
+    },
+    /// Awaiting redelivery.
+    #[n(1)]
+    Returned {
+        /// Earliest redelivery time, in milliseconds since 1970. Set only in a FIFO queue, where
+        /// the message blocks its group until then.
+        #[n(0)]
+        due_ms: Option<i64>,
+    },
+}
+
+/// The row of a message that is leased or awaiting redelivery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub(super) struct DeliveryRow {
+    #[n(0)]
+    pub message: Message,
+    /// The base offset of the message's record batch.
+    #[cbor(n(1), with = "crate::codec::id")]
+    pub base: Offset,
+    #[n(2)]
+    pub state: DeliveryState,
+    /// The id of the receive attempt that leased the message, and the time until which the attempt
+    /// can be retried.
+    #[n(3)]
+    pub attempt: Option<(u64, i64)>,
+}
+
+impl DeliveryRow {
+    /// Returns the time of the next timer: lease expiry, redelivery or message expiry.
+    pub(super) fn deadline_ms(&self) -> Option<i64> {
+        match self.state {
+            DeliveryState::Leased { until_ms, .. } => Some(until_ms),
+            DeliveryState::Returned { due_ms } => match (due_ms, self.message.expires_ms) {
+                (Some(due), Some(expires)) => Some(due.min(expires)),
+                (due, expires) => due.or(expires),
+            },
+        }
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        codec::encode(VERSION, self)
+    }
+
+    pub(super) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
+        codec::decode(VERSION, row)
+            .map_err(|error| Error::corrupt_row(shard, "in-flight message", error.to_string()))
+    }
+}

@@ -1,0 +1,255 @@
+//! Delivery order within FIFO groups: which message is next, and where a group resumes.
+//!
+//! While a group has a message that is leased or awaiting redelivery, its later messages are
+//! delivered only to the consumer that holds all such messages. The cursor skips blocked messages.
+//! Once the group is unblocked, it finds them through its own index rows.
+//!
+//! The cursor stops at a message that is not due yet, because later messages are due later. The
+//! exception is a queue whose delay was shortened: the cursor then skips such messages, and a group
+//! that starts with one resumes when it is due, as a group head ([`Location::GroupHead`]). The number of
+//! heads is unbounded, so they are not held in memory.
+
+use kontiki_storage::Error;
+use kontiki_storage::id::Offset;
+use kontiki_storage::key::queue as keys;
+
+use super::delivery::DeliveryState;
+use super::machine::{Queue, QueueContext};
+use super::message::{Location, MessageRow};
+use super::search::{self, Detached, MessageSearch};
+use crate::mutant::{self, Mutant};
+
+/// Number of released messages that earlier releases examined to find a deliverable one.
+const LEGACY_SCAN_MAX: usize = 1_024;
+
+impl Queue {
+    /// Returns a group's first in-flight message, if it can be redelivered now.
+    fn redeliverable_head(&self, group: u64) -> Option<Offset> {
+        let first = *self.groups.get(&group)?.first()?;
+        self.is_returned(first).then_some(first)
+    }
+
+    fn is_returned(&self, offset: Offset) -> bool {
+        self.deliveries.get(&offset).is_some_and(|held| match held.state {
+            DeliveryState::Returned { due_ms } => due_ms.is_none(),
+            DeliveryState::Leased { .. } => false,
+        })
+    }
+
+    /// Applies a change to a group's in-flight messages and keeps [`Queue::redeliverable_heads`] up to date.
+    pub(super) fn update_group<T>(
+        &mut self,
+        group: Option<u64>,
+        change: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let Some(group) = group else { return change(self) };
+        let before = self.redeliverable_head(group);
+        let changed = change(self);
+        let after = self.redeliverable_head(group);
+        if before != after {
+            if let Some(offset) = before {
+                self.redeliverable_heads.remove(&offset);
+            }
+            self.redeliverable_heads.extend(after);
+        }
+        changed
+    }
+}
+
+impl MessageSearch {
+    /// Returns the first message of a FIFO queue that awaits redelivery and is not blocked by its
+    /// group.
+    pub(super) fn next_fifo_redelivery(
+        &self,
+        queue: &Queue,
+        ctx: &QueueContext<'_>,
+    ) -> Option<(u8, Offset)> {
+        if ctx.is_legacy() {
+            let mut candidates = queue.returned.iter().take(LEGACY_SCAN_MAX);
+            return candidates.find(|(_, offset)| self.is_next_in_group(queue, *offset)).copied();
+        }
+        let first =
+            queue.redeliverable_heads.first().into_iter().chain(self.following.first()).min()?;
+        let held =
+            queue.deliveries.get(first).expect("a message awaiting redelivery has a delivery row");
+        Some((held.message.class, *first))
+    }
+
+    /// Records that a detached message is leased to the current consumer.
+    pub(super) fn record_lease(&mut self, queue: &Queue, next: &Detached) {
+        self.granted.insert(next.offset);
+        self.following.remove(&next.offset);
+        let Some(group) = next.message.group else { return };
+        self.groups.insert(group);
+        let held = queue.groups.get(&group);
+        let later = held.and_then(|held| held.range(next.offset..).next());
+        self.following.extend(later.filter(|offset| queue.is_returned(**offset)));
+    }
+
+    /// Whether the current consumer holds all earlier in-flight messages of this message's group.
+    fn is_next_in_group(&self, queue: &Queue, offset: Offset) -> bool {
+        let group = queue.deliveries.get(&offset).and_then(|held| held.message.group);
+        let Some(offsets) = group.and_then(|group| queue.groups.get(&group)) else { return true };
+        offsets.range(..offset).all(|earlier| self.granted.contains(earlier))
+    }
+
+    /// Whether a group has in-flight messages that the current consumer did not receive.
+    fn is_blocked(&self, queue: &Queue, ctx: &QueueContext<'_>, group: u64) -> bool {
+        let Some(held) = queue.groups.get(&group) else { return false };
+        let is_granted = |offset: &Offset| self.granted.contains(offset);
+        if ctx.is_legacy() {
+            return !held.iter().all(is_granted);
+        }
+        // Checking both ends suffices: other consumers' messages precede this consumer's, and
+        // messages awaiting redelivery follow them.
+        !held.first().is_some_and(is_granted) || !held.last().is_some_and(is_granted)
+    }
+
+    /// Whether the message at the cursor must wait for an earlier message of its group.
+    pub(super) fn must_wait(
+        &self,
+        queue: &mut Queue,
+        ctx: &mut QueueContext<'_>,
+        group: u64,
+    ) -> Result<bool, Error> {
+        if mutant::is(Mutant::GroupsOutOfOrder) {
+            return Ok(false);
+        }
+        if self.is_blocked(queue, ctx, group) || queue.resume_by_group.contains_key(&group) {
+            return Ok(true);
+        }
+        // The current consumer's messages do not block the group, but earlier ones may have been
+        // skipped while another consumer held the group or before they were due.
+        let skipped = queue.groups.contains_key(&group) || queue.state.is_unordered();
+        Ok(skipped && first_of_group(queue, ctx, group)?.is_some())
+    }
+
+    /// Detaches the next message of a group that the current consumer holds, or of an unblocked
+    /// group.
+    pub(super) fn next_unblocked(
+        &mut self,
+        queue: &mut Queue,
+        ctx: &mut QueueContext<'_>,
+    ) -> Result<Option<Detached>, Error> {
+        while let Some(group) = self.groups.first().copied() {
+            if !self.is_blocked(queue, ctx, group)
+                && let Some(offset) = first_of_group(queue, ctx, group)?
+                && let Some(next) = take_in_group(queue, ctx, offset)?
+            {
+                return Ok(Some(next));
+            }
+            self.groups.remove(&group);
+        }
+        let free: Vec<Offset> = queue.resume_points.keys().take(8).copied().collect();
+        for offset in free {
+            if let Some(next) = take_in_group(queue, ctx, offset)? {
+                return Ok(Some(next));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Detaches a FIFO group's message before the cursor, if it is due.
+fn take_in_group(
+    queue: &mut Queue,
+    ctx: &mut QueueContext<'_>,
+    offset: Offset,
+) -> Result<Option<Detached>, Error> {
+    let row = search::read_row(ctx, offset)?;
+    let row = row.ok_or_else(|| ctx.corrupt("message", "a group entry has no message row"))?;
+    if let Location::InOrder { due_ms: Some(due) } = row.location
+        && due > ctx.stamp.time_ms
+    {
+        return Ok(None);
+    }
+    if queue.resume_points.contains_key(&offset) {
+        queue.clear_resume_point(ctx, offset);
+    }
+    search::remove_row(queue, ctx, offset, &row);
+    Ok(Some(Detached { offset, message: row.message, base: None }))
+}
+
+/// Returns a group's oldest queued message before the cursor.
+pub(super) fn first_of_group(
+    queue: &mut Queue,
+    ctx: &mut QueueContext<'_>,
+    group: u64,
+) -> Result<Option<Offset>, Error> {
+    // Every group entry has a message row, so there are no entries.
+    if queue.state.message_rows == 0 {
+        return Ok(None);
+    }
+    let (mut from, below) = (queue.bounds.group(group), queue.state.cursor);
+    if from == Offset(0) && queue.bounds.has_evicted_groups {
+        let first_mark = queue.scan_message_rows(ctx, from..below, 1)?.pop();
+        from = first_mark.map_or(below, |(offset, _)| offset);
+    }
+    let row = ctx.first(keys::in_group(ctx.space, ctx.id, group, from..below))?;
+    let first = row.and_then(|(row_key, _)| keys::offset_of(&row_key));
+    queue.bounds.advance_group(group, first.unwrap_or(from.max(below)));
+    Ok(first)
+}
+
+/// Resumes a FIFO group after a message was removed, unless others of the group are in flight.
+pub(super) fn unblock(
+    queue: &mut Queue,
+    ctx: &mut QueueContext<'_>,
+    group: Option<u64>,
+) -> Result<(), Error> {
+    let Some(group) = group else { return Ok(()) };
+    if queue.groups.contains_key(&group) || queue.resume_by_group.contains_key(&group) {
+        return Ok(());
+    }
+    if let Some(offset) = first_of_group(queue, ctx, group)? {
+        if ctx.is_legacy() || !queue.state.is_unordered() {
+            queue.set_resume_point(ctx, group, offset);
+        } else {
+            let row = search::read_row(ctx, offset)?;
+            let row =
+                row.ok_or_else(|| ctx.corrupt("message", "a group entry has no message row"))?;
+            promote_to_head(queue, ctx, offset, row);
+        }
+    }
+    Ok(())
+}
+
+/// Makes a group's first message, which the cursor has passed, the group head if it is due.
+fn promote_to_head(queue: &mut Queue, ctx: &mut QueueContext<'_>, offset: Offset, row: MessageRow) {
+    match row.location {
+        Location::InOrder { due_ms } if due_ms.is_none_or(|due| due <= ctx.stamp.time_ms) => {
+            search::remove_row(queue, ctx, offset, &row);
+            search::insert_row(
+                queue,
+                ctx,
+                offset,
+                &MessageRow { location: Location::GroupHead, ..row },
+            );
+        }
+        // The message is not due yet, or is already the head.
+        Location::InOrder { .. }
+        | Location::GroupHead
+        | Location::Due { .. }
+        | Location::Ready
+        | Location::Settled
+        | Location::Outbox { .. } => {}
+    }
+}
+
+/// Marks a message of a FIFO queue as due. It keeps its position, and its group may resume there.
+pub(super) fn make_due(
+    queue: &mut Queue,
+    ctx: &mut QueueContext<'_>,
+    offset: Offset,
+    row: MessageRow,
+) -> Result<(), Error> {
+    let row = MessageRow { location: Location::InOrder { due_ms: None }, ..row };
+    search::insert_row(queue, ctx, offset, &row);
+    let Some(group) = row.message.group else { return Ok(()) };
+    let skipped = !ctx.is_legacy() && offset < queue.state.cursor;
+    let free = !queue.groups.contains_key(&group) && !queue.resume_by_group.contains_key(&group);
+    if skipped && free && first_of_group(queue, ctx, group)? == Some(offset) {
+        promote_to_head(queue, ctx, offset, row);
+    }
+    Ok(())
+}

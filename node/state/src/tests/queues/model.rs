@@ -1,0 +1,550 @@
+//! Property test: applies arbitrary command sequences to a queue and checks it against a model that
+//! tracks every message.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kontiki_storage::id::{Offset, PartitionId};
+use proptest::prelude::*;
+
+use super::reason;
+use super::{Fixture, QUEUE, batch_of};
+use crate::Rejection;
+use crate::catalog::FeatureLevel;
+use crate::queue::read::{self, MessageState};
+use crate::queue::{
+    Action, Attributes, Backoff, Command, Counts, Grant, LengthCounted, Overflow, Park,
+    ParkedRange, PriorityOrder, PurgeScope, QueueSettings, RedriveMove, RedriveProgress,
+    RedriveSpec, RedriveStep, Reply, Retry, SettleOutcome,
+};
+use crate::settings::UNLIMITED;
+
+#[derive(Debug, Clone)]
+enum Step {
+    Send(Vec<(u8, i64, i64, u64, u8)>),
+    Receive(Vec<u32>),
+    Settle(usize, Action, Option<&'static str>),
+    Alter { dead_letter: bool, fair: bool, weighted: bool, ttl_ms: i64, delay_ms: i64 },
+    AdvanceTime(i64),
+    Purge(u32),
+    Divert(Vec<u64>),
+    StartRedrive(u64),
+    ContinueRedrive(u64),
+    Cancel,
+    Spill(u32),
+    Park { count: u64, both: bool },
+}
+
+/// Target queues that accept no messages.
+const FULL: [PartitionId; 2] = [PartitionId(8), PartitionId(9)];
+
+fn action() -> impl Strategy<Value = Action> {
+    let delay = prop_oneof![Just(None), (0..300_i64).prop_map(Some)];
+    prop_oneof![
+        6 => Just(Action::Acknowledge),
+        3 => (delay, any::<bool>())
+            .prop_map(|(delay_ms, failed)| Action::Release { delay_ms, failed }),
+        1 => Just(Action::Reject),
+        1 => (1..500_i64).prop_map(|lease_ms| Action::Extend { lease_ms }),
+        1 => Just(Action::Return),
+        1 => Just(Action::Delete),
+    ]
+}
+
+fn class() -> impl Strategy<Value = Option<&'static str>> {
+    let existing = ["slow", "poison", "last", "unknown"].map(Some);
+    prop_oneof![3 => Just(None), 2 => prop::sample::select(existing.to_vec())]
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let message = (0..4_u8, 0..3_i64, 0..4_i64, 0..3_u64, 0..6_u8);
+    prop_oneof![
+        6 => prop::collection::vec(message, 1..5).prop_map(Step::Send),
+        6 => prop::collection::vec(1..4_u32, 1..4).prop_map(Step::Receive),
+        8 => (0..8_usize, action(), class())
+            .prop_map(|(back, action, class)| Step::Settle(back, action, class)),
+        1 => (any::<(bool, bool, bool)>(), prop_oneof![Just(-1), 200..600_i64], 0..3_i64)
+            .prop_map(|((dead_letter, fair, weighted), ttl_ms, delay)| {
+                Step::Alter { dead_letter, fair, weighted, ttl_ms, delay_ms: delay * 60 }
+            }),
+        4 => (1..250_i64).prop_map(Step::AdvanceTime),
+        1 => (1..5_u32).prop_map(Step::Purge),
+        1 => prop::collection::vec(0..30_u64, 1..4).prop_map(Step::Divert),
+        1 => (0..4_u64).prop_map(Step::StartRedrive),
+        2 => (1..5_u64).prop_map(Step::ContinueRedrive),
+        1 => Just(Step::Cancel),
+        1 => (1..3_u32).prop_map(Step::Spill),
+        1 => (1..4_u64, any::<bool>()).prop_map(|(count, both)| Step::Park { count, both }),
+    ]
+}
+
+fn settings() -> impl Strategy<Value = QueueSettings> {
+    let limits =
+        (prop_oneof![Just(-1), 3..8_i64], prop_oneof![4 => Just(-1), 1 => Just(350)], 0..3_u8);
+    let spans =
+        (prop_oneof![Just(-1), 200..600_i64], prop_oneof![2 => Just(-1), 1 => 200..600_i64]);
+    let shares = any::<(bool, bool, bool, bool)>();
+    (any::<bool>(), 0..4_u8, limits, spans, 0..3_u32, 0..2_i64, shares).prop_map(
+        |(
+            fifo,
+            priority_max,
+            (length_max, bytes_max, overflow),
+            spans,
+            attempts_max,
+            delay,
+            shares,
+        )| {
+            let (ttl, retention_ms) = spans;
+            let slow = Backoff { base_ms: 100, ..Backoff::default() };
+            let classes =
+                [("slow", Retry::Backoff(slow)), ("poison", Retry::Reject), ("last", Retry::Never)];
+            QueueSettings {
+                retention_ms,
+                purge_scope: if shares.2 { PurgeScope::All } else { PurgeScope::Waiting },
+                length_counted: if shares.3 { LengthCounted::Waiting } else { LengthCounted::All },
+                fair_groups: shares.0 && !fifo,
+                priority_order: order(shares.1),
+                backoff_classes: classes.map(|(name, retry)| (name.to_owned(), retry)).into(),
+                fifo,
+                priority_max: if fifo { 0 } else { priority_max },
+                lease_ms: 400,
+                delay_ms: delay * 50,
+                length_max,
+                bytes_max,
+                overflow: match overflow {
+                    0 => Overflow::Reject,
+                    1 => Overflow::DropHead,
+                    _ => Overflow::DeadLetterHead,
+                },
+                time_to_live_ms: ttl,
+                attempts_max: attempts_max * 2,
+                deduplication_window_ms: 300,
+                backoff: Backoff { base_ms: 20, jitter_milli: 300, ..Backoff::default() },
+                dead_letter: Some("dead".to_owned()),
+                in_flight_max: 6,
+                ..QueueSettings::default()
+            }
+        },
+    )
+}
+
+fn order(weighted: bool) -> PriorityOrder {
+    if weighted { PriorityOrder::Weighted } else { PriorityOrder::Strict }
+}
+
+/// The queue state as clients observe it.
+#[derive(Default)]
+struct Model {
+    /// The current queue settings.
+    settings: QueueSettings,
+    /// The earliest delivery time and the group of every stored message.
+    sent: BTreeMap<Offset, (i64, Option<u64>)>,
+    /// The time at which each message was stored.
+    stored: BTreeMap<Offset, i64>,
+    settled: BTreeSet<Offset>,
+    /// The currently valid leases.
+    leases: BTreeMap<Offset, Grant>,
+    /// All leases ever granted.
+    grants: Vec<Grant>,
+    counted: BTreeMap<Offset, u32>,
+    /// The newest message of each group that was ever delivered.
+    newest: BTreeMap<Option<u64>, Offset>,
+    /// The ID and position of the most recently started redrive.
+    redrive: Option<(u64, u64)>,
+}
+
+impl Model {
+    fn record_grants(&mut self, now_ms: i64, grants: &[Grant]) {
+        let settings = &self.settings;
+        let fifo = settings.fifo;
+        for grant in grants {
+            let age_ms = now_ms - self.stored[&grant.offset];
+            for limit in [settings.retention_ms, settings.time_to_live_ms] {
+                assert!(limit < 0 || age_ms < limit, "{grant:?} is {age_ms} ms old");
+            }
+            let (not_before, group) = self.sent[&grant.offset];
+            assert!(
+                now_ms >= not_before,
+                "{grant:?} was delivered at {now_ms}, before {not_before}"
+            );
+            assert!(!self.settled.contains(&grant.offset), "{grant:?} was settled");
+            let existing = self.leases.get(&grant.offset);
+            let free = existing.is_none_or(|existing| existing.until_ms <= now_ms);
+            assert!(free, "{grant:?} is leased: {existing:?}");
+            let count = self.counted.entry(grant.offset).or_default();
+            *count += 1;
+            assert_eq!(*count, grant.acquired, "attempts are miscounted");
+            if fifo {
+                let newest = self.newest.entry(group).or_insert(grant.offset);
+                // Redeliveries are exempt from this order check.
+                if self.grants.iter().all(|existing| existing.offset != grant.offset) {
+                    assert!(*newest <= grant.offset, "{grant:?} after {newest} of its group");
+                    *newest = grant.offset;
+                }
+                let earlier = self.leases.iter().find(|(offset, lease)| {
+                    **offset < grant.offset
+                        && self.sent[*offset].1 == group
+                        && lease.until_ms > now_ms
+                        && !grants.iter().any(|own| own.offset == **offset)
+                });
+                assert_eq!(earlier, None, "{grant:?} before an earlier message of its group");
+            }
+            self.leases.insert(grant.offset, *grant);
+            self.grants.push(*grant);
+        }
+    }
+}
+
+fn run(settings: &QueueSettings, steps: &[Step], sized: bool, reload: bool) -> (Vec<Grant>, u64) {
+    let mut fixture = (if sized { Fixture::new } else { Fixture::by_batches })(settings.clone());
+    fixture.create(PartitionId(8), QueueSettings::default());
+    fixture.reload = reload;
+    let mut model = Model { settings: settings.clone(), ..Model::default() };
+    for step in steps {
+        apply_step(&mut fixture, &mut model, step);
+        check(&mut fixture, &model);
+        let state = fixture.state();
+        let partition = fixture.shard.machine.partitions().unwrap().get(QUEUE).unwrap();
+        let bytes = i64::try_from(if sized { state.bytes } else { partition.bytes }).unwrap();
+        let fits = settings.bytes_max == UNLIMITED || bytes <= settings.bytes_max;
+        assert!(fits || !sized && state.moving() > 0, "{bytes} bytes exceed bytes_max");
+        let length = i64::try_from(state.unsettled - state.moving()).unwrap();
+        // Leased messages that are not counted may be requeued and then exceed the limit.
+        let counts_all = settings.length_counted == LengthCounted::All;
+        let beyond = if counts_all { 0 } else { i64::from(settings.in_flight_max) };
+        let fits = settings.length_max == UNLIMITED || length <= settings.length_max + beyond;
+        assert!(fits, "the length exceeds length_max: {state:?}");
+    }
+    drain(&mut fixture, &mut model);
+    (model.grants, fixture.shard.hash())
+}
+
+fn apply_step(fixture: &mut Fixture, model: &mut Model, step: &Step) {
+    let settings = &model.settings.clone();
+    match step {
+        Step::Send(messages) => {
+            let now = fixture.now();
+            let attributes = messages.iter().zip(0..).map(|(message, number)| {
+                let (priority, delay, expiry, group, id) = *message;
+                let delayed = delay > 0 && !settings.fifo;
+                Attributes {
+                    number,
+                    priority,
+                    deliver_at_ms: delayed.then_some(now + delay * 60),
+                    time_to_live_ms: (expiry == 1 && delay == 0 && settings.delay_ms == 0)
+                        .then_some(0),
+                    expires_at_ms: (expiry > 1).then_some(now + expiry * 150),
+                    group: Some(group),
+                    deduplication: (id < 2).then_some([id; 16]),
+                    ..Attributes::default()
+                }
+            });
+            let attributes: Vec<Attributes> = attributes.collect();
+            let count = u32::try_from(messages.len()).unwrap();
+            let sent = match fixture.send_to(QUEUE, count, attributes.clone()) {
+                Ok(sent) => sent,
+                Err(rejection) => return check_rejection(fixture, settings, &rejection),
+            };
+            for own in attributes {
+                let is_new = sent.duplicates.iter().all(|(number, _)| *number != own.number);
+                if is_new {
+                    let at = Offset(sent.base_offset.0 + u64::from(own.number));
+                    let due = own.deliver_at_ms.unwrap_or(now + settings.delay_ms);
+                    model.stored.insert(at, now);
+                    let existing = model.sent.insert(at, (due, own.group));
+                    assert_eq!(existing, None, "an offset was assigned twice");
+                }
+            }
+        }
+        Step::Receive(wanted) => {
+            let now = fixture.now();
+            for grants in fixture.receive_many(wanted) {
+                model.record_grants(now, &grants);
+            }
+        }
+        Step::Alter { dead_letter, fair, weighted, ttl_ms, delay_ms } => {
+            let none = settings.overflow != Overflow::DeadLetterHead && !dead_letter;
+            model.settings = QueueSettings {
+                time_to_live_ms: *ttl_ms,
+                delay_ms: *delay_ms,
+                dead_letter: (!none).then(|| "dead".to_owned()),
+                fair_groups: *fair && !settings.fifo,
+                priority_order: order(*weighted),
+                ..settings.clone()
+            };
+            fixture.alter(model.settings.clone());
+            while fixture.tick() {}
+            let now = fixture.now();
+            model.leases.retain(|_, grant| grant.until_ms > now);
+        }
+        Step::Settle(back, action, class) => {
+            let newest = model.grants.len().saturating_sub(1 + back);
+            let Some(grant) = model.grants.get(newest).copied() else { return };
+            let valid = model.leases.get(&grant.offset).is_some_and(|l| l.lease == grant.lease);
+            let failed = match action {
+                Action::Release { failed, .. } => *failed,
+                Action::Reject => true,
+                Action::Acknowledge
+                | Action::Extend { .. }
+                | Action::Return
+                | Action::Delete
+                | Action::Withdraw => false,
+            };
+            let report = class.filter(|_| failed).map(|class| reason(class, "it broke"));
+            let before = fixture.state().totals.acknowledged;
+            let settled = fixture.settle_with(&grant, *action, report.into_iter().collect());
+            match settled.unwrap() {
+                SettleOutcome::Done if *action == Action::Delete && !settings.fifo => {
+                    model.leases.remove(&grant.offset);
+                    if fixture.state().totals.acknowledged > before {
+                        assert!(model.settled.insert(grant.offset));
+                    }
+                }
+                SettleOutcome::LeaseEnded => {}
+                SettleOutcome::Extended { until_ms } => {
+                    assert!(valid);
+                    model.leases.get_mut(&grant.offset).unwrap().until_ms = until_ms;
+                }
+                SettleOutcome::Done => {
+                    assert!(valid, "{grant:?} was settled under an invalid lease");
+                    model.leases.remove(&grant.offset);
+                    if matches!(action, Action::Acknowledge | Action::Delete) {
+                        assert!(model.settled.insert(grant.offset));
+                    }
+                    if *action == Action::Return {
+                        *model.counted.get_mut(&grant.offset).unwrap() -= 1;
+                    }
+                }
+            }
+        }
+        Step::AdvanceTime(milliseconds) => {
+            fixture.advance(*milliseconds);
+            tick(fixture);
+            let now = fixture.now();
+            model.leases.retain(|_, grant| grant.until_ms > now);
+        }
+        Step::Purge(limit) => {
+            let purge = Command::Purge { queue: QUEUE, before: Offset(20), limit: *limit };
+            let mut reply = fixture.apply(purge.clone(), &[]).unwrap();
+            if settings.purge_scope == PurgeScope::All {
+                while matches!(reply, Reply::Purged { more: true, .. }) {
+                    reply = fixture.apply(purge.clone(), &[]).unwrap();
+                }
+                model.leases.retain(|offset, _| *offset >= Offset(20));
+            }
+        }
+        Step::Divert(offsets) => {
+            let offsets = offsets.iter().copied().map(Offset).collect();
+            let target = "other".to_owned();
+            fixture.apply(Command::Divert { queue: QUEUE, offsets, target }, &[]).unwrap();
+        }
+        Step::StartRedrive(max) => {
+            let spec = RedriveSpec { max: *max, ..RedriveSpec::default() };
+            // Rejected if a redrive is already running.
+            let started = fixture.apply(Command::StartRedrive { queue: QUEUE, spec }, &[]);
+            if let Ok(Reply::Redriving { redrive, .. }) = started {
+                model.redrive = Some((redrive, 0));
+            }
+        }
+        Step::ContinueRedrive(count) => {
+            let Some((redrive, from)) = model.redrive else { return };
+            let to = from + count;
+            let offsets = (from..to).map(Offset).collect();
+            let moves = vec![RedriveMove { target: "other".to_owned(), offsets }];
+            let counted = RedriveProgress { examined: *count, ..RedriveProgress::default() };
+            let (from, failure) = (Offset(from), None);
+            let step = RedriveStep { redrive, from, to: Offset(to), counted, moves, failure };
+            let before = fixture.state().moving();
+            let command = Command::ContinueRedrive { queue: QUEUE, step };
+            let reply = fixture.apply(command.clone(), &[]).unwrap();
+            let after = fixture.state().moving();
+            assert!(after - before <= *count);
+            assert_eq!(fixture.apply(command, &[]), Ok(reply), "a step counted twice");
+            assert_eq!(fixture.state().moving(), after, "a step was applied twice");
+            model.redrive = Some((redrive, to));
+        }
+        Step::Spill(count) => {
+            let end =
+                fixture.shard.machine.partitions().unwrap().get(QUEUE).unwrap().log_end_offset;
+            let (header, attributes) = (super::header(*count, fixture.now()), Vec::new());
+            let spill = batch_of(header, attributes);
+            let payload = super::PayloadRef::Inline(vec![b'x'; 100].into());
+            fixture.apply(Command::Spill(spill), &[payload]).unwrap();
+            let never = |number| (Offset(end.0 + u64::from(number)), (i64::MAX, None));
+            model.sent.extend((0..*count).map(never));
+        }
+        Step::Cancel => {
+            let Some((redrive, _)) = model.redrive else { return };
+            fixture.apply(Command::CancelRedrive { queue: QUEUE, redrive }, &[]).unwrap();
+        }
+        Step::Park { count, both } => {
+            let first = fixture.state().outbox_first;
+            let targets = if *both { FULL.to_vec() } else { vec![FULL[0]] };
+            let (from, through, shared) = (None, first + count - 1, None);
+            let park = Park { queue: QUEUE, from, first, through, targets, shared };
+            fixture.apply(Command::Park(park), &[]).unwrap();
+        }
+    }
+}
+
+/// Checks that the queue was entitled to reject a send.
+fn check_rejection(fixture: &mut Fixture, settings: &QueueSettings, rejection: &Rejection) {
+    let state = fixture.state();
+    let leased = i64::try_from(state.leased).unwrap();
+    let all_leased = match rejection.code() {
+        152 => leased >= settings.length_max,
+        153 if fixture.shard.machine.partitions().unwrap().level()
+            >= FeatureLevel::MESSAGE_LIMITS =>
+        {
+            i64::try_from(state.leased_bytes).unwrap() + 100 > settings.bytes_max
+        }
+        153 => {
+            // Each batch has 100 bytes; a batch with a leased message cannot be dropped.
+            let stays = batches_with_leases(fixture);
+            100 * (stays + 1) > settings.bytes_max
+        }
+        _ => panic!("{rejection}"),
+    };
+    let expected = settings.overflow == Overflow::Reject || all_leased;
+    assert!(expected, "the queue could have freed capacity: {rejection}, {state:?}");
+}
+
+fn batches_with_leases(fixture: &mut Fixture) -> i64 {
+    fixture.shard.write();
+    let (rows, space) = (&fixture.shard.rows, fixture.shard.space);
+    let lease = |offset| read::lease(rows, space, QUEUE, Offset(offset)).unwrap();
+    let batches = read::batches(rows, space, QUEUE, Offset(0), 1_000).unwrap();
+    let leased = batches.iter().filter(|batch| {
+        (batch.base_offset.0..batch.next_offset().0).any(|offset| lease(offset).is_some())
+    });
+    i64::try_from(leased.count()).unwrap()
+}
+
+/// Ticks until no due work remains.
+fn tick(fixture: &mut Fixture) {
+    for _ in 0..1_000 {
+        if !fixture.tick() {
+            return;
+        }
+    }
+    panic!("ticks do not terminate: {:?}", fixture.state());
+}
+
+fn check(fixture: &mut Fixture, model: &Model) {
+    let state = fixture.state();
+    let counts = state.counts();
+    if fixture.reload {
+        // Counting writes the batch, which a run without reloads must avoid.
+        assert_eq!(counts, count_states(fixture), "the counters differ from the message states");
+    }
+    assert_eq!(counts.leased, model.leases.len() as u64, "leases are miscounted");
+    let totals = state.totals;
+    let removed = totals.acknowledged + totals.dropped + totals.moved + totals.purged;
+    assert_eq!(
+        totals.enqueued,
+        state.unsettled + removed,
+        "messages are lost or duplicated: {state:?}"
+    );
+    assert_eq!(totals.acknowledged, model.settled.len() as u64);
+    assert_eq!(totals.enqueued, model.sent.len() as u64);
+}
+
+/// Counts the messages in each state by reading every message.
+fn count_states(fixture: &mut Fixture) -> Counts {
+    let (state, space) = (fixture.state(), fixture.shard.space);
+    fixture.shard.write();
+    let rows = &fixture.shard.rows;
+    let mut counts = Counts::default();
+    for batch in read::batches(rows, space, QUEUE, Offset(0), 1_000).unwrap() {
+        for offset in (batch.base_offset.0..batch.next_offset().0).map(Offset) {
+            match read::message_state(rows, space, QUEUE, &state, offset).unwrap() {
+                None => {}
+                Some((MessageState::Available, _)) => counts.available += 1,
+                Some((MessageState::Leased(_), _)) => counts.leased += 1,
+                Some((MessageState::Scheduled(_), _)) => counts.scheduled += 1,
+                Some((MessageState::Moving, _)) => counts.moving += 1,
+            }
+        }
+    }
+    counts
+}
+
+/// Receives and acknowledges all remaining messages, then checks that the queue is empty.
+fn drain(fixture: &mut Fixture, model: &mut Model) {
+    let settings = model.settings.clone();
+    for _ in 0..1_000 {
+        fixture.advance(100_000);
+        tick(fixture);
+        model.leases.clear();
+        if settings.time_to_live_ms != UNLIMITED || settings.retention_ms != UNLIMITED {
+            let state = fixture.state();
+            assert_eq!(state.unsettled, state.moving(), "expired messages remain");
+        }
+        let grants = fixture.receive(6);
+        model.record_grants(fixture.now(), &grants);
+        for grant in grants {
+            assert_eq!(fixture.settle(&grant, Action::Acknowledge), SettleOutcome::Done);
+            model.settled.insert(grant.offset);
+            model.leases.remove(&grant.offset);
+        }
+        let state = fixture.state();
+        if state.unsettled == state.moving() {
+            break;
+        }
+    }
+    for target in [None, Some(FULL[0]), Some(FULL[1])] {
+        let parked = target.map(|target| ParkedRange { target, first: 0 });
+        let (through, dropped) = (u64::MAX - 1, None);
+        let transferred = Command::Transferred { queue: QUEUE, through, dropped, parked };
+        let reply = fixture.apply(transferred, &[]).unwrap();
+        assert!(matches!(reply, Reply::Transferred { .. }), "{reply:?}");
+    }
+    // Moves the cursor past the last settled messages.
+    assert_eq!(fixture.offsets(1), [0; 0]);
+    let state = fixture.state();
+    assert_eq!((state.unsettled, fixture.batches()), (0, 0), "{state:?}");
+    assert_eq!((state.leased, state.returned, state.scheduled), (0, 0, 0), "{state:?}");
+    assert_eq!(state.delayed, 0, "{state:?}");
+    assert_eq!((state.message_rows, state.ready.len()), (0, 0), "{state:?}");
+    assert_eq!((state.bytes, state.leased_bytes), (0, 0), "{state:?}");
+    assert_eq!(state.skipped_groups, 0, "{state:?}");
+    fixture.shard.write();
+    let of_kind = |(key, _): &(Bytes, Bytes)| matches!(key[8], 34..=39 | 45 | 47);
+    let remaining: Vec<_> = fixture.shard.rows.all().into_iter().filter(of_kind).collect();
+    assert_eq!(remaining, [], "rows without a message");
+    check(fixture, model);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(256))]
+
+    #[test]
+    fn invariants_hold_for_any_command_sequence(
+        settings in settings(),
+        steps in prop::collection::vec(step(), 1..60),
+        sized in any::<bool>(),
+    ) {
+        let late = run(&settings, &steps, sized, false);
+        let reload = run(&settings, &steps, sized, true);
+        prop_assert_eq!(late, reload, "the outcome differs when reloading after each command");
+    }
+
+    #[test]
+    fn a_queue_can_be_deleted_in_any_state(
+        settings in settings(),
+        steps in prop::collection::vec(step(), 1..30),
+        limit in 1..4_u32,
+    ) {
+        let mut fixture = Fixture::new(settings.clone());
+        let mut model = Model { settings, ..Model::default() };
+        for step in &steps {
+            apply_step(&mut fixture, &mut model, step);
+        }
+        for _ in 0..=fixture.batches() {
+            let delete = crate::partition::Command::DeletePartition { partition: QUEUE, limit };
+            fixture.shard.apply(delete, &[]).unwrap();
+            fixture.shard.reload();
+        }
+        prop_assert_eq!(fixture.batches(), 0);
+    }
+}

@@ -1,0 +1,236 @@
+//! Tests of redrive tasks, which move messages to other queues.
+
+use kontiki_storage::id::Offset;
+
+use super::{Fixture, QUEUE};
+use crate::Rejection;
+use crate::queue::{
+    Action, Attributes, Command, QueueSettings, RedriveMove, RedriveProgress, RedriveSpec,
+    RedriveStatus, RedriveStep, RedriveTask, Reply, Transfer, read, redrive_limits,
+};
+
+impl Fixture {
+    fn start(&mut self, spec: RedriveSpec) -> Result<(u64, RedriveStatus), Rejection> {
+        let reply = self.apply(Command::StartRedrive { queue: QUEUE, spec }, &[])?;
+        let Reply::Redriving { redrive, status, .. } = reply else { panic!("{reply:?}") };
+        Ok((redrive, status))
+    }
+
+    fn step(&mut self, step: RedriveStep) -> (RedriveStatus, u64) {
+        let reply = self.apply(Command::StepRedrive { queue: QUEUE, step }, &[]).unwrap();
+        let Reply::Redriving { status, progress, .. } = reply else { panic!("{reply:?}") };
+        (status, progress.moved)
+    }
+
+    fn cancel(&mut self, redrive: u64) -> RedriveStatus {
+        let reply = self.apply(Command::CancelRedrive { queue: QUEUE, redrive }, &[]).unwrap();
+        let Reply::Redriving { status, .. } = reply else { panic!("{reply:?}") };
+        status
+    }
+
+    fn tasks(&mut self) -> Vec<(u64, RedriveTask)> {
+        self.shard.write();
+        read::redrives(&self.shard.rows, self.shard.space, QUEUE).unwrap()
+    }
+
+    fn task(&mut self) -> RedriveTask {
+        self.tasks().pop().expect("a task was started").1
+    }
+}
+
+/// Returns a step that moves all messages in `from..to`.
+fn step(redrive: u64, from: u64, to: u64) -> RedriveStep {
+    let offsets = (from..to).map(Offset).collect();
+    RedriveStep {
+        redrive,
+        from: Offset(from),
+        to: Offset(to),
+        counted: RedriveProgress { examined: to - from, ..RedriveProgress::default() },
+        moves: vec![RedriveMove { target: "other".to_owned(), offsets }],
+        failure: None,
+    }
+}
+
+fn new_fixture() -> Fixture {
+    let mut fixture = Fixture::new(QueueSettings::default());
+    // Reloading after each command checks that all state is in the rows.
+    fixture.reload = true;
+    fixture
+}
+
+#[test]
+fn a_task_resumes_at_its_position_and_each_step_applies_once() {
+    let mut fixture = new_fixture();
+    fixture.send(4);
+    assert_eq!(fixture.start(RedriveSpec::default()), Ok((1, RedriveStatus::Running)));
+    // Messages sent after the start are not redriven.
+    fixture.send(2);
+    let leased = fixture.receive(1);
+    assert_eq!(fixture.step(step(1, 0, 3)), (RedriveStatus::Running, 2), "a leased one was moved");
+    // A duplicate step, from another leader or from a node that missed the reply.
+    assert_eq!(fixture.step(step(1, 0, 3)), (RedriveStatus::Running, 2));
+    assert_eq!(fixture.step(step(1, 0, 2)), (RedriveStatus::Running, 2));
+    assert_eq!(fixture.task().progress.examined, 3);
+    assert_eq!(fixture.state().counts().moving, 2);
+    let end = fixture.task().end;
+    assert_eq!(fixture.step(step(1, 3, end.0)), (RedriveStatus::Completed, 3));
+    assert_eq!(
+        fixture.step(step(1, 4, 6)),
+        (RedriveStatus::Completed, 3),
+        "a completed task continued"
+    );
+    assert_eq!(fixture.settle(&leased[0], Action::Acknowledge), crate::queue::SettleOutcome::Done);
+    assert_eq!(fixture.state().counts().available, 2);
+    assert_eq!(fixture.shard.machine.queues().unwrap().active_redrive(QUEUE), None);
+}
+
+#[test]
+fn one_task_runs_at_a_time_and_completes_at_once_on_an_empty_queue() {
+    let mut fixture = new_fixture();
+    assert_eq!(fixture.start(RedriveSpec::default()), Ok((1, RedriveStatus::Completed)));
+    fixture.send(1);
+    assert_eq!(fixture.start(RedriveSpec::default()), Ok((2, RedriveStatus::Running)));
+    let rejection = fixture.start(RedriveSpec::default()).unwrap_err();
+    assert_eq!(rejection.code(), 155, "{rejection}");
+    assert!(
+        rejection.to_string().starts_with("redrive 2 of queue 7 is still running"),
+        "{rejection}"
+    );
+    assert_eq!(fixture.cancel(2), RedriveStatus::Cancelling);
+    assert_eq!(fixture.start(RedriveSpec::default()).unwrap_err().code(), 155);
+    assert_eq!(fixture.cancel(2), RedriveStatus::Cancelling);
+    assert_eq!(
+        fixture.step(step(2, 0, 1)),
+        (RedriveStatus::Cancelled, 0),
+        "a canceled task moved a message"
+    );
+    assert_eq!(fixture.cancel(2), RedriveStatus::Cancelled);
+    assert_eq!(fixture.start(RedriveSpec::default()), Ok((3, RedriveStatus::Running)));
+    let unknown = Command::CancelRedrive { queue: QUEUE, redrive: 4 };
+    assert_eq!(fixture.apply(unknown, &[]).unwrap_err().code(), 3);
+}
+
+#[test]
+fn a_task_respects_its_rate_and_message_limit() {
+    let mut fixture = new_fixture();
+    fixture.send(5);
+    let spec = RedriveSpec { per_second: 2, max: 3, ..RedriveSpec::default() };
+    fixture.start(spec).unwrap();
+    let now = fixture.now();
+    assert_eq!(fixture.step(step(1, 0, 1)), (RedriveStatus::Running, 1));
+    assert_eq!(fixture.task().not_before_ms, now + 500);
+    assert_eq!(fixture.step(step(1, 1, 3)), (RedriveStatus::Completed, 3));
+    assert_eq!(fixture.state().counts().available, 2);
+}
+
+#[test]
+fn a_dry_run_counts_and_moves_nothing() {
+    let mut fixture = new_fixture();
+    fixture.send(2);
+    fixture.start(RedriveSpec { dry_run: true, ..RedriveSpec::default() }).unwrap();
+    let counted = RedriveProgress { examined: 2, moved: 1, stranded: 1, filter_errors: 0 };
+    let whole = RedriveStep { counted, ..step(1, 0, 2) };
+    assert_eq!(fixture.step(whole), (RedriveStatus::Completed, 1));
+    assert_eq!(fixture.task().progress, counted);
+    assert_eq!(fixture.state().counts().available, 2);
+}
+
+#[test]
+fn a_failed_task_records_the_reason_and_stops() {
+    let mut fixture = new_fixture();
+    fixture.send(2);
+    fixture.start(RedriveSpec::default()).unwrap();
+    let failure = Some("queue other is gone".to_owned());
+    let failed = RedriveStep { failure: failure.clone(), ..step(1, 0, 0) };
+    assert_eq!(fixture.step(failed), (RedriveStatus::Failed, 0));
+    assert_eq!(fixture.task().failure, failure);
+    assert_eq!(fixture.step(step(1, 0, 2)), (RedriveStatus::Failed, 0));
+    assert_eq!(fixture.start(RedriveSpec::default()), Ok((2, RedriveStatus::Running)));
+}
+
+#[test]
+fn the_last_ten_tasks_and_those_with_pending_header_edits_are_kept() {
+    let mut fixture = new_fixture();
+    for number in 1..=15 {
+        assert_eq!(fixture.start(RedriveSpec::default()), Ok((number, RedriveStatus::Completed)));
+    }
+    let numbers =
+        |fixture: &mut Fixture| fixture.tasks().iter().map(|one| one.0).collect::<Vec<_>>();
+    assert_eq!(numbers(&mut fixture), (6..=15).collect::<Vec<_>>());
+
+    fixture.send(3);
+    let edits = RedriveSpec { remove_headers: vec!["a".to_owned()], ..RedriveSpec::default() };
+    fixture.start(edits.clone()).unwrap();
+    assert_eq!(fixture.step(step(16, 0, 1)).1, 1);
+    fixture.step(RedriveStep { moves: Vec::new(), ..step(16, 1, 3) });
+    let (state, space) = (fixture.state(), fixture.shard.space);
+    fixture.shard.write();
+    let outbox = read::outbox(&fixture.shard.rows, space, QUEUE, &state, 9).unwrap();
+    let transfer = Transfer::Redriven { target: "other".to_owned(), redrive: 16 };
+    assert_eq!(outbox[0].1.transfer, transfer);
+    let mut refused = None;
+    for number in 17..99 {
+        match fixture.start(RedriveSpec { dry_run: true, ..RedriveSpec::default() }) {
+            Ok((assigned, _)) => assert_eq!(assigned, number),
+            Err(rejection) => {
+                refused = Some((number, rejection.to_string()));
+                break;
+            }
+        }
+        fixture.step(RedriveStep { moves: Vec::new(), ..step(number, 0, 3) });
+    }
+    let (number, message) = refused.expect("the task limit is reached");
+    assert_eq!(number, 36);
+    assert!(message.starts_with("redrive 16 of queue 7 is still running"), "{message}");
+    assert_eq!(fixture.tasks().len(), 2 * redrive_limits::FINISHED_MAX);
+    // After the transfer, the task's header edits are no longer needed.
+    fixture
+        .apply(Command::Transferred { queue: QUEUE, through: 0, dropped: None, parked: None }, &[])
+        .unwrap();
+    fixture.start(edits).unwrap();
+    assert_eq!(fixture.tasks().len(), redrive_limits::FINISHED_MAX);
+}
+
+#[test]
+fn task_arguments_are_validated() {
+    let mut fixture = new_fixture();
+    fixture.send(1);
+    let name = |number: usize| format!("h{number}");
+    let many: Vec<String> = (0..=redrive_limits::HEADERS_MAX).map(name).collect();
+    let value = vec![b'x'; redrive_limits::HEADER_BYTES_MAX];
+    let invalid = [
+        (RedriveSpec { target: Some("a\nb".to_owned()), ..RedriveSpec::default() }, 3),
+        (RedriveSpec { remove_headers: many, ..RedriveSpec::default() }, 3),
+        (
+            RedriveSpec {
+                set_headers: vec![("h".to_owned(), value.into())],
+                ..RedriveSpec::default()
+            },
+            3,
+        ),
+    ];
+    for (spec, code) in invalid {
+        assert_eq!(fixture.start(spec).unwrap_err().code(), code);
+    }
+    fixture.start(RedriveSpec::default()).unwrap();
+    let back = Command::StepRedrive { queue: QUEUE, step: step(1, 0, 0) };
+    assert_eq!(fixture.apply(back, &[]).unwrap_err().code(), 3);
+    assert_eq!(fixture.task().status, RedriveStatus::Running);
+}
+
+#[test]
+fn a_redrive_moves_fifo_messages_and_unblocks_their_groups() {
+    let settings = QueueSettings { fifo: true, ..QueueSettings::default() };
+    let mut fixture = Fixture::new(settings);
+    fixture.reload = true;
+    for group in [1, 1, 2] {
+        fixture.send_with(Attributes { group: Some(group), ..Attributes::default() }).unwrap();
+    }
+    fixture.start(RedriveSpec::default()).unwrap();
+    assert_eq!(fixture.step(step(1, 0, 1)), (RedriveStatus::Running, 1));
+    assert_eq!(fixture.offsets(9), [1, 2]);
+    // Deleting the queue deletes its tasks.
+    let delete = crate::partition::Command::DeletePartition { partition: QUEUE, limit: 100 };
+    fixture.shard.apply(delete, &[]).unwrap();
+    assert_eq!(fixture.tasks(), []);
+}

@@ -1,0 +1,44 @@
+//! Tests of a time to live of 0, set on the queue or on the message.
+
+use super::*;
+
+fn fixtures() -> [Fixture; 2] {
+    let mut queue_ttl =
+        Fixture::new(QueueSettings { time_to_live_ms: 0, ..QueueSettings::default() });
+    queue_ttl.send(1);
+    let mut message_ttl = Fixture::new(QueueSettings::default());
+    message_ttl
+        .send_with(Attributes { time_to_live_ms: Some(0), ..Attributes::default() })
+        .unwrap();
+    [queue_ttl, message_ttl]
+}
+
+#[test]
+fn a_waiting_consumer_receives_the_message_once() {
+    for mut fixture in fixtures() {
+        fixture.tick();
+        let grant = fixture.receive(1)[0];
+        fixture.settle(&grant, Action::Release { delay_ms: None, failed: false });
+        assert_eq!((fixture.state().unsettled, fixture.state().totals.dropped), (0, 1));
+    }
+}
+
+#[test]
+fn a_polling_consumer_does_not_receive_the_message() {
+    for mut fixture in fixtures() {
+        let requests = vec![Acquire { max: 1, polls: true, ..Acquire::default() }];
+        let reply = fixture.apply(Command::Acquire { queue: QUEUE, requests }, &[]);
+        assert_eq!(reply, Ok(Reply::Acquired(vec![Vec::new()])));
+        assert_eq!(fixture.state().totals.dropped, 1);
+    }
+}
+
+#[test]
+fn the_message_expires_without_a_consumer() {
+    for mut fixture in fixtures() {
+        fixture.advance(100);
+        assert!(fixture.state().due_ms.is_some_and(|due_ms| due_ms <= fixture.now()));
+        fixture.tick();
+        assert_eq!(fixture.state().totals.dropped, 1);
+    }
+}

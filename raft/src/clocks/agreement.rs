@@ -1,0 +1,224 @@
+//! Computes the cluster time from the clock readings of several nodes. Pure functions.
+
+/// Limits clock slewing: a correction is at most the elapsed time divided by this value.
+pub(crate) const SLEW: i64 = 8;
+
+/// An estimate of a clock's current value, with its measurement uncertainty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Reading {
+    /// Milliseconds since the Unix epoch.
+    pub(crate) at_ms: i64,
+    /// Uncertainty in either direction: half the round-trip time.
+    pub(crate) uncertainty_ms: i64,
+}
+
+/// This node's current readings of all clocks in the cluster.
+#[derive(Debug, Default)]
+pub(crate) struct ClockSamples {
+    /// The number of nodes that form a majority.
+    pub(crate) quorum: usize,
+    /// Recent wall clock readings, including this node's own.
+    pub(crate) walls: Vec<Reading>,
+    /// The cluster time as reported by the peers that have established it.
+    pub(crate) times: Vec<Reading>,
+    /// The maximum difference between two clocks that count as agreeing.
+    pub(crate) apart_ms_max: i64,
+}
+
+impl Reading {
+    /// Creates a reading without uncertainty, for a local clock.
+    pub(crate) fn exact(at_ms: i64) -> Self {
+        Self { at_ms, uncertainty_ms: 0 }
+    }
+
+    pub(crate) fn earliest_ms(self) -> i64 {
+        self.at_ms.saturating_sub(self.uncertainty_ms)
+    }
+
+    pub(crate) fn latest_ms(self) -> i64 {
+        self.at_ms.saturating_add(self.uncertainty_ms)
+    }
+
+    /// Returns the reading with `ms` added, to advance it or to change its time base.
+    pub(crate) fn shifted(self, ms: i64) -> Self {
+        Self { at_ms: self.at_ms.saturating_add(ms), ..self }
+    }
+
+    /// Returns `ms` if it is within the reading's uncertainty, otherwise the reading's lower bound.
+    fn or_earliest(self, ms: i64) -> i64 {
+        let possible = self.earliest_ms()..=self.latest_ms();
+        if possible.contains(&ms) { ms } else { self.earliest_ms() }
+    }
+}
+
+/// Finds the largest group of at least `quorum` clocks that agree, and returns the midpoint between
+/// its earliest and latest reading.
+pub(crate) fn quorum_reading(
+    readings: &[Reading],
+    quorum: usize,
+    apart_ms_max: i64,
+) -> Option<Reading> {
+    let mut sorted = readings.to_vec();
+    sorted.sort_unstable_by_key(|reading| reading.at_ms);
+    let sizes = (quorum.max(1)..=sorted.len()).rev();
+    sizes.flat_map(|size| sorted.windows(size)).find_map(|group| {
+        let earliest = group.iter().map(|reading| reading.latest_ms()).min()?;
+        let latest = group.iter().map(|reading| reading.earliest_ms()).max()?;
+        // Negative if the uncertainty intervals of all readings overlap.
+        let apart = latest.saturating_sub(earliest);
+        let at_ms = earliest.saturating_add(apart / 2);
+        // If the intervals do not overlap, the midpoint is exact, so all nodes converge on it.
+        let uncertainty_ms = (-apart / 2).max(0);
+        (apart <= apart_ms_max).then_some(Reading { at_ms, uncertainty_ms })
+    })
+}
+
+/// Returns the latest time that a quorum of the readings has certainly reached.
+fn quorum_lower_bound(readings: &[Reading], quorum: usize) -> Option<i64> {
+    let mut earliest: Vec<i64> = readings.iter().map(|reading| reading.earliest_ms()).collect();
+    earliest.sort_unstable_by(|one, other| other.cmp(one));
+    earliest.get(quorum.checked_sub(1)?).copied()
+}
+
+/// Returns this node's new estimate of the cluster time. `time` is the previous estimate, `wall`
+/// the local wall clock, and `elapsed_ms` the time since the last correction.
+///
+/// A starting node adopts the time of the running nodes or, if there are none, of a quorum of
+/// agreeing wall clocks. After that, wall clocks can only slew the time, never step it.
+pub(crate) fn corrected_time(
+    time: Option<i64>,
+    wall: i64,
+    samples: &ClockSamples,
+    elapsed_ms: i64,
+) -> Option<i64> {
+    let agreed = quorum_reading(&samples.walls, samples.quorum, samples.apart_ms_max);
+    let Some(time) = time else {
+        let mut running = samples.times.clone();
+        running.sort_unstable_by_key(|reading| reading.at_ms);
+        let middle = running.get(running.len().saturating_sub(1) / 2).copied();
+        return middle.or(agreed).map(|reading| reading.or_earliest(wall));
+    };
+    // Catch up with the quorum if this node was suspended (for example, a paused VM).
+    let mut times = samples.times.clone();
+    times.push(Reading::exact(time));
+    let time = quorum_lower_bound(&times, samples.quorum).map_or(time, |others| others.max(time));
+    let Some(agreed) = agreed else { return Some(time) };
+    let off = agreed.at_ms.saturating_sub(time);
+    if off.saturating_abs() <= agreed.uncertainty_ms {
+        return Some(time);
+    }
+    let slew = elapsed_ms / SLEW;
+    Some(time.saturating_add(off.clamp(-slew, slew)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3_600_000;
+    const DAY: i64 = 24 * HOUR;
+    /// The true current time.
+    const NOW: i64 = 20_000 * DAY;
+
+    fn samples(members: usize, off: &[i64], running: &[i64]) -> ClockSamples {
+        // The first clock is this node's own.
+        let within = |number: usize| if number == 0 { 0 } else { 3 };
+        let wall = |(number, off): (usize, &i64)| Reading {
+            at_ms: NOW + off,
+            uncertainty_ms: within(number),
+        };
+        let time = |off: &i64| Reading { at_ms: NOW + off, uncertainty_ms: 3 };
+        ClockSamples {
+            quorum: members / 2 + 1,
+            walls: off.iter().enumerate().map(wall).collect(),
+            times: running.iter().map(time).collect(),
+            apart_ms_max: 1_000,
+        }
+    }
+
+    /// Returns the error of the cluster time that a starting node adopts.
+    fn error_at_start(members: usize, off: &[i64], running: &[i64]) -> Option<i64> {
+        let found = corrected_time(None, NOW + off[0], &samples(members, off, running), 0);
+        found.map(|time| time - NOW)
+    }
+
+    #[test]
+    fn starting_cluster_adopts_the_time_of_an_agreeing_quorum() {
+        let cases: [(usize, &[i64], Option<i64>); 14] = [
+            (1, &[5 * DAY], Some(5 * DAY)), // single node
+            (3, &[0], None),                // no peer readings
+            (3, &[0, 0], Some(0)),
+            (3, &[8 * DAY, 0], None), // two clocks disagree, no majority
+            (3, &[8 * DAY, 0, 0], Some(-3)),
+            (3, &[0, 8 * DAY, 0], Some(0)),
+            (3, &[0, -NOW, 0], Some(0)), // a peer's clock was reset to the epoch
+            (3, &[-NOW, 0, 0], Some(-3)),
+            (3, &[0, HOUR, 8 * DAY], None), // two clocks are wrong by different amounts
+            (3, &[0, 900, 0], Some(0)),
+            (2, &[0, HOUR], None),
+            (5, &[0, 0, 0], Some(0)),
+            (5, &[HOUR, 2 * HOUR, 0, 0, 0], Some(-3)),
+            (5, &[0, HOUR, 0], None),
+        ];
+        for (members, off, expected) in cases {
+            let found = error_at_start(members, off, &[]);
+            let near = match (found, expected) {
+                (Some(found), Some(expected)) => (found - expected).abs() <= 500,
+                (found, expected) => found == expected,
+            };
+            assert!(near, "{members} nodes, {off:?}: got {found:?}, expected {expected:?}");
+        }
+    }
+
+    #[test]
+    fn starting_node_adopts_the_time_of_running_nodes() {
+        assert_eq!(error_at_start(3, &[8 * DAY, 8 * DAY], &[0]), Some(-3));
+        assert_eq!(error_at_start(3, &[8 * DAY, 8 * DAY, 8 * DAY], &[0, 0]), Some(-3));
+        // One peer was suspended: its earlier time is adopted until a quorum has the later one.
+        assert_eq!(error_at_start(3, &[0, 0, 0], &[-DAY, 0]), Some(-DAY - 3));
+        assert_eq!(error_at_start(3, &[1, 0, 0], &[0, 0]), Some(1));
+    }
+
+    #[test]
+    fn wall_clocks_only_slew_the_time() {
+        let next = |off: &[i64], running: &[i64]| {
+            let samples = samples(3, off, running);
+            corrected_time(Some(NOW), NOW + off[0], &samples, 1_000)
+                .expect("the time was already established")
+                - NOW
+        };
+        assert_eq!(next(&[0, 0, 0], &[0, 0]), 0);
+        assert_eq!(next(&[8 * DAY, 0, 0], &[0, 0]), 0);
+        // All clocks follow the same wrong NTP server.
+        assert_eq!(next(&[8 * DAY, 8 * DAY, 8 * DAY], &[0, 0]), 125);
+        assert_eq!(next(&[-HOUR, -HOUR, 0], &[0, 0]), -125);
+        // No quorum of clocks agrees, so there is no correction.
+        assert_eq!(next(&[HOUR, 0, 8 * DAY], &[0, 0]), 0);
+        assert_eq!(next(&[40, 40, 40], &[0, 0]), 40);
+    }
+
+    #[test]
+    fn suspended_node_catches_up_with_the_quorum() {
+        let samples = samples(3, &[0, 0, 0], &[0, 0]);
+        assert_eq!(corrected_time(Some(NOW - DAY), NOW, &samples, 1_000), Some(NOW));
+    }
+
+    #[test]
+    fn minority_of_wrong_clocks_does_not_affect_the_time() {
+        for members in 1..=7_usize {
+            let wrong_max = members - (members / 2 + 1);
+            for wrong in 0..=wrong_max {
+                for far in [HOUR, 8 * DAY, -HOUR, -NOW] {
+                    for own_is_wrong in [false, true] {
+                        let mut off = vec![0; members];
+                        let first = usize::from(!own_is_wrong).min(members - 1);
+                        off[first..].iter_mut().take(wrong).for_each(|off| *off = far);
+                        let found = error_at_start(members, &off, &[]);
+                        let found = found.expect("a quorum agrees");
+                        assert!(found.abs() <= 6, "{members} nodes, {off:?}: {found}");
+                    }
+                }
+            }
+        }
+    }
+}

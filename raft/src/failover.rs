@@ -1,0 +1,70 @@
+//! Fast failover: when the connection to a leader's node is lost, an election starts as soon as the
+//! leader lease expires.
+//!
+//! A process that exits closes its connections, which its peers notice immediately. That does not
+//! prove that the leader has stopped, so the lease is still honored: no quorum votes for another
+//! candidate before it expires, and reads that the old leader may still serve are current. Only the
+//! election timeout after the lease is skipped, which exists to distinguish a slow leader from a
+//! failed one.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use kontiki_storage::id::{NodeId, ReplicaId};
+use tokio::sync::watch;
+
+use crate::node::{NodeInner, RaftNode};
+use crate::shard::Shard;
+
+/// An extra wait after the lease, which other followers may have renewed slightly later.
+const LEASE_MARGIN: Duration = Duration::from_millis(10);
+/// The interval between attempts. Each has a single, different candidate, to avoid split votes.
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(60);
+/// The number of attempts, after which the normal election timers take over.
+const ATTEMPTS: usize = 6;
+
+/// Starts a failover for each lost peer, until this node stops.
+pub(crate) async fn run(node: Weak<NodeInner>, mut lost: watch::Receiver<Option<NodeId>>) {
+    while lost.changed().await.is_ok() {
+        let peer = *lost.borrow_and_update();
+        let Some(peer) = peer else { continue };
+        let Some(inner) = node.upgrade() else { return };
+        tokio::spawn(fail_over(RaftNode(inner), peer));
+    }
+}
+
+async fn fail_over(node: RaftNode, lost: NodeId) {
+    let lease = Duration::from_millis(node.0.options.election_timeout_ms_max);
+    tokio::time::sleep(lease + LEASE_MARGIN).await;
+    for attempt in 0..ATTEMPTS {
+        if node.reachable(lost) {
+            return;
+        }
+        let leaderless: Vec<Shard> =
+            node.shards().into_iter().filter(|s| led_by(s, lost)).collect();
+        if leaderless.is_empty() {
+            return;
+        }
+        for shard in leaderless {
+            if is_candidate(&shard, lost, attempt) {
+                tracing::debug!(shard = %shard.id(), %lost, "leader lost; starting election");
+                shard.campaign().await;
+            }
+        }
+        tokio::time::sleep(ATTEMPT_INTERVAL + node.round_trips(2)).await;
+    }
+}
+
+fn led_by(shard: &Shard, node: NodeId) -> bool {
+    shard.role().leader.is_some_and(|leader| leader.node() == node)
+}
+
+/// Whether this replica is the candidate for this attempt. The rotation starts at a different voter
+/// for each shard, which spreads leadership across nodes.
+fn is_candidate(shard: &Shard, lost: NodeId, attempt: usize) -> bool {
+    let mut voters: Vec<ReplicaId> = shard.status().voters;
+    voters.retain(|voter| voter.node() != lost);
+    voters.sort_unstable();
+    let turn = usize::try_from(shard.id().0).unwrap_or(0) + attempt;
+    !voters.is_empty() && voters[turn % voters.len()] == shard.replica()
+}

@@ -1,0 +1,209 @@
+//! Background maintenance, once a second: purges logs, frees memory, and compacts sparse segments.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use kontiki_storage::compaction::Compactor;
+use kontiki_storage::id::{ReplicaId, SegmentId, ShardId};
+use openraft::async_runtime::watch::WatchReceiver as _;
+
+use crate::log::retention::{LogStatus, Member, Retention};
+use crate::node::{NodeInner, RaftNode};
+use crate::shard::Shard;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The number of maintenance rounds between sweeps for the rows of abandoned snapshots.
+const DISCARD_ROUNDS: u32 = 15;
+
+/// The log retention limit with low disk space; followers that lag further need a snapshot.
+const LOW_ENTRIES_KEEP: u64 = 1_000;
+const LOW_BYTES_KEEP: u64 = 16 << 20;
+
+pub(crate) async fn run(node: Weak<NodeInner>) {
+    let mut compactor: Option<Compactor> = None;
+    let mut retentions: BTreeMap<ShardId, (ReplicaId, Retention)> = BTreeMap::new();
+    for round in (1..=DISCARD_ROUNDS).cycle() {
+        tokio::time::sleep(INTERVAL).await;
+        let Some(node) = node.upgrade().map(RaftNode) else { return };
+        let shards = node.shards();
+        retentions.retain(|id, (replica, _)| {
+            node.shard(*id).is_some_and(|shard| shard.replica() == *replica)
+        });
+        let leaders = shards.iter().filter(|shard| shard.role().leads).count();
+        let mut retained = 0;
+        for shard in shards.iter().filter(|shard| !shard.has_failed()) {
+            let new = || (shard.replica(), Retention::default());
+            let (_, retention) = retentions.entry(shard.id()).or_insert_with(new);
+            retained += purge(&node, shard, retention, leaders).await;
+        }
+        node.0.metrics.catch_up_entries.set(retained);
+        update_metrics(&node, &shards);
+        if round == DISCARD_ROUNDS {
+            discard_stale(&node);
+        }
+        let compactor = compactor.get_or_insert_with(|| new_compactor(&node));
+        compact(&node, compactor).await;
+    }
+}
+
+fn new_compactor(node: &RaftNode) -> Compactor {
+    let staging = &node.0.staging;
+    Compactor::new(
+        staging.engine.clone(),
+        staging.payloads.clone(),
+        staging.accounting.clone(),
+        node.0.options.compaction.clone(),
+    )
+}
+
+fn update_metrics(node: &RaftNode, shards: &[Shard]) {
+    let metrics = &node.0.metrics;
+    let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
+    metrics.tail_bytes.set(count(node.0.budget.used()));
+    metrics.waiting_bytes.set(count(node.0.admission.pending_bytes()));
+    metrics.replicas.set(count(shards.len()));
+    metrics.leaders.set(count(shards.iter().filter(|shard| shard.role().leads).count()));
+    metrics.failed.set(count(node.failed().len()));
+    metrics.applied.set(shards.iter().map(|shard| shard.applied().0).sum());
+}
+
+/// Purges applied entries that no follower needs, and evicts from memory those that all followers
+/// have. Returns the number of entries retained only for followers that are catching up.
+async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leaders: usize) -> u64 {
+    let (log, bytes_max) = (&shard.0.log, catch_up_bytes_max(node, leaders));
+    let status = log_status(node, shard, bytes_max);
+    let matched = status.members.iter().map(|member| member.matched.unwrap_or(0));
+    let slowest = matched.min().filter(|_| status.leads);
+    log.trim_tail(slowest.unwrap_or(status.applied).min(status.applied));
+    let decision = retention.decide(&status, &log.transfers, &node.0.options);
+    for follower in &decision.overrun {
+        node.0.metrics.catch_up_overruns.inc();
+        tracing::warn!(shard = %shard.id(), %follower, bytes_max,
+            "follower is catching up too slowly for the retained log and needs a new snapshot; \
+             raise raft.log_bytes_catch_up_max, free disk space, or reduce the write rate");
+    }
+    // openraft purges only up to its last snapshot, which costs nothing to take.
+    let snapshot = shard.0.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
+    let (trigger, target) = (shard.0.raft.trigger(), decision.purge.min(snapshot));
+    let mut done = Ok(());
+    if target > status.purged {
+        log.set_purge_requested(target);
+        done = trigger.purge_log(target).await;
+    }
+    if snapshot < decision.purge {
+        done = done.and(trigger.snapshot().await);
+    }
+    if let Err(error) = done {
+        tracing::debug!(shard = %shard.id(), %error, "log purge skipped: replica is stopping");
+    }
+    decision.retained
+}
+
+/// Returns the log bytes that each of `leaders` shards may retain for a lagging follower. Together
+/// they use at most the free space above the disk's warning threshold.
+fn catch_up_bytes_max(node: &RaftNode, leaders: usize) -> u64 {
+    let options = &node.0.options;
+    let filling = options.free_bytes_propose_min.saturating_mul(2);
+    let spare = node.0.admission.free_bytes().saturating_sub(filling);
+    options.log_bytes_catch_up_max.min(spare / leaders.max(1) as u64)
+}
+
+fn log_status(node: &RaftNode, shard: &Shard, catch_up_bytes: u64) -> LogStatus {
+    let (options, log) = (&node.0.options, &shard.0.log);
+    let applied = shard.applied().0;
+    let is_disk_low = node.0.admission.free_bytes() < options.free_bytes_propose_min;
+    let (mut entries, mut bytes) = (options.log_entries_keep, options.log_bytes_keep);
+    if is_disk_low {
+        (entries, bytes) = (entries.min(LOW_ENTRIES_KEEP), bytes.min(LOW_BYTES_KEEP));
+    }
+    let metrics = shard.0.raft.metrics().borrow_watched().clone();
+    let member = |id: ReplicaId| {
+        let matched = metrics.replication.as_ref().and_then(|all| *all.get(&id.0)?);
+        Member { id, matched: matched.map(|at| at.index), reachable: node.reachable(id.node()) }
+    };
+    let ids = metrics.membership_config.membership().nodes().map(|(id, _)| ReplicaId(*id));
+    let members = ids.filter(|id| *id != shard.replica()).map(member).collect();
+    LogStatus {
+        leads: metrics.replication.is_some(),
+        purged: log.bounds().0.saturating_sub(1).max(log.purge_requested()),
+        applied,
+        window: log.purge_target(applied, entries, bytes),
+        bound: log.purge_target(applied, u64::MAX, catch_up_bytes.max(bytes)),
+        is_disk_low,
+        members,
+    }
+}
+
+fn discard_stale(node: &RaftNode) {
+    let Ok(_lifecycle) = node.0.lifecycle.try_lock() else { return };
+    for shard in node.shards().iter().filter(|shard| !shard.has_failed()) {
+        if let Err(error) = node.0.staging.discard_stale(shard.id()) {
+            tracing::warn!(shard = %shard.id(), %error, "failed to remove an abandoned snapshot");
+        }
+    }
+}
+
+/// Returns the sealed segments that no log refers to, and all replicas. `None` if no segment is
+/// sealed, or if the references are not known yet.
+fn candidates(node: &RaftNode) -> Option<(BTreeSet<SegmentId>, Vec<Shard>)> {
+    // List the segments first: anything appended after this goes to later segments.
+    let sealed = node.0.staging.payloads.segments().into_iter().filter(|segment| segment.sealed);
+    let mut candidates: BTreeSet<SegmentId> = sealed.map(|segment| segment.id).collect();
+    if candidates.is_empty() {
+        return None;
+    }
+    // A replica that is being dropped is no longer listed, but its log is still stored.
+    let shards = node.0.lifecycle.try_lock().ok().map(|_lifecycle| node.shards())?;
+    if node.has_unopened_log() {
+        return None;
+    }
+    let mut is_complete = true;
+    for shard in &shards {
+        let referenced = shard.0.log.segments().unwrap_or_else(|error| {
+            tracing::error!(shard = %shard.id(), %error, "failed to read the log");
+            None
+        });
+        is_complete &= referenced.is_some();
+        for segment in referenced.into_iter().flatten() {
+            candidates.remove(&segment);
+        }
+    }
+    is_complete.then_some((candidates, shards))
+}
+
+/// Runs one bounded step of compaction.
+async fn compact(node: &RaftNode, compactor: &mut Compactor) {
+    let Some((candidates, shards)) = candidates(node) else {
+        // Otherwise an unreadable log would block compaction forever.
+        for shard in node.shards().iter().filter(|it| it.0.log.is_corrupt() && !it.has_failed()) {
+            shard.suspend("its log is corrupt or unreadable").await;
+        }
+        return;
+    };
+    let locks: BTreeMap<ShardId, crate::replica::ApplyLock> =
+        shards.iter().map(|shard| (shard.id(), shard.apply_lock())).collect();
+    let with_lock = move |shard: ShardId, change: &mut dyn FnMut()| {
+        let lock =
+            locks.get(&shard).cloned().unwrap_or_else(|| Arc::new(std::sync::Mutex::new(())));
+        let _guard = lock.lock().expect("no code panics while it holds the apply lock");
+        change();
+    };
+    match compactor.step(&candidates, &with_lock).await {
+        Ok(progress) => {
+            node.0.metrics.compacted_bytes.inc_by(progress.moved_bytes);
+            for shard in progress.corrupt_shards {
+                if let Some(shard) = node.shard(shard) {
+                    shard.suspend("a payload is corrupt or unreadable").await;
+                }
+            }
+        }
+        Err(error) if error.is_full() => {}
+        Err(error) => tracing::error!(%error, "compaction failed"),
+    }
+}
+
+#[cfg(test)]
+#[path = "maintenance_test.rs"]
+mod tests;

@@ -1,0 +1,104 @@
+//! The inputs that determine a run: the seed and the accompanying flags.
+
+use clap::Args;
+use serde::{Deserialize, Serialize};
+
+use super::names::{mutant_parser, profile_parser};
+use super::numbers::FaultNumbers;
+
+/// The settings shared by all runs of a batch.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
+pub struct RunTemplate {
+    /// Profile that selects the faults, their rate and the workloads.
+    #[arg(long, default_value = "default", value_parser = profile_parser())]
+    pub profile: String,
+    /// Initial number of nodes: 3, 5 or 7 (default: chosen by the seed).
+    #[arg(long, value_parser = parse_nodes)]
+    pub nodes: Option<u32>,
+    /// Mutant (deliberate bug) to enable.
+    #[arg(long, value_name = "NAME", value_parser = mutant_parser())]
+    pub mutant: Option<String>,
+    /// Duration of the client workload and fault injection, in simulated milliseconds (default:
+    /// depends on the profile).
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
+    pub duration_ms: Option<u64>,
+}
+
+impl RunTemplate {
+    /// Returns the configuration for one seed of the batch.
+    #[must_use]
+    pub fn with_seed(&self, seed: u64) -> RunConfig {
+        RunConfig {
+            seed,
+            profile: self.profile.clone(),
+            nodes: self.nodes,
+            drop: FaultNumbers::default(),
+            mutant: self.mutant.clone(),
+            duration_ms: self.duration_ms,
+        }
+    }
+}
+
+/// The inputs that determine a run: equal configurations produce identical events.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
+pub struct RunConfig {
+    /// Seed of the run.
+    #[arg(long, value_name = "NUMBER")]
+    pub seed: u64,
+    /// Profile that selects the faults, their rate and the workloads.
+    #[arg(long, default_value = "default", value_parser = profile_parser())]
+    pub profile: String,
+    /// Initial number of nodes: 3, 5 or 7 (default: chosen by the seed).
+    #[arg(long, value_parser = parse_nodes)]
+    pub nodes: Option<u32>,
+    /// Numbers of the planned faults to skip, such as 0-3,7.
+    #[arg(long, value_name = "NUMBERS", default_value = "", hide_default_value = true)]
+    pub drop: FaultNumbers,
+    /// Mutant (deliberate bug) to enable.
+    #[arg(long, value_name = "NAME", value_parser = mutant_parser())]
+    pub mutant: Option<String>,
+    /// Duration of the client workload and fault injection, in simulated milliseconds (default:
+    /// depends on the profile).
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
+    pub duration_ms: Option<u64>,
+}
+
+impl RunConfig {
+    /// Returns the equivalent command-line arguments. Values that the seed chooses are omitted,
+    /// because passing them explicitly could change the run.
+    #[must_use]
+    pub fn arguments(&self) -> Vec<String> {
+        let mut argv = Vec::new();
+        let mut add = |flag: &str, value: String| argv.extend([flag.to_owned(), value]);
+        add("--seed", self.seed.to_string());
+        add("--profile", self.profile.clone());
+        if let Some(nodes) = self.nodes {
+            add("--nodes", nodes.to_string());
+        }
+        if !self.drop.is_empty() {
+            add("--drop", self.drop.to_string());
+        }
+        if let Some(mutant) = &self.mutant {
+            add("--mutant", mutant.clone());
+        }
+        if let Some(duration_ms) = self.duration_ms {
+            add("--duration-ms", duration_ms.to_string());
+        }
+        argv
+    }
+
+    /// Returns the command that replays this run. None of its arguments needs shell quoting.
+    #[must_use]
+    pub fn replay_command(&self) -> String {
+        format!("kontiki sim replay {}", self.arguments().join(" "))
+    }
+}
+
+fn parse_nodes(text: &str) -> Result<u32, String> {
+    match text {
+        "3" => Ok(3),
+        "5" => Ok(5),
+        "7" => Ok(7),
+        _ => Err("expected 3, 5 or 7 nodes".to_owned()),
+    }
+}

@@ -1,0 +1,165 @@
+//! Optional workload suites. Each has its own queues and clients, so that enabling it does not
+//! change the base workload of a run.
+
+use kontiki_checks::names::*;
+
+use super::{Queue, Workload};
+
+/// An optional workload suite: clients and queues that exercise one broker feature.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Suite {
+    /// Exchanges, and the queues that they route to.
+    Exchanges,
+    /// A queue whose dead letters are redriven.
+    Redrives,
+    /// A queue with a single active consumer, and one with fair groups.
+    Consumers,
+    /// A durable subscription.
+    Subscription,
+    /// A queue with both large and small messages, which are received over streams.
+    Streams,
+    /// Consumer groups, and the topics that they read.
+    Groups,
+    /// A queue that AMQP clients declare and use.
+    Amqp,
+}
+
+/// The deduplication window: longer than a run, even with clock faults.
+const DEDUPLICATION_WINDOW: (&str, &str) = ("deduplication_window_ms", "86400000");
+
+impl Suite {
+    /// All suites.
+    pub const ALL: [Self; 7] = [
+        Self::Exchanges,
+        Self::Redrives,
+        Self::Consumers,
+        Self::Subscription,
+        Self::Streams,
+        Self::Groups,
+        Self::Amqp,
+    ];
+
+    /// Returns the workloads of the suite's clients.
+    #[must_use]
+    pub fn clients(self) -> &'static [Workload] {
+        match self {
+            Self::Exchanges => &[
+                Workload::Publisher,
+                Workload::SuiteWorker(Self::Exchanges),
+                Workload::DirectPublisher,
+                Workload::Binder,
+            ],
+            Self::Redrives => &[
+                Workload::SuiteSender(Self::Redrives),
+                Workload::SuiteWorker(Self::Redrives),
+                Workload::Redriver,
+            ],
+            Self::Consumers => &[
+                Workload::SuiteSender(Self::Consumers),
+                Workload::SuiteWorker(Self::Consumers),
+                Workload::SuiteWorker(Self::Consumers),
+            ],
+            Self::Subscription => &[Workload::Subscriber, Workload::Subscriber],
+            Self::Streams => &[
+                Workload::BulkSender,
+                Workload::StreamWorker,
+                Workload::StreamWorker,
+                Workload::StreamWorker,
+            ],
+            Self::Amqp => &[
+                Workload::AmqpPublisher,
+                Workload::AmqpPublisher,
+                Workload::AmqpConsumer,
+                Workload::AmqpConsumer,
+                Workload::AmqpConsumer,
+            ],
+            Self::Groups => &[
+                Workload::GroupFeeder,
+                Workload::GroupMember,
+                Workload::GroupMember,
+                Workload::GroupMember,
+                Workload::GroupReader,
+            ],
+        }
+    }
+
+    /// Returns the suite's queues. Each dead-letter target comes after its source queue.
+    #[must_use]
+    pub fn queues(self) -> Vec<Queue> {
+        let queue = |name: &str, settings: &[(&str, &str)], has_senders: bool| {
+            let settings = settings.iter().chain([&DEDUPLICATION_WINDOW]);
+            let grouped = name == FAIR;
+            let settings = settings.map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
+            Queue { name: name.to_owned(), settings, grouped, has_senders }
+        };
+        match self {
+            Self::Exchanges => {
+                let mut queues: Vec<Queue> =
+                    ROUTED.iter().map(|name| queue(name, &[], false)).collect();
+                let settings = [("attempts_max", "2"), ("dead_letter_exchange", FAILED_EXCHANGE)];
+                queues.push(queue(FAILING, &settings, false));
+                queues.extend(FAILED.iter().map(|name| queue(name, &[], false)));
+                queues.push(queue(UNROUTED, &[], false));
+                queues
+            }
+            Self::Redrives => vec![
+                queue(AGAIN, &[("dead_letter", AGAIN_DEAD)], true),
+                queue(AGAIN_DEAD, &[], false),
+            ],
+            Self::Consumers => {
+                let single = [("single_active_consumer", "true"), ("consumer_timeout_ms", "1000")];
+                vec![queue(SINGLE, &single, true), queue(FAIR, &[("fair_groups", "true")], true)]
+            }
+            Self::Subscription | Self::Groups | Self::Amqp => Vec::new(),
+            Self::Streams => {
+                let attempts = BULKY_ATTEMPTS_MAX.to_string();
+                let settings = [("attempts_max", attempts.as_str()), ("dead_letter", BULKY_DEAD)];
+                vec![queue(BULKY, &settings, true), queue(BULKY_DEAD, &[], false)]
+            }
+        }
+    }
+}
+
+impl Workload {
+    /// Returns the minimum and maximum pause between two operations, given the base workload's
+    /// maximum `base_max_ms`. Clients of optional suites mostly pause longer, because there are many of
+    /// them.
+    #[must_use]
+    pub fn pace_ms(self, base_max_ms: u64) -> (u64, u64) {
+        match self {
+            Self::Publisher
+            | Self::DirectPublisher
+            | Self::AmqpPublisher
+            | Self::AmqpConsumer
+            | Self::BulkSender
+            | Self::SuiteSender(_)
+            | Self::SuiteWorker(_) => (100, 100 + 2 * base_max_ms),
+            Self::Binder
+            | Self::Overfiller
+            | Self::QueueDeleter
+            | Self::BindingPublisher
+            | Self::LeaderOnlyProducer
+            | Self::Restorer => (300, 1_200),
+            Self::SteadyWriter | Self::BallastWriter => (40, 160),
+            Self::BusyWriter => (2, 20),
+            Self::Redriver => (500, 3_000),
+            Self::IdempotentProducer
+            | Self::PlainProducer
+            | Self::TailingConsumer
+            | Self::RewindingConsumer
+            | Self::TopicChurn
+            | Self::Retention
+            | Self::RecordDeleter
+            | Self::OffsetProber
+            | Self::QueueSender
+            | Self::QueueWorker
+            | Self::StreamWorker
+            | Self::Subscriber
+            | Self::GroupFeeder
+            | Self::GroupMember
+            | Self::GroupReader
+            | Self::AllNodesWriter
+            | Self::AllNodesReader => (20, base_max_ms),
+        }
+    }
+}

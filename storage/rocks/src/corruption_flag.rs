@@ -1,0 +1,89 @@
+//! A flag file that records that a compaction or flush hit a corrupt or unreadable file.
+//!
+//! RocksDB then rejects all writes, but reopens the store without an error. If the flag file
+//! exists, the next start reads all SST files first, and so fails immediately unless the error was
+//! transient.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::Path;
+
+use kontiki_storage::{Error, Family};
+use rocksdb::{BottommostLevelCompaction, CompactOptions};
+
+use crate::engine::Store;
+
+const FILE: &str = "damage.suspected";
+
+/// Creates the flag file. Best effort: without it, the next compaction finds the corruption again.
+pub fn set(dir: &Path, corruption: &Error) {
+    let written = File::create(dir.join(FILE)).and_then(|mut file| writeln!(file, "{corruption}"));
+    if let Err(error) = written {
+        tracing::warn!(dir = %dir.display(), %error, "failed to write {FILE}");
+    }
+}
+
+/// Rewrites all SST files if the flag file exists. A scan is not enough: it skips deleted ranges,
+/// which compaction has to read.
+pub fn verify(dir: &Path, store: &Store) -> Result<(), Error> {
+    let path = dir.join(FILE);
+    if !path.exists() {
+        return Ok(());
+    }
+    tracing::warn!(dir = %dir.display(), "corruption found before restart; checking all rows");
+    compact_all(store);
+    // The C API drops the result of a manual compaction, but a failure makes writes fail.
+    let probe = store.write(kontiki_storage::WriteBatch::new());
+    probe.map_err(|error| store.corruption.get().cloned().unwrap_or(error))?;
+    fs::remove_file(&path).map_err(|e| Error::io(format!("removing {}", path.display()), e))
+}
+
+fn compact_all(store: &Store) {
+    let mut options = CompactOptions::default();
+    // Otherwise a file that overlaps no other one is moved without being read.
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    for family in Family::ALL {
+        store.db.compact_range_cf_opt(store.handle(family), None::<&[u8]>, None::<&[u8]>, &options);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt as _;
+
+    use kontiki_storage::{Engine as _, WriteBatch};
+
+    use super::*;
+    use crate::RocksEngine;
+    use crate::engine_test::{newest_file, open_error, put, test_options};
+
+    /// Inverts a byte of the first data block, which RocksDB doesn't read when it opens a store.
+    fn flip(path: &Path) {
+        let file = File::options().read(true).write(true).open(path).unwrap();
+        let mut byte = [0];
+        file.read_exact_at(&mut byte, 10).unwrap();
+        file.write_all_at(&[!byte[0]], 10).unwrap();
+    }
+
+    #[test]
+    fn corruption_found_by_compaction_fails_every_open_until_it_is_repaired() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(dir.path(), test_options()).unwrap();
+        let (db, log) = (&engine.store.db, engine.store.handle(Family::Log));
+        (0..500).for_each(|n| put(&engine, n));
+        db.flush_cf(log).unwrap();
+        let file = newest_file(dir.path(), "sst");
+        flip(&file);
+        put(&engine, 0);
+        compact_all(&engine.store);
+        assert!(matches!(engine.write(WriteBatch::new()), Err(Error::Poisoned(_))));
+        assert!(engine.corruption().is_some_and(Error::is_corrupt));
+        drop(engine);
+
+        assert!(open_error(dir.path()).is_corrupt());
+        assert!(open_error(dir.path()).is_corrupt(), "second open must fail too");
+        flip(&file);
+        put(&RocksEngine::open(dir.path(), test_options()).unwrap(), 1);
+        assert!(!dir.path().join(FILE).exists());
+    }
+}
