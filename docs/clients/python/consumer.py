@@ -1,6 +1,6 @@
-"""Prints the records of a topic, from the first one on, and continues after a restart.
+"""Prints a topic's records from the beginning, and resumes after a restart.
 
-Usage: python consumer.py 127.0.0.1:9640,127.0.0.1:9650 letters
+Usage: python consumer.py 127.0.0.1:9640,127.0.0.1:9650 notes
 """
 
 import sys
@@ -20,9 +20,9 @@ OPTIONS = [("grpc.max_receive_message_length", -1)]
 
 
 def read(node: LogStub, topic: str, offset: int | None) -> log.FetchedPartition:
-    """Waits up to 5 seconds for records at an offset, or at the beginning."""
+    """Waits up to 5 seconds for records at an offset, or at the log start."""
     if offset is None:
-        # The first record isn't number 0 any more when retention has deleted some.
+        # The log start offset is above 0 once retention has deleted records.
         query = log.ListOffsetsRequest.Query(
             topic=topic, partition=PARTITION, earliest=True
         )
@@ -32,14 +32,14 @@ def read(node: LogStub, topic: str, offset: int | None) -> log.FetchedPartition:
             return log.FetchedPartition(error=first.error)
         offset = first.offset
     wanted = log.FetchPartition(topic=topic, partition=PARTITION, offset=offset)
-    # The deadline is longer than the wait: it only passes if the node doesn't answer.
+    # The timeout exceeds the wait, so it expires only if the node is unresponsive.
     fetch = log.FetchRequest(partitions=[wanted], max_wait_ms=5_000)
     return node.Fetch(fetch, timeout=10).partitions[0]
 
 
 def main(addresses: list[str], topic: str) -> None:
     nodes = deque(LogStub(grpc.insecure_channel(a, OPTIONS)) for a in addresses)
-    # Kontiki doesn't store the positions of consumers: keep yours with your results.
+    # Without a consumer group, the application stores its own offset.
     position = Path(f"{topic}.offset")
     offset = int(position.read_text()) if position.exists() else None
     while True:
@@ -48,7 +48,7 @@ def main(addresses: list[str], topic: str) -> None:
             if not fetched.HasField("error"):
                 for record in fetched.records:
                     print(record.value.decode(), flush=True)
-                # After the work: a crash before this repeats records and loses none.
+                # Save after processing: a crash may repeat records but loses none.
                 offset = fetched.next_offset
                 position.write_text(str(offset))
                 continue
@@ -60,7 +60,7 @@ def main(addresses: list[str], topic: str) -> None:
                 sys.exit(reason)
         except grpc.RpcError as error:
             reason = error.details() or str(error.code())
-        # Offsets are the same on all nodes, so reading goes on where it stopped.
+        # Offsets are the same on all nodes, so any node can resume the read.
         print(f"trying the next node: {reason}", file=sys.stderr)
         nodes.rotate(-1)
         time.sleep(0.2)

@@ -1,6 +1,6 @@
-"""Writes each line of its input to a topic. A line that is sent again is stored once.
+"""Writes each input line to a topic. Retries are idempotent.
 
-Usage: python producer.py 127.0.0.1:9640,127.0.0.1:9650 letters < letters.txt
+Usage: python producer.py 127.0.0.1:9640,127.0.0.1:9650 notes < notes.txt
 """
 
 import sys
@@ -13,8 +13,8 @@ from kontiki.v1 import errors_pb2 as errors
 from kontiki.v1 import log_pb2 as log
 from kontiki.v1.log_pb2_grpc import LogStub
 
-# After these, the same request may succeed. UNKNOWN and DEADLINE_EXCEEDED leave open
-# whether the records are stored, and so does UNAVAILABLE when a connection breaks.
+# Retryable errors. After UNKNOWN, DEADLINE_EXCEEDED, or UNAVAILABLE from a broken
+# connection, the records may or may not have been stored.
 RETRIED_STATUS = {
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.UNKNOWN,
@@ -30,7 +30,7 @@ RETRIED_KINDS = {
 
 
 class Producer:
-    """Writes to one partition: each partition needs a sequence of its own."""
+    """Producer for one partition; each partition has its own sequence numbers."""
 
     def __init__(self, addresses: list[str], topic: str, partition: int = 0) -> None:
         self.nodes = deque(LogStub(grpc.insecure_channel(a)) for a in addresses)
@@ -45,8 +45,8 @@ class Producer:
             try:
                 result = self.attempt(values)
                 if not result.HasField("error"):
-                    # Only now: a batch that is sent again needs its old number, by
-                    # which the cluster recognizes it. The sequence counts records.
+                    # Advance only on success: the cluster detects a retry by its
+                    # unchanged sequence number. The sequence counts records.
                     self.sequence = (self.sequence + len(values)) % 2**31
                     return result.base_offset
                 reason = result.error.message
@@ -82,5 +82,5 @@ class Producer:
 if __name__ == "__main__":
     producer = Producer(sys.argv[1].split(","), topic=sys.argv[2])
     for line in sys.stdin.buffer:
-        # One line at a time is simple. Many in one batch are much faster.
+        # One record per batch keeps this simple; larger batches are much faster.
         print(producer.send([line.rstrip(b"\n")]), flush=True)

@@ -1,6 +1,6 @@
-"""Works on the messages of a queue, one after the other.
+"""Processes the messages of a queue sequentially.
 
-Usage: python worker.py 127.0.0.1:9640,127.0.0.1:9650 jobs
+Usage: python worker.py 127.0.0.1:9640,127.0.0.1:9650 tasks
 """
 
 import sys
@@ -14,26 +14,26 @@ import grpc
 from kontiki.v1 import queue_pb2 as queues
 from kontiki.v1.queue_pb2_grpc import QueueStub
 
-# So many messages may be here at a time. The leases of all of them run while one is
-# worked on: the last one must be done within the queue's `lease_ms` (30 seconds).
+# Maximum number of unacknowledged messages. Their leases run concurrently, so all of
+# them must be processed within the queue's `lease_ms` (30 seconds by default).
 CREDIT = 10
 OPTIONS = [
-    # A node that loses its power closes no connection: only a missing reply tells.
+    # Keepalive pings detect a node that fails without closing its connections.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.http2.ping_timeout_ms", 5_000),
-    ("grpc.http2.max_pings_without_data", 0),  # Also while the queue is empty.
+    ("grpc.http2.max_pings_without_data", 0),  # Ping while the queue is empty.
     # A single message may be larger than the 4 MiB that gRPC accepts by default.
     ("grpc.max_receive_message_length", -1),
 ]
 
 
 def work(message: queues.IncomingMessage) -> None:
-    """Your work. A message can come twice, for example if this program dies."""
+    """Processes a message. It may be redelivered, for example after a crash."""
     print(message.body.decode(), flush=True)
 
 
 def acknowledge(node: QueueStub, queue: str, receipts: Iterable[str]) -> None:
-    """Says at any node that messages are done, even if their leases have ended."""
+    """Acknowledges messages on any node, even if their leases have expired."""
     request = queues.AcknowledgeRequest(
         queue=queue, receipts=receipts, even_if_ended=True
     )
@@ -41,7 +41,7 @@ def acknowledge(node: QueueStub, queue: str, receipts: Iterable[str]) -> None:
 
 
 def receive(node: QueueStub, queue: str, done: set[str]) -> None:
-    """Works until the stream breaks. `done`: finished, but maybe not acknowledged."""
+    """Runs until the stream fails. `done`: processed, possibly unacknowledged."""
     if done:
         acknowledge(node, queue, done)
         done.clear()
@@ -50,7 +50,7 @@ def receive(node: QueueStub, queue: str, done: set[str]) -> None:
     try:
         for answer in node.StreamingReceive(iter(requests.get, None)):
             failed = [r.receipt for r in answer.results if r.HasField("error")]
-            if failed:  # For example, the queue had no leader for a moment.
+            if failed:  # For example, the queue briefly had no leader.
                 acknowledge(node, queue, failed)
             done.difference_update(result.receipt for result in answer.results)
             for message in answer.messages:
@@ -60,12 +60,12 @@ def receive(node: QueueStub, queue: str, done: set[str]) -> None:
                     receipt=message.receipt,
                     acknowledge=queues.Settlement.Acknowledged(),
                 )
-                # One message is done, so there is room for another one.
+                # Acknowledge this message and grant credit for the next.
                 requests.put(
                     queues.StreamingReceiveRequest(credit=1, settlements=[settlement])
                 )
     finally:
-        requests.put(None)  # Ends the requests, and with them gRPC's thread.
+        requests.put(None)  # Ends the request stream and its gRPC thread.
 
 
 def main(addresses: list[str], queue: str) -> None:

@@ -1,6 +1,6 @@
-// Prints the records of a topic, from the first one on, and continues after a restart.
+// Prints a topic's records from the beginning, and resumes after a restart.
 //
-// Usage: node build/consumer.js 127.0.0.1:9640,127.0.0.1:9650 letters
+// Usage: node build/consumer.js 127.0.0.1:9640,127.0.0.1:9650 notes
 
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -13,14 +13,14 @@ import type { ListOffsetsResponse } from "./generated/kontiki/v1/ListOffsetsResp
 import type { LogClient } from "./generated/kontiki/v1/Log.js";
 import type { ProtoGrpcType } from "./generated/log.js";
 
-// Numbers of 64 bits are strings, because JavaScript's numbers don't hold all of them.
+// 64-bit integers are strings, because JavaScript numbers cannot represent all of them.
 const options = { includeDirs: ["proto"], longs: String, enums: String, defaults: true };
 const proto = grpc.loadPackageDefinition(loadSync("kontiki/v1/log.proto", options));
 const { Log } = (proto as unknown as ProtoGrpcType).kontiki.v1;
 
 type End<T> = [options: grpc.CallOptions, callback: grpc.requestCallback<T>];
 
-/** Turns a call into a promise, and ends it after 10 seconds. */
+/** Wraps a call in a promise, with a deadline of 10 seconds. */
 function call<T>(start: (...end: End<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
     start({ deadline: Date.now() + 10_000 }, (error, answer) =>
@@ -29,11 +29,11 @@ function call<T>(start: (...end: End<T>) => void): Promise<T> {
   });
 }
 
-/** Waits up to 5 seconds for records at an offset, or at the beginning. */
+/** Waits up to 5 seconds for records at an offset, or at the log start. */
 async function read(node: LogClient, topic: string, offset?: string): Promise<FetchedPartition> {
   const place = { topic, partition: 0 };
   if (offset === undefined) {
-    // The first record isn't number 0 any more when retention has deleted some.
+    // The log start offset is above 0 once retention has deleted records.
     const queries = [{ ...place, earliest: true }];
     const { results } = await call<ListOffsetsResponse>((...end) =>
       node.listOffsets({ queries }, ...end),
@@ -47,7 +47,7 @@ async function read(node: LogClient, topic: string, offset?: string): Promise<Fe
   return partitions[0];
 }
 
-/** An answer can have a failure for each partition. */
+/** Throws a partition's error, if the response contains one. */
 function check(error?: Failure | null): void {
   if (error) throw Object.assign(new Error(error.message), { code: error.kind });
 }
@@ -58,21 +58,21 @@ const limits = { "grpc.max_receive_message_length": -1 };
 const insecure = grpc.credentials.createInsecure();
 const nodes = addresses.split(",").map((address) => new Log(address, insecure, limits));
 
-// Kontiki doesn't store the positions of consumers: keep yours with your results.
+// Without a consumer group, the application stores its own offset.
 const position = `${topic}.offset`;
 let offset = existsSync(position) ? readFileSync(position, "utf8") : undefined;
 for (;;) {
   try {
     const { records, nextOffset } = await read(nodes[0], topic, offset);
     for (const record of records) console.log(record.value?.toString());
-    // After the work: a crash before this repeats records and loses none.
+    // Save after processing: a crash may repeat records but loses none.
     offset = nextOffset;
     writeFileSync(position, offset);
   } catch (error) {
     const { code, message } = error as { code: string | number; message: string };
-    // There is no such topic, or the record was deleted.
+    // The topic does not exist, or the record at this offset was deleted.
     if (code === "ERROR_KIND_NOT_FOUND") throw error;
-    // Offsets are the same on all nodes, so reading goes on where it stopped.
+    // Offsets are the same on all nodes, so any node can resume the read.
     console.error(`trying the next node: ${message}`);
     nodes.push(nodes.shift()!);
     await sleep(200);

@@ -1,6 +1,6 @@
-// Writes each line of its input to a topic. A line that is sent again is stored once.
+// Writes each input line to a topic. Retries are idempotent.
 //
-// Usage: node build/producer.js 127.0.0.1:9640,127.0.0.1:9650 letters < letters.txt
+// Usage: node build/producer.js 127.0.0.1:9640,127.0.0.1:9650 notes < notes.txt
 
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -11,13 +11,13 @@ import type { LogClient } from "./generated/kontiki/v1/Log.js";
 import type { ProduceResponse } from "./generated/kontiki/v1/ProduceResponse.js";
 import type { ProtoGrpcType } from "./generated/log.js";
 
-// Numbers of 64 bits are strings, because JavaScript's numbers don't hold all of them.
+// 64-bit integers are strings, because JavaScript numbers cannot represent all of them.
 const options = { includeDirs: ["proto"], longs: String, enums: String, defaults: true };
 const proto = grpc.loadPackageDefinition(loadSync("kontiki/v1/log.proto", options));
 const { Log } = (proto as unknown as ProtoGrpcType).kontiki.v1;
 
-// After these, the same request may succeed. UNKNOWN and DEADLINE_EXCEEDED leave open whether the
-// records are stored, and so does UNAVAILABLE when a connection breaks.
+// Retryable errors. After UNKNOWN, DEADLINE_EXCEEDED, or UNAVAILABLE from a broken connection, the
+// records may or may not have been stored.
 const { UNAVAILABLE, UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED } = grpc.status;
 const STATUS = [UNAVAILABLE, UNKNOWN, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED];
 const KINDS = ["NOT_LEADER", "UNAVAILABLE", "UNKNOWN", "THROTTLED"];
@@ -25,7 +25,7 @@ const RETRIED = new Set<string | number>([...STATUS, ...KINDS.map((kind) => `ERR
 
 type End<T> = [options: grpc.CallOptions, callback: grpc.requestCallback<T>];
 
-/** Turns a call into a promise, and ends it after 10 seconds. */
+/** Wraps a call in a promise, with a deadline of 10 seconds. */
 function call<T>(start: (...end: End<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
     start({ deadline: Date.now() + 10_000 }, (error, answer) =>
@@ -34,7 +34,7 @@ function call<T>(start: (...end: End<T>) => void): Promise<T> {
   });
 }
 
-/** Writes to one partition: each partition needs a sequence of its own. */
+/** Producer for one partition; each partition has its own sequence numbers. */
 class Producer {
   private identity?: InitProducerResponse;
   private sequence = 0;
@@ -50,8 +50,8 @@ class Producer {
     for (;;) {
       try {
         const offset = await this.attempt(values);
-        // Only now: a batch that is sent again needs its old number, by which the cluster
-        // recognizes it. The sequence counts records and wraps at 2^31.
+        // Advance only on success: the cluster detects a retry by its unchanged sequence number.
+        // The sequence counts records and wraps at 2^31.
         this.sequence = (this.sequence + values.length) % 2 ** 31;
         return offset;
       } catch (error) {
@@ -84,6 +84,6 @@ const insecure = grpc.credentials.createInsecure();
 const nodes = addresses.split(",").map((address) => new Log(address, insecure));
 const producer = new Producer(nodes, topic);
 for await (const line of createInterface({ input: process.stdin })) {
-  // One line at a time is simple. Many in one batch are much faster.
+  // One record per batch keeps this simple; larger batches are much faster.
   console.log(await producer.send([line]));
 }

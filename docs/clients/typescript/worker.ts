@@ -1,6 +1,6 @@
-// Works on the messages of a queue, one after the other.
+// Processes the messages of a queue sequentially.
 //
-// Usage: node build/worker.js 127.0.0.1:9640,127.0.0.1:9650 jobs
+// Usage: node build/worker.js 127.0.0.1:9640,127.0.0.1:9650 tasks
 
 import { setTimeout as sleep } from "node:timers/promises";
 import * as grpc from "@grpc/grpc-js";
@@ -10,21 +10,21 @@ import type { QueueClient } from "./generated/kontiki/v1/Queue.js";
 import type { StreamingReceiveResponse } from "./generated/kontiki/v1/StreamingReceiveResponse.js";
 import type { ProtoGrpcType } from "./generated/queue.js";
 
-// Numbers of 64 bits are strings, because JavaScript's numbers don't hold all of them.
+// 64-bit integers are strings, because JavaScript numbers cannot represent all of them.
 const options = { includeDirs: ["proto"], longs: String, enums: String, defaults: true };
 const proto = grpc.loadPackageDefinition(loadSync("kontiki/v1/queue.proto", options));
 const { Queue } = (proto as unknown as ProtoGrpcType).kontiki.v1;
 
-// So many messages may be here at a time. The leases of all of them run while one is worked on:
-// the last one must be done within the queue's `lease_ms` (30 seconds).
+// Maximum number of unacknowledged messages. Their leases run concurrently, so all of them must be
+// processed within the queue's `lease_ms` (30 seconds by default).
 const CREDIT = 10;
 
-/** Your work. A message can come twice, for example if this program dies. */
+/** Processes a message. It may be redelivered, for example after a crash. */
 async function work(message: IncomingMessage): Promise<void> {
   console.log(message.body.toString());
 }
 
-/** Says at any node that messages are done, even if their leases have ended. */
+/** Acknowledges messages on any node, even if their leases have expired. */
 function acknowledge(node: QueueClient, queue: string, receipts: string[]): Promise<void> {
   return new Promise((resolve, reject) => {
     const request = { queue, receipts, evenIfEnded: true };
@@ -34,7 +34,7 @@ function acknowledge(node: QueueClient, queue: string, receipts: string[]): Prom
   });
 }
 
-/** Works until the stream breaks. `done`: finished, but maybe not acknowledged. */
+/** Runs until the stream fails. `done`: processed, possibly unacknowledged. */
 async function receive(node: QueueClient, queue: string, done: Set<string>): Promise<void> {
   if (done.size > 0) {
     await acknowledge(node, queue, [...done]);
@@ -44,13 +44,13 @@ async function receive(node: QueueClient, queue: string, done: Set<string>): Pro
   stream.write({ queue, credit: CREDIT });
   for await (const answer of stream as AsyncIterable<StreamingReceiveResponse>) {
     const failed = answer.results.filter((result) => result.error).map((result) => result.receipt);
-    // For example, the queue had no leader for a moment.
+    // For example, the queue briefly had no leader.
     if (failed.length > 0) await acknowledge(node, queue, failed);
     for (const result of answer.results) done.delete(result.receipt);
     for (const message of answer.messages) {
       await work(message);
       done.add(message.receipt);
-      // One message is done, so there is room for another one.
+      // Acknowledge this message and grant credit for the next.
       stream.write({ credit: 1, settlements: [{ receipt: message.receipt, acknowledge: {} }] });
     }
   }
@@ -59,7 +59,7 @@ async function receive(node: QueueClient, queue: string, done: Set<string>): Pro
 const [addresses, queue] = process.argv.slice(2);
 const insecure = grpc.credentials.createInsecure();
 const channel = {
-  // A node that loses its power closes no connection: only a missing reply tells.
+  // Keepalive pings detect a node that fails without closing its connections.
   "grpc.keepalive_time_ms": 10_000,
   "grpc.keepalive_timeout_ms": 5_000,
   // A single message may be larger than the 4 MiB that gRPC accepts by default.
