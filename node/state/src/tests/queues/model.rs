@@ -355,7 +355,7 @@ fn apply_step(fixture: &mut Fixture, model: &mut Model, step: &Step) {
             let (from, failure) = (Offset(from), None);
             let step = RedriveStep { redrive, from, to: Offset(to), counted, moves, failure };
             let before = fixture.state().moving();
-            let command = Command::ContinueRedrive { queue: QUEUE, step };
+            let command = Command::StepRedrive { queue: QUEUE, step };
             let reply = fixture.apply(command.clone(), &[]).unwrap();
             let after = fixture.state().moving();
             assert!(after - before <= *count);
