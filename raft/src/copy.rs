@@ -2,8 +2,8 @@
 //!
 //! Each leader [holds](RaftNode::hold) its shard: it stops proposing commands, waits until the
 //! proposed ones are applied, and takes an engine snapshot. Once all shards of the cluster are
-//! held, they are [released](HeldShard::release). All copies then show the same moment, unless a hold
-//! expired or the leader changed in between. The release detects both cases.
+//! held, they are [released](HeldShard::release). All copies then show the same moment, unless a
+//! hold expired or the leader changed in between. The release detects both cases.
 
 use std::sync::Arc;
 

@@ -19,8 +19,8 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The error text of a replica that rejects requests because of a stall. Leaders match on it.
 pub(crate) const STALLED_ERROR: &str = "the replica's disk is stalled";
 
-/// A leader's backoff after [`STALLED_ERROR`]: each attempt sends entries over the link that all shards
-/// share.
+/// A leader's backoff after [`STALLED_ERROR`]: each attempt sends entries over the link that all
+/// shards share.
 const STALL_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Delays the next replication attempt if the follower rejected a request because of a stall.

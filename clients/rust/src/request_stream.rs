@@ -75,8 +75,9 @@ impl<'a, C: StreamingCall> RequestStream<'a, C> {
         Self { address, timeout, next_id: 1, in_flight: BTreeMap::new() }
     }
 
-    /// Sends jobs until `jobs` is closed or `should_switch` returns true, then waits for the in-flight
-    /// responses. In the second case, returns the unsent job that belongs on another stream.
+    /// Sends jobs until `jobs` is closed or `should_switch` returns true, then waits for the
+    /// in-flight responses. In the second case, returns the unsent job that belongs on another
+    /// stream.
     ///
     /// # Errors
     /// Returns an error if the stream breaks. The caller must then [fail](Self::fail) the in-flight

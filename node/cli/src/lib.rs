@@ -22,9 +22,9 @@ pub fn main() -> ExitCode {
     match cli::run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            let failure = kontiki_text::escape_multiline(failure.to_string());
+            let message = kontiki_text::escape_multiline(failure.to_string());
             // If standard error is closed, the exit status still reports the failure.
-            let _ = writeln!(std::io::stderr(), "kontiki: {failure}");
+            let _ = writeln!(std::io::stderr(), "kontiki: {message}");
             ExitCode::from(failure.status)
         }
     }

@@ -22,8 +22,8 @@ impl Authorization {
     /// Parses the `authorization` header.
     ///
     /// # Errors
-    /// The header is not valid `Basic` or `VerifiedToken`. The error omits its value, which may be a
-    /// secret.
+    /// The header is not valid `Basic` or `VerifiedToken`. The error omits its value, which may be
+    /// a secret.
     pub fn from_headers(headers: &http::HeaderMap) -> Result<Self, Error> {
         let Some(header) = headers.get(AUTHORIZATION) else { return Ok(Self::Absent) };
         let invalid = || {

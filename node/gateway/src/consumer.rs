@@ -186,7 +186,8 @@ impl<Q: QueueOperations> Consumer<Q> {
         Ok(())
     }
 
-    /// Whether fewer than [`SETTLE_CALLS_MAX`] settle calls are in flight, so that another may start.
+    /// Whether fewer than [`SETTLE_CALLS_MAX`] settle calls are in flight, so that another may
+    /// start.
     #[must_use]
     pub fn may_settle(&self) -> bool {
         self.settling.len() < SETTLE_CALLS_MAX

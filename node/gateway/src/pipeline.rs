@@ -153,8 +153,8 @@ pub async fn serve<Q, A, E>(
             }
             permit = responses.reserve(), if !finished.is_empty() => {
                 let Ok(permit) = permit else { return };
-                let (request_size, response) = finished.pop_front().expect("the branch requires a finished \
-                     request");
+                let (request_size, response) = finished.pop_front().expect("the branch requires a \
+                     finished request");
                 size.parts -= request_size.parts;
                 size.bytes -= request_size.bytes;
                 permit.send(Ok(response));

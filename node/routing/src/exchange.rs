@@ -43,7 +43,8 @@ pub enum Kind {
         /// empty.
         header: Option<Box<str>>,
     },
-    /// Routes to one binding, selected by the seed set with [`RouteOutput::random_seed`](crate::RouteOutput::random_seed).
+    /// Routes to one binding, selected by the seed set with
+    /// [`RouteOutput::random_seed`](crate::RouteOutput::random_seed).
     Random,
     /// Routes to one binding: the hash of the routing key modulo the number of bindings.
     ModulusHash,

@@ -177,8 +177,8 @@ impl Error {
     #[must_use]
     pub fn leader_timeout(subject: &str) -> Self {
         let detail = format!(
-            "no leader responded in time for {subject}; the request was not applied: retry, and run \
-             `kontiki cluster health` if this persists"
+            "no leader responded in time for {subject}; the request was not applied: retry, and \
+             run `kontiki cluster health` if this persists"
         );
         Self::new(Kind::Unavailable, Code::NO_LEADER, detail)
     }
@@ -187,8 +187,8 @@ impl Error {
     #[must_use]
     pub fn outcome_unknown(subject: &str) -> Self {
         let detail = format!(
-            "timed out waiting for {subject}; the request may have been applied, or may still be: an \
-             idempotent producer can retry, other clients must check the result first"
+            "timed out waiting for {subject}; the request may have been applied, or may still be: \
+             an idempotent producer can retry, other clients must check the result first"
         );
         Self::new(Kind::Unknown, Code::OUTCOME_UNKNOWN, detail)
     }

@@ -101,8 +101,8 @@ impl ReadContext<'_> {
     fn corruption_error(&self, reason: &str) -> Error {
         let shard = self.replica.id();
         let detail = format!(
-            "the replica of shard {shard} on node {} is corrupt ({reason}) and is being replaced; no \
-             corrupt data was returned: retry",
+            "the replica of shard {shard} on node {} is corrupt ({reason}) and is being replaced; \
+             no corrupt data was returned: retry",
             self.node.id
         );
         Error::new(Kind::Unavailable, Code::SHARD_FAILED, detail)

@@ -199,7 +199,8 @@ impl Memory {
         Share { memory: Arc::clone(self), bytes }
     }
 
-    /// Like [`try_reserve`](Self::try_reserve), but waits up to `broker.memory.wait_ms` for free memory.
+    /// Like [`try_reserve`](Self::try_reserve), but waits up to `broker.memory.wait_ms` for free
+    /// memory.
     ///
     /// # Errors
     /// Throttled on timeout; invalid if the reservation can never fit.
@@ -267,8 +268,8 @@ impl Memory {
         self.used() > self.limit() / 4
     }
 
-    /// Returns the read size for a client that accepts up to `requested` bytes; smaller if memory is
-    /// low.
+    /// Returns the read size for a client that accepts up to `requested` bytes; smaller if memory
+    /// is low.
     #[must_use]
     pub fn read_size(&self, requested: u32) -> u32 {
         // Producers can reserve memory only while readers leave half of the budget free.

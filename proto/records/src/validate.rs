@@ -16,8 +16,8 @@ pub fn validate_records(batch: &Batch, limits: &Limits) -> Result<i64, Error> {
     inspect_records(batch, limits, &mut Decompressor::default(), |_| {})
 }
 
-/// Like [`validate_records`], but reuses a decompressor across batches and calls `on_header` with the
-/// name of every header.
+/// Like [`validate_records`], but reuses a decompressor across batches and calls `on_header` with
+/// the name of every header.
 ///
 /// # Errors
 /// Same as [`validate_records`].

@@ -87,8 +87,8 @@ impl TestClocks {
         }
     }
 
-    /// Advances the time. Once [readings were exchanged](Self::exchange_readings), the nodes also poll each
-    /// other and correct the cluster time every second.
+    /// Advances the time. Once [readings were exchanged](Self::exchange_readings), the nodes also
+    /// poll each other and correct the cluster time every second.
     pub(crate) async fn advance(&self, ms: u64) {
         let end = Instant::now() + Duration::from_millis(ms);
         while self.connected.load(Ordering::Relaxed) && Instant::now() + POLL_INTERVAL <= end {

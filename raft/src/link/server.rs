@@ -55,7 +55,8 @@ impl RaftService {
         if hello.version != VERSION {
             let (remote, local) = (hello.version, VERSION);
             return Err(Status::failed_precondition(format!(
-                "link protocol version mismatch: the caller uses {remote}, the receiver uses {local}"
+                "link protocol version mismatch: the caller uses {remote}, the receiver uses \
+                 {local}"
             )));
         }
         self.check_cluster(&hello.cluster_id).inspect_err(|_| {

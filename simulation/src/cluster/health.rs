@@ -119,8 +119,8 @@ impl Cluster {
             let voter_node = replica.node().0;
             if matched.0 + lag < status.last.0 && status.voters.contains(replica) {
                 health_problems.push(format!(
-                    "shard {shard}, led by n{node}: {replica} on n{voter_node} is at index {matched} \
-                     of {}",
+                    "shard {shard}, led by n{node}: {replica} on n{voter_node} is at index \
+                     {matched} of {}",
                     status.last
                 ));
             }

@@ -50,8 +50,8 @@ impl Fault for DiskFull {
                 self.leader_ms += POLL_MS;
                 if self.leader_ms == LEADER_MS_MAX {
                     let text = format!(
-                        "{} has led shards (currently {shard}) for {LEADER_MS_MAX} ms with a full disk, \
-                         although all other nodes have free space",
+                        "{} has led shards (currently {shard}) for {LEADER_MS_MAX} ms with a full \
+                         disk, although all other nodes have free space",
                         host(self.node)
                     );
                     cluster.add_full_disk_incident(self.node, &text);

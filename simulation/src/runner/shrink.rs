@@ -19,8 +19,9 @@ pub struct ShrinkResult {
 
 /// Finds a short list of faults that still fails.
 ///
-/// `guesses` are tried first. `fails` receives at most `concurrency` lists per call, and returns for
-/// each whether it reproduces the original failure. It receives at most `budget` lists in total.
+/// `guesses` are tried first. `fails` receives at most `concurrency` lists per call, and returns
+/// for each whether it reproduces the original failure. It receives at most `budget` lists in
+/// total.
 pub fn shrink(
     all: &[usize],
     guesses: Vec<Vec<usize>>,

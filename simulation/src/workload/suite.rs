@@ -122,8 +122,8 @@ impl Suite {
 
 impl Workload {
     /// Returns the minimum and maximum pause between two operations, given the base workload's
-    /// maximum `base_max_ms`. Clients of optional suites mostly pause longer, because there are many of
-    /// them.
+    /// maximum `base_max_ms`. Clients of optional suites mostly pause longer, because there are
+    /// many of them.
     #[must_use]
     pub fn pace_ms(self, base_max_ms: u64) -> (u64, u64) {
         match self {

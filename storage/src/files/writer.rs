@@ -189,8 +189,8 @@ impl ActiveSegment {
     }
 }
 
-/// Returns the size of a new segment that must hold `required` bytes, given `room` usable bytes. It is
-/// smaller than `configured` on a nearly full disk, so that compaction can still free space.
+/// Returns the size of a new segment that must hold `required` bytes, given `room` usable bytes. It
+/// is smaller than `configured` on a nearly full disk, so that compaction can still free space.
 fn segment_bytes(configured: u64, required: u64, usable: u64) -> u64 {
     configured.min(usable).max(required)
 }

@@ -113,7 +113,8 @@ impl Ledger {
         self.check_against(&self.acknowledgements(), partition, read)
     }
 
-    /// Returns a snapshot of the acknowledgements so far, for [`check_against`](Self::check_against).
+    /// Returns a snapshot of the acknowledgements so far, for
+    /// [`check_against`](Self::check_against).
     #[must_use]
     pub fn acknowledgements(&self) -> Acknowledgements {
         let written = self.lock();

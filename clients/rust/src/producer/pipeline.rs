@@ -260,8 +260,8 @@ impl<T> Pipeline<T> {
         self.stalled = false;
     }
 
-    /// Continues after [`PipelineStep::NewEpoch`]: the remaining batches are renumbered from 0 and resent.
-    /// Batches that may already be stored are removed and returned instead.
+    /// Continues after [`PipelineStep::NewEpoch`]: the remaining batches are renumbered from 0 and
+    /// resent. Batches that may already be stored are removed and returned instead.
     pub(crate) fn restart(
         &mut self,
         (producer_id, epoch): (u64, u32),

@@ -99,8 +99,8 @@ pub trait Sender: Send + 'static {
 
 /// Receives messages from a queue.
 pub trait Worker: Send + 'static {
-    /// Waits for messages and returns their timestamps (see [`timestamp`]). Returns an empty list if
-    /// none arrives within [`RECEIVE_WAIT`].
+    /// Waits for messages and returns their timestamps (see [`timestamp`]). Returns an empty list
+    /// if none arrives within [`RECEIVE_WAIT`].
     fn receive(&mut self) -> impl Future<Output = anyhow::Result<Vec<Duration>>> + Send;
     /// Acknowledges all received messages.
     fn acknowledge(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;

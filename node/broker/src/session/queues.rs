@@ -245,7 +245,8 @@ impl Session {
         self.services.queues.heartbeat(queue, consumer).await
     }
 
-    /// Registers a consumer until it detaches or times out. `exclusive` excludes all other consumers.
+    /// Registers a consumer until it detaches or times out. `exclusive` excludes all other
+    /// consumers.
     ///
     /// # Errors
     /// The queue does not exist, another consumer conflicts, or the leader times out.

@@ -30,9 +30,9 @@ pub(crate) const JSON: &str = "application/json";
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Content Security Policy of the console: a page may load from and connect to only its own node.
-const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
-                      connect-src 'self'; base-uri 'none'; form-action 'self'; \
-                      frame-ancestors 'none'";
+const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src \
+                              'self'; connect-src 'self'; base-uri 'none'; form-action 'self'; \
+                              frame-ancestors 'none'";
 
 impl HttpEndpoint {
     /// Handles one request.

@@ -43,7 +43,8 @@ pub(super) type StopFuture = BoxFuture<'static, ()>;
 type ReadyCheck = Arc<dyn Fn() -> bool + Send + Sync>;
 type OnStop = Arc<dyn Fn() -> StopFuture + Send + Sync>;
 
-/// Creates the health service. `poll_interval` is the interval at which `Watch` calls poll the status.
+/// Creates the health service. `poll_interval` is the interval at which `Watch` calls poll the
+/// status.
 pub(super) fn service(
     ready: ReadyCheck,
     stopped: OnStop,

@@ -61,8 +61,8 @@ pub(super) fn split<T>(items: Vec<T>, size: impl Fn(&T) -> usize, capacity: usiz
     groups
 }
 
-/// Splits a partition's records into groups of at most `capacity` bytes, and returns each group with
-/// its next offset.
+/// Splits a partition's records into groups of at most `capacity` bytes, and returns each group
+/// with its next offset.
 pub(super) fn split_records(
     records: Vec<v1::Record>,
     next_offset: u64,

@@ -243,8 +243,8 @@ impl Authenticator {
         Arc::clone(&self.0.secrets.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The fast path of [`Authenticator::authenticate`]: succeeds only if authentication is disabled, the client
-    /// has a verified certificate, or its login is cached.
+    /// The fast path of [`Authenticator::authenticate`]: succeeds only if authentication is
+    /// disabled, the client has a verified certificate, or its login is cached.
     #[must_use]
     pub fn authenticate_cached(
         &self,

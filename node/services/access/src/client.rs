@@ -143,8 +143,8 @@ impl Client {
             }
         };
         let detail = format!(
-            "permission denied: {principal} may not {right} {resource}; an administrator can allow it with \
-             `kontiki rule allow`"
+            "permission denied: {principal} may not {right} {resource}; an administrator can allow \
+             it with `kontiki rule allow`"
         );
         Err(Error::new(ErrorKind::Denied, Code::NOT_PERMITTED, detail))
     }

@@ -1,8 +1,8 @@
 //! Authentication, authorization and quotas, shared by all protocols.
 //!
-//! A gateway passes a client's credentials to the [`Authenticator`] and gets a [`Client`]: a principal with
-//! its permissions and quota. Users, roles and rules are stored in the catalog, which every node
-//! has a copy of, so each node decides locally.
+//! A gateway passes a client's credentials to the [`Authenticator`] and gets a [`Client`]: a
+//! principal with its permissions and quota. Users, roles and rules are stored in the catalog,
+//! which every node has a copy of, so each node decides locally.
 //!
 //! * `authenticator`: authenticates clients; `failures`: backoff after failed logins
 //! * `credential`: identifies the password, key or token of a login, to detect its revocation

@@ -56,8 +56,8 @@ impl Backups {
         let required_level = FeatureLevel(feature_level).max(FeatureLevel::RESTORE);
         if cluster.feature_level < required_level {
             return conflict(format!(
-                "restoring this backup requires feature level {required_level}, but this cluster is at {}: \
-                 upgrade all nodes to this release and raise the feature level",
+                "restoring this backup requires feature level {required_level}, but this cluster \
+                 is at {}: upgrade all nodes to this release and raise the feature level",
                 cluster.feature_level
             ));
         }

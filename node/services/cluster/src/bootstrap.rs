@@ -526,8 +526,8 @@ impl Cluster {
     }
 }
 
-/// Checks that another initial member can bootstrap a cluster with this node. `started_id` is the id of
-/// the cluster that this node has started to bootstrap, if any.
+/// Checks that another initial member can bootstrap a cluster with this node. `started_id` is the
+/// id of the cluster that this node has started to bootstrap, if any.
 fn check_initial_member(
     address: &str,
     response: &IdentifyResponse,

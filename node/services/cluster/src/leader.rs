@@ -49,7 +49,8 @@ impl Cluster {
                     }
                 };
                 if let Err(reason) = changed {
-                    tracing::info!(shard = %shard.id(), reason, "membership change failed; retrying");
+                    tracing::info!(shard = %shard.id(), reason, "membership change failed; \
+                         retrying");
                 }
             });
         }

@@ -51,7 +51,8 @@ enum Phase {
     #[default]
     Empty,
     /// Waiting for members to join, until the rebalance deadline. The initial rebalance is also
-    /// delayed for more members: `initial_delay` holds the current and the latest end of that delay.
+    /// delayed for more members: `initial_delay` holds the current and the latest end of that
+    /// delay.
     Joining {
         until: u64,
         initial_delay: Option<(u64, u64)>,

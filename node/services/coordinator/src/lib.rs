@@ -1,10 +1,10 @@
 //! Consumer group coordination: membership and partition assignment.
 //!
 //! This crate is pure: no clock, no randomness, no I/O. The leader of a group's shard runs a
-//! [`Coordinator`] for the group, passes it the members' [requests](CoordinatorRequest), and after each step
-//! stores the changes before it sends the responses. A new shard leader starts from the stored
-//! state, so the group continues without a rebalance. Heartbeat times and pending requests exist
-//! only in the coordinator's memory.
+//! [`Coordinator`] for the group, passes it the members' [requests](CoordinatorRequest), and after
+//! each step stores the changes before it sends the responses. A new shard leader starts from the
+//! stored state, so the group continues without a rebalance. Heartbeat times and pending requests
+//! exist only in the coordinator's memory.
 //!
 //! A group uses one of two protocols at a time:
 //!

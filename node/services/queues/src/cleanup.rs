@@ -2,8 +2,8 @@
 //! unused queues (`exclusive`, `auto_delete`, `expires_ms`).
 //!
 //! Only queues with these settings are swept. The catalog is scanned for them after a catalog or
-//! leadership change, at most once per [`SCAN_INTERVAL`]. A queue is swept only when it or one of its
-//! consumers may have timed out, or on request.
+//! leadership change, at most once per [`SCAN_INTERVAL`]. A queue is swept only when it or one of
+//! its consumers may have timed out, or on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -41,7 +41,8 @@ enum TransferJob {
     Parked(Target, PartitionId),
 }
 
-/// The target of parked messages: a queue, or `MISSING_TARGET` and the source that has no destination.
+/// The target of parked messages: a queue, or `MISSING_TARGET` and the source that has no
+/// destination.
 type Target = (PartitionId, Option<PartitionId>);
 
 type JobFuture<'a> = BoxFuture<'a, (TransferJob, Result<(Step, u64), Error>)>;

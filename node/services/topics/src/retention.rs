@@ -1,9 +1,9 @@
 //! Sweeps the partitions that this node leads: deletes records beyond their retention, and expires
 //! idle producers.
 //!
-//! A sweep takes at most [`SWEEP_DURATION_MAX`] regardless of the number of partitions, and checking a partition
-//! takes two short row reads. It iterates over the catalog, so deleted partitions cost nothing.
-//! Memory: about 40 bytes per partition that this node leads.
+//! A sweep takes at most [`SWEEP_DURATION_MAX`] regardless of the number of partitions, and
+//! checking a partition takes two short row reads. It iterates over the catalog, so deleted
+//! partitions cost nothing. Memory: about 40 bytes per partition that this node leads.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -14,8 +14,9 @@ pub trait QueueHooks {
     /// Adds the state of a new queue.
     fn create(&mut self, queue: PartitionId, batch: &mut WriteBatch);
 
-    /// Schedules a tick at `time_ms` to apply a queue's changed settings. `unordered` is set if a FIFO
-    /// delay was shortened: messages below that offset may be due after newer ones until that time.
+    /// Schedules a tick at `time_ms` to apply a queue's changed settings. `unordered` is set if a
+    /// FIFO delay was shortened: messages below that offset may be due after newer ones until that
+    /// time.
     fn settings_changed(
         &mut self,
         queue: PartitionId,

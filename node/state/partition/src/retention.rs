@@ -47,8 +47,8 @@ pub(super) struct RemovalTotals {
     pub more: bool,
 }
 
-/// Removes at most `limit` batches from the start of a log, while `should_remove` returns true. The caller
-/// writes the partition's row.
+/// Removes at most `limit` batches from the start of a log, while `should_remove` returns true. The
+/// caller writes the partition's row.
 pub(super) fn remove_head(
     view: &dyn View,
     batch: &mut WriteBatch,

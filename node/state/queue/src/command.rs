@@ -320,8 +320,8 @@ pub struct SparseRange {
     /// The last message's sequence or parking number.
     #[n(0)]
     pub through: u64,
-    /// Whether the numbers are parking numbers ([`ParkedRow::sequence`](super::read::ParkedRow)) rather
-    /// than outbox sequences.
+    /// Whether the numbers are parking numbers ([`ParkedRow::sequence`](super::read::ParkedRow))
+    /// rather than outbox sequences.
     #[n(1)]
     pub renumbered: bool,
 }

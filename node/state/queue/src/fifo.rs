@@ -6,8 +6,8 @@
 //!
 //! The cursor stops at a message that is not due yet, because later messages are due later. The
 //! exception is a queue whose delay was shortened: the cursor then skips such messages, and a group
-//! that starts with one resumes when it is due, as a group head ([`Location::GroupHead`]). The number of
-//! heads is unbounded, so they are not held in memory.
+//! that starts with one resumes when it is due, as a group head ([`Location::GroupHead`]). The
+//! number of heads is unbounded, so they are not held in memory.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -36,7 +36,8 @@ impl Queue {
         })
     }
 
-    /// Applies a change to a group's in-flight messages and keeps [`Queue::redeliverable_heads`] up to date.
+    /// Applies a change to a group's in-flight messages and keeps [`Queue::redeliverable_heads`] up
+    /// to date.
     pub(super) fn update_group<T>(
         &mut self,
         group: Option<u64>,

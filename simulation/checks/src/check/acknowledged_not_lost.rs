@@ -6,8 +6,8 @@ use super::{Check, Evidence, Violation};
 /// Checks that the final log contains every acknowledged record.
 pub const ACKNOWLEDGED_NOT_LOST: Check = Check {
     name: "acknowledged_not_lost",
-    guarantee: "an acknowledged record stays at its acknowledged offset until retention or a client \
-              deletes it",
+    guarantee: "an acknowledged record stays at its acknowledged offset until retention or a \
+                client deletes it",
     run,
 };
 

@@ -12,8 +12,8 @@ use crate::history::{Call, Op, OpResponse, Outcome};
 /// Checks the history of each topic name for linearizability.
 pub const CATALOG_LINEARIZABLE: Check = Check {
     name: "catalog_linearizable",
-    guarantee: "creating, altering, describing and deleting topics is linearizable, and no topic id \
-              is reused",
+    guarantee: "creating, altering, describing and deleting topics is linearizable, and no topic \
+                id is reused",
     run,
 };
 

@@ -9,16 +9,16 @@ use crate::history::{AmqpCall, Call, Op, RecordName};
 /// Checks that no confirmed or delivered AMQP message disappears unacknowledged.
 pub const CONFIRMED_UNTIL_ACKED: Check = Check {
     name: "confirmed_until_acked",
-    guarantee: "a message that was confirmed or delivered over AMQP is redelivered until a consumer \
-              acknowledges it, even if channels and connections fail",
+    guarantee: "a message that was confirmed or delivered over AMQP is redelivered until a \
+                consumer acknowledges it, even if channels and connections fail",
     run: check_until_acked,
 };
 
 /// Checks that AMQP redeliveries have the `redelivered` flag.
 pub const REDELIVERED_SAYS_SO: Check = Check {
     name: "redelivered_says_so",
-    guarantee: "AMQP delivers only published messages, and each at most once without the redelivered \
-              flag",
+    guarantee: "AMQP delivers only published messages, and each at most once without the \
+                redelivered flag",
     run: check_redelivered_flag,
 };
 

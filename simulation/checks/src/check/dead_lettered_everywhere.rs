@@ -10,8 +10,8 @@ use crate::names::{FAILED, FAILING};
 /// Checks dead-lettering through an exchange.
 pub const DEAD_LETTERED_EVERYWHERE: Check = Check {
     name: "dead_lettered_everywhere",
-    guarantee: "a message that is dead-lettered through an exchange is delivered in every queue that \
-              the exchange routes it to; an acknowledged message is in none of them",
+    guarantee: "a message that is dead-lettered through an exchange is delivered in every queue \
+                that the exchange routes it to; an acknowledged message is in none of them",
     run,
 };
 

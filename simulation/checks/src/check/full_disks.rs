@@ -5,8 +5,8 @@ use super::{Check, Evidence, Violation};
 /// Reports the full-disk incidents that were recorded during the run.
 pub const FULL_DISKS: Check = Check {
     name: "full_disks",
-    guarantee: "a node with a full disk keeps running, and its leaderships are transferred to nodes \
-              with free space",
+    guarantee: "a node with a full disk keeps running, and its leaderships are transferred to \
+                nodes with free space",
     run,
 };
 

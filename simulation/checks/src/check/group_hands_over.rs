@@ -10,8 +10,8 @@ use crate::history::PartitionName;
 /// Checks the handover of partitions between group members.
 pub const GROUP_HANDS_OVER: Check = Check {
     name: "group_hands_over",
-    guarantee: "a partition is assigned to a consumer group member only after its previous owner has \
-              released it or is no longer a member",
+    guarantee: "a partition is assigned to a consumer group member only after its previous owner \
+                has released it or is no longer a member",
     run,
 };
 

@@ -7,8 +7,8 @@ use super::{Check, Evidence, Violation};
 /// Checks committed offsets against delivered records.
 pub const GROUP_OFFSETS_DELIVERED: Check = Check {
     name: "group_offsets_delivered",
-    guarantee: "the committed offset of a consumer group is never ahead of the records delivered to \
-              the group",
+    guarantee: "the committed offset of a consumer group is never ahead of the records delivered \
+                to the group",
     run,
 };
 

@@ -11,8 +11,8 @@ use crate::names::SHARED;
 /// Checks at-least-once delivery to consumer groups.
 pub const GROUP_READS_ALL: Check = Check {
     name: "group_reads_all",
-    guarantee: "a consumer group receives every record of its topics at least once, even if members \
-              fail, provided that they commit only records that they have read",
+    guarantee: "a consumer group receives every record of its topics at least once, even if \
+                members fail, provided that they commit only records that they have read",
     run,
 };
 

@@ -8,8 +8,8 @@ use crate::names::{GROUP_SETTLE_MS, SHARED};
 /// Checks that each partition ends up with exactly one owner.
 pub const GROUP_SETTLES: Check = Check {
     name: "group_settles",
-    guarantee: "after the faults end, each partition of a consumer group soon has exactly one owner, \
-              even if earlier members failed, and no member waits forever",
+    guarantee: "after the faults end, each partition of a consumer group soon has exactly one \
+                owner, even if earlier members failed, and no member waits forever",
     run,
 };
 

@@ -6,8 +6,8 @@ use crate::history::OpId;
 /// Checks that the cluster and its clients recover in time.
 pub const LIVENESS: Check = Check {
     name: "liveness",
-    guarantee: "within a time limit after the last fault, every shard has a leader and every replica \
-              has caught up; within a further limit, every operation completes",
+    guarantee: "within a time limit after the last fault, every shard has a leader and every \
+                replica has caught up; within a further limit, every operation completes",
     run,
 };
 

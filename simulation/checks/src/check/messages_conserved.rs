@@ -19,9 +19,9 @@ use crate::history::{Call, LedgerCall, Limit, Ms, Op, OpResponse, Outcome, Recor
 /// Checks that every acknowledged message is accounted for.
 pub const MESSAGES_CONSERVED: Check = Check {
     name: "messages_conserved",
-    guarantee: "every acknowledged message is either still queued once, settled with its own receipt \
-              and removed, dead-lettered once, or dropped by a limit that would also drop it if \
-              messages were sent one at a time",
+    guarantee: "every acknowledged message is either still queued once, settled with its own \
+                receipt and removed, dead-lettered once, or dropped by a limit that would also \
+                drop it if messages were sent one at a time",
     run,
 };
 

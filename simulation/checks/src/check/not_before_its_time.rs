@@ -7,8 +7,8 @@ use crate::history::Call;
 /// Checks that a wrong clock makes nothing expire early.
 pub const NOT_BEFORE_ITS_TIME: Check = Check {
     name: "not_before_its_time",
-    guarantee: "while a majority of clocks is correct, no record is deleted except by retention or a \
-              client, and the clock that expires leases and delays is not ahead",
+    guarantee: "while a majority of clocks is correct, no record is deleted except by retention or \
+                a client, and the clock that expires leases and delays is not ahead",
     run,
 };
 

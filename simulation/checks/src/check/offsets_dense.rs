@@ -7,8 +7,8 @@ use crate::history::FetchedRecord;
 /// Checks the offsets in final logs and fetch responses for gaps.
 pub const OFFSETS_DENSE: Check = Check {
     name: "offsets_dense",
-    guarantee: "a partition has each offset from its log start to its high watermark exactly once; a \
-              read starts at the requested offset and has no gaps",
+    guarantee: "a partition has each offset from its log start to its high watermark exactly once; \
+                a read starts at the requested offset and has no gaps",
     run,
 };
 

@@ -8,8 +8,8 @@ use crate::history::Ms;
 /// Checks that all nodes report one cluster id and that empty nodes elect no leader.
 pub const ONE_CLUSTER: Check = Check {
     name: "one_cluster",
-    guarantee: "a node with an empty disk does not bootstrap a second cluster and does not vote: no \
-              leader is elected while a majority of disks is empty",
+    guarantee: "a node with an empty disk does not bootstrap a second cluster and does not vote: \
+                no leader is elected while a majority of disks is empty",
     run,
 };
 

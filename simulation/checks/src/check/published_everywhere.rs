@@ -11,8 +11,8 @@ use crate::names::{FAILED, FAILING};
 /// Checks that confirmed messages are delivered in every target queue.
 pub const PUBLISHED_EVERYWHERE: Check = Check {
     name: "published_everywhere",
-    guarantee: "a message whose publish was confirmed is delivered in every queue that its exchange \
-              routes it to, according to the bindings at that time",
+    guarantee: "a message whose publish was confirmed is delivered in every queue that its \
+                exchange routes it to, according to the bindings at that time",
     run,
 };
 
@@ -48,7 +48,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         let subject = format!("{message:?}, published to {exchange} with key {key}");
         if !count_matches {
             let text = format!(
-                "{subject}, was confirmed for {queues} queues, but its possible routes are {candidates:?}"
+                "{subject}, was confirmed for {queues} queues, but its possible routes are \
+                 {candidates:?}"
             );
             return Err(violation(PUBLISHED_EVERYWHERE.name, text, &[op.id]));
         }

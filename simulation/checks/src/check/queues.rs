@@ -13,8 +13,8 @@ use crate::names::{
 /// Checks that every acknowledged send is delivered.
 pub const MESSAGES_NOT_LOST: Check = Check {
     name: "messages_not_lost",
-    guarantee: "a message whose send was acknowledged is delivered, in its queue or its dead-letter \
-              queue, until it is settled",
+    guarantee: "a message whose send was acknowledged is delivered, in its queue or its \
+                dead-letter queue, until it is settled",
     run: check_not_lost,
 };
 
@@ -43,16 +43,16 @@ pub const SENT_ONCE: Check = Check {
 /// Checks the delivery order within FIFO groups.
 pub const GROUPS_IN_ORDER: Check = Check {
     name: "groups_in_order",
-    guarantee: "messages of a FIFO group are delivered in the order in which they were stored, each \
-              only after the previous one is settled",
+    guarantee: "messages of a FIFO group are delivered in the order in which they were stored, \
+                each only after the previous one is settled",
     run: check_group_order,
 };
 
 /// Checks delays and the limit on delivery attempts.
 pub const NEVER_EARLY: Check = Check {
     name: "never_early",
-    guarantee: "a scheduled message is not delivered before its delay has elapsed, and no message is \
-              delivered more often than its queue allows",
+    guarantee: "a scheduled message is not delivered before its delay has elapsed, and no message \
+                is delivered more often than its queue allows",
     run: check_not_early,
 };
 

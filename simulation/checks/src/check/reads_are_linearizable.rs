@@ -6,8 +6,8 @@ use super::{Check, Evidence, Violation};
 /// Checks the high watermark and log start of each read against earlier operations.
 pub const READS_ARE_LINEARIZABLE: Check = Check {
     name: "reads_are_linearizable",
-    guarantee: "a read that starts after a write was acknowledged, or after another read completed, \
-              sees a state that is at least as recent",
+    guarantee: "a read that starts after a write was acknowledged, or after another read \
+                completed, sees a state that is at least as recent",
     run,
 };
 
@@ -25,8 +25,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     let all = || bounds(evidence);
     let stale_read = |bound: ReportedBounds<'_>, bound_name: &str, value: u64, known: u64, op| {
         let text = format!(
-            "a read of {} that started at {} ms saw {bound_name} {value}, but an earlier operation had \
-             already shown {known}",
+            "a read of {} that started at {} ms saw {bound_name} {value}, but an earlier operation \
+             had already shown {known}",
             name(bound.at),
             bound.op.invoked
         );

@@ -19,8 +19,8 @@ pub const REDRIVEN_ONCE: Check = Check {
 struct MessageFate<'e> {
     /// The message's queue and id pairs, each with an operation that delivered it.
     ids: BTreeMap<(&'e str, &'e str), OpId>,
-    /// The ids under which the message was definitely acknowledged; `maybe_acknowledged` adds the uncertain
-    /// ones.
+    /// The ids under which the message was definitely acknowledged; `maybe_acknowledged` adds the
+    /// uncertain ones.
     acknowledged: BTreeMap<(&'e str, &'e str), OpId>,
     maybe_acknowledged: BTreeSet<(&'e str, &'e str)>,
 }

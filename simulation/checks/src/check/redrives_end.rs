@@ -7,8 +7,8 @@ use crate::history::{Call, OpResponse};
 /// Checks that no redrive fails or strands messages.
 pub const REDRIVES_END: Check = Check {
     name: "redrives_end",
-    guarantee: "a redrive whose queues exist completes without failing, and leaves no message behind \
-              for lack of a known source queue",
+    guarantee: "a redrive whose queues exist completes without failing, and leaves no message \
+                behind for lack of a known source queue",
     run,
 };
 

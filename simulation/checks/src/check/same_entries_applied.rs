@@ -7,8 +7,8 @@ use super::{Check, Evidence, Probe, ReplicaEvent, Violation};
 /// Compares the entries that each shard's replicas applied.
 pub const SAME_ENTRIES_APPLIED: Check = Check {
     name: "same_entries_applied",
-    guarantee: "every replica of a shard applies the same entry at each index, with the same replies \
-              even when it reapplies the entry, and skips none",
+    guarantee: "every replica of a shard applies the same entry at each index, with the same \
+                replies even when it reapplies the entry, and skips none",
     run,
 };
 

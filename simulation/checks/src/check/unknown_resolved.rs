@@ -9,8 +9,8 @@ use crate::history::{Outcome, RecordName};
 /// Checks how often rejected records and records with an unknown outcome are stored.
 pub const UNKNOWN_RESOLVED: Check = Check {
     name: "unknown_resolved",
-    guarantee: "a record with an unknown outcome is stored once or not at all; a rejected record is \
-              not stored",
+    guarantee: "a record with an unknown outcome is stored once or not at all; a rejected record \
+                is not stored",
     run,
 };
 

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::RecordName;
 
-/// An operation on an AMQP channel. Its response is always [`OpResponse::Done`](super::OpResponse::Done).
+/// An operation on an AMQP channel. Its response is always
+/// [`OpResponse::Done`](super::OpResponse::Done).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AmqpCall {
     /// Publishes a message without retries. Completes when the broker confirms it.

@@ -46,7 +46,8 @@ impl PrefetchLimits {
         self.credit_of(&consumer.origin, consumer.unacked_count)
     }
 
-    /// Returns the remaining credit of a consumer that has `unacked_count` unacknowledged deliveries.
+    /// Returns the remaining credit of a consumer that has `unacked_count` unacknowledged
+    /// deliveries.
     pub(super) fn credit_of(&self, origin: &DeliveryOrigin, unacked_count: usize) -> usize {
         let or = |limit: u16, none| if limit == 0 { none } else { usize::from(limit) };
         match origin.timeout {

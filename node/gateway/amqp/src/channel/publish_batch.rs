@@ -165,8 +165,8 @@ impl PublishAttempt {
         };
     }
 
-    /// Maps a publish error to an outcome. `is_request_error` means that the entire request was rejected
-    /// before anything was sent to a queue.
+    /// Maps a publish error to an outcome. `is_request_error` means that the entire request was
+    /// rejected before anything was sent to a queue.
     fn classify_error(
         &mut self,
         entry: &mut PendingPublish,

@@ -50,8 +50,8 @@ pub(super) fn parse_format(value: i32) -> Result<v1::RecordFormat, Error> {
     fields::parse_enum("format", value, v1::RecordFormat::as_str_name)
 }
 
-/// Validates a fetch request and converts it for the broker. `response_bytes_max` is the maximum response size,
-/// which caps `max_bytes`.
+/// Validates a fetch request and converts it for the broker. `response_bytes_max` is the maximum
+/// response size, which caps `max_bytes`.
 fn parse_request(
     request: v1::FetchRequest,
     deadline: Deadline,

@@ -1,5 +1,5 @@
-//! `SubscribeParams`: one task per stream. The subscription is polled only when the response channel has
-//! capacity, so a client that does not read holds only the records already read ahead.
+//! `SubscribeParams`: one task per stream. The subscription is polled only when the response
+//! channel has capacity, so a client that does not read holds only the records already read ahead.
 
 use std::sync::Arc;
 

@@ -45,8 +45,8 @@ impl Placement {
             return Ok(());
         }
         let reason = format!(
-            "invalid replication factor {requested}: all partitions in this cluster have {replicas} \
-             replicas; use 1 to {replicas}, or -1 for the default"
+            "invalid replication factor {requested}: all partitions in this cluster have \
+             {replicas} replicas; use 1 to {replicas}, or -1 for the default"
         );
         Err(AdminError::new(ResponseError::InvalidReplicationFactor, reason))
     }

@@ -57,7 +57,8 @@ fn page(
 }
 
 impl QueueFilter<'_> {
-    /// Returns the matching names that sort after `after`: at least `min_count`, if that many exist.
+    /// Returns the matching names that sort after `after`: at least `min_count`, if that many
+    /// exist.
     pub(super) fn names(
         self,
         session: &Session,

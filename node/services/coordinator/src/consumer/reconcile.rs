@@ -13,8 +13,8 @@ const ASSIGNMENT_GRACE_MS: u64 = 5_000;
 
 impl ConsumerGroup {
     /// Advances a member by one step: revokes partitions outside its target, or assigns target
-    /// partitions that are free. `reported` holds the epoch and partitions that the member reported.
-    /// Returns whether its assignment changed.
+    /// partitions that are free. `reported` holds the epoch and partitions that the member
+    /// reported. Returns whether its assignment changed.
     pub(super) fn reconcile(
         &mut self,
         context: &mut Context<'_>,

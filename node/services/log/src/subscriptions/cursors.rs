@@ -95,7 +95,8 @@ impl Cursors {
 
     /// Adds and removes partitions to match the catalog, unless [the catalog is
     /// stale](Self::is_ahead_of). New partitions start at their log start offset unless
-    /// [`set_start`](Self::set_start) sets another. Each topic is matched against the pattern only once.
+    /// [`set_start`](Self::set_start) sets another. Each topic is matched against the pattern only
+    /// once.
     pub(super) fn refresh(&mut self, catalog: &Catalog) -> PartitionChanges {
         let mut change = PartitionChanges::default();
         if self.is_ahead_of(catalog) {

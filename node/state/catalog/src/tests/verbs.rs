@@ -180,8 +180,8 @@ fn query(catalog: &Catalog, words: &ScriptLine<'_>) -> Vec<String> {
             let (voters, lost) = (format_replicas(&at.voters), format_replicas(&at.lost));
             let (version, initialized) = (at.version, at.initialized);
             vec![format!(
-                "version {version}, initialized {initialized}, voters {voters}, target {target}, lost \
-                 {lost}"
+                "version {version}, initialized {initialized}, voters {voters}, target {target}, \
+                 lost {lost}"
             )]
         }
         "nodes" => catalog

@@ -485,8 +485,8 @@ impl QueueSettings {
         Self { backoff, ..Self::default() }
     }
 
-    /// Whether these settings satisfy a request for `requested`: they are equal, or differ only because
-    /// the queue was created before new queues had a default backoff.
+    /// Whether these settings satisfy a request for `requested`: they are equal, or differ only
+    /// because the queue was created before new queues had a default backoff.
     #[must_use]
     pub fn satisfies(&self, requested: &Self) -> bool {
         self == requested

@@ -21,7 +21,8 @@ pub enum AccessRejection {
     },
     /// The name is already in use.
     #[error(
-        "{resource} {name:?} already exists: choose another name, or alter or delete the existing one"
+        "{resource} {name:?} already exists: choose another name, or alter or delete the existing \
+         one"
     )]
     #[n(281)]
     Exists {

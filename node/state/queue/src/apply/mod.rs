@@ -163,8 +163,8 @@ impl<'a> QueueUpdate<'a> {
         Ok(Self { queue, partition, settings, ctx, settle_counts, loaded, appended, batches })
     }
 
-    /// Buffers settlement counts until [`flush_settlements`](Self::flush_settlements) is called. Fully
-    /// settled batches are not removed before then.
+    /// Buffers settlement counts until [`flush_settlements`](Self::flush_settlements) is called.
+    /// Fully settled batches are not removed before then.
     fn buffer_settlements(mut self) -> Self {
         self.settle_counts = Some(BTreeMap::new());
         self

@@ -113,8 +113,8 @@ pub(super) fn dropped_max(send: SendSize) -> u64 {
     send.messages + EXTRA_DROPS_MAX
 }
 
-/// Drops messages so that a send fits, or rejects the send unless `is_self_transfer` is set. `left` is
-/// the number of messages that may be dropped for `length_max`.
+/// Drops messages so that a send fits, or rejects the send unless `is_self_transfer` is set. `left`
+/// is the number of messages that may be dropped for `length_max`.
 pub(super) fn free_capacity(
     machine: &mut Machine<'_>,
     context: Context<'_>,

@@ -29,8 +29,8 @@ pub(in crate::channel) struct QueueConsumer {
     exclusive: bool,
     /// The pending receive. It outlives the consumer, because it may still return leased messages.
     pending_receive: Option<ReceiveFuture>,
-    /// Messages leased by [`Self::report_credit`]. The channel must take them immediately, because their
-    /// leases are not renewed here.
+    /// Messages leased by [`Self::report_credit`]. The channel must take them immediately, because
+    /// their leases are not renewed here.
     pub(in crate::channel) initial_messages: Vec<Message>,
 }
 
