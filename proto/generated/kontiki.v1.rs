@@ -3,20 +3,20 @@
 pub struct BeginBackupRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeginBackupResponse {
-    /// 16 bytes.
+    /// Backup id, 16 bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub backup_id: ::prost::bytes::Bytes,
     #[prost(string, tag = "2")]
     pub cluster_id: ::prost::alloc::string::String,
-    /// The moment that the copies are of, milliseconds since 1970.
+    /// The point in time of the backup, in milliseconds since 1970.
     #[prost(int64, tag = "3")]
     pub time_ms: i64,
     #[prost(uint32, tag = "4")]
     pub feature_level: u32,
-    /// Of the node that answers.
+    /// Version of the responding node.
     #[prost(string, tag = "5")]
     pub version: ::prost::alloc::string::String,
-    /// For how long commands waited, at most.
+    /// Longest time for which writes were paused.
     #[prost(uint32, tag = "6")]
     pub paused_ms: u32,
     #[prost(message, repeated, tag = "7")]
@@ -24,10 +24,10 @@ pub struct BeginBackupResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupShard {
-    /// 0 is the catalog.
+    /// Shard id; 0 is the catalog.
     #[prost(uint32, tag = "1")]
     pub shard: u32,
-    /// The node that has its copy.
+    /// The node that holds the shard's copy.
     #[prost(uint32, tag = "2")]
     pub node_id: u32,
 }
@@ -35,7 +35,7 @@ pub struct BackupShard {
 pub struct KeepBackupRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub backup_id: ::prost::bytes::Bytes,
-    /// The nodes that have copies.
+    /// The nodes that hold copies.
     #[prost(uint32, repeated, tag = "2")]
     pub node_ids: ::prost::alloc::vec::Vec<u32>,
 }
@@ -45,7 +45,7 @@ pub struct KeepBackupResponse {}
 pub struct EndBackupRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub backup_id: ::prost::bytes::Bytes,
-    /// The nodes that have copies.
+    /// The nodes that hold copies.
     #[prost(uint32, repeated, tag = "2")]
     pub node_ids: ::prost::alloc::vec::Vec<u32>,
 }
@@ -57,14 +57,14 @@ pub struct ReadBackupRequest {
     pub backup_id: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "2")]
     pub shard: u32,
-    /// The node that has its copy.
+    /// The node that holds the shard's copy.
     #[prost(uint32, tag = "3")]
     pub node_id: u32,
-    /// The key of the last row that is known; empty: from the beginning.
+    /// Resume after the row with this key; empty: start at the first row.
     #[prost(bytes = "bytes", tag = "4")]
     pub after: ::prost::bytes::Bytes,
 }
-/// The next rows of a shard.
+/// A chunk of a shard's rows.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupPart {
     #[prost(message, repeated, tag = "1")]
@@ -72,7 +72,7 @@ pub struct BackupPart {
     /// CRC32C over the key, the value and the payload of each row.
     #[prost(fixed32, tag = "2")]
     pub crc: u32,
-    /// There are no more. A stream that ends without it was interrupted.
+    /// Whether this is the last part. A stream that ends without such a part was interrupted.
     #[prost(bool, tag = "3")]
     pub last: bool,
 }
@@ -82,16 +82,16 @@ pub struct BackupRow {
     pub key: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     pub value: ::prost::bytes::Bytes,
-    /// Absent for a row without one.
+    /// Absent if the row has no payload.
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub payload: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginRestoreRequest {
-    /// Of the backup.
+    /// Id of the backup to restore.
     #[prost(bytes = "bytes", tag = "1")]
     pub backup_id: ::prost::bytes::Bytes,
-    /// How many shards it has, without the catalog.
+    /// Number of shards in the backup, excluding the catalog.
     #[prost(uint32, tag = "2")]
     pub shard_count: u32,
     #[prost(uint32, tag = "3")]
@@ -104,10 +104,10 @@ pub struct BeginRestoreResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoredShard {
-    /// 0 is the catalog.
+    /// Shard id; 0 is the catalog.
     #[prost(uint32, tag = "1")]
     pub shard: u32,
-    /// Parts that it has; in a request, that there are.
+    /// In a response: the number of parts restored so far. In a request: the total number of parts.
     #[prost(uint64, tag = "2")]
     pub parts: u64,
     #[prost(bool, tag = "3")]
@@ -119,18 +119,18 @@ pub struct RestorePartRequest {
     pub backup_id: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "2")]
     pub shard: u32,
-    /// The number of the part, from 0: each shard gets its parts in their order.
+    /// Part number, starting at 0. The parts of each shard must be sent in order.
     #[prost(uint64, tag = "3")]
     pub part: u64,
     #[prost(message, repeated, tag = "4")]
     pub rows: ::prost::alloc::vec::Vec<BackupRow>,
-    /// As in BackupPart.
+    /// Checksum of the rows, as in BackupPart.
     #[prost(fixed32, tag = "5")]
     pub crc: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestorePartResponse {
-    /// Parts that the shard has now.
+    /// Number of parts restored to the shard so far.
     #[prost(uint64, tag = "1")]
     pub parts: u64,
 }
@@ -138,7 +138,7 @@ pub struct RestorePartResponse {
 pub struct FinishRestoreRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub backup_id: ::prost::bytes::Bytes,
-    /// All of them, with the catalog.
+    /// All shards, including the catalog.
     #[prost(message, repeated, tag = "2")]
     pub shards: ::prost::alloc::vec::Vec<RestoredShard>,
 }
@@ -155,8 +155,8 @@ pub mod backup_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Copies of a whole cluster, and their way into a new one. `kontiki backup` keeps them in a folder
-    /// or in an S3-compatible store; this is what it uses. What is in a row is the nodes' own affair.
+    /// Backs up a whole cluster and restores it into a new one. `kontiki backup` uses this service and
+    /// stores backups in a directory or an S3-compatible store. Rows are opaque to clients.
     #[derive(Debug, Clone)]
     pub struct BackupClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -226,8 +226,8 @@ pub mod backup_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Copies all shards as they are at one moment. Commands wait for that moment, most often for some
-        /// milliseconds. The nodes keep the copies until the backup is ended, or nobody has asked for a
+        /// Takes a point-in-time copy of all shards. Writes pause meanwhile, typically for a few
+        /// milliseconds. The nodes keep the copies until EndBackup, or until they have been unused for a
         /// minute.
         pub async fn begin_backup(
             &mut self,
@@ -253,8 +253,8 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "BeginBackup"));
             self.inner.unary(req, path, codec).await
         }
-        /// The copies are still needed. NOT_FOUND (code 1081): a node has lost its own, so that the backup
-        /// can't be completed.
+        /// Renews the copies of a backup. Fails with NOT_FOUND (code 1081) if a node has lost its copies,
+        /// in which case the backup cannot be completed.
         pub async fn keep_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::KeepBackupRequest>,
@@ -279,7 +279,7 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "KeepBackup"));
             self.inner.unary(req, path, codec).await
         }
-        /// The copy of one shard.
+        /// Streams the copy of one shard.
         pub async fn read_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadBackupRequest>,
@@ -304,7 +304,7 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "ReadBackup"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// The copies are not needed any more.
+        /// Deletes the copies of a backup from the nodes.
         pub async fn end_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::EndBackupRequest>,
@@ -329,8 +329,9 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "EndBackup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Prepares a new cluster for a backup, or says how far it has come. CONFLICT (code 291): the
-        /// cluster has been in use, has another number of shards, or gets another backup.
+        /// Prepares a new cluster for a restore, or returns the progress of a restore already started.
+        /// Fails with CONFLICT (code 291) if the cluster has been used, has a different number of shards,
+        /// or is restoring another backup.
         pub async fn begin_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::BeginRestoreRequest>,
@@ -355,8 +356,8 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "BeginRestore"));
             self.inner.unary(req, path, codec).await
         }
-        /// Gives a shard its next rows: those of one BackupPart. Parts that it has already are passed
-        /// over.
+        /// Writes the rows of the next BackupPart to a shard. Parts that were already restored are
+        /// ignored.
         pub async fn restore_part(
             &mut self,
             request: impl tonic::IntoRequest<super::RestorePartRequest>,
@@ -381,7 +382,7 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "RestorePart"));
             self.inner.unary(req, path, codec).await
         }
-        /// All parts are there: from then on, the cluster is what they say, and serves it.
+        /// Completes the restore after the last part. The cluster then serves the restored data.
         pub async fn finish_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::FinishRestoreRequest>,
@@ -421,8 +422,8 @@ pub mod backup_server {
     /// Generated trait containing gRPC methods that should be implemented for use with BackupServer.
     #[async_trait]
     pub trait Backup: std::marker::Send + std::marker::Sync + 'static {
-        /// Copies all shards as they are at one moment. Commands wait for that moment, most often for some
-        /// milliseconds. The nodes keep the copies until the backup is ended, or nobody has asked for a
+        /// Takes a point-in-time copy of all shards. Writes pause meanwhile, typically for a few
+        /// milliseconds. The nodes keep the copies until EndBackup, or until they have been unused for a
         /// minute.
         async fn begin_backup(
             &self,
@@ -431,8 +432,8 @@ pub mod backup_server {
             tonic::Response<super::BeginBackupResponse>,
             tonic::Status,
         >;
-        /// The copies are still needed. NOT_FOUND (code 1081): a node has lost its own, so that the backup
-        /// can't be completed.
+        /// Renews the copies of a backup. Fails with NOT_FOUND (code 1081) if a node has lost its copies,
+        /// in which case the backup cannot be completed.
         async fn keep_backup(
             &self,
             request: tonic::Request<super::KeepBackupRequest>,
@@ -446,12 +447,12 @@ pub mod backup_server {
             >
             + std::marker::Send
             + 'static;
-        /// The copy of one shard.
+        /// Streams the copy of one shard.
         async fn read_backup(
             &self,
             request: tonic::Request<super::ReadBackupRequest>,
         ) -> std::result::Result<tonic::Response<Self::ReadBackupStream>, tonic::Status>;
-        /// The copies are not needed any more.
+        /// Deletes the copies of a backup from the nodes.
         async fn end_backup(
             &self,
             request: tonic::Request<super::EndBackupRequest>,
@@ -459,8 +460,9 @@ pub mod backup_server {
             tonic::Response<super::EndBackupResponse>,
             tonic::Status,
         >;
-        /// Prepares a new cluster for a backup, or says how far it has come. CONFLICT (code 291): the
-        /// cluster has been in use, has another number of shards, or gets another backup.
+        /// Prepares a new cluster for a restore, or returns the progress of a restore already started.
+        /// Fails with CONFLICT (code 291) if the cluster has been used, has a different number of shards,
+        /// or is restoring another backup.
         async fn begin_restore(
             &self,
             request: tonic::Request<super::BeginRestoreRequest>,
@@ -468,8 +470,8 @@ pub mod backup_server {
             tonic::Response<super::BeginRestoreResponse>,
             tonic::Status,
         >;
-        /// Gives a shard its next rows: those of one BackupPart. Parts that it has already are passed
-        /// over.
+        /// Writes the rows of the next BackupPart to a shard. Parts that were already restored are
+        /// ignored.
         async fn restore_part(
             &self,
             request: tonic::Request<super::RestorePartRequest>,
@@ -477,7 +479,7 @@ pub mod backup_server {
             tonic::Response<super::RestorePartResponse>,
             tonic::Status,
         >;
-        /// All parts are there: from then on, the cluster is what they say, and serves it.
+        /// Completes the restore after the last part. The cluster then serves the restored data.
         async fn finish_restore(
             &self,
             request: tonic::Request<super::FinishRestoreRequest>,
@@ -486,8 +488,8 @@ pub mod backup_server {
             tonic::Status,
         >;
     }
-    /// Copies of a whole cluster, and their way into a new one. `kontiki backup` keeps them in a folder
-    /// or in an S3-compatible store; this is what it uses. What is in a row is the nodes' own affair.
+    /// Backs up a whole cluster and restores it into a new one. `kontiki backup` uses this service and
+    /// stores backups in a directory or an S3-compatible store. Rows are opaque to clients.
     #[derive(Debug)]
     pub struct BackupServer<T> {
         inner: Arc<T>,
@@ -916,50 +918,52 @@ pub mod backup_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// The leader of a shard, as the answering node knows it.
+/// The leader of a shard, as known to the responding node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaderHint {
     /// Node id.
     #[prost(uint32, tag = "1")]
     pub node_id: u32,
-    /// Where clients reach that node, "host:port".
+    /// Client address of the leader, "host:port".
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
 }
-/// A failure, inside a response or in the details of a gRPC status (as the one `Any` of a
+/// An error, either inside a response or in the details of a gRPC status (as the only `Any` of the
 /// google.rpc.Status in the trailer `grpc-status-details-bin`).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Error {
     #[prost(enumeration = "ErrorKind", tag = "1")]
     pub kind: i32,
-    /// A stable number for programs, e.g. 103; 0 where only the kind is meant. docs/errors.md
-    /// lists them. Numbers are never reused.
+    /// Stable, machine-readable error code, such as 103; 0 if there is only a kind. docs/errors.md
+    /// lists the codes. Codes are never reused.
     #[prost(uint32, tag = "2")]
     pub code: u32,
-    /// For people: what happened, to which thing, what to do.
+    /// Human-readable description of the error and how to fix it.
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
-    /// Set with NOT_LEADER where it is known.
+    /// With NOT_LEADER: the current leader, if known.
     #[prost(message, optional, tag = "4")]
     pub leader: ::core::option::Option<LeaderHint>,
-    /// With THROTTLED and UNAVAILABLE: when to try again, in milliseconds. 0: as the client likes.
+    /// With THROTTLED and UNAVAILABLE: the time to wait before retrying, in milliseconds. 0: the
+    /// client chooses.
     #[prost(uint32, tag = "5")]
     pub retry_after_ms: u32,
 }
-/// What kind of failure an error is. The gRPC status code of a failed call follows from it:
+/// The category of an error. It determines the gRPC status code of a failed call:
 ///
-/// INVALID      INVALID_ARGUMENT    the request breaks a rule or a limit; sending it again can't help
+/// INVALID      INVALID_ARGUMENT    the request violates a rule or limit; do not retry
 /// NOT_FOUND    NOT_FOUND           the topic, partition, node, shard or offset does not exist
-/// EXISTS       ALREADY_EXISTS      the thing to be created is already there
-/// DENIED       PERMISSION_DENIED   the caller may not do this
+/// EXISTS       ALREADY_EXISTS      the resource to create already exists
+/// DENIED       PERMISSION_DENIED   the caller lacks permission
 /// FENCED       FAILED_PRECONDITION a newer producer epoch has taken over; this producer must stop
-/// CONFLICT     FAILED_PRECONDITION the state is not the one that the request assumes
-/// NOT_LEADER   UNAVAILABLE         another node leads; `leader` names it where it is known
-/// THROTTLED    RESOURCE_EXHAUSTED  a limit is reached for now; try again after `retry_after_ms`
-/// UNAVAILABLE  UNAVAILABLE         not done, and may succeed later (no quorum, stopping, disk full)
-/// UNKNOWN      DEADLINE_EXCEEDED   it can't be told whether it was done; only an idempotent
-/// producer may simply send it again
-/// INTERNAL     INTERNAL            a fault of the node; nothing wrong was stored
+/// CONFLICT     FAILED_PRECONDITION the request conflicts with the current state
+/// NOT_LEADER   UNAVAILABLE         another node is the leader; `leader` names it, if known
+/// THROTTLED    RESOURCE_EXHAUSTED  a limit is temporarily exceeded; retry after `retry_after_ms`
+/// UNAVAILABLE  UNAVAILABLE         not applied; a retry may succeed (no quorum, shutdown, disk
+/// full)
+/// UNKNOWN      DEADLINE_EXCEEDED   the request may or may not have been applied; only an
+/// idempotent producer can safely retry
+/// INTERNAL     INTERNAL            an internal error on the node; no incorrect data was stored
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorKind {
@@ -1022,22 +1026,23 @@ pub struct Header {
     /// At most 32,767 bytes. Names that begin with "kontiki." are reserved.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Absent is null, which differs from empty.
+    /// Absent means null, which differs from empty.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub value: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Record {
-    /// Absent is null. Keyed records of one key go to one partition (the client chooses it).
+    /// Absent means null. The client chooses the partition, and sends records with the same key to the
+    /// same partition.
     #[prost(bytes = "bytes", optional, tag = "1")]
     pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Absent is null (a tombstone for compacted topics).
+    /// Absent means null (a tombstone for compacted topics).
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub value: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(message, repeated, tag = "3")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Milliseconds since 1970-01-01T00:00:00Z. In a produce request 0 means: the node's time. With
-    /// the topic setting timestamp_type=log-append-time, the time of the append replaces it.
+    /// Milliseconds since 1970-01-01T00:00:00Z. In a produce request, 0 means the node's current time.
+    /// With the topic setting timestamp_type=log-append-time, it is replaced by the append time.
     #[prost(int64, tag = "4")]
     pub timestamp_ms: i64,
     /// The record's offset. Set in fetch responses; ignored in produce requests.
@@ -1060,10 +1065,10 @@ pub struct ProducerSequence {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecordSet {
-    /// At least one.
+    /// At least one record.
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<Record>,
-    /// How the node shall compress them in storage.
+    /// Codec with which the node compresses the records for storage.
     #[prost(enumeration = "Compression", tag = "2")]
     pub compression: i32,
     /// Absent: not idempotent; a retry after an unknown outcome may store the records twice.
@@ -1087,7 +1092,8 @@ pub mod partition_records {
         #[prost(message, tag = "3")]
         Records(super::RecordSet),
         /// One encoded record batch: Kafka's RecordBatch, magic 2, with its CRC. Stored unchanged,
-        /// except base offset and leader epoch. Its producer fields are honoured.
+        /// except for the base offset and leader epoch. Its producer id, epoch and sequence are used for
+        /// idempotence.
         #[prost(bytes, tag = "4")]
         Batch(::prost::bytes::Bytes),
     }
@@ -1099,13 +1105,12 @@ pub struct ProduceRequest {
     pub correlation_id: u64,
     #[prost(enumeration = "Acks", tag = "2")]
     pub acks: i32,
-    /// How long the node may take, 1..=300,000 ms; 0 means 30,000. A gRPC deadline that is nearer
-    /// wins.
+    /// Request timeout, 1 to 300,000 ms; 0 means 30,000. An earlier gRPC deadline takes precedence.
     #[prost(uint32, tag = "3")]
     pub timeout_ms: u32,
     #[prost(enumeration = "Routing", tag = "4")]
     pub routing: i32,
-    /// 1..=1,024 partitions.
+    /// 1 to 1,024 partitions.
     #[prost(message, repeated, tag = "5")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionRecords>,
 }
@@ -1115,20 +1120,20 @@ pub struct ProduceResult {
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// Absent: it was done.
+    /// Absent on success.
     #[prost(message, optional, tag = "3")]
     pub error: ::core::option::Option<Error>,
-    /// Offset of the first record; the others follow densely.
+    /// Offset of the first record; the others follow consecutively.
     #[prost(uint64, tag = "4")]
     pub base_offset: u64,
     #[prost(bool, tag = "5")]
     pub offset_known: bool,
-    /// Time of the append by that of the cluster, milliseconds since 1970.
+    /// Append time by the cluster's clock, in milliseconds since 1970.
     #[prost(int64, tag = "6")]
     pub append_time_ms: i64,
     #[prost(uint64, tag = "7")]
     pub log_start_offset: u64,
-    /// The batch was there already (a retry); `base_offset` is the original one.
+    /// Whether the batch is a retry of one already stored. `base_offset` is then the original offset.
     #[prost(bool, tag = "8")]
     pub duplicate: bool,
     #[prost(enumeration = "Durability", tag = "9")]
@@ -1148,27 +1153,27 @@ pub struct FetchPartition {
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// The first offset wanted. Below the log start or above the high watermark: NOT_FOUND with the
-    /// valid range in the message.
+    /// First offset to fetch. An offset below the log start or above the high watermark fails with
+    /// NOT_FOUND, with the valid range in the error message.
     #[prost(uint64, tag = "3")]
     pub offset: u64,
-    /// At most this much of this partition; 0 means 1 MiB. At least one batch is always returned.
+    /// Maximum bytes from this partition; 0 means 1 MiB. At least one batch is always returned.
     #[prost(uint32, tag = "4")]
     pub max_bytes: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchRequest {
-    /// 1..=1,024 partitions.
+    /// 1 to 1,024 partitions.
     #[prost(message, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<FetchPartition>,
-    /// Wait until this much is there; 0 means 1.
+    /// Wait until this many bytes are available; 0 means 1.
     #[prost(uint32, tag = "2")]
     pub min_bytes: u32,
-    /// At most this much in all, as stored; 0 means 8 MiB, at most 64 MiB. No answer is larger than what
-    /// `Fetch` says.
+    /// Maximum total bytes, as stored; 0 means 8 MiB, at most 64 MiB. The response size limit
+    /// described at `Fetch` also applies.
     #[prost(uint32, tag = "3")]
     pub max_bytes: u32,
-    /// How long to wait for min_bytes, at most 60,000 ms; 0 means: do not wait.
+    /// Time to wait for min_bytes, at most 60,000 ms; 0 means no wait.
     #[prost(uint32, tag = "4")]
     pub max_wait_ms: u32,
     #[prost(enumeration = "RecordFormat", tag = "5")]
@@ -1184,7 +1189,7 @@ pub struct FetchedPartition {
     pub partition: u32,
     #[prost(message, optional, tag = "3")]
     pub error: ::core::option::Option<Error>,
-    /// Every record below it is durable on a quorum.
+    /// Every record below this offset is durable on a quorum.
     #[prost(uint64, tag = "4")]
     pub high_watermark: u64,
     #[prost(uint64, tag = "5")]
@@ -1192,13 +1197,13 @@ pub struct FetchedPartition {
     /// Raft term of the shard that holds the partition.
     #[prost(uint64, tag = "6")]
     pub leader_epoch: u64,
-    /// With RECORD_FORMAT_RECORDS.
+    /// Set with RECORD_FORMAT_RECORDS.
     #[prost(message, repeated, tag = "7")]
     pub records: ::prost::alloc::vec::Vec<Record>,
-    /// With RECORD_FORMAT_BATCHES: whole batches, in order.
+    /// Set with RECORD_FORMAT_BATCHES: whole batches, in order.
     #[prost(bytes = "bytes", repeated, tag = "8")]
     pub batches: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Where to go on reading.
+    /// Offset for the next fetch.
     #[prost(uint64, tag = "9")]
     pub next_offset: u64,
 }
@@ -1217,13 +1222,13 @@ pub struct FetchStreamRequest {
 }
 /// Nested message and enum types in `FetchStreamRequest`.
 pub mod fetch_stream_request {
-    /// Start reading a partition, or move the position of one that is being read.
+    /// Starts reading a partition, or seeks in a partition that is already open.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Open {
         #[prost(message, optional, tag = "1")]
         pub partition: ::core::option::Option<super::FetchPartition>,
     }
-    /// Stop reading a partition. Records of it may still arrive that were on their way.
+    /// Stops reading a partition. Records that are already in flight may still arrive.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Close {
         #[prost(string, tag = "1")]
@@ -1231,8 +1236,8 @@ pub mod fetch_stream_request {
         #[prost(uint32, tag = "2")]
         pub partition: u32,
     }
-    /// Allows the server to send this many more bytes of records; all credit together is at most
-    /// 64 MiB.
+    /// Allows the server to send this many more bytes of records. Outstanding credit is limited to 64
+    /// MiB.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Credit {
         #[prost(uint32, tag = "1")]
@@ -1252,13 +1257,13 @@ pub mod fetch_stream_request {
 pub struct FetchStreamResponse {
     #[prost(message, optional, tag = "1")]
     pub partition: ::core::option::Option<FetchedPartition>,
-    /// How much credit this message has used: the bytes of its records as stored.
+    /// Credit consumed by this response: the stored size of its records, in bytes.
     #[prost(uint32, tag = "2")]
     pub credit_used: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListOffsetsRequest {
-    /// 1..=1,024 queries.
+    /// 1 to 1,024 queries.
     #[prost(message, repeated, tag = "1")]
     pub queries: ::prost::alloc::vec::Vec<list_offsets_request::Query>,
     #[prost(enumeration = "Routing", tag = "2")]
@@ -1285,8 +1290,8 @@ pub mod list_offsets_request {
             /// The high watermark: the offset that the next visible record will get at the earliest.
             #[prost(bool, tag = "4")]
             Latest(bool),
-            /// The first record whose timestamp is this or later, in milliseconds since 1970; none:
-            /// `found` is false.
+            /// The first record with this timestamp or a later one, in milliseconds since 1970. If there
+            /// is none, `found` is false.
             #[prost(int64, tag = "5")]
             TimestampMs(i64),
         }
@@ -1312,7 +1317,7 @@ pub mod list_offsets_response {
         pub found: bool,
         #[prost(uint64, tag = "5")]
         pub offset: u64,
-        /// Of the record found by timestamp.
+        /// For a timestamp query: the timestamp of the record found.
         #[prost(int64, tag = "6")]
         pub timestamp_ms: i64,
         #[prost(uint64, tag = "7")]
@@ -1334,7 +1339,7 @@ pub struct InitProducerResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeleteRecordsRequest {
-    /// 1..=1,024 targets.
+    /// 1 to 1,024 targets.
     #[prost(message, repeated, tag = "1")]
     pub targets: ::prost::alloc::vec::Vec<delete_records_request::Target>,
 }
@@ -1346,7 +1351,7 @@ pub mod delete_records_request {
         pub topic: ::prost::alloc::string::String,
         #[prost(uint32, tag = "2")]
         pub partition: u32,
-        /// Records below it are deleted. Above the high watermark: INVALID.
+        /// Records below this offset are deleted. An offset above the high watermark fails with INVALID.
         #[prost(uint64, tag = "3")]
         pub before_offset: u64,
         /// Delete up to the high watermark; before_offset is ignored.
@@ -1375,16 +1380,17 @@ pub mod delete_records_response {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MetadataRequest {
-    /// Empty with all_topics false: no topics, only nodes. At most 10,000 names.
+    /// Topics to describe, at most 10,000. If empty and `all_topics` is false, only nodes are
+    /// returned.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "2")]
     pub all_topics: bool,
-    /// Answer with as many topics as fit into 4 MiB, and `more` where some are left. Without it, the
-    /// answer is whole, however large: a cluster with 100,000 partitions has several MiB to say.
+    /// Return only as many topics as fit in 4 MiB, and set `more` if some remain. Otherwise the
+    /// response has no size limit, and takes several MiB for a cluster with 100,000 partitions.
     #[prost(bool, tag = "3")]
     pub pages: bool,
-    /// With `all_topics` and `pages`: topics after this one, in byte order.
+    /// With `all_topics` and `pages`: return only topics that sort after this one, in byte order.
     #[prost(string, tag = "4")]
     pub after: ::prost::alloc::string::String,
 }
@@ -1392,7 +1398,7 @@ pub struct MetadataRequest {
 pub struct NodeInfo {
     #[prost(uint32, tag = "1")]
     pub node_id: u32,
-    /// Where clients reach it, "host:port".
+    /// Client address of the node, "host:port".
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
 }
@@ -1408,7 +1414,7 @@ pub struct PartitionInfo {
     pub leader: u32,
     #[prost(uint64, tag = "4")]
     pub leader_epoch: u64,
-    /// Node ids.
+    /// Node ids of the replicas.
     #[prost(uint32, repeated, tag = "5")]
     pub replicas: ::prost::alloc::vec::Vec<u32>,
 }
@@ -1431,20 +1437,21 @@ pub struct MetadataResponse {
     pub nodes: ::prost::alloc::vec::Vec<NodeInfo>,
     #[prost(message, repeated, tag = "3")]
     pub topics: ::prost::alloc::vec::Vec<TopicMetadata>,
-    /// Counts changes of the catalog, so that older answers can be told from newer ones.
+    /// Metadata version. It increases with every change, so that clients can detect stale responses.
     #[prost(uint64, tag = "4")]
     pub version: u64,
-    /// With `pages`: topics are left. Ask for those after the last one, or for the names that are missing.
+    /// With `pages`: whether topics remain. Repeat the request with `after` set to the last topic, or
+    /// with the names that are missing.
     #[prost(bool, tag = "5")]
     pub more: bool,
 }
-/// What a node does with a request whose leader is another node.
+/// Handling of a request for a partition that another node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Routing {
-    /// Forward it (the default).
+    /// Forward the request to the leader (the default).
     Forward = 0,
-    /// Answer NOT_LEADER with a hint.
+    /// Return NOT_LEADER with a leader hint.
     LeaderOnly = 1,
 }
 impl Routing {
@@ -1467,18 +1474,18 @@ impl Routing {
         }
     }
 }
-/// When a write is answered. The durability that was reached is in every result.
+/// Acknowledgement level of a write. Every result reports the durability that was reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Acks {
-    /// As QUORUM (the default).
+    /// Same as QUORUM (the default).
     Unspecified = 0,
-    /// At once, before anything is stored; failures are not reported.
+    /// Respond immediately, before anything is stored. Failures are not reported.
     None = 1,
-    /// Promises only that the leader has the records, and no offset (0 is returned with
-    /// `offset_known` false). The answer waits until the write can no longer be refused.
+    /// Guarantees only that the leader has the records, and returns no offset (0, with `offset_known`
+    /// false). The response is sent once the write can no longer be rejected.
     Leader = 2,
-    /// When a quorum has the records on disk (fsync) and they are visible to consumers.
+    /// Respond when a quorum has the records on disk (fsync) and they are visible to consumers.
     Quorum = 3,
 }
 impl Acks {
@@ -1505,12 +1512,12 @@ impl Acks {
         }
     }
 }
-/// The durability behind an answer.
+/// The durability that a write had reached when it was acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Durability {
     Unspecified = 0,
-    /// Nothing is known.
+    /// No guarantee.
     None = 1,
     /// At least in the leader's log.
     Leader = 2,
@@ -1580,14 +1587,14 @@ impl Compression {
         }
     }
 }
-/// How records come back.
+/// Format of fetched records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum RecordFormat {
     /// Decoded records.
     Records = 0,
-    /// Encoded record batches (Kafka's RecordBatch, magic 2), as stored; the first one may begin
-    /// before the offset asked for: skip those records.
+    /// Encoded record batches (Kafka's RecordBatch, magic 2), as stored. The first batch may start
+    /// before the requested offset; the client must skip those records.
     Batches = 1,
 }
 impl RecordFormat {
@@ -1621,11 +1628,11 @@ pub mod log_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Records: write them, read them, find an offset.
+    /// Produces and fetches records, and looks up offsets.
     ///
-    /// A topic has partitions 0..n-1; a partition is an ordered log of records with dense offsets,
-    /// starting at 0. Any node answers every call: what belongs to another node is forwarded, unless
-    /// the request says `routing = ROUTING_LEADER_ONLY`, in which case the answer is NOT_LEADER with
+    /// A topic has partitions 0..n-1. A partition is an ordered log of records with consecutive offsets,
+    /// starting at 0. Any node can handle any call: it forwards the request to the partition's leader,
+    /// unless the request sets `routing = ROUTING_LEADER_ONLY`, in which case it returns NOT_LEADER with
     /// the leader's address.
     #[derive(Debug, Clone)]
     pub struct LogClient<T> {
@@ -1696,8 +1703,8 @@ pub mod log_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Nodes, topics, partitions and their leaders: what a client needs to talk to leaders directly.
-        /// Of many topics, page by page: see `pages`.
+        /// Returns nodes, topics, partitions and their leaders, so that a client can connect to leaders
+        /// directly. See `pages` for pagination.
         pub async fn metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::MetadataRequest>,
@@ -1719,8 +1726,8 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Metadata"));
             self.inner.unary(req, path, codec).await
         }
-        /// Appends records to one or more partitions. Partitions succeed or fail one by one: look at
-        /// every result. All records of one `PartitionRecords` are stored as one batch, or none.
+        /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
+        /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoRequest<super::ProduceRequest>,
@@ -1742,10 +1749,9 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Produce"));
             self.inner.unary(req, path, codec).await
         }
-        /// The same over one stream: requests are started in the order in which they are sent, and
-        /// answered as they finish (match by `correlation_id`). Batches of one partition that are sent
-        /// on one stream are appended in that order. At most 1,024 requests may be unanswered; a server
-        /// that has that many stops reading.
+        /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
+        /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
+        /// are appended in that order. The node stops reading while 1,024 requests are in flight.
         pub async fn produce_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ProduceRequest>,
@@ -1773,12 +1779,12 @@ pub mod log_client {
         /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
         /// Only records below the high watermark (stored durably by a quorum) are returned.
         ///
-        /// An answer takes at most 4 MiB as it is encoded, also where `max_bytes` is more and where
-        /// compressed records are sent decoded (the node's `grpc.answer_bytes_max`): that is what gRPC
-        /// clients accept if they are not told otherwise. What has no room is left for the next request:
-        /// go on at each partition's `next_offset`. A single record (or batch) that is larger comes alone:
-        /// a client that wants it sets the limit of its gRPC library (`max_receive_message_length`,
-        /// `maxInboundMessageSize`, `MaxCallRecvMsgSize` ...); one that doesn't goes on at the next offset.
+        /// A response is at most 4 MiB when encoded (the node's `grpc.answer_bytes_max`), which is the
+        /// default limit of gRPC clients. This also applies if `max_bytes` is larger, and if compressed
+        /// records are returned decoded. Continue at each partition's `next_offset` to fetch the rest. A
+        /// single record (or batch) above the limit is returned alone: to receive it, raise the limit of
+        /// the gRPC library (`max_receive_message_length`, `maxInboundMessageSize`, `MaxCallRecvMsgSize`
+        /// ...); to skip it, continue at the next offset.
         pub async fn fetch(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
@@ -1797,10 +1803,11 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "Fetch"));
             self.inner.unary(req, path, codec).await
         }
-        /// Reads continuously. The client opens partitions and grants credit in bytes; the server sends
-        /// records as they come, never more than the credit (but always at least one batch while any
-        /// credit is left). Closing the request side ends the stream. Messages are as large as answers of
-        /// `Fetch` at most: what is read at once may come in several, and the last one has the credit used.
+        /// Streams records. The client opens partitions and grants credit in bytes; the server sends
+        /// records as they arrive, within the credit (but always at least one batch while any credit is
+        /// left). Closing the request side ends the stream. Responses have the same size limit as in
+        /// `Fetch`, so one read may be split into several responses, of which the last reports the credit
+        /// used.
         pub async fn fetch_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -1852,8 +1859,8 @@ pub mod log_client {
                 .insert(GrpcMethod::new("kontiki.v1.Log", "ListOffsets"));
             self.inner.unary(req, path, codec).await
         }
-        /// Gives out a producer id and epoch for idempotent producing. With the id of an earlier call
-        /// it raises the epoch, which fences the older producer.
+        /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
+        /// its epoch, which fences the previous producer.
         pub async fn init_producer(
             &mut self,
             request: impl tonic::IntoRequest<super::InitProducerRequest>,
@@ -1918,8 +1925,8 @@ pub mod log_server {
     /// Generated trait containing gRPC methods that should be implemented for use with LogServer.
     #[async_trait]
     pub trait Log: std::marker::Send + std::marker::Sync + 'static {
-        /// Nodes, topics, partitions and their leaders: what a client needs to talk to leaders directly.
-        /// Of many topics, page by page: see `pages`.
+        /// Returns nodes, topics, partitions and their leaders, so that a client can connect to leaders
+        /// directly. See `pages` for pagination.
         async fn metadata(
             &self,
             request: tonic::Request<super::MetadataRequest>,
@@ -1927,8 +1934,8 @@ pub mod log_server {
             tonic::Response<super::MetadataResponse>,
             tonic::Status,
         >;
-        /// Appends records to one or more partitions. Partitions succeed or fail one by one: look at
-        /// every result. All records of one `PartitionRecords` are stored as one batch, or none.
+        /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
+        /// result. The records of one `PartitionRecords` are stored atomically, as one batch.
         async fn produce(
             &self,
             request: tonic::Request<super::ProduceRequest>,
@@ -1939,10 +1946,9 @@ pub mod log_server {
             >
             + std::marker::Send
             + 'static;
-        /// The same over one stream: requests are started in the order in which they are sent, and
-        /// answered as they finish (match by `correlation_id`). Batches of one partition that are sent
-        /// on one stream are appended in that order. At most 1,024 requests may be unanswered; a server
-        /// that has that many stops reading.
+        /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
+        /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
+        /// are appended in that order. The node stops reading while 1,024 requests are in flight.
         async fn produce_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
@@ -1953,12 +1959,12 @@ pub mod log_server {
         /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
         /// Only records below the high watermark (stored durably by a quorum) are returned.
         ///
-        /// An answer takes at most 4 MiB as it is encoded, also where `max_bytes` is more and where
-        /// compressed records are sent decoded (the node's `grpc.answer_bytes_max`): that is what gRPC
-        /// clients accept if they are not told otherwise. What has no room is left for the next request:
-        /// go on at each partition's `next_offset`. A single record (or batch) that is larger comes alone:
-        /// a client that wants it sets the limit of its gRPC library (`max_receive_message_length`,
-        /// `maxInboundMessageSize`, `MaxCallRecvMsgSize` ...); one that doesn't goes on at the next offset.
+        /// A response is at most 4 MiB when encoded (the node's `grpc.answer_bytes_max`), which is the
+        /// default limit of gRPC clients. This also applies if `max_bytes` is larger, and if compressed
+        /// records are returned decoded. Continue at each partition's `next_offset` to fetch the rest. A
+        /// single record (or batch) above the limit is returned alone: to receive it, raise the limit of
+        /// the gRPC library (`max_receive_message_length`, `maxInboundMessageSize`, `MaxCallRecvMsgSize`
+        /// ...); to skip it, continue at the next offset.
         async fn fetch(
             &self,
             request: tonic::Request<super::FetchRequest>,
@@ -1969,10 +1975,11 @@ pub mod log_server {
             >
             + std::marker::Send
             + 'static;
-        /// Reads continuously. The client opens partitions and grants credit in bytes; the server sends
-        /// records as they come, never more than the credit (but always at least one batch while any
-        /// credit is left). Closing the request side ends the stream. Messages are as large as answers of
-        /// `Fetch` at most: what is read at once may come in several, and the last one has the credit used.
+        /// Streams records. The client opens partitions and grants credit in bytes; the server sends
+        /// records as they arrive, within the credit (but always at least one batch while any credit is
+        /// left). Closing the request side ends the stream. Responses have the same size limit as in
+        /// `Fetch`, so one read may be split into several responses, of which the last reports the credit
+        /// used.
         async fn fetch_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::FetchStreamRequest>>,
@@ -1988,8 +1995,8 @@ pub mod log_server {
             tonic::Response<super::ListOffsetsResponse>,
             tonic::Status,
         >;
-        /// Gives out a producer id and epoch for idempotent producing. With the id of an earlier call
-        /// it raises the epoch, which fences the older producer.
+        /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
+        /// its epoch, which fences the previous producer.
         async fn init_producer(
             &self,
             request: tonic::Request<super::InitProducerRequest>,
@@ -2006,11 +2013,11 @@ pub mod log_server {
             tonic::Status,
         >;
     }
-    /// Records: write them, read them, find an offset.
+    /// Produces and fetches records, and looks up offsets.
     ///
-    /// A topic has partitions 0..n-1; a partition is an ordered log of records with dense offsets,
-    /// starting at 0. Any node answers every call: what belongs to another node is forwarded, unless
-    /// the request says `routing = ROUTING_LEADER_ONLY`, in which case the answer is NOT_LEADER with
+    /// A topic has partitions 0..n-1. A partition is an ordered log of records with consecutive offsets,
+    /// starting at 0. Any node can handle any call: it forwards the request to the partition's leader,
+    /// unless the request sets `routing = ROUTING_LEADER_ONLY`, in which case it returns NOT_LEADER with
     /// the leader's address.
     #[derive(Debug)]
     pub struct LogServer<T> {
@@ -2480,7 +2487,8 @@ pub mod log_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Which records, or messages. One that it can't be evaluated on doesn't match, and is counted.
+/// A filter on records or messages. If it fails to evaluate on a record, the record does not match
+/// and the error is counted.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ContentFilter {
     #[prost(oneof = "content_filter::Filter", tags = "1, 2, 3")]
@@ -2494,17 +2502,17 @@ pub mod content_filter {
         /// `offset`, `timestamp_ms`); at most 8 KiB.
         #[prost(string, tag = "1")]
         Cel(::prost::alloc::string::String),
-        /// A filter policy in the JSON of Amazon SNS, on the headers; at most 64 KiB, and 8 KiB in a
+        /// An Amazon SNS filter policy (JSON), applied to the headers; at most 64 KiB, or 8 KiB in a
         /// durable subscription or a binding.
         #[prost(string, tag = "2")]
         PolicyOnHeaders(::prost::alloc::string::String),
-        /// The same on the body, a JSON object.
+        /// An Amazon SNS filter policy, applied to the body, which must be a JSON object. Same size
+        /// limits.
         #[prost(string, tag = "3")]
         PolicyOnBody(::prost::alloc::string::String),
     }
 }
-/// Where to begin in partitions that are there already. Those that come later are read from their
-/// first record.
+/// Start position in existing partitions. Partitions created later are read from their first record.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartAt {
     #[prost(oneof = "start_at::At", tags = "1, 2, 3")]
@@ -2514,10 +2522,10 @@ pub struct StartAt {
 pub mod start_at {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum At {
-        /// At the log start.
+        /// At the log start offset.
         #[prost(bool, tag = "1")]
         Earliest(bool),
-        /// At the end.
+        /// At the end of the partition.
         #[prost(bool, tag = "2")]
         Latest(bool),
         /// At the first record with this timestamp or a later one, in milliseconds since 1970.
@@ -2527,15 +2535,15 @@ pub mod start_at {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeRequest {
-    /// In the first message of the stream, and in no other.
+    /// Set in the first message of the stream only.
     #[prost(message, optional, tag = "1")]
     pub subscribe: ::core::option::Option<subscribe_request::Subscription>,
-    /// So many records more may be sent; at most 10,000 in all.
+    /// Allows the server to send this many more records. Outstanding credit is limited to 10,000.
     #[prost(uint32, tag = "2")]
     pub credit: u32,
-    /// Of a durable subscription: everything below these positions is done, and isn't delivered again.
-    /// What lies beyond what this stream has delivered is not acknowledged by it. Positions are committed
-    /// twice a second (`broker.subscribe.commit_ms`) and at the end.
+    /// For a durable subscription: acknowledges all records below these positions, so that they are
+    /// not redelivered. Records that this stream has not delivered are never acknowledged. Positions
+    /// are committed twice per second (`broker.subscribe.commit_ms`) and when the stream ends.
     #[prost(message, repeated, tag = "3")]
     pub acknowledged: ::prost::alloc::vec::Vec<SubscriptionPosition>,
 }
@@ -2543,76 +2551,79 @@ pub struct SubscribeRequest {
 pub mod subscribe_request {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Subscription {
-        /// Over the names of topics, at most 255 bytes. Queues are not matched. With `subscription`:
-        /// empty, or what that has.
+        /// Topic pattern, at most 255 bytes. Queues never match. With `subscription`: empty, or equal to
+        /// the durable subscription's pattern.
         #[prost(string, tag = "1")]
         pub pattern: ::prost::alloc::string::String,
         #[prost(enumeration = "super::PatternSyntax", tag = "2")]
         pub syntax: i32,
-        /// With `subscription`: absent, or what that has.
+        /// With `subscription`: absent, or equal to the durable subscription's filter.
         #[prost(message, optional, tag = "3")]
         pub filter: ::core::option::Option<super::ContentFilter>,
-        /// Absent: at the end. With `subscription`: only together with `reset`. In Python `from` is a
-        /// reserved word: Subscription(pattern="orders.\*", \*\*{"from": StartAt(earliest=True)}).
+        /// Start position; absent means latest. With `subscription`, allowed only together with `reset`.
+        /// In Python, `from` is a keyword: Subscription(pattern="orders.\*", \*\*{"from":
+        /// StartAt(earliest=True)}).
         #[prost(message, optional, tag = "4")]
         pub from: ::core::option::Option<super::StartAt>,
-        /// The name of a durable subscription; empty: this one is ephemeral.
+        /// Name of a durable subscription; empty for an ephemeral subscription.
         #[prost(string, tag = "5")]
         pub subscription: ::prost::alloc::string::String,
-        /// Take it over from the consumer that is attached, which ends with CONFLICT. Without it, this one
-        /// is refused with CONFLICT, and the error names that one's node.
+        /// Take over from the attached consumer, whose stream then fails with CONFLICT. Without this
+        /// flag, the request fails with CONFLICT if a consumer is attached, and the error names that
+        /// consumer's node.
         #[prost(bool, tag = "6")]
         pub takeover: bool,
-        /// Begin anew, where `from` says, instead of where the last consumer has come: replay.
+        /// Restart at `from` instead of at the acknowledged positions, for example to replay records.
         #[prost(bool, tag = "7")]
         pub reset: bool,
-        /// Where an ephemeral subscription goes on, as its former answers said: then `from` is not looked
-        /// at, and partitions that aren't named are new. At most 10,000.
+        /// Positions from earlier responses at which to resume an ephemeral subscription, at most
+        /// 10,000. If set, `from` is ignored and unlisted partitions are treated as new.
         #[prost(message, repeated, tag = "8")]
         pub positions: ::prost::alloc::vec::Vec<super::SubscriptionPosition>,
     }
 }
-/// Where a subscription is in a partition.
+/// A subscription's position in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubscriptionPosition {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// Everything below it has been delivered, or doesn't match.
+    /// Every record below this offset was delivered or did not match.
     #[prost(uint64, tag = "3")]
     pub offset: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeResponse {
-    /// Records of one partition that match, in their order.
+    /// Matching records of one partition, in offset order.
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
     #[prost(message, repeated, tag = "3")]
     pub records: ::prost::alloc::vec::Vec<Record>,
-    /// With records: where the subscription is after them; acknowledge it when they are done. Without:
-    /// where it is at the beginning, and where it has moved over records that don't match.
+    /// With records: the position after them, to acknowledge once they are processed. Without records:
+    /// the start positions, or positions that advanced past non-matching records.
     #[prost(message, repeated, tag = "4")]
     pub positions: ::prost::alloc::vec::Vec<SubscriptionPosition>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateSubscriptionRequest {
-    /// 1-249 characters of a-z A-Z 0-9 . _ -; not "." or "..".
+    /// Subscription name: 1 to 249 characters from a-z A-Z 0-9 . _ -; not "." or "..".
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
-    /// At most 255 bytes.
+    /// Topic pattern, at most 255 bytes.
     #[prost(string, tag = "2")]
     pub pattern: ::prost::alloc::string::String,
     #[prost(enumeration = "PatternSyntax", tag = "3")]
     pub syntax: i32,
     #[prost(message, optional, tag = "4")]
     pub filter: ::core::option::Option<ContentFilter>,
-    /// Absent: at the end. In Python: \*\*{"from": StartAt(earliest=True)}, as `from` is a reserved word.
+    /// Start position; absent means latest. In Python, `from` is a keyword: use \*\*{"from":
+    /// StartAt(earliest=True)}.
     #[prost(message, optional, tag = "5")]
     pub from: ::core::option::Option<StartAt>,
-    /// Succeed where it exists with the same pattern and filter.
+    /// Succeed if the subscription already exists with the same pattern and filter.
     #[prost(bool, tag = "6")]
     pub if_not_exists: bool,
 }
@@ -2627,16 +2638,16 @@ pub struct DeleteSubscriptionRequest {
 pub struct DeleteSubscriptionResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSubscriptionsRequest {
-    /// Of durable ones.
+    /// Return only durable subscriptions whose names start with this prefix.
     #[prost(string, tag = "1")]
     pub prefix: ::prost::alloc::string::String,
-    /// Durable ones with names after this one, in byte order.
+    /// Return only durable subscriptions whose names sort after this one, in byte order.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
-    /// Durable ones, at most 1,000; 0 means 100.
+    /// Maximum number of durable subscriptions, at most 1,000; 0 means 100.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
-    /// Also say how far each durable one is behind, by partition: it asks all their leaders.
+    /// Also return each durable subscription's lag per partition. This queries all partition leaders.
     #[prost(bool, tag = "4")]
     pub lag: bool,
 }
@@ -2644,16 +2655,16 @@ pub struct ListSubscriptionsRequest {
 pub struct ListSubscriptionsResponse {
     #[prost(message, repeated, tag = "1")]
     pub durable: ::prost::alloc::vec::Vec<list_subscriptions_response::Durable>,
-    /// More durable ones follow the last one.
+    /// Whether more durable subscriptions follow this page.
     #[prost(bool, tag = "2")]
     pub more: bool,
-    /// Ephemeral ones that are open, of all nodes.
+    /// Active ephemeral subscriptions on all nodes.
     #[prost(message, repeated, tag = "3")]
     pub ephemeral: ::prost::alloc::vec::Vec<list_subscriptions_response::Open>,
-    /// Nodes that did not say what is open there.
+    /// Nodes that did not respond. Their active subscriptions are missing from the list.
     #[prost(uint32, repeated, tag = "4")]
     pub silent_nodes: ::prost::alloc::vec::Vec<u32>,
-    /// Open ones that have no room in the answer, which takes 4 MiB at most.
+    /// Number of active subscriptions omitted to keep the response within 4 MiB.
     #[prost(uint32, tag = "5")]
     pub ephemeral_left_out: u32,
 }
@@ -2669,18 +2680,18 @@ pub mod list_subscriptions_response {
         pub syntax: i32,
         #[prost(message, optional, tag = "4")]
         pub filter: ::core::option::Option<super::ContentFilter>,
-        /// Where it began. In Python: getattr(durable, "from").
+        /// The start position. In Python, `from` is a keyword: use getattr(durable, "from").
         #[prost(message, optional, tag = "5")]
         pub from: ::core::option::Option<super::StartAt>,
         #[prost(int64, tag = "6")]
         pub created_ms: i64,
-        /// Who is attached; absent: nobody, as far as the nodes that answer know.
+        /// The attached consumer; absent if none of the responding nodes has one.
         #[prost(message, optional, tag = "7")]
         pub attached: ::core::option::Option<Open>,
-        /// Records behind, in all partitions: with `lag`.
+        /// Total lag in records, over all partitions. Set if the request has `lag`.
         #[prost(uint64, tag = "8")]
         pub lag: u64,
-        /// Of each partition: with `lag`.
+        /// Lag per partition. Set if the request has `lag`.
         #[prost(message, repeated, tag = "9")]
         pub partitions: ::prost::alloc::vec::Vec<Lag>,
     }
@@ -2690,19 +2701,19 @@ pub mod list_subscriptions_response {
         pub topic: ::prost::alloc::string::String,
         #[prost(uint32, tag = "2")]
         pub partition: u32,
-        /// The next offset that the subscription wants.
+        /// Offset of the next record to consume.
         #[prost(uint64, tag = "3")]
         pub position: u64,
         #[prost(uint64, tag = "4")]
         pub high_watermark: u64,
-        /// Records between them, whether they match or not.
+        /// Number of records between `position` and `high_watermark`, whether they match or not.
         #[prost(uint64, tag = "5")]
         pub lag: u64,
-        /// Set where it isn't known: then the numbers are 0.
+        /// Set if the lag is unknown, in which case the other numbers are 0.
         #[prost(message, optional, tag = "6")]
         pub error: ::core::option::Option<super::Error>,
     }
-    /// A subscription that a client has open.
+    /// An active subscription of a connected client.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Open {
         /// The node that the client is connected to.
@@ -2712,12 +2723,12 @@ pub mod list_subscriptions_response {
         pub pattern: ::prost::alloc::string::String,
         #[prost(enumeration = "super::PatternSyntax", tag = "3")]
         pub syntax: i32,
-        /// Shortened where it is longer than 1 KiB.
+        /// The filter, truncated to 1 KiB.
         #[prost(message, optional, tag = "4")]
         pub filter: ::core::option::Option<super::ContentFilter>,
         #[prost(int64, tag = "5")]
         pub since_ms: i64,
-        /// Records since then: those that match, those that don't, and those on which the filter failed.
+        /// Number of records since `since_ms` that matched, did not match, and caused a filter error.
         #[prost(uint64, tag = "6")]
         pub matched: u64,
         #[prost(uint64, tag = "7")]
@@ -2726,13 +2737,13 @@ pub mod list_subscriptions_response {
         pub filter_errors: u64,
     }
 }
-/// How a pattern over names of topics is written. Words have dots between them.
+/// Syntax of a topic pattern. Topic names consist of dot-separated words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum PatternSyntax {
-    /// `*` is one word, `>` one or more words at the end: `orders.*`, `orders.>`, `>`.
+    /// `*` matches one word, a trailing `>` one or more words: `orders.*`, `orders.>`, `>`.
     Nats = 0,
-    /// `*` is one word, `#` any number of words, also none: `orders.#`, `#.failed`.
+    /// `*` matches one word, `#` zero or more words: `orders.#`, `#.failed`.
     Amqp = 1,
 }
 impl PatternSyntax {
@@ -2766,12 +2777,13 @@ pub mod pub_sub_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Subscriptions to topics: the records of all topics whose names match a pattern, as far as a filter
-    /// wants them. The filter is evaluated where the records are, so that others don't travel. Every
-    /// subscription gets every record that matches; queues are for sharing work.
+    /// Subscriptions deliver the records of all topics whose names match a pattern, with an optional
+    /// content filter. The filter is evaluated on the node that stores the records, so non-matching
+    /// records are not transferred. Every subscription receives every matching record; use a queue to
+    /// distribute work.
     ///
-    /// An ephemeral subscription lasts as long as its stream. A durable one has a name, and goes on where
-    /// its last consumer has acknowledged; it has one consumer at a time. Any node answers every call.
+    /// An ephemeral subscription lasts as long as its stream. A durable subscription has a name, has one
+    /// consumer at a time, and resumes at its last acknowledged positions. Any node can handle any call.
     #[derive(Debug, Clone)]
     pub struct PubSubClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2841,7 +2853,7 @@ pub mod pub_sub_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Opens a subscription. The answers begin with where it is in each partition.
+        /// Opens a subscription. The first responses carry its start position in each partition.
         pub async fn subscribe(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SubscribeRequest>,
@@ -2866,8 +2878,8 @@ pub mod pub_sub_client {
                 .insert(GrpcMethod::new("kontiki.v1.PubSub", "Subscribe"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Creates a durable subscription. Once it is answered, records that are written later to topics
-        /// that match are for it, whether anybody is attached or not, as long as they are kept.
+        /// Creates a durable subscription. It receives all records written to matching topics after the
+        /// call returns, even while no consumer is attached, subject to the topics' retention.
         pub async fn create_subscription(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateSubscriptionRequest>,
@@ -2892,7 +2904,7 @@ pub mod pub_sub_client {
                 .insert(GrpcMethod::new("kontiki.v1.PubSub", "CreateSubscription"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a durable subscription and its positions. A consumer that is attached hears of it.
+        /// Deletes a durable subscription and its positions. An attached consumer is notified.
         pub async fn delete_subscription(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteSubscriptionRequest>,
@@ -2917,7 +2929,8 @@ pub mod pub_sub_client {
                 .insert(GrpcMethod::new("kontiki.v1.PubSub", "DeleteSubscription"));
             self.inner.unary(req, path, codec).await
         }
-        /// Durable subscriptions, page by page, and all open ones of all nodes that answer.
+        /// Lists durable subscriptions, with pagination, and the active subscriptions of all responding
+        /// nodes.
         pub async fn list_subscriptions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSubscriptionsRequest>,
@@ -2963,13 +2976,13 @@ pub mod pub_sub_server {
             >
             + std::marker::Send
             + 'static;
-        /// Opens a subscription. The answers begin with where it is in each partition.
+        /// Opens a subscription. The first responses carry its start position in each partition.
         async fn subscribe(
             &self,
             request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,
         ) -> std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>;
-        /// Creates a durable subscription. Once it is answered, records that are written later to topics
-        /// that match are for it, whether anybody is attached or not, as long as they are kept.
+        /// Creates a durable subscription. It receives all records written to matching topics after the
+        /// call returns, even while no consumer is attached, subject to the topics' retention.
         async fn create_subscription(
             &self,
             request: tonic::Request<super::CreateSubscriptionRequest>,
@@ -2977,7 +2990,7 @@ pub mod pub_sub_server {
             tonic::Response<super::CreateSubscriptionResponse>,
             tonic::Status,
         >;
-        /// Deletes a durable subscription and its positions. A consumer that is attached hears of it.
+        /// Deletes a durable subscription and its positions. An attached consumer is notified.
         async fn delete_subscription(
             &self,
             request: tonic::Request<super::DeleteSubscriptionRequest>,
@@ -2985,7 +2998,8 @@ pub mod pub_sub_server {
             tonic::Response<super::DeleteSubscriptionResponse>,
             tonic::Status,
         >;
-        /// Durable subscriptions, page by page, and all open ones of all nodes that answer.
+        /// Lists durable subscriptions, with pagination, and the active subscriptions of all responding
+        /// nodes.
         async fn list_subscriptions(
             &self,
             request: tonic::Request<super::ListSubscriptionsRequest>,
@@ -2994,12 +3008,13 @@ pub mod pub_sub_server {
             tonic::Status,
         >;
     }
-    /// Subscriptions to topics: the records of all topics whose names match a pattern, as far as a filter
-    /// wants them. The filter is evaluated where the records are, so that others don't travel. Every
-    /// subscription gets every record that matches; queues are for sharing work.
+    /// Subscriptions deliver the records of all topics whose names match a pattern, with an optional
+    /// content filter. The filter is evaluated on the node that stores the records, so non-matching
+    /// records are not transferred. Every subscription receives every matching record; use a queue to
+    /// distribute work.
     ///
-    /// An ephemeral subscription lasts as long as its stream. A durable one has a name, and goes on where
-    /// its last consumer has acknowledged; it has one consumer at a time. Any node answers every call.
+    /// An ephemeral subscription lasts as long as its stream. A durable subscription has a name, has one
+    /// consumer at a time, and resumes at its last acknowledged positions. Any node can handle any call.
     #[derive(Debug)]
     pub struct PubSubServer<T> {
         inner: Arc<T>,
@@ -3299,141 +3314,150 @@ pub mod pub_sub_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Settings of a queue, as name and value. Times are milliseconds.
+/// Queue settings are name/value pairs. Durations are in milliseconds.
 ///
-/// They can be changed at any time, but for `fifo` and `exclusive`, and `priority_max` can only be
-/// raised. Limits (time_to_live_ms, retention_ms, length_max, bytes_max, attempts_max,
-/// deduplication_window_ms, in_flight_max) hold at once, for the messages that are there as well.
-/// Times that have begun (a lease, a delay, a pause after a failure) stay as long as they were, and
-/// priorities and groups as they were when the message was sent.
+/// Settings can be changed at any time, except that `fifo` and `exclusive` are fixed and
+/// `priority_max` can only be raised. Limits (time_to_live_ms, retention_ms, length_max, bytes_max,
+/// attempts_max, deduplication_window_ms, in_flight_max) apply immediately, also to existing
+/// messages. Running leases, delays and backoffs keep their duration, and messages keep the priority
+/// and group that they were sent with.
 ///
-/// lease_ms            how long a message is leased, where the receiver doesn't say; 1 to 7 days.
-/// Default 30,000.
-/// delay_ms            how long a message waits before its first delivery, where its sender doesn't
-/// say; up to 7 days, and shorter than time_to_live_ms and retention_ms.
-/// Default 0.
-/// time_to_live_ms     a message older than this is not delivered any more, but moved to the
-/// dead-letter queue, or dropped where there is none, whether anybody receives
-/// or not; -1: never (the default). A delay is part of the age and must be
-/// shorter: messages that say otherwise are refused. A message may have a
-/// shorter time of its own. 0: only consumers that wait for messages get it.
-/// retention_ms        a message that was stored longer ago is dropped and never dead-lettered,
-/// wherever it waits, scheduled or not; what a consumer has then is dropped when
-/// it comes back. Delays must be shorter. Up to 10 years; -1: never (the
+/// lease_ms            Lease duration, unless the consumer sets one; 1 ms to 7 days. Default
+/// 30,000.
+/// delay_ms            Delay before a message's first delivery, unless the sender sets one. At
+/// most 7 days, and shorter than time_to_live_ms and retention_ms. Default 0.
+/// time_to_live_ms     Messages older than this expire, even if no consumer is receiving: they
+/// move to the dead-letter queue, or are dropped if there is none. -1: never
+/// (the default). A delay counts toward the age, and a message whose delay is
+/// not shorter is rejected. A message may set a shorter time to live. 0:
+/// messages are delivered only to consumers that are already waiting.
+/// retention_ms        Messages stored for longer than this are dropped and never dead-lettered,
+/// even if they are scheduled. A leased message is dropped when it returns to
+/// the queue. Delays must be shorter. At most 10 years; -1: never (the
 /// default).
-/// length_max          unsettled messages that there may be, leased and scheduled ones included,
-/// those on their way to another queue not; -1: any number (the default).
-/// bytes_max           bytes of stored messages (key, headers, body) that there may be; -1: any
-/// number (the default). Below feature level 8, whole batches are counted and
-/// dropped.
+/// length_max          Maximum number of unsettled messages, including leased and scheduled ones
+/// but not those being transferred to another queue; -1: unlimited (the
+/// default).
+/// bytes_max           Maximum total size of stored messages (key, headers and body); -1:
+/// unlimited (the default). Below feature level 8, whole batches are counted
+/// and dropped.
 /// limit_scope         stored (the default) | ready: as in RabbitMQ, bytes_max counts only bodies,
-/// and neither limit counts messages that consumers have or are waiting for.
-/// overflow            at length_max or bytes_max: reject (the default): what is sent is refused |
-/// reject-dead-letter: it is refused, and becomes a dead letter |
-/// drop-head: it is stored, and another one is dropped for it: of those that
-/// wait, the oldest of the lowest priority; where none waits, the one that is
-/// scheduled for the earliest time | dead-letter-head: the same one is moved to
-/// the dead-letter queue. Where consumers have all that there may be, what is
-/// sent is refused (THROTTLED) in any case: what is leased isn't dropped.
-/// priority_max        the highest priority of a message, 0..=255. Default 0: all are equal.
-/// priority_min        priorities below it count as 0; at most priority_max. Default 0.
-/// priority_order      strict (the default): a lower priority waits as long as there is something of
-/// a higher one | weighted: priority p has p + 1 shares of the deliveries, among
-/// the priorities of which something waits, redeliveries included.
-/// fair_groups         true: of messages that say a group, those are next whose group has the fewest
-/// in flight, the oldest of them first, so that a group with much delays only
-/// itself. A message without a group counts as a group of its own. Up to 1,024
-/// messages are passed over in one step to find another group, and 1,024 groups
-/// be known to wait. No order is promised in a group; those with a priority, or
-/// released without a pause, come first whatever their group. Not in a FIFO
-/// queue. Default false.
-/// fifo                true: messages of one group are delivered in order, and to one receiver at a
-/// time. An answer may bring several of a group, in their order: work on one
-/// after the other, and release those behind one that failed (`unattempted`).
-/// Nobody gets later ones before all of these are settled, or given back and
-/// delivered again. Default false.
-/// deduplication       explicit (the default): messages that say a deduplication id that was sent
-/// within the window are not stored again | content: a message that says none
-/// has its body as its id.
+/// and neither limit counts messages that are leased or that a waiting
+/// consumer can take.
+/// overflow            Behavior at length_max or bytes_max. reject (the default): reject the new
+/// message | reject-dead-letter: reject it and dead-letter it | drop-head:
+/// store it and drop the oldest available message of the lowest priority or,
+/// if none is available, the scheduled message that is due first |
+/// dead-letter-head: like drop-head, but dead-letter that message. Leased
+/// messages are never dropped: if they alone fill the queue, the new message
+/// is always rejected (THROTTLED).
+/// priority_max        Highest message priority, 0 to 255. Default 0: priorities are disabled.
+/// priority_min        Priorities below this count as 0; at most priority_max. Default 0.
+/// priority_order      strict (the default): a message is delivered only if none with a higher
+/// priority is available | weighted: among the priorities with available
+/// messages, priority p gets p + 1 shares of the deliveries, including
+/// redeliveries.
+/// fair_groups         true: deliver the oldest message of the group with the fewest leased
+/// messages first, so that a busy group delays only itself. A message without
+/// a group counts as its own group. At most 1,024 messages are skipped per
+/// step to find another group, and at most 1,024 groups with available
+/// messages are tracked. Order within a group is not guaranteed. Messages with
+/// a priority, or released without a delay, come first regardless of group.
+/// Not supported in FIFO queues. Default false.
+/// fifo                true: the messages of a group are delivered in order, to one consumer at a
+/// time. A response may contain several messages of a group: process them in
+/// order, and if one fails, release the following ones as `unattempted`. Later
+/// messages of the group are not delivered until all of these are settled, or
+/// released and redelivered. Default false.
+/// deduplication       explicit (the default): a message is not stored if its deduplication id was
+/// already sent within the window | content: in addition, a message without an
+/// id uses its body as the id.
 /// deduplication_header
-/// the header whose value, unless it is empty, is the id of a message that says
-/// none. Default: none.
-/// deduplication_scope queue (the default) | group: an id counts within its group.
+/// Header whose value, if not empty, is the deduplication id of a message that
+/// has none. Default: none.
+/// deduplication_scope queue (the default) | group: ids are compared only within a message group.
 /// deduplication_window_ms
-/// 1 to a day. Default 300,000.
-/// attempts_max        attempts before a message is moved to the dead-letter queue, or dropped where
-/// there is none, as soon as the last one has ended without success; 0: any
-/// number (the default).
-/// attempts_counted    deliveries (the default): also those that were released as not failed |
-/// failures.
+/// Time for which deduplication ids are retained, 1 ms to 1 day. Default
+/// 300,000.
+/// attempts_max        Maximum number of attempts. When the last one ends without an
+/// acknowledgement, the message moves to the dead-letter queue, or is dropped
+/// if there is none. 0: unlimited (the default).
+/// attempts_counted    deliveries (the default): every delivery counts, even if released as not
+/// failed | failures: only failed deliveries count.
 /// backoff_base_ms, backoff_factor, backoff_first_exponent, backoff_max_ms, backoff_jitter
-/// after its n-th failure a message waits
-/// min(max, base * factor^(n - 1 + first_exponent)) * (1 ± jitter). Others have
-/// their turn meanwhile; in a FIFO queue, other groups. Default: 100, 2, 0,
-/// 60,000, 0, so 100 ms, 200 ms, and so on up to a minute. Whoever sets the base
-/// sets all of it: then the others are 1, 0, 0 (7 days) and 0 where they aren't
-/// set as well. Base 0: it doesn't wait, and one message that always fails is
-/// delivered before all others for good.
-/// backoff.class.NAME  what becomes of a failed delivery whose consumer says that class of errors:
-/// base=1000,factor=2,first_exponent=0,max=60000,jitter=0.1 (each may be left
-/// out): a backoff of its own | reject: as if it had been rejected | no-retry:
-/// it was the last attempt. At most 16 classes; 1 to 64 characters of
-/// a-z A-Z 0-9 . _ -. An empty text takes the class away.
-/// dead_letter         the name of the queue that takes what can't be delivered. While there is no
-/// such queue, messages for it are kept. Where it is taken away, messages on
-/// their way to it are dropped. They keep their group and priority, and may be
-/// larger than its message_bytes_max. One that would come to a queue again,
-/// without a consumer having rejected it or used up its attempts since (see its
-/// header kontiki.dlq.path), is dropped.
+/// After its n-th failure, a message is delayed by min(max, base * factor^(n -
+/// 1 + first_exponent)) * (1 ± jitter). Other messages (in a FIFO queue, other
+/// groups) are delivered meanwhile. Defaults: 100, 2, 0, 60,000 and 0, which
+/// gives 100 ms, 200 ms and so on, up to a minute. If the base is set, the
+/// others default to 1, 0, 0 (meaning 7 days) and 0 instead. Base 0 disables
+/// backoff, so a message that always fails is redelivered ahead of all others
+/// indefinitely.
+/// backoff.class.NAME  Handling of a failed delivery with error class NAME.
+/// base=1000,factor=2,first_exponent=0,max=60000,jitter=0.1 (each part is
+/// optional): use this backoff | reject: treat the message as rejected |
+/// no-retry: treat the delivery as the last attempt. At most 16 classes, with
+/// names of 1 to 64 characters from a-z A-Z 0-9 . _ -. An empty value removes
+/// the class.
+/// dead_letter         Name of the dead-letter queue. While that queue does not exist, messages
+/// for it are retained. If the setting is removed, messages being transferred
+/// are dropped. Dead letters keep their group and priority, and may exceed the
+/// target's message_bytes_max. To break cycles, a message is dropped if it
+/// would return to a queue (see its kontiki.dlq.path header) without having
+/// been rejected by a consumer or exhausted its attempts in between.
 /// dead_letter_exchange
-/// the name of an exchange that takes what can't be delivered, in place of a
-/// queue: it goes to every queue that the exchange leads it to, once each, and is
-/// dropped where there is none. While there is no such exchange, it is kept. A
-/// queue's dead letters don't come back into it, unless rejected_may_return is true.
+/// Name of an exchange that routes dead letters, instead of a dead-letter
+/// queue. A dead letter goes once to each queue that it is routed to, and is
+/// dropped if there is none. While the exchange does not exist, dead letters
+/// are retained. They are not routed back to their own queue, unless
+/// rejected_may_return is true.
 /// dead_letter_routing_key
-/// with which routing key, in place of all that the message has: its header
-/// kontiki.cc becomes kontiki.dlq.original-cc. Default: the one that the message
-/// was published with and its CC keys, or the queue's name where it was sent to
-/// the queue.
-/// length_counted      all (the default) | waiting: leased messages don't count for length_max.
-/// send_rate_max       messages that each node takes in a second; 0: any number (the default).
-/// send_rate_scope     queue (the default) | group: that limit holds for each group.
-/// purge_interval_ms   the least time between two purges, up to 7 days. Default 0.
-/// purge_scope         waiting (the default) | all: leased messages and deduplication ids too.
-/// label.KEY           any text that is kept with the queue; 256 labels and 64 KiB at most.
-/// in_flight_max       messages that may be leased at a time, 1..=1,000,000. Default 100,000.
-/// consumer_timeout_ms a consumer without a stream that has no leased message is gone when it has not
-/// asked for so long; 100 to 7 days. Default 30,000.
+/// Routing key for dead letters, replacing all of a message's keys; its
+/// kontiki.cc header is renamed kontiki.dlq.original-cc. Default: the routing
+/// key and CC keys that the message was published with, or the queue's name if
+/// it was sent directly to the queue.
+/// length_counted      all (the default) | waiting: leased messages do not count toward
+/// length_max.
+/// send_rate_max       Maximum messages per second that each node accepts; 0: unlimited (the
+/// default).
+/// send_rate_scope     queue (the default) | group: send_rate_max applies to each message group.
+/// purge_interval_ms   Minimum time between two purges, at most 7 days. Default 0.
+/// purge_scope         waiting (the default) | all: a purge also removes leased messages and
+/// deduplication ids.
+/// label.KEY           Free-form text stored with the queue; at most 256 labels and 64 KiB.
+/// in_flight_max       Maximum number of leased messages, 1 to 1,000,000. Default 100,000.
+/// consumer_timeout_ms A consumer without a stream or leased messages is removed after this long
+/// without a request; 100 ms to 7 days. Default 30,000.
 /// single_active_consumer
-/// true: only one consumer gets messages at a time. The first one that comes is
-/// the active one; when it has gone, the one of the highest priority that waits
-/// longest. One of a higher priority takes over when the active one has settled
-/// what it has. Consumers must say who they are. Default false.
-/// exclusive           true: the queue belongs to the first consumer that comes, and others are
-/// refused (CONFLICT) with its id; deleted when that consumer has been gone for
-/// consumer_timeout_ms. Can't be changed. Default false.
-/// auto_delete         true: deleted with its messages when its last consumer has gone. Default
-/// false.
-/// expires_ms          deleted with its messages when no consumer was there, and nobody created it
-/// again with `if_not_exists`, for so long; 1 to 10 years; -1: never (the
-/// default). Sending is no use.
+/// true: only one consumer receives messages at a time. The first consumer
+/// becomes active. When it disconnects, the longest-waiting consumer of the
+/// highest priority takes over. A consumer with a higher priority takes over
+/// once the active one has settled its messages. Consumers must set an id.
+/// Default false.
+/// exclusive           true: the queue belongs to its first consumer. Other consumers are rejected
+/// (CONFLICT) with the owner's id. The queue is deleted when the owner has
+/// been absent for consumer_timeout_ms. Cannot be changed. Default false.
+/// auto_delete         true: delete the queue and its messages when its last consumer disconnects.
+/// Default false.
+/// expires_ms          Delete the queue and its messages after this long without a consumer or a
+/// CreateQueue call with `if_not_exists`. Sending does not count as use. 1 ms
+/// to 10 years; -1: never (the default).
 /// breaker_failure_rate, breaker_window_ms, breaker_min_attempts, breaker_open_ms,
 /// breaker_half_open_probes
-/// when at least this share (0 to 1) of the deliveries that ended within the
-/// window failed (released as failed, rejected, lease ended), and there were at
-/// least so many of them, nothing is delivered for open_ms. Then so many messages
-/// are let through: when as many are acknowledged, all goes on, at the first
-/// failure nothing is delivered again. Defaults: 0 (never), 60,000, 20, 30,000, 5.
-/// What is known of consumers, and what the breaker has seen, is known to the queue's leader only. A
-/// new leader begins anew: with the first consumer that comes, a closed breaker, and all times from
-/// the start; consumers have at least 10 s to come back before it deletes a queue because they have
-/// gone.
+/// Circuit breaker. If at least min_attempts deliveries ended within
+/// window_ms, and at least failure_rate (0 to 1) of them failed (released as
+/// failed, rejected, or lease expired), delivery pauses for open_ms. Then
+/// half_open_probes messages are delivered: delivery resumes once that many
+/// are acknowledged, and pauses again at the first failure. Defaults: 0
+/// (disabled), 60,000, 20, 30,000 and 5.
+/// Consumer and circuit breaker state is kept only on the queue's leader. A new leader starts with
+/// no consumers, a closed breaker and restarted timers. Consumers have at least 10 s to reconnect
+/// before it deletes a queue for lack of consumers.
 /// message_bytes_max, durability
-/// as those of topics.
+/// Same as for topics.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateQueueRequest {
-    /// 1 to 1,024 bytes without control characters. Topics and queues share their names.
-    /// Empty: the node makes a name that nobody else has, `kontiki.gen-` and 32 characters.
+    /// Queue name, 1 to 1,024 bytes without control characters. Topics and queues share one namespace.
+    /// If empty, the node generates a unique name: `kontiki.gen-` followed by 32 characters.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     #[prost(map = "string, string", tag = "2")]
@@ -3441,10 +3465,10 @@ pub struct CreateQueueRequest {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Only check; create nothing.
+    /// Validate the request without creating the queue.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
-    /// Succeed where the queue exists with the same settings.
+    /// Succeed if the queue already exists with the same settings.
     #[prost(bool, tag = "4")]
     pub if_not_exists: bool,
 }
@@ -3452,7 +3476,7 @@ pub struct CreateQueueRequest {
 pub struct CreateQueueResponse {
     #[prost(uint64, tag = "1")]
     pub queue_id: u64,
-    /// Its name: the one of the request, or the one that the node has made.
+    /// The requested or generated queue name.
     #[prost(string, tag = "2")]
     pub queue: ::prost::alloc::string::String,
 }
@@ -3465,7 +3489,7 @@ pub struct AlterQueueRequest {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Names of settings to put back to their defaults.
+    /// Names of settings to reset to their defaults.
     #[prost(string, repeated, tag = "3")]
     pub reset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "4")]
@@ -3473,7 +3497,7 @@ pub struct AlterQueueRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterQueueResponse {
-    /// All settings, as they are now.
+    /// All settings after the change.
     #[prost(map = "string, string", tag = "1")]
     pub settings: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -3496,30 +3520,31 @@ pub struct DescribeQueueResponse {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// How often the settings were changed, from 1.
+    /// Version of the settings: starts at 1 and increases with each change.
     #[prost(uint64, tag = "4")]
     pub settings_version: u64,
     #[prost(int64, tag = "5")]
     pub created_ms: i64,
-    /// Messages that can be received (in a FIFO queue: as soon as their groups are free).
+    /// Messages that can be received (in a FIFO queue: once their group is not blocked).
     #[prost(uint64, tag = "6")]
     pub available: u64,
-    /// Messages that consumers have.
+    /// Messages leased to consumers.
     #[prost(uint64, tag = "7")]
     pub leased: u64,
-    /// Messages that wait for a time.
+    /// Messages scheduled for later delivery.
     #[prost(uint64, tag = "8")]
     pub scheduled: u64,
-    /// Messages on their way to another queue.
+    /// Messages being transferred to another queue.
     #[prost(uint64, tag = "9")]
     pub moving: u64,
     /// Bytes of the stored batches. A batch is stored until all of its messages are settled.
     #[prost(uint64, tag = "10")]
     pub bytes: u64,
-    /// When the oldest message was stored, in milliseconds since 1970; 0: there is none.
+    /// Time at which the oldest message was stored, in milliseconds since 1970; 0 if the queue is
+    /// empty.
     #[prost(int64, tag = "11")]
     pub oldest_ms: i64,
-    /// Since the queue was created:
+    /// The `_total` fields count from the creation of the queue.
     #[prost(uint64, tag = "12")]
     pub sent_total: u64,
     #[prost(uint64, tag = "13")]
@@ -3536,14 +3561,15 @@ pub struct DescribeQueueResponse {
     pub purged_total: u64,
     #[prost(uint64, tag = "19")]
     pub duplicates_total: u64,
-    /// Consumers that are there, as the leader knows: those that wait for messages, hold some, or did
-    /// within consumer_timeout_ms. All that say no id count as one.
+    /// Number of consumers known to the leader: those that are waiting for messages, hold leases, or
+    /// did so within consumer_timeout_ms. All consumers without an id count as one.
     #[prost(uint32, tag = "20")]
     pub consumers: u32,
-    /// The one that gets messages, where the queue is exclusive or has a single active consumer.
+    /// Id of the consumer that receives messages, if the queue is exclusive or has a single active
+    /// consumer.
     #[prost(string, tag = "21")]
     pub active_consumer: ::prost::alloc::string::String,
-    /// The circuit breaker.
+    /// State of the circuit breaker.
     #[prost(enumeration = "BreakerState", tag = "22")]
     pub breaker: i32,
 }
@@ -3551,13 +3577,13 @@ pub struct DescribeQueueResponse {
 pub struct ListQueuesRequest {
     #[prost(string, tag = "1")]
     pub prefix: ::prost::alloc::string::String,
-    /// Names after this one, in byte order.
+    /// Return only names that sort after this one, in byte order.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
-    /// At most 10,000; 0 means 1,000.
+    /// Page size, at most 10,000; 0 means 1,000.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
-    /// Say what is in them as well.
+    /// Also return each queue's message and consumer counts.
     #[prost(bool, tag = "4")]
     pub counts: bool,
 }
@@ -3565,7 +3591,7 @@ pub struct ListQueuesRequest {
 pub struct ListQueuesResponse {
     #[prost(message, repeated, tag = "1")]
     pub queues: ::prost::alloc::vec::Vec<list_queues_response::Queue>,
-    /// More names follow the last one.
+    /// Whether more queues follow this page.
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
@@ -3577,11 +3603,11 @@ pub mod list_queues_response {
         pub queue: ::prost::alloc::string::String,
         #[prost(uint64, tag = "2")]
         pub queue_id: u64,
-        /// Unset: it was not asked for, or the queue's leader didn't answer within 2 s.
+        /// Unset if counts were not requested, or the queue's leader did not respond within 2 s.
         #[prost(message, optional, tag = "3")]
         pub counts: ::core::option::Option<Counts>,
     }
-    /// These as in `DescribeQueueResponse`.
+    /// The fields have the same meaning as in `DescribeQueueResponse`.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Counts {
         #[prost(uint64, tag = "1")]
@@ -3617,35 +3643,35 @@ pub struct PurgeQueueResponse {
 pub struct RedriveRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// Empty: the queue that each message was in when it was moved for the first time.
+    /// Target queue. Empty: each message's original queue, from which it was first moved.
     #[prost(string, tag = "2")]
     pub target: ::prost::alloc::string::String,
-    /// Only messages that match: a CEL expression over `headers`, `key`, `body` (as JSON) and `meta`
-    /// (`offset`, `timestamp_ms`, `priority`, `attempts`, `topic`), or what `filter_kind` says; at most
-    /// 8 KiB. Empty: all.
+    /// Move only messages that match this filter: a CEL expression over `headers`, `key`, `body` (as
+    /// JSON) and `meta` (`offset`, `timestamp_ms`, `priority`, `attempts`, `topic`), unless
+    /// `filter_kind` selects another language; at most 8 KiB. Empty: all messages.
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
-    /// 0: as many as go.
+    /// Rate limit; 0 means unlimited.
     #[prost(uint32, tag = "4")]
     pub messages_per_second: u32,
-    /// 0: all that wait when the call arrives.
+    /// Maximum number of messages to move; 0 means all that are in the queue when the call arrives.
     #[prost(uint64, tag = "5")]
     pub max_messages: u64,
-    /// Only count.
+    /// Count the matching messages without moving them.
     #[prost(bool, tag = "6")]
     pub dry_run: bool,
-    /// What `filter` is written in.
+    /// Language of `filter`.
     #[prost(enumeration = "RedriveFilterKind", tag = "7")]
     pub filter_kind: i32,
-    /// Headers that messages get on their way, in place of all of the same name: at most 64 of them, and
-    /// 16 KiB with those to remove. Names that begin with "kontiki." are the nodes' own.
+    /// Headers to set on moved messages, replacing any with the same name. At most 64, and at most 16
+    /// KiB together with `remove_headers`. Names that start with "kontiki." are reserved.
     #[prost(map = "string, bytes", tag = "8")]
     pub set_headers: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::bytes::Bytes,
     >,
-    /// Names of headers that messages lose on their way, at most 64. Of the nodes' own, those that begin
-    /// with "kontiki.dlq." may go.
+    /// Names of headers to remove from moved messages, at most 64. Of the reserved headers, only those
+    /// that start with "kontiki.dlq." can be removed.
     #[prost(string, repeated, tag = "9")]
     pub remove_headers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -3653,22 +3679,22 @@ pub struct RedriveRequest {
 pub struct RedriveProgress {
     #[prost(uint64, tag = "1")]
     pub examined: u64,
-    /// Moved, or on their way; with `dry_run`: that would be. Those that are on their way to a queue when
-    /// that is deleted come back, to the end of the queue that they were in.
+    /// Messages moved or being transferred; with `dry_run`, messages that would be moved. If the
+    /// target is deleted during a transfer, the messages return to the end of the redriven queue.
     #[prost(uint64, tag = "2")]
     pub moved: u64,
-    /// Not moved: nobody knows where they came from, that queue is gone, or doesn't take messages as
-    /// large as they are without the nodes' own headers; or they are requests, and nobody waits for the
-    /// reply any more.
+    /// Messages not moved because their source queue is unknown, the target was deleted, they exceed
+    /// its size limit (not counting reserved headers), or they are requests whose caller no longer
+    /// waits for a reply.
     #[prost(uint64, tag = "3")]
     pub stranded: u64,
-    /// Not moved: the filter could not be evaluated on them.
+    /// Messages not moved because the filter failed to evaluate.
     #[prost(uint64, tag = "4")]
     pub filter_errors: u64,
-    /// The last message of the stream.
+    /// Whether this is the last message of the stream.
     #[prost(bool, tag = "5")]
     pub done: bool,
-    /// Its number in its queue.
+    /// Redrive id, unique within the queue.
     #[prost(uint64, tag = "6")]
     pub redrive: u64,
 }
@@ -3676,22 +3702,23 @@ pub struct RedriveProgress {
 pub struct SendRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// 1..=1,000.
+    /// 1 to 1,000 messages.
     #[prost(message, repeated, tag = "2")]
     pub messages: ::prost::alloc::vec::Vec<OutgoingMessage>,
-    /// How long it may take, at most 300,000; 0 means 30,000.
+    /// Request timeout, at most 300,000; 0 means 30,000.
     #[prost(uint32, tag = "3")]
     pub timeout_ms: u32,
     /// Streams only: returned in the response.
     #[prost(uint64, tag = "4")]
     pub correlation_id: u64,
 }
-/// The end of one request of a stream.
+/// The result of one request on a send stream.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SendStreamResponse {
     #[prost(uint64, tag = "1")]
     pub correlation_id: u64,
-    /// What `Send` would have failed with; nothing else is set then. Other requests go on.
+    /// Set if the request failed, with the error that `Send` would return. There are no results then.
+    /// Other requests on the stream are unaffected.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
     /// One for each message, in order.
@@ -3704,26 +3731,27 @@ pub struct OutgoingMessage {
     pub key: ::core::option::Option<::prost::bytes::Bytes>,
     #[prost(bytes = "bytes", tag = "2")]
     pub body: ::prost::bytes::Bytes,
-    /// Names that begin with "kontiki." are the nodes' own.
+    /// Names that start with "kontiki." are reserved.
     #[prost(message, repeated, tag = "3")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Not to be delivered for so long, up to 10 years; not in a FIFO queue.
+    /// Delays delivery by this duration, up to 10 years. Not supported in FIFO queues.
     #[prost(uint64, optional, tag = "4")]
     pub delay_ms: ::core::option::Option<u64>,
-    /// Not to be delivered before, in milliseconds since 1970. Wins over the delay.
+    /// Delays delivery until this time, in milliseconds since 1970. Overrides `delay_ms`.
     #[prost(int64, optional, tag = "5")]
     pub deliver_at_ms: ::core::option::Option<i64>,
-    /// Not to be delivered after so long. Longer than its delay: the queue's, where it says none.
+    /// The message expires after this duration, which must be longer than its delay (or the queue's
+    /// delay, if the message sets none).
     #[prost(uint64, optional, tag = "6")]
     pub time_to_live_ms: ::core::option::Option<u64>,
-    /// Higher is delivered first; more than the queue's `priority_max` counts as that.
+    /// Higher priorities are delivered first. Capped at the queue's `priority_max`.
     #[prost(uint32, tag = "7")]
     pub priority: u32,
-    /// At most 128 bytes. Needed in a FIFO queue; in one with `fair_groups`, the group that it has its
-    /// share with.
+    /// Message group, at most 128 bytes. Required in a FIFO queue. With `fair_groups`, deliveries are
+    /// shared fairly between groups.
     #[prost(string, tag = "8")]
     pub group: ::prost::alloc::string::String,
-    /// At most 128 bytes.
+    /// Messages with the same id within the deduplication window are stored once. At most 128 bytes.
     #[prost(string, tag = "9")]
     pub deduplication_id: ::prost::alloc::string::String,
 }
@@ -3737,10 +3765,10 @@ pub struct SendResponse {
 pub mod send_response {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Result {
-        /// The message's id; that of the first send, where it had been sent before.
+        /// Message id; for a duplicate, the id of the original message.
         #[prost(string, tag = "1")]
         pub message_id: ::prost::alloc::string::String,
-        /// It had been sent before, within the deduplication window: nothing was stored.
+        /// Whether the message duplicates one sent within the deduplication window, and was not stored.
         #[prost(bool, tag = "2")]
         pub duplicate: bool,
     }
@@ -3749,22 +3777,23 @@ pub mod send_response {
 pub struct ReceiveRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// 1..=1,000; 0 means 1. There are fewer in an answer where they are large: its messages are
-    /// 3 MiB at most (the node's `broker.queues.receive_bytes_max`), or one of any size.
+    /// 1 to 1,000; 0 means 1. Fewer are returned if they are large: a response has at most 3 MiB of
+    /// messages (the node's `broker.queues.receive_bytes_max`), or a single message of any size.
     #[prost(uint32, tag = "2")]
     pub max_messages: u32,
-    /// How long to lease them, 1 to 7 days; 0: as long as the queue says.
+    /// Lease duration, 1 ms to 7 days; 0 means the queue's `lease_ms`.
     #[prost(uint64, tag = "3")]
     pub lease_ms: u64,
-    /// How long to wait for the first message, at most 60,000.
+    /// Time to wait for the first message, at most 60,000.
     #[prost(uint32, tag = "4")]
     pub wait_ms: u32,
-    /// Who receives, at most 128 bytes. Needed where the queue is exclusive or has a single active
-    /// consumer; calls of the same id are one consumer.
+    /// Consumer id, at most 128 bytes. Required if the queue is exclusive or has a single active
+    /// consumer. Calls with the same id count as one consumer.
     #[prost(string, tag = "5")]
     pub consumer: ::prost::alloc::string::String,
-    /// Of the consumers that wait, those of the highest priority are served first, equal ones in turn.
-    /// One that was just served has 10 ms to ask again before those of lower priorities get something.
+    /// Consumer priority. Waiting consumers with the highest priority are served first, and those with
+    /// equal priority round-robin. A consumer that was just served has 10 ms to send its next request
+    /// before consumers with a lower priority are served.
     #[prost(int32, tag = "6")]
     pub priority: i32,
 }
@@ -3772,22 +3801,23 @@ pub struct ReceiveRequest {
 pub struct ReceiveAttemptRequest {
     #[prost(message, optional, tag = "1")]
     pub receive: ::core::option::Option<ReceiveRequest>,
-    /// At most 128 bytes, new for each receive that isn't a repetition. Empty: as `Receive`.
+    /// At most 128 bytes. Use a new id for each receive and the same id for its retries. If empty, the
+    /// call behaves like `Receive`.
     #[prost(string, tag = "2")]
     pub attempt_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReceiveResponse {
-    /// None, where nothing came in time.
+    /// Empty if no message became available within `wait_ms`.
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<IncomingMessage>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IncomingMessage {
-    /// The same for as long as the message is in its queue.
+    /// Message id, stable for as long as the message stays in this queue.
     #[prost(string, tag = "1")]
     pub message_id: ::prost::alloc::string::String,
-    /// Names the lease: what settles the message. Good on any node.
+    /// Identifies the lease, and is required to settle the message. Valid on any node.
     #[prost(string, tag = "2")]
     pub receipt: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", optional, tag = "3")]
@@ -3796,17 +3826,17 @@ pub struct IncomingMessage {
     pub body: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "5")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// When it was stored, in milliseconds since 1970.
+    /// Time at which the message was stored, in milliseconds since 1970.
     #[prost(int64, tag = "6")]
     pub sent_ms: i64,
-    /// How often it was delivered, this time included.
+    /// Number of deliveries, including this one.
     #[prost(uint32, tag = "7")]
     pub deliveries: u32,
-    /// How many deliveries failed.
+    /// Number of failed deliveries.
     #[prost(uint32, tag = "8")]
     pub failures: u32,
-    /// Until when the lease lasts, by the time of the cluster; after `Peek` of a scheduled message:
-    /// when it is due.
+    /// Expiry time of the lease, in cluster time. For a scheduled message returned by `Peek`: the time
+    /// at which it becomes available.
     #[prost(int64, tag = "9")]
     pub until_ms: i64,
     #[prost(string, tag = "10")]
@@ -3816,38 +3846,39 @@ pub struct IncomingMessage {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamingReceiveRequest {
-    /// In the first message of the stream; empty afterwards.
+    /// Queue name. Set in the first message of the stream only.
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// In the first message: as in `ReceiveRequest`.
+    /// First message only: the lease duration, as in `ReceiveRequest`.
     #[prost(uint64, tag = "2")]
     pub lease_ms: u64,
-    /// So many messages more may be sent; at most 10,000 in all. No more than 10,000 are in a stream's
-    /// hands either: sent, and neither settled on it nor their leases over.
+    /// Allows the server to send this many more messages. Outstanding credit is limited to 10,000. A
+    /// stream also holds at most 10,000 unexpired leases that it has not settled.
     #[prost(uint32, tag = "3")]
     pub credit: u32,
-    /// Messages of this stream to settle. Each has a result, also where it could not be asked for: the
-    /// stream goes on.
+    /// Messages of this stream to settle. Every settlement gets a result; an invalid one does not end
+    /// the stream.
     #[prost(message, repeated, tag = "4")]
     pub settlements: ::prost::alloc::vec::Vec<Settlement>,
-    /// In the first message: as in `ReceiveRequest`. Empty: the node makes an id that nobody else has.
-    /// The consumer has gone when its stream ends: use an id for one stream at a time.
+    /// First message only: the consumer id, as in `ReceiveRequest`. If empty, the node generates a
+    /// unique id. The consumer is removed when its stream ends, so use each id on one stream at a
+    /// time.
     #[prost(string, tag = "5")]
     pub consumer: ::prost::alloc::string::String,
-    /// In the first message: as in `ReceiveRequest`.
+    /// First message only: the consumer priority, as in `ReceiveRequest`.
     #[prost(int32, tag = "6")]
     pub priority: i32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamingReceiveResponse {
-    /// 256 at most, of 1 MiB together, or one of any size.
+    /// At most 256 messages with a total of 1 MiB, or a single message of any size.
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<IncomingMessage>,
-    /// What became of settlements, at most 1,000, in the order in which they were asked for.
+    /// Results of settlements, at most 1,000, in request order.
     #[prost(message, repeated, tag = "2")]
     pub results: ::prost::alloc::vec::Vec<settle_response::Result>,
 }
-/// One message and what is to become of it.
+/// An action to apply to one leased message.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Settlement {
     #[prost(string, tag = "1")]
@@ -3865,14 +3896,14 @@ pub mod settlement {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Released {
-        /// Unset: after the backoff of the error's class or of the queue if it failed, at once otherwise.
-        /// Up to 7 days.
+        /// Redelivery delay, up to 7 days. Unset: a failed delivery uses the backoff of its error class
+        /// or of the queue; otherwise the message is available immediately.
         #[prost(uint64, optional, tag = "1")]
         pub delay_ms: ::core::option::Option<u64>,
         /// Whether this delivery counts as a failure.
         #[prost(bool, tag = "2")]
         pub failed: bool,
-        /// These three as in `ReleaseRequest`.
+        /// The next three fields are as in `ReleaseRequest`.
         #[prost(string, tag = "3")]
         pub error_class: ::prost::alloc::string::String,
         #[prost(string, tag = "4")]
@@ -3882,7 +3913,7 @@ pub mod settlement {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Rejected {
-        /// These two as in `RejectRequest`.
+        /// Both fields are as in `RejectRequest`.
         #[prost(string, tag = "1")]
         pub error: ::prost::alloc::string::String,
         #[prost(string, tag = "2")]
@@ -3909,12 +3940,11 @@ pub mod settlement {
 pub struct AcknowledgeRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// 1..=1,000.
+    /// 1 to 1,000 receipts.
     #[prost(string, repeated, tag = "2")]
     pub receipts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Also where a lease has ended: a message that waits again, or is leased to another consumer by
-    /// now, is done as well, and so is one that isn't in the queue any more. In a FIFO queue this
-    /// changes nothing.
+    /// Acknowledge even if the lease has expired. This succeeds if the message is available again, is
+    /// leased to another consumer, or has already left the queue. Has no effect in a FIFO queue.
     #[prost(bool, tag = "3")]
     pub even_if_ended: bool,
 }
@@ -3922,26 +3952,27 @@ pub struct AcknowledgeRequest {
 pub struct ReleaseRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// 1..=1,000.
+    /// 1 to 1,000 receipts.
     #[prost(string, repeated, tag = "2")]
     pub receipts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Unset: after the backoff of the error's class or of the queue if it failed, at once otherwise. Up
-    /// to 7 days.
+    /// Redelivery delay, up to 7 days. Unset: a failed delivery uses the backoff of its error class or
+    /// of the queue; otherwise the message is available immediately.
     #[prost(uint64, optional, tag = "3")]
     pub delay_ms: ::core::option::Option<u64>,
     /// Whether this delivery counts as a failure.
     #[prost(bool, tag = "4")]
     pub failed: bool,
-    /// Only with `failed`: the class of the error, 1 to 64 characters of a-z A-Z 0-9 . _ -; what the queue
-    /// does about it is its setting `backoff.class.NAME`, and for classes without one as for every failure.
+    /// Only with `failed`: the error class, 1 to 64 characters from a-z A-Z 0-9 . _ -. It selects the
+    /// queue's `backoff.class.NAME` setting; a class without such a setting uses the queue's default
+    /// backoff.
     #[prost(string, tag = "5")]
     pub error_class: ::prost::alloc::string::String,
-    /// Only with `failed`: a text for people, at most 1 KiB. A dead-lettered message has the last one in
-    /// its header kontiki.dlq.error.
+    /// Only with `failed`: human-readable error text, at most 1 KiB. If the message is dead-lettered,
+    /// the last text is stored in its kontiki.dlq.error header.
     #[prost(string, tag = "6")]
     pub error: ::prost::alloc::string::String,
-    /// Nobody has begun to work on them: this delivery doesn't count as one. Neither with `failed` nor
-    /// with `delay_ms`.
+    /// Do not count this delivery, because processing never started. Cannot be combined with `failed`
+    /// or `delay_ms`.
     #[prost(bool, tag = "7")]
     pub unattempted: bool,
 }
@@ -3949,13 +3980,14 @@ pub struct ReleaseRequest {
 pub struct RejectRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// 1..=1,000.
+    /// 1 to 1,000 receipts.
     #[prost(string, repeated, tag = "2")]
     pub receipts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Why, a text for people, at most 1 KiB: the header kontiki.dlq.error of the dead-lettered message.
+    /// Human-readable error text, at most 1 KiB, stored in the kontiki.dlq.error header of the
+    /// dead-lettered message.
     #[prost(string, tag = "3")]
     pub error: ::prost::alloc::string::String,
-    /// The class of the error, 1 to 64 characters of a-z A-Z 0-9 . _ -.
+    /// Error class, 1 to 64 characters from a-z A-Z 0-9 . _ -.
     #[prost(string, tag = "4")]
     pub error_class: ::prost::alloc::string::String,
 }
@@ -3963,10 +3995,10 @@ pub struct RejectRequest {
 pub struct ExtendRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// 1..=1,000.
+    /// 1 to 1,000 receipts.
     #[prost(string, repeated, tag = "2")]
     pub receipts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// From now on, 1 to 7 days.
+    /// New lease duration, measured from now; 1 ms to 7 days.
     #[prost(uint64, tag = "3")]
     pub lease_ms: u64,
 }
@@ -3982,11 +4014,11 @@ pub mod settle_response {
     pub struct Result {
         #[prost(string, tag = "1")]
         pub receipt: ::prost::alloc::string::String,
-        /// Set where it was not done: INVALID for what is no receipt of this queue, CONFLICT where the
-        /// lease has ended.
+        /// Set on failure: INVALID if the receipt is malformed or from another queue, CONFLICT if the
+        /// lease has expired or the message was already settled.
         #[prost(message, optional, tag = "2")]
         pub error: ::core::option::Option<super::Error>,
-        /// After `Extend`: until when the message is leased, in milliseconds since 1970.
+        /// For `Extend`: the new expiry time of the lease, in milliseconds since 1970.
         #[prost(int64, tag = "3")]
         pub lease_until_ms: i64,
     }
@@ -3995,11 +4027,11 @@ pub mod settle_response {
 pub struct PeekRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// Where to begin: 0, or `next` of the page before. In Python `from` is a reserved word:
+    /// Start position: 0, or `next` from the previous page. In Python, `from` is a keyword:
     /// PeekRequest(queue="jobs", \*\*{"from": page.next}).
     #[prost(uint64, tag = "2")]
     pub from: u64,
-    /// 1..=1,000; 0 means 10. A page has fewer where they are large: as in `ReceiveRequest`.
+    /// Page size, 1 to 1,000; 0 means 10. The response size limit of `ReceiveRequest` also applies.
     #[prost(uint32, tag = "3")]
     pub max_messages: u32,
 }
@@ -4007,10 +4039,10 @@ pub struct PeekRequest {
 pub struct PeekResponse {
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<peek_response::Peeked>,
-    /// Where to go on.
+    /// Value of `from` for the next page.
     #[prost(uint64, tag = "2")]
     pub next: u64,
-    /// There may be more.
+    /// Whether more messages may follow this page.
     #[prost(bool, tag = "3")]
     pub more: bool,
 }
@@ -4018,7 +4050,7 @@ pub struct PeekResponse {
 pub mod peek_response {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Peeked {
-        /// Without a receipt.
+        /// The message, without a receipt.
         #[prost(message, optional, tag = "1")]
         pub message: ::core::option::Option<super::IncomingMessage>,
         #[prost(enumeration = "Standing", tag = "2")]
@@ -4038,13 +4070,13 @@ pub mod peek_response {
     #[repr(i32)]
     pub enum Standing {
         Unspecified = 0,
-        /// It can be received.
+        /// The message can be received.
         Available = 1,
-        /// A consumer has it.
+        /// The message is leased to a consumer.
         Leased = 2,
-        /// It waits for a time.
+        /// The message is scheduled for later delivery.
         Scheduled = 3,
-        /// It is on its way to another queue.
+        /// The message is being transferred to another queue.
         Moving = 4,
     }
     impl Standing {
@@ -4076,7 +4108,7 @@ pub mod peek_response {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RedriveTask {
-    /// Its number in its queue, from 1.
+    /// Redrive id, unique within the queue and starting at 1.
     #[prost(uint64, tag = "1")]
     pub redrive: u64,
     #[prost(enumeration = "RedriveStatus", tag = "2")]
@@ -4088,10 +4120,10 @@ pub struct RedriveTask {
     pub target: ::prost::alloc::string::String,
     #[prost(bool, tag = "5")]
     pub dry_run: bool,
-    /// When it began, in milliseconds since 1970.
+    /// Start time, in milliseconds since 1970.
     #[prost(int64, tag = "6")]
     pub started_ms: i64,
-    /// When it last changed, in milliseconds since 1970: when it ended, if it has.
+    /// Time of the last change (for a finished redrive, its end time), in milliseconds since 1970.
     #[prost(int64, tag = "7")]
     pub changed_ms: i64,
     #[prost(string, tag = "8")]
@@ -4099,7 +4131,7 @@ pub struct RedriveTask {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartRedriveResponse {
-    /// Its number in its queue.
+    /// Redrive id, unique within the queue.
     #[prost(uint64, tag = "1")]
     pub redrive: u64,
 }
@@ -4134,20 +4166,20 @@ pub struct CancelRedriveRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelRedriveResponse {
-    /// What it is doing now.
+    /// Status of the redrive after the call.
     #[prost(enumeration = "RedriveStatus", tag = "1")]
     pub status: i32,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum BreakerState {
-    /// The queue has none.
+    /// The queue has no circuit breaker.
     Unspecified = 0,
-    /// Messages are delivered.
+    /// Messages are delivered normally.
     Closed = 1,
-    /// Nothing is delivered.
+    /// Delivery is paused.
     Open = 2,
-    /// Some messages are let through.
+    /// A limited number of probe messages are delivered.
     HalfOpen = 3,
 }
 impl BreakerState {
@@ -4174,15 +4206,15 @@ impl BreakerState {
         }
     }
 }
-/// What the filter of a redrive is written in.
+/// Language of a redrive filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum RedriveFilterKind {
     /// A CEL expression.
     Cel = 0,
-    /// A filter policy of Amazon SNS, in JSON, on the headers (`MessageAttributes` there).
+    /// An Amazon SNS filter policy (JSON), applied to the headers (`MessageAttributes` in SNS).
     SnsAttributes = 1,
-    /// The same on the body (`MessageBody` there), which has to be JSON.
+    /// An Amazon SNS filter policy, applied to the body (`MessageBody` in SNS), which must be JSON.
     SnsBody = 2,
 }
 impl RedriveFilterKind {
@@ -4211,15 +4243,15 @@ impl RedriveFilterKind {
 #[repr(i32)]
 pub enum RedriveStatus {
     Unspecified = 0,
-    /// It goes on.
+    /// The redrive is in progress.
     Running = 1,
-    /// It has looked at all messages that waited when it began, or moved as many as it may.
+    /// The redrive has examined all messages that were queued at its start, or reached `max_messages`.
     Completed = 2,
-    /// It was cancelled, and is about to end.
+    /// The redrive was canceled and is about to stop.
     Cancelling = 3,
-    /// It was cancelled, and moves nothing any more.
+    /// The redrive was canceled and has stopped.
     Cancelled = 4,
-    /// It can't go on: `failure` says why.
+    /// The redrive stopped because of the error in `failure`.
     Failed = 5,
 }
 impl RedriveStatus {
@@ -4261,12 +4293,12 @@ pub mod queue_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Queues: each message goes to one consumer at a time, until it is settled.
+    /// Queues deliver each message to one consumer at a time, until it is settled.
     ///
-    /// A message that is received is leased: nobody else gets it until the lease ends. The consumer
-    /// settles it: acknowledges it (it is done), releases it (it is delivered again), or rejects it (it is
-    /// moved to the dead-letter queue, or dropped where there is none). A lease that ends by itself counts
-    /// as a failed delivery, and the message is delivered again. Any node answers every call.
+    /// A received message is leased: no other consumer receives it until the lease expires. The consumer
+    /// settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
+    /// rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    /// lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     #[derive(Debug, Clone)]
     pub struct QueueClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -4361,7 +4393,7 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "CreateQueue"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes settings at run time. `fifo` can't be changed, and `priority_max` only be raised.
+        /// Changes a queue's settings. `fifo` cannot be changed, and `priority_max` can only be raised.
         pub async fn alter_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterQueueRequest>,
@@ -4386,7 +4418,7 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "AlterQueue"));
             self.inner.unary(req, path, codec).await
         }
-        /// Settings, and how many messages are where.
+        /// Returns a queue's settings and statistics.
         pub async fn describe_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeQueueRequest>,
@@ -4411,7 +4443,7 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "DescribeQueue"));
             self.inner.unary(req, path, codec).await
         }
-        /// Names, page by page.
+        /// Lists queues in name order, with pagination.
         pub async fn list_queues(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQueuesRequest>,
@@ -4436,7 +4468,7 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "ListQueues"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a queue with its messages. The name can be used again at once.
+        /// Deletes a queue and its messages. The name can be reused immediately.
         pub async fn delete_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteQueueRequest>,
@@ -4461,8 +4493,8 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "DeleteQueue"));
             self.inner.unary(req, path, codec).await
         }
-        /// Removes all messages that wait when the call arrives, scheduled ones included. Messages that
-        /// consumers have stay.
+        /// Removes all messages that are available or scheduled when the call arrives. Leased messages are
+        /// kept, unless the queue has purge_scope=all.
         pub async fn purge_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::PurgeQueueRequest>,
@@ -4487,9 +4519,10 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "PurgeQueue"));
             self.inner.unary(req, path, codec).await
         }
-        /// Moves messages that wait in a queue (mostly a dead-letter queue) to another one, or back to where
-        /// each came from. Answers with its progress until it is done; who ends the call ends it, and what
-        /// was moved by then stays moved. If the node that answers fails, it goes on: see `ListRedrives`.
+        /// Moves messages from a queue (typically a dead-letter queue) to another queue, or back to their
+        /// source queues. Streams progress until it completes. Canceling the call cancels the redrive;
+        /// messages already moved are not moved back. If the responding node fails, the redrive continues:
+        /// see `ListRedrives`.
         pub async fn redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::RedriveRequest>,
@@ -4511,8 +4544,8 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Redrive"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// The same without waiting: it goes on until it is done or cancelled, whatever nodes fail. A queue
-        /// has one redrive at a time: CONFLICT (code 155) otherwise.
+        /// Starts a redrive in the background. It runs until it completes or is canceled, and survives
+        /// node failures. Fails with CONFLICT (code 155) if the queue already has a running redrive.
         pub async fn start_redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::RedriveRequest>,
@@ -4537,7 +4570,7 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "StartRedrive"));
             self.inner.unary(req, path, codec).await
         }
-        /// The last ten redrives of a queue, the newest first.
+        /// Lists the last ten redrives of a queue, newest first.
         pub async fn list_redrives(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRedrivesRequest>,
@@ -4562,7 +4595,8 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "ListRedrives"));
             self.inner.unary(req, path, codec).await
         }
-        /// One of them; NOT_FOUND (code 1023) where there is none, or it is forgotten.
+        /// Describes a redrive. Fails with NOT_FOUND (code 1023) if it does not exist or is no longer
+        /// retained.
         pub async fn describe_redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeRedriveRequest>,
@@ -4587,8 +4621,8 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "DescribeRedrive"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends one of them, unless it has ended: it is CANCELLING, and soon CANCELLED. What was moved by
-        /// then stays moved.
+        /// Cancels a running redrive: its status becomes CANCELLING and then CANCELLED. Messages already
+        /// moved are not moved back.
         pub async fn cancel_redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelRedriveRequest>,
@@ -4613,7 +4647,7 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "CancelRedrive"));
             self.inner.unary(req, path, codec).await
         }
-        /// Sends messages to one queue: all of them are stored, or none. Answered when a quorum has them
+        /// Sends messages to one queue, atomically: all are stored or none. Returns when a quorum has them
         /// on disk.
         pub async fn send(
             &mut self,
@@ -4633,10 +4667,10 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Send"));
             self.inner.unary(req, path, codec).await
         }
-        /// The same over one stream: requests are started in the order in which they are sent, and
-        /// answered as they finish (match by `correlation_id`). Messages of one queue that are sent on one
-        /// stream are stored in that order. At most 1,024 requests may be unanswered, or what the node's
-        /// `grpc.stream_unanswered_messages_max` says in messages; a node that has that many stops reading.
+        /// Streaming version of Send. Requests start in the order sent, and responses are sent in
+        /// completion order (match them by `correlation_id`). Messages sent to one queue on one stream are
+        /// stored in that order. The node stops reading while 1,024 requests or
+        /// `grpc.stream_unanswered_messages_max` messages are in flight.
         pub async fn send_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SendRequest>,
@@ -4661,8 +4695,9 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "SendStream"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Receives messages, waiting up to `wait_ms` for the first one. Where it fails, nothing is leased,
-        /// but after UNKNOWN: then an answer is lost, and messages may come again only after their lease.
+        /// Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
+        /// except with UNKNOWN: the response may have been lost, and its messages are then redelivered
+        /// only after their leases expire.
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoRequest<super::ReceiveRequest>,
@@ -4684,8 +4719,9 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Receive"));
             self.inner.unary(req, path, codec).await
         }
-        /// The same under an id. Asked again with that id within five minutes, it answers with the same
-        /// messages and receipts, as far as they are neither settled nor extended; their leases begin anew.
+        /// Receive with an attempt id, which makes retries safe. A retry with the same id within five
+        /// minutes returns the same messages and receipts, except those already settled or extended, and
+        /// restarts their leases.
         pub async fn receive_attempt(
             &mut self,
             request: impl tonic::IntoRequest<super::ReceiveAttemptRequest>,
@@ -4710,10 +4746,10 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "ReceiveAttempt"));
             self.inner.unary(req, path, codec).await
         }
-        /// Receives continuously. The client allows a number of messages (credit) and settles them on the
-        /// same stream; what it hasn't settled when the stream ends is released at once: as failed if the
-        /// client has ended it, gone or asked for what can't be, as not failed if the node stops or can't
-        /// go on.
+        /// Streams messages. The client grants credit (a number of messages) and settles messages on the
+        /// same stream. When the stream ends, unsettled messages are released immediately. They count as
+        /// failed if the client closed the stream, disconnected or sent an invalid request, but not if the
+        /// node stops or cannot continue.
         pub async fn streaming_receive(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -4740,10 +4776,10 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "StreamingReceive"));
             self.inner.streaming(req, path, codec).await
         }
-        /// These settle messages of one queue, at most 1,000 in a call. Each has a result of its own: look
-        /// at all of them.
+        /// The next four calls each apply to at most 1,000 leased messages of one queue. Messages succeed
+        /// or fail individually: check every result.
         ///
-        /// Done, and never delivered again.
+        /// Acknowledges messages, so that they are never redelivered.
         pub async fn acknowledge(
             &mut self,
             request: impl tonic::IntoRequest<super::AcknowledgeRequest>,
@@ -4765,7 +4801,7 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("kontiki.v1.Queue", "Acknowledge"));
             self.inner.unary(req, path, codec).await
         }
-        /// To be delivered again.
+        /// Releases messages for redelivery.
         pub async fn release(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseRequest>,
@@ -4784,7 +4820,7 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Release"));
             self.inner.unary(req, path, codec).await
         }
-        /// Not to be delivered again: to the dead-letter queue.
+        /// Rejects messages: moves them to the dead-letter queue, or drops them if there is none.
         pub async fn reject(
             &mut self,
             request: impl tonic::IntoRequest<super::RejectRequest>,
@@ -4803,7 +4839,7 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Reject"));
             self.inner.unary(req, path, codec).await
         }
-        /// Leased for some time more.
+        /// Extends the leases of messages.
         pub async fn extend(
             &mut self,
             request: impl tonic::IntoRequest<super::ExtendRequest>,
@@ -4822,7 +4858,7 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "Extend"));
             self.inner.unary(req, path, codec).await
         }
-        /// Looks at messages without leasing them, oldest first, page by page.
+        /// Returns messages without leasing them, oldest first, with pagination.
         pub async fn peek(
             &mut self,
             request: impl tonic::IntoRequest<super::PeekRequest>,
@@ -4864,7 +4900,7 @@ pub mod queue_server {
             tonic::Response<super::CreateQueueResponse>,
             tonic::Status,
         >;
-        /// Changes settings at run time. `fifo` can't be changed, and `priority_max` only be raised.
+        /// Changes a queue's settings. `fifo` cannot be changed, and `priority_max` can only be raised.
         async fn alter_queue(
             &self,
             request: tonic::Request<super::AlterQueueRequest>,
@@ -4872,7 +4908,7 @@ pub mod queue_server {
             tonic::Response<super::AlterQueueResponse>,
             tonic::Status,
         >;
-        /// Settings, and how many messages are where.
+        /// Returns a queue's settings and statistics.
         async fn describe_queue(
             &self,
             request: tonic::Request<super::DescribeQueueRequest>,
@@ -4880,7 +4916,7 @@ pub mod queue_server {
             tonic::Response<super::DescribeQueueResponse>,
             tonic::Status,
         >;
-        /// Names, page by page.
+        /// Lists queues in name order, with pagination.
         async fn list_queues(
             &self,
             request: tonic::Request<super::ListQueuesRequest>,
@@ -4888,7 +4924,7 @@ pub mod queue_server {
             tonic::Response<super::ListQueuesResponse>,
             tonic::Status,
         >;
-        /// Deletes a queue with its messages. The name can be used again at once.
+        /// Deletes a queue and its messages. The name can be reused immediately.
         async fn delete_queue(
             &self,
             request: tonic::Request<super::DeleteQueueRequest>,
@@ -4896,8 +4932,8 @@ pub mod queue_server {
             tonic::Response<super::DeleteQueueResponse>,
             tonic::Status,
         >;
-        /// Removes all messages that wait when the call arrives, scheduled ones included. Messages that
-        /// consumers have stay.
+        /// Removes all messages that are available or scheduled when the call arrives. Leased messages are
+        /// kept, unless the queue has purge_scope=all.
         async fn purge_queue(
             &self,
             request: tonic::Request<super::PurgeQueueRequest>,
@@ -4911,15 +4947,16 @@ pub mod queue_server {
             >
             + std::marker::Send
             + 'static;
-        /// Moves messages that wait in a queue (mostly a dead-letter queue) to another one, or back to where
-        /// each came from. Answers with its progress until it is done; who ends the call ends it, and what
-        /// was moved by then stays moved. If the node that answers fails, it goes on: see `ListRedrives`.
+        /// Moves messages from a queue (typically a dead-letter queue) to another queue, or back to their
+        /// source queues. Streams progress until it completes. Canceling the call cancels the redrive;
+        /// messages already moved are not moved back. If the responding node fails, the redrive continues:
+        /// see `ListRedrives`.
         async fn redrive(
             &self,
             request: tonic::Request<super::RedriveRequest>,
         ) -> std::result::Result<tonic::Response<Self::RedriveStream>, tonic::Status>;
-        /// The same without waiting: it goes on until it is done or cancelled, whatever nodes fail. A queue
-        /// has one redrive at a time: CONFLICT (code 155) otherwise.
+        /// Starts a redrive in the background. It runs until it completes or is canceled, and survives
+        /// node failures. Fails with CONFLICT (code 155) if the queue already has a running redrive.
         async fn start_redrive(
             &self,
             request: tonic::Request<super::RedriveRequest>,
@@ -4927,7 +4964,7 @@ pub mod queue_server {
             tonic::Response<super::StartRedriveResponse>,
             tonic::Status,
         >;
-        /// The last ten redrives of a queue, the newest first.
+        /// Lists the last ten redrives of a queue, newest first.
         async fn list_redrives(
             &self,
             request: tonic::Request<super::ListRedrivesRequest>,
@@ -4935,7 +4972,8 @@ pub mod queue_server {
             tonic::Response<super::ListRedrivesResponse>,
             tonic::Status,
         >;
-        /// One of them; NOT_FOUND (code 1023) where there is none, or it is forgotten.
+        /// Describes a redrive. Fails with NOT_FOUND (code 1023) if it does not exist or is no longer
+        /// retained.
         async fn describe_redrive(
             &self,
             request: tonic::Request<super::DescribeRedriveRequest>,
@@ -4943,8 +4981,8 @@ pub mod queue_server {
             tonic::Response<super::DescribeRedriveResponse>,
             tonic::Status,
         >;
-        /// Ends one of them, unless it has ended: it is CANCELLING, and soon CANCELLED. What was moved by
-        /// then stays moved.
+        /// Cancels a running redrive: its status becomes CANCELLING and then CANCELLED. Messages already
+        /// moved are not moved back.
         async fn cancel_redrive(
             &self,
             request: tonic::Request<super::CancelRedriveRequest>,
@@ -4952,7 +4990,7 @@ pub mod queue_server {
             tonic::Response<super::CancelRedriveResponse>,
             tonic::Status,
         >;
-        /// Sends messages to one queue: all of them are stored, or none. Answered when a quorum has them
+        /// Sends messages to one queue, atomically: all are stored or none. Returns when a quorum has them
         /// on disk.
         async fn send(
             &self,
@@ -4964,22 +5002,24 @@ pub mod queue_server {
             >
             + std::marker::Send
             + 'static;
-        /// The same over one stream: requests are started in the order in which they are sent, and
-        /// answered as they finish (match by `correlation_id`). Messages of one queue that are sent on one
-        /// stream are stored in that order. At most 1,024 requests may be unanswered, or what the node's
-        /// `grpc.stream_unanswered_messages_max` says in messages; a node that has that many stops reading.
+        /// Streaming version of Send. Requests start in the order sent, and responses are sent in
+        /// completion order (match them by `correlation_id`). Messages sent to one queue on one stream are
+        /// stored in that order. The node stops reading while 1,024 requests or
+        /// `grpc.stream_unanswered_messages_max` messages are in flight.
         async fn send_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::SendRequest>>,
         ) -> std::result::Result<tonic::Response<Self::SendStreamStream>, tonic::Status>;
-        /// Receives messages, waiting up to `wait_ms` for the first one. Where it fails, nothing is leased,
-        /// but after UNKNOWN: then an answer is lost, and messages may come again only after their lease.
+        /// Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
+        /// except with UNKNOWN: the response may have been lost, and its messages are then redelivered
+        /// only after their leases expire.
         async fn receive(
             &self,
             request: tonic::Request<super::ReceiveRequest>,
         ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>;
-        /// The same under an id. Asked again with that id within five minutes, it answers with the same
-        /// messages and receipts, as far as they are neither settled nor extended; their leases begin anew.
+        /// Receive with an attempt id, which makes retries safe. A retry with the same id within five
+        /// minutes returns the same messages and receipts, except those already settled or extended, and
+        /// restarts their leases.
         async fn receive_attempt(
             &self,
             request: tonic::Request<super::ReceiveAttemptRequest>,
@@ -4993,10 +5033,10 @@ pub mod queue_server {
             >
             + std::marker::Send
             + 'static;
-        /// Receives continuously. The client allows a number of messages (credit) and settles them on the
-        /// same stream; what it hasn't settled when the stream ends is released at once: as failed if the
-        /// client has ended it, gone or asked for what can't be, as not failed if the node stops or can't
-        /// go on.
+        /// Streams messages. The client grants credit (a number of messages) and settles messages on the
+        /// same stream. When the stream ends, unsettled messages are released immediately. They count as
+        /// failed if the client closed the stream, disconnected or sent an invalid request, but not if the
+        /// node stops or cannot continue.
         async fn streaming_receive(
             &self,
             request: tonic::Request<tonic::Streaming<super::StreamingReceiveRequest>>,
@@ -5004,41 +5044,41 @@ pub mod queue_server {
             tonic::Response<Self::StreamingReceiveStream>,
             tonic::Status,
         >;
-        /// These settle messages of one queue, at most 1,000 in a call. Each has a result of its own: look
-        /// at all of them.
+        /// The next four calls each apply to at most 1,000 leased messages of one queue. Messages succeed
+        /// or fail individually: check every result.
         ///
-        /// Done, and never delivered again.
+        /// Acknowledges messages, so that they are never redelivered.
         async fn acknowledge(
             &self,
             request: tonic::Request<super::AcknowledgeRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
-        /// To be delivered again.
+        /// Releases messages for redelivery.
         async fn release(
             &self,
             request: tonic::Request<super::ReleaseRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
-        /// Not to be delivered again: to the dead-letter queue.
+        /// Rejects messages: moves them to the dead-letter queue, or drops them if there is none.
         async fn reject(
             &self,
             request: tonic::Request<super::RejectRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
-        /// Leased for some time more.
+        /// Extends the leases of messages.
         async fn extend(
             &self,
             request: tonic::Request<super::ExtendRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
-        /// Looks at messages without leasing them, oldest first, page by page.
+        /// Returns messages without leasing them, oldest first, with pagination.
         async fn peek(
             &self,
             request: tonic::Request<super::PeekRequest>,
         ) -> std::result::Result<tonic::Response<super::PeekResponse>, tonic::Status>;
     }
-    /// Queues: each message goes to one consumer at a time, until it is settled.
+    /// Queues deliver each message to one consumer at a time, until it is settled.
     ///
-    /// A message that is received is leased: nobody else gets it until the lease ends. The consumer
-    /// settles it: acknowledges it (it is done), releases it (it is delivered again), or rejects it (it is
-    /// moved to the dead-letter queue, or dropped where there is none). A lease that ends by itself counts
-    /// as a failed delivery, and the message is delivered again. Any node answers every call.
+    /// A received message is leased: no other consumer receives it until the lease expires. The consumer
+    /// settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
+    /// rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    /// lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     #[derive(Debug)]
     pub struct QueueServer<T> {
         inner: Arc<T>,
@@ -6079,30 +6119,30 @@ pub mod queue_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Exchange {
-    /// 1 to 1,024 bytes. Names that begin with "kontiki." or "amq." are reserved.
+    /// Exchange name, 1 to 1,024 bytes. The prefixes "kontiki." and "amq." are reserved.
     #[prost(string, tag = "1")]
     pub exchange: ::prost::alloc::string::String,
     #[prost(enumeration = "ExchangeKind", tag = "2")]
     pub kind: i32,
-    /// The exchange that gets messages for which no binding is chosen. It need not exist.
+    /// Alternate exchange for messages that match no binding. It does not have to exist.
     #[prost(string, optional, tag = "3")]
     pub alternate: ::core::option::Option<::prost::alloc::string::String>,
-    /// Clients may not publish to it: messages come through other exchanges.
+    /// Whether the exchange accepts messages only from other exchanges, not from clients.
     #[prost(bool, tag = "4")]
     pub internal: bool,
-    /// Of a consistent-hash exchange: the header whose value counts in place of the routing key.
+    /// For a consistent-hash exchange: the header to hash instead of the routing key.
     #[prost(string, optional, tag = "5")]
     pub hash_header: ::core::option::Option<::prost::alloc::string::String>,
-    /// Set by the node.
+    /// Creation time, in milliseconds since 1970. Set by the node.
     #[prost(int64, tag = "6")]
     pub created_ms: i64,
-    /// It is deleted when the last binding that leads from it is removed.
+    /// Whether the exchange is deleted when its last outgoing binding is removed.
     #[prost(bool, tag = "7")]
     pub auto_delete: bool,
-    /// A message that is published to it waits for the milliseconds in its header "x-delay".
+    /// Whether each published message is delayed by the milliseconds in its "x-delay" header.
     #[prost(bool, tag = "8")]
     pub delayed: bool,
-    /// Free text that is kept with it, each as "name=value"; 64 KiB in all.
+    /// Free-form labels stored with the exchange, each as "name=value"; at most 64 KiB in total.
     #[prost(string, repeated, tag = "9")]
     pub labels: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -6113,7 +6153,7 @@ pub struct CreateExchangeRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateExchangeResponse {
-    /// False: it was there already.
+    /// False if the exchange already existed.
     #[prost(bool, tag = "1")]
     pub created: bool,
 }
@@ -6121,13 +6161,13 @@ pub struct CreateExchangeResponse {
 pub struct DeleteExchangeRequest {
     #[prost(string, tag = "1")]
     pub exchange: ::prost::alloc::string::String,
-    /// Refuse (CONFLICT) where bindings lead from it.
+    /// Fail with CONFLICT if the exchange is the source of any binding.
     #[prost(bool, tag = "2")]
     pub if_unused: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteExchangeResponse {
-    /// How many bindings went with it.
+    /// Number of bindings deleted with the exchange.
     #[prost(uint64, tag = "1")]
     pub unbound: u64,
 }
@@ -6135,10 +6175,10 @@ pub struct DeleteExchangeResponse {
 pub struct ListExchangesRequest {
     #[prost(string, tag = "1")]
     pub prefix: ::prost::alloc::string::String,
-    /// Names after this one, in byte order.
+    /// Return only names that sort after this one, in byte order.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
-    /// At most 10,000; 0 means 1,000.
+    /// Page size, at most 10,000; 0 means 1,000.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
 }
@@ -6146,7 +6186,7 @@ pub struct ListExchangesRequest {
 pub struct ListExchangesResponse {
     #[prost(message, repeated, tag = "1")]
     pub exchanges: ::prost::alloc::vec::Vec<Exchange>,
-    /// More names follow the last one.
+    /// Whether more exchanges follow this page.
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
@@ -6159,33 +6199,34 @@ pub struct DescribeExchangeRequest {
 pub struct DescribeExchangeResponse {
     #[prost(message, optional, tag = "1")]
     pub exchange: ::core::option::Option<Exchange>,
-    /// How many bindings lead from it.
+    /// Number of bindings that have this exchange as their source.
     #[prost(uint64, tag = "2")]
     pub bindings_from: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Binding {
-    /// The exchange whose messages it leads on.
+    /// The source exchange.
     #[prost(string, tag = "1")]
     pub exchange: ::prost::alloc::string::String,
-    /// At most 255 bytes. Of a direct exchange: the routing key; of a topic exchange: the pattern; of a
-    /// consistent-hash exchange: the weight, 1 to 1000. Others don't look at it, but two bindings that
-    /// differ in it are two.
+    /// Binding key, at most 255 bytes: the routing key for a direct exchange, the pattern for a topic
+    /// exchange, or the weight (1 to 1000) for a consistent-hash exchange. Other exchange kinds do not
+    /// route by it, but bindings with different keys are still distinct.
     #[prost(string, tag = "4")]
     pub key: ::prost::alloc::string::String,
-    /// How a pattern is written.
+    /// Syntax of the pattern in `key`.
     #[prost(enumeration = "binding::PatternSyntax", tag = "5")]
     pub syntax: i32,
-    /// At most 64. A headers exchange looks at them: `x-match` says whether a message must have all of
-    /// the others (also without it), or any of them: all, any, all-with-x, any-with-x; without "-with-x",
-    /// names that begin with "x-" don't count.
+    /// Header values for a headers exchange to match, at most 64. The argument `x-match` selects
+    /// whether all (the default) or any of the other arguments must match: all, any, all-with-x or
+    /// any-with-x. Without "-with-x", arguments whose names start with "x-" are ignored.
     #[prost(message, repeated, tag = "6")]
     pub arguments: ::prost::alloc::vec::Vec<binding::Argument>,
-    /// Which of these messages; at most 8 KiB. A filter that can't be evaluated on a message doesn't
-    /// match it. Where it leads to an exchange, the cluster must be at feature level 2.
+    /// Routes only the messages that match this filter; at most 8 KiB. A message on which the filter
+    /// fails to evaluate does not match. A filter on an exchange-to-exchange binding requires feature
+    /// level 2.
     #[prost(message, optional, tag = "7")]
     pub filter: ::core::option::Option<ContentFilter>,
-    /// `queue` names a topic: messages are appended to its first partition.
+    /// Whether `queue` names a topic. Messages are then appended to the topic's first partition.
     #[prost(bool, tag = "8")]
     pub to_topic: bool,
     #[prost(oneof = "binding::Destination", tags = "2, 3")]
@@ -6197,7 +6238,8 @@ pub mod binding {
     pub struct Argument {
         #[prost(string, tag = "1")]
         pub name: ::prost::alloc::string::String,
-        /// At most 4,096 bytes; unset: the header must be there, whatever its value is.
+        /// Required header value, at most 4,096 bytes. Unset: the header must be present, with any
+        /// value.
         #[prost(bytes = "bytes", optional, tag = "2")]
         pub value: ::core::option::Option<::prost::bytes::Bytes>,
     }
@@ -6214,9 +6256,9 @@ pub mod binding {
     )]
     #[repr(i32)]
     pub enum PatternSyntax {
-        /// As AMQP: `*` is one word, `#` any number of them.
+        /// AMQP syntax: `*` matches one word, `#` zero or more words.
         Unspecified = 0,
-        /// As NATS: `*` is one word, `>` at the end one or more.
+        /// NATS syntax: `*` matches one word, a trailing `>` one or more words.
         Nats = 1,
     }
     impl PatternSyntax {
@@ -6254,40 +6296,40 @@ pub struct BindRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BindResponse {
-    /// False: it was bound already.
+    /// False if the binding already existed.
     #[prost(bool, tag = "1")]
     pub created: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UnbindRequest {
-    /// Its filter doesn't matter.
+    /// The binding to remove. Its filter is ignored.
     #[prost(message, optional, tag = "1")]
     pub binding: ::core::option::Option<Binding>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnbindResponse {
-    /// False: there was no such binding.
+    /// False if the binding did not exist.
     #[prost(bool, tag = "1")]
     pub removed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBindingsRequest {
-    /// Only those of this exchange.
+    /// Return only bindings from this exchange.
     #[prost(string, optional, tag = "1")]
     pub exchange: ::core::option::Option<::prost::alloc::string::String>,
-    /// Numbers after this one.
+    /// Return only bindings with an id greater than this.
     #[prost(uint64, tag = "4")]
     pub after: u64,
-    /// At most 10,000; 0 means 1,000.
+    /// Page size, at most 10,000; 0 means 1,000.
     #[prost(uint32, tag = "5")]
     pub limit: u32,
-    /// Only those that lead there.
+    /// Return only bindings to this destination.
     #[prost(oneof = "list_bindings_request::Destination", tags = "2, 3")]
     pub destination: ::core::option::Option<list_bindings_request::Destination>,
 }
 /// Nested message and enum types in `ListBindingsRequest`.
 pub mod list_bindings_request {
-    /// Only those that lead there.
+    /// Return only bindings to this destination.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Destination {
         #[prost(string, tag = "2")]
@@ -6300,7 +6342,7 @@ pub mod list_bindings_request {
 pub struct ListBindingsResponse {
     #[prost(message, repeated, tag = "1")]
     pub bindings: ::prost::alloc::vec::Vec<list_bindings_response::Listed>,
-    /// More follow the last one.
+    /// Whether more bindings follow this page.
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
@@ -6308,7 +6350,7 @@ pub struct ListBindingsResponse {
 pub mod list_bindings_response {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Listed {
-        /// Its number.
+        /// Binding id.
         #[prost(uint64, tag = "1")]
         pub id: u64,
         #[prost(message, optional, tag = "2")]
@@ -6322,35 +6364,36 @@ pub struct PublishRequest {
     /// Empty: the default exchange.
     #[prost(string, tag = "1")]
     pub exchange: ::prost::alloc::string::String,
-    /// 1..=1,000, with at most 100,000 copies for queues in all.
+    /// 1 to 1,000 messages, which may be routed to at most 100,000 queue copies in total.
     #[prost(message, repeated, tag = "2")]
     pub messages: ::prost::alloc::vec::Vec<Publication>,
-    /// How long it may take, at most 300,000; 0 means 30,000. On a stream, from when it is read.
+    /// Request timeout, at most 300,000; 0 means 30,000. On a stream, it starts when the node reads
+    /// the request.
     #[prost(uint32, tag = "3")]
     pub timeout_ms: u32,
-    /// Comes back in the answer, on a stream.
+    /// Streams only: returned in the response.
     #[prost(uint64, tag = "4")]
     pub correlation_id: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Publication {
-    /// At most 255 bytes. Receivers see it in the header "kontiki.routing-key".
+    /// At most 255 bytes. Consumers receive it in the header "kontiki.routing-key".
     #[prost(string, tag = "1")]
     pub routing_key: ::prost::alloc::string::String,
-    /// A failure (NOT_FOUND, code 1025) where no queue gets it; otherwise it is dropped.
+    /// Whether an unroutable message fails with NOT_FOUND (code 1025) instead of being dropped.
     #[prost(bool, tag = "2")]
     pub mandatory: bool,
-    /// What it asks for (delay, priority, group and so on) is asked of each of its queues.
+    /// The message. Its options (delay, priority, group and so on) apply in every destination queue.
     #[prost(message, optional, tag = "3")]
     pub message: ::core::option::Option<OutgoingMessage>,
-    /// Further routing keys, as AMQP's header CC; at most 255 bytes each, and with `bcc` at most 64. The
-    /// message goes wherever one of its keys leads, once to each queue, and to an alternate exchange only
-    /// where none of them leads anywhere. Receivers see them, each in a header "kontiki.cc"; with a dead
-    /// letter they count as its routing key does.
+    /// Additional routing keys, like AMQP's CC header; at most 255 bytes each, and at most 64 together
+    /// with `bcc`. The message is routed by all its keys, once to each queue, and goes to an alternate
+    /// exchange only if no key matches. Consumers receive each key in a "kontiki.cc" header.
+    /// Dead-lettering uses these keys like the routing key.
     #[prost(string, repeated, tag = "4")]
     pub cc: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The same, as AMQP's header BCC: nobody sees them, they are kept nowhere, and dead letters don't go
-    /// by them.
+    /// Hidden routing keys, like AMQP's BCC header. Same as `cc`, except that they are not stored,
+    /// shown to consumers, or used for dead-lettering.
     #[prost(string, repeated, tag = "5")]
     pub bcc: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -6364,14 +6407,15 @@ pub struct PublishResponse {
 pub mod publish_response {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Result {
-        /// Set where a queue did not take it, or may not have; named in the message. Others of its queues
-        /// may have it.
+        /// Set if a queue did not store the message, or may not have. The error message names that
+        /// queue. Other destination queues may have stored the message.
         #[prost(message, optional, tag = "1")]
         pub error: ::core::option::Option<super::Error>,
-        /// How many queues have it; 0: it was led to none and is dropped.
+        /// Number of queues that stored the message; 0 if it was unroutable and dropped.
         #[prost(uint32, tag = "2")]
         pub queues: u32,
-        /// Its id in each of them. Left out where the messages of the call have more than 1,000 copies.
+        /// The message's id in each of those queues. Omitted if the request produces more than 1,000
+        /// copies.
         #[prost(string, repeated, tag = "3")]
         pub message_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
@@ -6380,7 +6424,8 @@ pub mod publish_response {
 pub struct PublishStreamResponse {
     #[prost(uint64, tag = "1")]
     pub correlation_id: u64,
-    /// What `Publish` would have failed with; nothing else is set then. Other requests go on.
+    /// Set if the whole request failed, with the error that `Publish` would return. There are no
+    /// results then. Other requests on the stream are unaffected.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
     /// One for each message, in order.
@@ -6391,20 +6436,21 @@ pub struct PublishStreamResponse {
 #[repr(i32)]
 pub enum ExchangeKind {
     Unspecified = 0,
-    /// Bindings whose key is the message's routing key.
+    /// Routes to bindings whose key equals the message's routing key.
     Direct = 1,
-    /// Bindings whose pattern matches the message's routing key: words with dots between them.
+    /// Routes to bindings whose pattern matches the routing key, which consists of dot-separated
+    /// words.
     Topic = 2,
-    /// All bindings.
+    /// Routes to all bindings.
     Fanout = 3,
-    /// Bindings whose arguments match the message's headers.
+    /// Routes to bindings whose arguments match the message's headers.
     Headers = 4,
-    /// One of the bindings, always the same for the same routing key (or header), in proportion to
-    /// their weights.
+    /// Routes to one binding, chosen by consistent hashing of the routing key (or a header), in
+    /// proportion to the binding weights.
     ConsistentHash = 5,
-    /// One of the bindings, at random.
+    /// Routes to one binding, chosen at random.
     Random = 6,
-    /// One of the bindings: the hash of the routing key, modulo their number.
+    /// Routes to one binding, chosen by the hash of the routing key modulo the number of bindings.
     ModulusHash = 7,
 }
 impl ExchangeKind {
@@ -6450,13 +6496,13 @@ pub mod exchanges_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Exchanges: messages are published to an exchange with a routing key and headers, and go to every
-    /// queue that is bound to it in a way that fits. A queue gets a message once, however many ways lead
-    /// there. Any node answers every call.
+    /// Exchanges route messages to queues. A message is published to an exchange with a routing key and
+    /// headers, and is copied to every queue with a matching binding. A queue receives each message
+    /// once, even if several routes match. Any node can handle any call.
     ///
-    /// The default exchange "" is always there: it leads to the queue that the routing key names. It can't
+    /// The default exchange "" always exists and routes to the queue named by the routing key. It cannot
     /// be created, deleted or bound, and is not listed. The exchanges amq.direct, amq.fanout, amq.topic,
-    /// amq.headers and amq.match are always there too, and are listed once they have been bound.
+    /// amq.headers and amq.match also always exist, and are listed once they have been bound.
     #[derive(Debug, Clone)]
     pub struct ExchangesClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -6526,8 +6572,8 @@ pub mod exchanges_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Creates an exchange. When it returns, any node can be published through. Where it exists and is
-        /// the same, nothing changes; where it is another one: EXISTS.
+        /// Creates an exchange, which is usable on every node when the call returns. Succeeds without
+        /// changes if an identical exchange exists; fails with EXISTS if its definition differs.
         pub async fn create_exchange(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateExchangeRequest>,
@@ -6552,7 +6598,7 @@ pub mod exchanges_client {
                 .insert(GrpcMethod::new("kontiki.v1.Exchanges", "CreateExchange"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes an exchange with all bindings that lead from it and to it.
+        /// Deletes an exchange and all bindings from and to it.
         pub async fn delete_exchange(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteExchangeRequest>,
@@ -6577,7 +6623,7 @@ pub mod exchanges_client {
                 .insert(GrpcMethod::new("kontiki.v1.Exchanges", "DeleteExchange"));
             self.inner.unary(req, path, codec).await
         }
-        /// Exchanges by name, page by page.
+        /// Lists exchanges in name order, with pagination.
         pub async fn list_exchanges(
             &mut self,
             request: impl tonic::IntoRequest<super::ListExchangesRequest>,
@@ -6602,7 +6648,7 @@ pub mod exchanges_client {
                 .insert(GrpcMethod::new("kontiki.v1.Exchanges", "ListExchanges"));
             self.inner.unary(req, path, codec).await
         }
-        /// What an exchange is.
+        /// Returns an exchange's definition and number of bindings.
         pub async fn describe_exchange(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeExchangeRequest>,
@@ -6627,9 +6673,9 @@ pub mod exchanges_client {
                 .insert(GrpcMethod::new("kontiki.v1.Exchanges", "DescribeExchange"));
             self.inner.unary(req, path, codec).await
         }
-        /// Binds a queue or another exchange to an exchange. When it returns, it counts on every node. Where
-        /// it is bound already, nothing changes. A message passes each exchange of a loop once. A queue that
-        /// is deleted takes its bindings with it.
+        /// Binds a queue or another exchange to an exchange. The binding is in effect on every node when
+        /// the call returns. Succeeds without changes if the binding exists. If bindings form a cycle, a
+        /// message passes through each exchange once. Deleting a queue deletes its bindings.
         pub async fn bind(
             &mut self,
             request: impl tonic::IntoRequest<super::BindRequest>,
@@ -6650,7 +6696,7 @@ pub mod exchanges_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Exchanges", "Bind"));
             self.inner.unary(req, path, codec).await
         }
-        /// Takes a binding back.
+        /// Removes a binding.
         pub async fn unbind(
             &mut self,
             request: impl tonic::IntoRequest<super::UnbindRequest>,
@@ -6672,7 +6718,7 @@ pub mod exchanges_client {
                 .insert(GrpcMethod::new("kontiki.v1.Exchanges", "Unbind"));
             self.inner.unary(req, path, codec).await
         }
-        /// Bindings by number, page by page.
+        /// Lists bindings in id order, with pagination.
         pub async fn list_bindings(
             &mut self,
             request: impl tonic::IntoRequest<super::ListBindingsRequest>,
@@ -6697,8 +6743,8 @@ pub mod exchanges_client {
                 .insert(GrpcMethod::new("kontiki.v1.Exchanges", "ListBindings"));
             self.inner.unary(req, path, codec).await
         }
-        /// Publishes messages to one exchange. Answered when a quorum of each queue that a message goes to
-        /// has it on disk, with a result for each message: look at all of them.
+        /// Publishes messages to one exchange. Returns when a quorum of each destination queue has the
+        /// messages on disk. Messages succeed or fail individually: check every result.
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
@@ -6723,11 +6769,11 @@ pub mod exchanges_client {
                 .insert(GrpcMethod::new("kontiki.v1.Exchanges", "Publish"));
             self.inner.unary(req, path, codec).await
         }
-        /// The same over one stream, in order: in each queue, what one stream publishes is stored in the
-        /// order of its requests, whatever exchanges they are for, but for what fails. Answers come in
-        /// that order too. A request that fails doesn't end the stream. At most 1,024 requests may be
-        /// unanswered, or what the node's `grpc.stream_unanswered_messages_max` says in messages, or its
-        /// `grpc.stream_unanswered_bytes_max` in bytes; a node that has that many stops reading.
+        /// Streaming version of Publish. Each queue stores the messages of one stream in request order,
+        /// even across exchanges, except for messages that fail. Responses are sent in request order too.
+        /// A failed request does not end the stream. The node stops reading while 1,024 requests,
+        /// `grpc.stream_unanswered_messages_max` messages or `grpc.stream_unanswered_bytes_max` bytes are
+        /// in flight.
         pub async fn publish_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::PublishRequest>,
@@ -6767,8 +6813,8 @@ pub mod exchanges_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ExchangesServer.
     #[async_trait]
     pub trait Exchanges: std::marker::Send + std::marker::Sync + 'static {
-        /// Creates an exchange. When it returns, any node can be published through. Where it exists and is
-        /// the same, nothing changes; where it is another one: EXISTS.
+        /// Creates an exchange, which is usable on every node when the call returns. Succeeds without
+        /// changes if an identical exchange exists; fails with EXISTS if its definition differs.
         async fn create_exchange(
             &self,
             request: tonic::Request<super::CreateExchangeRequest>,
@@ -6776,7 +6822,7 @@ pub mod exchanges_server {
             tonic::Response<super::CreateExchangeResponse>,
             tonic::Status,
         >;
-        /// Deletes an exchange with all bindings that lead from it and to it.
+        /// Deletes an exchange and all bindings from and to it.
         async fn delete_exchange(
             &self,
             request: tonic::Request<super::DeleteExchangeRequest>,
@@ -6784,7 +6830,7 @@ pub mod exchanges_server {
             tonic::Response<super::DeleteExchangeResponse>,
             tonic::Status,
         >;
-        /// Exchanges by name, page by page.
+        /// Lists exchanges in name order, with pagination.
         async fn list_exchanges(
             &self,
             request: tonic::Request<super::ListExchangesRequest>,
@@ -6792,7 +6838,7 @@ pub mod exchanges_server {
             tonic::Response<super::ListExchangesResponse>,
             tonic::Status,
         >;
-        /// What an exchange is.
+        /// Returns an exchange's definition and number of bindings.
         async fn describe_exchange(
             &self,
             request: tonic::Request<super::DescribeExchangeRequest>,
@@ -6800,19 +6846,19 @@ pub mod exchanges_server {
             tonic::Response<super::DescribeExchangeResponse>,
             tonic::Status,
         >;
-        /// Binds a queue or another exchange to an exchange. When it returns, it counts on every node. Where
-        /// it is bound already, nothing changes. A message passes each exchange of a loop once. A queue that
-        /// is deleted takes its bindings with it.
+        /// Binds a queue or another exchange to an exchange. The binding is in effect on every node when
+        /// the call returns. Succeeds without changes if the binding exists. If bindings form a cycle, a
+        /// message passes through each exchange once. Deleting a queue deletes its bindings.
         async fn bind(
             &self,
             request: tonic::Request<super::BindRequest>,
         ) -> std::result::Result<tonic::Response<super::BindResponse>, tonic::Status>;
-        /// Takes a binding back.
+        /// Removes a binding.
         async fn unbind(
             &self,
             request: tonic::Request<super::UnbindRequest>,
         ) -> std::result::Result<tonic::Response<super::UnbindResponse>, tonic::Status>;
-        /// Bindings by number, page by page.
+        /// Lists bindings in id order, with pagination.
         async fn list_bindings(
             &self,
             request: tonic::Request<super::ListBindingsRequest>,
@@ -6820,8 +6866,8 @@ pub mod exchanges_server {
             tonic::Response<super::ListBindingsResponse>,
             tonic::Status,
         >;
-        /// Publishes messages to one exchange. Answered when a quorum of each queue that a message goes to
-        /// has it on disk, with a result for each message: look at all of them.
+        /// Publishes messages to one exchange. Returns when a quorum of each destination queue has the
+        /// messages on disk. Messages succeed or fail individually: check every result.
         async fn publish(
             &self,
             request: tonic::Request<super::PublishRequest>,
@@ -6832,11 +6878,11 @@ pub mod exchanges_server {
             >
             + std::marker::Send
             + 'static;
-        /// The same over one stream, in order: in each queue, what one stream publishes is stored in the
-        /// order of its requests, whatever exchanges they are for, but for what fails. Answers come in
-        /// that order too. A request that fails doesn't end the stream. At most 1,024 requests may be
-        /// unanswered, or what the node's `grpc.stream_unanswered_messages_max` says in messages, or its
-        /// `grpc.stream_unanswered_bytes_max` in bytes; a node that has that many stops reading.
+        /// Streaming version of Publish. Each queue stores the messages of one stream in request order,
+        /// even across exchanges, except for messages that fail. Responses are sent in request order too.
+        /// A failed request does not end the stream. The node stops reading while 1,024 requests,
+        /// `grpc.stream_unanswered_messages_max` messages or `grpc.stream_unanswered_bytes_max` bytes are
+        /// in flight.
         async fn publish_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::PublishRequest>>,
@@ -6845,13 +6891,13 @@ pub mod exchanges_server {
             tonic::Status,
         >;
     }
-    /// Exchanges: messages are published to an exchange with a routing key and headers, and go to every
-    /// queue that is bound to it in a way that fits. A queue gets a message once, however many ways lead
-    /// there. Any node answers every call.
+    /// Exchanges route messages to queues. A message is published to an exchange with a routing key and
+    /// headers, and is copied to every queue with a matching binding. A queue receives each message
+    /// once, even if several routes match. Any node can handle any call.
     ///
-    /// The default exchange "" is always there: it leads to the queue that the routing key names. It can't
+    /// The default exchange "" always exists and routes to the queue named by the routing key. It cannot
     /// be created, deleted or bound, and is not listed. The exchanges amq.direct, amq.fanout, amq.topic,
-    /// amq.headers and amq.match are always there too, and are listed once they have been bound.
+    /// amq.headers and amq.match also always exist, and are listed once they have been bound.
     #[derive(Debug)]
     pub struct ExchangesServer<T> {
         inner: Arc<T>,
@@ -7378,39 +7424,38 @@ pub struct TopicPartition {
     #[prost(uint32, tag = "2")]
     pub partition: u32,
 }
-/// How far a group has come in a partition.
+/// A group's committed offset in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupOffset {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// The next record that it wants.
+    /// Offset of the next record to consume.
     #[prost(uint64, tag = "3")]
     pub offset: u64,
-    /// Whatever is to be noted with it, at most 4,096 bytes.
+    /// Arbitrary text stored with the offset, at most 4,096 bytes.
     #[prost(string, tag = "4")]
     pub metadata: ::prost::alloc::string::String,
 }
-/// All that a message says is done in the order of its fields. An empty one says that the client is
-/// still there.
+/// The fields of a request are processed in the order listed. An empty request is a heartbeat.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinGroupRequest {
-    /// In the first message of the stream, and in no other.
+    /// Set in the first message of the stream only.
     #[prost(message, optional, tag = "1")]
     pub member: ::core::option::Option<join_group_request::Member>,
-    /// Offsets to be committed, at most 10,000, of partitions that the client has. Answered with the same
-    /// `commit_id`.
+    /// Offsets to commit, at most 10,000, for partitions assigned to this member. The response carries
+    /// the same `commit_id`.
     #[prost(message, repeated, tag = "2")]
     pub commit: ::prost::alloc::vec::Vec<GroupOffset>,
     #[prost(uint64, tag = "3")]
     pub commit_id: u64,
-    /// Partitions that answers have taken away, and with which the client is done.
+    /// Revoked partitions that the client has finished processing.
     #[prost(message, repeated, tag = "4")]
     pub released: ::prost::alloc::vec::Vec<TopicPartition>,
-    /// The client leaves, and others get its partitions at once; without it, they get them when the
-    /// stream has been broken for 3 seconds. Those of a client with an `instance` are kept for it until
-    /// its session ends. The node ends the stream when it is done.
+    /// Leave the group, so that the member's partitions are reassigned immediately. Otherwise they are
+    /// reassigned 3 seconds after the stream breaks. The partitions of a member with an `instance` are
+    /// reserved until its session expires. The node closes the stream once the member has left.
     #[prost(bool, tag = "5")]
     pub leave: bool,
 }
@@ -7418,53 +7463,53 @@ pub struct JoinGroupRequest {
 pub mod join_group_request {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Member {
-        /// 1 to 255 bytes.
+        /// Group name, 1 to 255 bytes.
         #[prost(string, tag = "1")]
         pub group: ::prost::alloc::string::String,
-        /// Topics to read, by their names.
+        /// Names of the topics to subscribe to.
         #[prost(string, repeated, tag = "2")]
         pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-        /// And all that match.
+        /// Also subscribe to all topics that match this pattern.
         #[prost(string, tag = "3")]
         pub pattern: ::prost::alloc::string::String,
         #[prost(enumeration = "super::PatternSyntax", tag = "4")]
         pub syntax: i32,
-        /// Of a client that goes on after its stream broke: what the last answer said, and the partitions
-        /// that it has.
+        /// When resuming after a broken stream: the member id and epoch from the last assignment, and
+        /// the partitions that the client owns.
         #[prost(string, tag = "5")]
         pub member_id: ::prost::alloc::string::String,
         #[prost(int32, tag = "6")]
         pub epoch: i32,
         #[prost(message, repeated, tag = "12")]
         pub owned: ::prost::alloc::vec::Vec<super::TopicPartition>,
-        /// Whoever comes back with it within its session takes the place of who had it before, and finds
-        /// the same partitions.
+        /// Static membership id. A client that joins with the same id before the session expires
+        /// replaces the previous member and receives the same partitions.
         #[prost(string, tag = "7")]
         pub instance: ::prost::alloc::string::String,
-        /// How partitions are shared out: `uniform` (the default) or `range`.
+        /// Assignment strategy: `uniform` (the default) or `range`.
         #[prost(string, tag = "8")]
         pub assignor: ::prost::alloc::string::String,
-        /// A client that sends nothing for so long is gone; 0 is the default of the node, 45 s. Send
-        /// something at least three times as often.
+        /// Session timeout: the member is removed if it sends nothing for this long. 0 means the node's
+        /// default, 45 s. Send at least three heartbeats per timeout.
         #[prost(uint32, tag = "9")]
         pub session_ms: u32,
-        /// So long the client may take to give a partition up; 0 is the default, 60 s.
+        /// Time allowed for releasing a revoked partition; 0 means the default, 60 s.
         #[prost(uint32, tag = "10")]
         pub rebalance_ms: u32,
-        /// What the client calls itself, for people.
+        /// Client name, for display only.
         #[prost(string, tag = "11")]
         pub client: ::prost::alloc::string::String,
     }
 }
-/// An empty one says that the group still has the client as a member. One comes at least three times in
-/// a session: a client that has heard nothing for a whole one may have lost its partitions.
+/// An empty response is a heartbeat that confirms the membership. The node sends at least three per
+/// session timeout; a client that receives nothing for a whole timeout may have lost its partitions.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinGroupResponse {
-    /// All that the client is to read from now on, whenever that or its epoch changes. What it had and
-    /// isn't there any more, it gives up.
+    /// The member's complete assignment, sent whenever it or the epoch changes. The client must
+    /// release owned partitions that are no longer listed.
     #[prost(message, optional, tag = "1")]
     pub assignment: ::core::option::Option<join_group_response::Assignment>,
-    /// An answer to a commit.
+    /// The result of a commit.
     #[prost(message, optional, tag = "2")]
     pub committed: ::core::option::Option<join_group_response::Committed>,
 }
@@ -7476,12 +7521,12 @@ pub mod join_group_response {
         pub member_id: ::prost::alloc::string::String,
         #[prost(int32, tag = "2")]
         pub epoch: i32,
-        /// The client is gone when it sends nothing for so long.
+        /// Session timeout: the member is removed if it sends nothing for this long.
         #[prost(uint32, tag = "3")]
         pub session_ms: u32,
         #[prost(message, repeated, tag = "4")]
         pub partitions: ::prost::alloc::vec::Vec<Assigned>,
-        /// It is so long that the rest of it follows in the next answer.
+        /// Whether the assignment continues in the next response.
         #[prost(bool, tag = "5")]
         pub more: bool,
     }
@@ -7491,8 +7536,7 @@ pub mod join_group_response {
         pub topic: ::prost::alloc::string::String,
         #[prost(uint32, tag = "2")]
         pub partition: u32,
-        /// Where the group has come to, if the client didn't have the partition before; absent: it has
-        /// committed nothing here.
+        /// The group's committed offset, for a newly assigned partition. Absent if there is none.
         #[prost(uint64, optional, tag = "3")]
         pub offset: ::core::option::Option<u64>,
     }
@@ -7500,7 +7544,7 @@ pub mod join_group_response {
     pub struct Committed {
         #[prost(uint64, tag = "1")]
         pub commit_id: u64,
-        /// Of those that couldn't be committed.
+        /// Partitions whose offsets could not be committed.
         #[prost(message, repeated, tag = "2")]
         pub failures: ::prost::alloc::vec::Vec<Failure>,
     }
@@ -7518,16 +7562,16 @@ pub mod join_group_response {
 pub struct ResetOffsetsRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// Set these; both lists have at most 10,000.
+    /// Offsets to set. This list and `forget` are limited to 10,000 entries.
     #[prost(message, repeated, tag = "2")]
     pub offsets: ::prost::alloc::vec::Vec<GroupOffset>,
-    /// Forget these, so that the group begins there as a new one does.
+    /// Partitions whose committed offsets to delete, so that the group starts there like a new group.
     #[prost(message, repeated, tag = "3")]
     pub forget: ::prost::alloc::vec::Vec<TopicPartition>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ResetOffsetsResponse {
-    /// Those that couldn't be set or forgotten.
+    /// Partitions whose offsets could not be set or deleted.
     #[prost(message, repeated, tag = "1")]
     pub failures: ::prost::alloc::vec::Vec<join_group_response::Failure>,
 }
@@ -7535,7 +7579,7 @@ pub struct ResetOffsetsResponse {
 pub struct DescribeGroupRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// Only offsets after this partition: the next page.
+    /// For pagination: return only offsets after this partition.
     #[prost(message, optional, tag = "2")]
     pub after: ::core::option::Option<TopicPartition>,
 }
@@ -7547,18 +7591,20 @@ pub struct DescribeGroupResponse {
     pub kind: i32,
     #[prost(uint32, tag = "3")]
     pub epoch: u32,
-    /// How partitions are shared out.
+    /// Assignment strategy.
     #[prost(string, tag = "4")]
     pub assignor: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "5")]
     pub members: ::prost::alloc::vec::Vec<GroupMember>,
-    /// Members that are too many for one answer; none are in the second page and later.
+    /// Number of members omitted to limit the response size. Only the first page lists members.
     #[prost(uint32, tag = "7")]
     pub members_left_out: u32,
-    /// By topic and partition, wherever it has committed anything.
+    /// Offsets and lag, ordered by topic and partition. Includes every partition with a committed
+    /// offset and every partition that the members subscribe to. For a subscribed partition without a
+    /// commit, lag counts from the log start offset and `committed_ms` is 0.
     #[prost(message, repeated, tag = "6")]
     pub offsets: ::prost::alloc::vec::Vec<GroupLag>,
-    /// More follow the last one.
+    /// Whether more offsets follow this page.
     #[prost(bool, tag = "8")]
     pub more: bool,
 }
@@ -7572,8 +7618,8 @@ pub struct GroupMember {
     pub client: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub host: ::prost::alloc::string::String,
-    /// Empty where one of the members shares partitions out, and they don't say it in the way of
-    /// Kafka's consumers.
+    /// Assigned partitions. Empty in a classic group whose assignments are not in Kafka's consumer
+    /// format.
     #[prost(message, repeated, tag = "5")]
     pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
 }
@@ -7583,29 +7629,29 @@ pub struct GroupLag {
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// The next record that it wants.
+    /// Offset of the next record to consume. It is a committed offset only if `committed_ms` is not 0.
     #[prost(uint64, tag = "3")]
     pub offset: u64,
     #[prost(string, tag = "4")]
     pub metadata: ::prost::alloc::string::String,
     #[prost(int64, tag = "5")]
     pub committed_ms: i64,
-    /// The offset after the newest record, and how many records there are before it that the group
-    /// hasn't read; absent where the leader of the partition doesn't answer.
+    /// The partition's end offset, and the group's lag in records. Absent if the partition's leader
+    /// does not respond.
     #[prost(uint64, optional, tag = "6")]
     pub end_offset: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "7")]
     pub records: ::core::option::Option<u64>,
-    /// When the oldest of these was appended, in milliseconds since 1970.
+    /// Append time of the oldest unconsumed record, in milliseconds since 1970.
     #[prost(int64, optional, tag = "8")]
     pub oldest_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGroupsRequest {
-    /// Names after this one; empty: from the beginning.
+    /// Return only names that sort after this one; empty: start at the first group.
     #[prost(string, tag = "1")]
     pub after: ::prost::alloc::string::String,
-    /// At most 1,000; 0 is the default, 100.
+    /// Page size, at most 1,000; 0 means 100.
     #[prost(uint32, tag = "2")]
     pub limit: u32,
 }
@@ -7613,10 +7659,10 @@ pub struct ListGroupsRequest {
 pub struct ListGroupsResponse {
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<ListedGroup>,
-    /// More follow the last one.
+    /// Whether more groups follow this page.
     #[prost(bool, tag = "2")]
     pub more: bool,
-    /// Shards that didn't answer: their groups are missing.
+    /// Shards that did not respond. Their groups are missing from the list.
     #[prost(uint32, repeated, tag = "3")]
     pub silent_shards: ::prost::alloc::vec::Vec<u32>,
 }
@@ -7630,7 +7676,7 @@ pub struct ListedGroup {
     pub members: u32,
     #[prost(uint32, tag = "4")]
     pub epoch: u32,
-    /// Since when, in milliseconds since 1970.
+    /// Time of the group's last change, in milliseconds since 1970.
     #[prost(int64, tag = "5")]
     pub changed_ms: i64,
 }
@@ -7645,11 +7691,11 @@ pub struct DeleteGroupResponse {}
 #[repr(i32)]
 pub enum GroupState {
     Unspecified = 0,
-    /// It has no members.
+    /// The group has no members.
     Empty = 1,
-    /// Members join, or partitions move.
+    /// Members are joining, or partitions are being reassigned.
     Rebalancing = 2,
-    /// Everybody has what they get.
+    /// Every member owns its assigned partitions.
     Stable = 3,
 }
 impl GroupState {
@@ -7676,16 +7722,16 @@ impl GroupState {
         }
     }
 }
-/// Who shares partitions out.
+/// The protocol by which a group assigns partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum GroupKind {
     Unspecified = 0,
-    /// Nobody: it only has offsets.
+    /// No assignment: the group only stores offsets.
     Offsets = 1,
-    /// One of its members, clients of Kafka.
+    /// Kafka's classic protocol: one of the members computes the assignment.
     Classic = 2,
-    /// The cluster.
+    /// The cluster computes the assignment.
     Consumer = 3,
 }
 impl GroupKind {
@@ -7723,12 +7769,12 @@ pub mod groups_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Consumer groups: clients that share the partitions of topics, so that each partition is read by one
-    /// of them, and that know together how far they have come. Records are read with Log.Fetch or
-    /// Log.FetchStream; here it is said who reads what. Any node answers every call.
+    /// Consumer groups. The members of a group share the partitions of topics, so that each partition is
+    /// read by one member, and commit their offsets to the group. This service handles assignment and
+    /// offsets; records are read with Log.Fetch or Log.FetchStream. Any node can handle any call.
     ///
-    /// A group is the same for clients of Kafka: they see its offsets and members. It has members of one
-    /// kind at a time.
+    /// Groups are shared with Kafka clients, which see the same offsets and members. All members of a
+    /// group must use the same protocol (see GroupKind).
     #[derive(Debug, Clone)]
     pub struct GroupsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -7798,13 +7844,13 @@ pub mod groups_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Takes part in a group for as long as the stream lasts. The answers say which partitions are the
-        /// client's own. When one is taken away, the client ends what it does with it, commits, and releases
-        /// it; only then somebody else gets it.
+        /// Joins a group for the lifetime of the stream. Responses carry the member's partition
+        /// assignment. When a partition is revoked, the client stops processing it, commits, and releases
+        /// it; only then is it assigned to another member.
         ///
-        /// A stream that breaks can be followed by another one, to any node, that says the member's id, its
-        /// epoch and what it has: then nothing is taken away. After an error NOT_FOUND or FENCED the client
-        /// has no partitions any more, and joins with epoch 0.
+        /// If the stream breaks, the client can keep its partitions by opening a new stream, to any node,
+        /// with its member id, epoch and owned partitions. After a NOT_FOUND or FENCED error the client
+        /// has lost all its partitions and must rejoin with epoch 0.
         pub async fn join(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::JoinGroupRequest>,
@@ -7826,7 +7872,7 @@ pub mod groups_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Groups", "Join"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Sets how far a group without members has come.
+        /// Sets or deletes the committed offsets of a group that has no members.
         pub async fn reset_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetOffsetsRequest>,
@@ -7851,7 +7897,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("kontiki.v1.Groups", "ResetOffsets"));
             self.inner.unary(req, path, codec).await
         }
-        /// How a group is: its members, how far it has come, and how far it is behind.
+        /// Returns a group's state, members, committed offsets and lag.
         pub async fn describe_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeGroupRequest>,
@@ -7876,7 +7922,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("kontiki.v1.Groups", "DescribeGroup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Groups by name, page by page.
+        /// Lists groups in name order, with pagination.
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsRequest>,
@@ -7901,7 +7947,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("kontiki.v1.Groups", "ListGroups"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a group without members, with its offsets.
+        /// Deletes a group and its committed offsets. The group must have no members.
         pub async fn delete_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
@@ -7947,18 +7993,18 @@ pub mod groups_server {
             >
             + std::marker::Send
             + 'static;
-        /// Takes part in a group for as long as the stream lasts. The answers say which partitions are the
-        /// client's own. When one is taken away, the client ends what it does with it, commits, and releases
-        /// it; only then somebody else gets it.
+        /// Joins a group for the lifetime of the stream. Responses carry the member's partition
+        /// assignment. When a partition is revoked, the client stops processing it, commits, and releases
+        /// it; only then is it assigned to another member.
         ///
-        /// A stream that breaks can be followed by another one, to any node, that says the member's id, its
-        /// epoch and what it has: then nothing is taken away. After an error NOT_FOUND or FENCED the client
-        /// has no partitions any more, and joins with epoch 0.
+        /// If the stream breaks, the client can keep its partitions by opening a new stream, to any node,
+        /// with its member id, epoch and owned partitions. After a NOT_FOUND or FENCED error the client
+        /// has lost all its partitions and must rejoin with epoch 0.
         async fn join(
             &self,
             request: tonic::Request<tonic::Streaming<super::JoinGroupRequest>>,
         ) -> std::result::Result<tonic::Response<Self::JoinStream>, tonic::Status>;
-        /// Sets how far a group without members has come.
+        /// Sets or deletes the committed offsets of a group that has no members.
         async fn reset_offsets(
             &self,
             request: tonic::Request<super::ResetOffsetsRequest>,
@@ -7966,7 +8012,7 @@ pub mod groups_server {
             tonic::Response<super::ResetOffsetsResponse>,
             tonic::Status,
         >;
-        /// How a group is: its members, how far it has come, and how far it is behind.
+        /// Returns a group's state, members, committed offsets and lag.
         async fn describe_group(
             &self,
             request: tonic::Request<super::DescribeGroupRequest>,
@@ -7974,7 +8020,7 @@ pub mod groups_server {
             tonic::Response<super::DescribeGroupResponse>,
             tonic::Status,
         >;
-        /// Groups by name, page by page.
+        /// Lists groups in name order, with pagination.
         async fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
@@ -7982,7 +8028,7 @@ pub mod groups_server {
             tonic::Response<super::ListGroupsResponse>,
             tonic::Status,
         >;
-        /// Deletes a group without members, with its offsets.
+        /// Deletes a group and its committed offsets. The group must have no members.
         async fn delete_group(
             &self,
             request: tonic::Request<super::DeleteGroupRequest>,
@@ -7991,12 +8037,12 @@ pub mod groups_server {
             tonic::Status,
         >;
     }
-    /// Consumer groups: clients that share the partitions of topics, so that each partition is read by one
-    /// of them, and that know together how far they have come. Records are read with Log.Fetch or
-    /// Log.FetchStream; here it is said who reads what. Any node answers every call.
+    /// Consumer groups. The members of a group share the partitions of topics, so that each partition is
+    /// read by one member, and commit their offsets to the group. This service handles assignment and
+    /// offsets; records are read with Log.Fetch or Log.FetchStream. Any node can handle any call.
     ///
-    /// A group is the same for clients of Kafka: they see its offsets and members. It has members of one
-    /// kind at a time.
+    /// Groups are shared with Kafka clients, which see the same offsets and members. All members of a
+    /// group must use the same protocol (see GroupKind).
     #[derive(Debug)]
     pub struct GroupsServer<T> {
         inner: Arc<T>,
@@ -8347,16 +8393,16 @@ pub struct RequestRequest {
     pub body: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Names that begin with "kontiki." are the nodes' own.
+    /// Names that start with "kontiki." are reserved.
     #[prost(message, repeated, tag = "4")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// How long to wait for the reply, at most 300,000; 0 means 30,000.
+    /// Time to wait for the reply, at most 300,000; 0 means 30,000.
     #[prost(uint32, tag = "5")]
     pub timeout_ms: u32,
     /// As in `OutgoingMessage`.
     #[prost(uint32, tag = "6")]
     pub priority: u32,
-    /// As in `OutgoingMessage`: needed in a FIFO queue.
+    /// As in `OutgoingMessage`; required in a FIFO queue.
     #[prost(string, tag = "7")]
     pub group: ::prost::alloc::string::String,
 }
@@ -8366,29 +8412,29 @@ pub struct RequestResponse {
     pub body: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "2")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Set where whoever replied says that it could not be done, and why.
+    /// Error text, if the responder reports that the request failed.
     #[prost(string, optional, tag = "3")]
     pub error: ::core::option::Option<::prost::alloc::string::String>,
-    /// That of the request.
+    /// Correlation id of the request.
     #[prost(string, tag = "4")]
     pub correlation_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplyRequest {
-    /// The request's header "kontiki.reply-to". Or "queue:" and the name of a queue: the reply is sent to
-    /// that queue as a message, whose headers "kontiki.correlation-id" and "kontiki.reply-error" are what
-    /// is said here.
+    /// The value of the request's "kontiki.reply-to" header, or "queue:" followed by a queue name. In
+    /// the second case the reply is sent to that queue as a message, with `correlation_id` and `error`
+    /// in the headers "kontiki.correlation-id" and "kontiki.reply-error".
     #[prost(string, tag = "1")]
     pub reply_to: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "2")]
     pub body: ::prost::bytes::Bytes,
-    /// Names that begin with "kontiki." are the nodes' own.
+    /// Names that start with "kontiki." are reserved.
     #[prost(message, repeated, tag = "3")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// Set where it could not be done: why. At most 1,024 bytes.
+    /// Error text that reports the request as failed, at most 1,024 bytes.
     #[prost(string, optional, tag = "4")]
     pub error: ::core::option::Option<::prost::alloc::string::String>,
-    /// Only needed for a queue: the request's correlation id, at most 256 bytes.
+    /// The request's correlation id, at most 256 bytes. Needed only when replying to a queue.
     #[prost(string, tag = "5")]
     pub correlation_id: ::prost::alloc::string::String,
 }
@@ -8405,12 +8451,12 @@ pub mod requests_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Requests that are answered. A request is a message of a queue: whoever receives it works on it,
-    /// replies, and acknowledges it. The reply reaches the caller through whatever node each of them is
-    /// connected to.
+    /// Request/reply messaging. A request is a queue message: a consumer receives it, processes it,
+    /// replies, and acknowledges it. The caller and the consumer may be connected to different nodes.
     ///
-    /// The message has two headers more: "kontiki.reply-to" (the address for `Reply`) and
-    /// "kontiki.correlation-id". It lives for as long as its caller waits; nobody receives it afterwards.
+    /// The message has two additional headers: "kontiki.reply-to" (the address for `Reply`) and
+    /// "kontiki.correlation-id". It expires when its caller stops waiting, and is not delivered after
+    /// that.
     #[derive(Debug, Clone)]
     pub struct RequestsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -8480,12 +8526,12 @@ pub mod requests_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Sends a request to a queue, and waits for its reply. It fails
+        /// Sends a request to a queue and waits for the reply. Errors:
         ///
-        /// as Queue.Send does         the request could not be sent;
-        /// UNKNOWN, code 1041         it was sent, and nobody replied in time: it may have been worked on;
-        /// UNKNOWN, code 1040         the node stops, or nobody knows whether it was sent;
-        /// THROTTLED                  as many callers wait on the node as `broker.requests.waiting_max` says.
+        /// errors of Queue.Send   the request could not be sent;
+        /// UNKNOWN, code 1041     the request was sent but timed out, and may have been processed;
+        /// UNKNOWN, code 1040     the node is stopping, or the request may or may not have been sent;
+        /// THROTTLED              `broker.requests.waiting_max` callers are already waiting on the node.
         pub async fn request(
             &mut self,
             request: impl tonic::IntoRequest<super::RequestRequest>,
@@ -8510,8 +8556,8 @@ pub mod requests_client {
                 .insert(GrpcMethod::new("kontiki.v1.Requests", "Request"));
             self.inner.unary(req, path, codec).await
         }
-        /// Replies to a request, through any node. It fails with NOT_FOUND, code 1042, if nobody waits for
-        /// the reply any more: the caller's time is over, it has gone, or has a reply already.
+        /// Replies to a request, through any node. Fails with NOT_FOUND (code 1042) if the caller is no
+        /// longer waiting: it has timed out, disconnected, or already received a reply.
         pub async fn reply(
             &mut self,
             request: impl tonic::IntoRequest<super::ReplyRequest>,
@@ -8547,29 +8593,29 @@ pub mod requests_server {
     /// Generated trait containing gRPC methods that should be implemented for use with RequestsServer.
     #[async_trait]
     pub trait Requests: std::marker::Send + std::marker::Sync + 'static {
-        /// Sends a request to a queue, and waits for its reply. It fails
+        /// Sends a request to a queue and waits for the reply. Errors:
         ///
-        /// as Queue.Send does         the request could not be sent;
-        /// UNKNOWN, code 1041         it was sent, and nobody replied in time: it may have been worked on;
-        /// UNKNOWN, code 1040         the node stops, or nobody knows whether it was sent;
-        /// THROTTLED                  as many callers wait on the node as `broker.requests.waiting_max` says.
+        /// errors of Queue.Send   the request could not be sent;
+        /// UNKNOWN, code 1041     the request was sent but timed out, and may have been processed;
+        /// UNKNOWN, code 1040     the node is stopping, or the request may or may not have been sent;
+        /// THROTTLED              `broker.requests.waiting_max` callers are already waiting on the node.
         async fn request(
             &self,
             request: tonic::Request<super::RequestRequest>,
         ) -> std::result::Result<tonic::Response<super::RequestResponse>, tonic::Status>;
-        /// Replies to a request, through any node. It fails with NOT_FOUND, code 1042, if nobody waits for
-        /// the reply any more: the caller's time is over, it has gone, or has a reply already.
+        /// Replies to a request, through any node. Fails with NOT_FOUND (code 1042) if the caller is no
+        /// longer waiting: it has timed out, disconnected, or already received a reply.
         async fn reply(
             &self,
             request: tonic::Request<super::ReplyRequest>,
         ) -> std::result::Result<tonic::Response<super::ReplyResponse>, tonic::Status>;
     }
-    /// Requests that are answered. A request is a message of a queue: whoever receives it works on it,
-    /// replies, and acknowledges it. The reply reaches the caller through whatever node each of them is
-    /// connected to.
+    /// Request/reply messaging. A request is a queue message: a consumer receives it, processes it,
+    /// replies, and acknowledges it. The caller and the consumer may be connected to different nodes.
     ///
-    /// The message has two headers more: "kontiki.reply-to" (the address for `Reply`) and
-    /// "kontiki.correlation-id". It lives for as long as its caller waits; nobody receives it afterwards.
+    /// The message has two additional headers: "kontiki.reply-to" (the address for `Reply`) and
+    /// "kontiki.correlation-id". It expires when its caller stops waiting, and is not delivered after
+    /// that.
     #[derive(Debug)]
     pub struct RequestsServer<T> {
         inner: Arc<T>,
@@ -8772,32 +8818,33 @@ pub mod requests_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Settings of a topic, as name and value. Names, units, defaults and limits:
+/// Topic settings are name/value pairs:
 ///
-/// retention_ms        delete batches older than this, by their largest timestamp; -1: never.
+/// retention_ms        Delete batches whose largest timestamp is older than this; -1: never.
 /// Default 604,800,000 (7 days).
-/// retention_bytes     delete the oldest batches of a partition over this size; -1: no limit
-/// (the default). Whole batches are deleted; at least the newest stays.
-/// message_bytes_max   the largest record batch that is accepted, 1,024..=67,108,864 bytes.
-/// Default 1,048,576 + overhead (1,048,588).
+/// retention_bytes     Delete the oldest batches when a partition exceeds this size; -1: unlimited
+/// (the default). Only whole batches are deleted, and the newest is always
+/// kept.
+/// message_bytes_max   Maximum size of a record batch, 1,024 to 67,108,864 bytes. Default
+/// 1,048,588 (1 MiB plus overhead).
 /// durability          quorum-fsync (the default) | quorum-memory | leader.
 /// timestamp_type      create-time (the default) | log-append-time.
-/// cleanup_policy      delete (the only one today).
-/// producer_expiry_ms  forget an idempotent producer after this long without a write, at least
-/// 60,000. Default 604,800,000.
-/// producers_max       idempotent producers that a partition remembers, 1..=50,000; the oldest
-/// leave first. Default 5,000.
-/// compression         producer (as it comes; the default) | none | gzip | snappy | lz4 | zstd:
-/// batches that come otherwise are refused.
+/// cleanup_policy      delete (the only supported value).
+/// producer_expiry_ms  Expire an idempotent producer's state after this long without a write; at
+/// least 60,000. Default 604,800,000.
+/// producers_max       Maximum number of idempotent producers tracked per partition, 1 to 50,000;
+/// the oldest are evicted first. Default 5,000.
+/// compression         Required codec: producer (any codec; the default) | none | gzip | snappy |
+/// lz4 | zstd. Batches with a different codec are rejected.
 /// timestamp_ahead_ms_max, timestamp_behind_ms_max
-/// refuse records whose timestamp is further from the node's time; -1: any.
-/// Default 3,600,000 ahead, -1 behind.
+/// Reject records whose timestamp differs from the node's time by more than
+/// this; -1: unlimited. Default 3,600,000 ahead, -1 behind.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateTopicRequest {
-    /// 1-249 characters of a-z A-Z 0-9 . _ -; not "." or "..".
+    /// Topic name: 1 to 249 characters from a-z A-Z 0-9 . _ -; not "." or "..".
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// 1..=10,000; 0 means 1.
+    /// Number of partitions, 1 to 10,000; 0 means 1.
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
     #[prost(map = "string, string", tag = "3")]
@@ -8805,10 +8852,10 @@ pub struct CreateTopicRequest {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Only check; create nothing.
+    /// Validate the request without creating the topic.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
-    /// Succeed where the topic exists with the same number of partitions.
+    /// Succeed if the topic already exists with the same number of partitions.
     #[prost(bool, tag = "5")]
     pub if_not_exists: bool,
 }
@@ -8829,7 +8876,7 @@ pub struct AlterTopicRequest {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Names of settings to put back to their defaults.
+    /// Names of settings to reset to their defaults.
     #[prost(string, repeated, tag = "3")]
     pub reset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "4")]
@@ -8837,7 +8884,7 @@ pub struct AlterTopicRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterTopicResponse {
-    /// All settings, as they are now.
+    /// All settings after the change.
     #[prost(map = "string, string", tag = "1")]
     pub settings: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -8860,7 +8907,7 @@ pub struct PartitionDescription {
     /// Bytes of the stored batches.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
-    /// False where the shard's leader did not answer; the figures above are 0 then.
+    /// False if the shard's leader did not respond, in which case the offsets and size are 0.
     #[prost(bool, tag = "5")]
     pub known: bool,
 }
@@ -8884,10 +8931,10 @@ pub struct DescribeTopicResponse {
 pub struct ListTopicsRequest {
     #[prost(string, tag = "1")]
     pub prefix: ::prost::alloc::string::String,
-    /// Names after this one, in byte order.
+    /// Return only names that sort after this one, in byte order.
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
-    /// At most 10,000; 0 means 1,000.
+    /// Page size, at most 10,000; 0 means 1,000.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
 }
@@ -8895,7 +8942,7 @@ pub struct ListTopicsRequest {
 pub struct ListTopicsResponse {
     #[prost(message, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<list_topics_response::Topic>,
-    /// More names follow the last one.
+    /// Whether more topics follow this page.
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
@@ -8909,7 +8956,7 @@ pub mod list_topics_response {
         pub topic_id: u64,
         #[prost(uint32, tag = "3")]
         pub partitions: u32,
-        /// It is a queue (see `kontiki.v1.Queue`).
+        /// Whether this is a queue (see `kontiki.v1.Queue`).
         #[prost(bool, tag = "4")]
         pub is_queue: bool,
     }
@@ -8925,7 +8972,8 @@ pub struct DeleteTopicResponse {}
 pub struct AddPartitionsRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// The new number of partitions, greater than today's. As many as today changes nothing.
+    /// New total number of partitions; must not be lower than the current number. The current number
+    /// is accepted and changes nothing.
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
 }
@@ -8945,7 +8993,7 @@ pub mod topics_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Topics: create, change, look at, delete.
+    /// Creates, alters, describes and deletes topics.
     #[derive(Debug, Clone)]
     pub struct TopicsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -9040,7 +9088,7 @@ pub mod topics_client {
                 .insert(GrpcMethod::new("kontiki.v1.Topics", "CreateTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes settings at run time. Not of a queue: that is `Queue.AlterQueue`.
+        /// Changes a topic's settings. For a queue, use `Queue.AlterQueue`.
         pub async fn alter_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterTopicRequest>,
@@ -9065,7 +9113,8 @@ pub mod topics_client {
                 .insert(GrpcMethod::new("kontiki.v1.Topics", "AlterTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// Settings, partitions, sizes and offsets of one topic; of a queue as well, with its own settings.
+        /// Returns a topic's settings, partitions, sizes and offsets. Also accepts a queue, and then
+        /// returns the queue's settings.
         pub async fn describe_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeTopicRequest>,
@@ -9090,7 +9139,7 @@ pub mod topics_client {
                 .insert(GrpcMethod::new("kontiki.v1.Topics", "DescribeTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// Names, page by page.
+        /// Lists topics in name order, with pagination.
         pub async fn list_topics(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTopicsRequest>,
@@ -9115,8 +9164,8 @@ pub mod topics_client {
                 .insert(GrpcMethod::new("kontiki.v1.Topics", "ListTopics"));
             self.inner.unary(req, path, codec).await
         }
-        /// Deletes a topic with its records. The name can be used again at once; the space is freed in
-        /// the background. Not a queue: that is `Queue.DeleteQueue`.
+        /// Deletes a topic and its records. The name can be reused immediately; disk space is freed in the
+        /// background. For a queue, use `Queue.DeleteQueue`.
         pub async fn delete_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTopicRequest>,
@@ -9141,7 +9190,7 @@ pub mod topics_client {
                 .insert(GrpcMethod::new("kontiki.v1.Topics", "DeleteTopic"));
             self.inner.unary(req, path, codec).await
         }
-        /// Raises the number of partitions. Keyed records may change their partition by it.
+        /// Increases the number of partitions. This may change which partition a key maps to.
         pub async fn add_partitions(
             &mut self,
             request: impl tonic::IntoRequest<super::AddPartitionsRequest>,
@@ -9189,7 +9238,7 @@ pub mod topics_server {
             tonic::Response<super::CreateTopicResponse>,
             tonic::Status,
         >;
-        /// Changes settings at run time. Not of a queue: that is `Queue.AlterQueue`.
+        /// Changes a topic's settings. For a queue, use `Queue.AlterQueue`.
         async fn alter_topic(
             &self,
             request: tonic::Request<super::AlterTopicRequest>,
@@ -9197,7 +9246,8 @@ pub mod topics_server {
             tonic::Response<super::AlterTopicResponse>,
             tonic::Status,
         >;
-        /// Settings, partitions, sizes and offsets of one topic; of a queue as well, with its own settings.
+        /// Returns a topic's settings, partitions, sizes and offsets. Also accepts a queue, and then
+        /// returns the queue's settings.
         async fn describe_topic(
             &self,
             request: tonic::Request<super::DescribeTopicRequest>,
@@ -9205,7 +9255,7 @@ pub mod topics_server {
             tonic::Response<super::DescribeTopicResponse>,
             tonic::Status,
         >;
-        /// Names, page by page.
+        /// Lists topics in name order, with pagination.
         async fn list_topics(
             &self,
             request: tonic::Request<super::ListTopicsRequest>,
@@ -9213,8 +9263,8 @@ pub mod topics_server {
             tonic::Response<super::ListTopicsResponse>,
             tonic::Status,
         >;
-        /// Deletes a topic with its records. The name can be used again at once; the space is freed in
-        /// the background. Not a queue: that is `Queue.DeleteQueue`.
+        /// Deletes a topic and its records. The name can be reused immediately; disk space is freed in the
+        /// background. For a queue, use `Queue.DeleteQueue`.
         async fn delete_topic(
             &self,
             request: tonic::Request<super::DeleteTopicRequest>,
@@ -9222,7 +9272,7 @@ pub mod topics_server {
             tonic::Response<super::DeleteTopicResponse>,
             tonic::Status,
         >;
-        /// Raises the number of partitions. Keyed records may change their partition by it.
+        /// Increases the number of partitions. This may change which partition a key maps to.
         async fn add_partitions(
             &self,
             request: tonic::Request<super::AddPartitionsRequest>,
@@ -9231,7 +9281,7 @@ pub mod topics_server {
             tonic::Status,
         >;
     }
-    /// Topics: create, change, look at, delete.
+    /// Creates, alters, describes and deletes topics.
     #[derive(Debug)]
     pub struct TopicsServer<T> {
         inner: Arc<T>,
@@ -9618,20 +9668,20 @@ pub mod topics_server {
 pub struct WhoAmIRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WhoAmIResponse {
-    /// "anonymous" where nobody has to say who they are.
+    /// User name; "anonymous" if authentication is not required.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "2")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// What a user may take of each node; 0: as much as there is.
+/// Per-node limits of a user. 0 means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quota {
     #[prost(uint32, tag = "1")]
     pub connections: u32,
     #[prost(uint32, tag = "2")]
     pub requests_per_s: u32,
-    /// In and out; 0, or at least 65,536.
+    /// Bytes per second, in and out; 0, or at least 65,536.
     #[prost(uint64, tag = "3")]
     pub bytes_per_s: u64,
 }
@@ -9640,32 +9690,33 @@ pub struct CreateUserRequest {
     /// 1 to 255 bytes, without a colon.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// 8 to 1,024 bytes; empty: the user has none, and comes with a certificate, token or access key.
+    /// 8 to 1,024 bytes. Empty: no password; the user authenticates with a certificate, token or
+    /// access key.
     #[prost(string, tag = "2")]
     pub password: ::prost::alloc::string::String,
-    /// Roles that exist. `administrator`, `writer` and `reader` always do.
+    /// Names of existing roles. `administrator`, `writer` and `reader` are built in.
     #[prost(string, repeated, tag = "3")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Absent: what the nodes are set to.
+    /// Absent: the default limits of each node apply.
     #[prost(message, optional, tag = "4")]
     pub quota: ::core::option::Option<Quota>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUserResponse {}
-/// What is absent stays as it is.
+/// Absent fields are left unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterUserRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     #[prost(string, optional, tag = "2")]
     pub password: ::core::option::Option<::prost::alloc::string::String>,
-    /// All roles that the user is to have.
+    /// Replaces all roles of the user.
     #[prost(message, optional, tag = "3")]
     pub roles: ::core::option::Option<RoleNames>,
-    /// Whether nobody is let in under this name.
+    /// Whether the user is barred from authenticating.
     #[prost(bool, optional, tag = "4")]
     pub disabled: ::core::option::Option<bool>,
-    /// Replaces all limits. AlterUserLimits changes single ones.
+    /// Replaces all limits. Use AlterUserLimits to change individual limits.
     #[prost(message, optional, tag = "5")]
     pub quota: ::core::option::Option<Quota>,
 }
@@ -9676,8 +9727,8 @@ pub struct RoleNames {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterUserResponse {}
-/// An absent limit keeps its value; for a user without own limits, that is the default of the node
-/// that answers. See Quota for units and ranges.
+/// An absent limit keeps its value, which for a user without a quota is the default of the
+/// responding node. See Quota for units and ranges.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterUserLimitsRequest {
@@ -9702,10 +9753,10 @@ pub struct DeleteUserRequest {
 pub struct DeleteUserResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUsersRequest {
-    /// Those after this name.
+    /// Return only users whose names sort after this one.
     #[prost(string, tag = "1")]
     pub after: ::prost::alloc::string::String,
-    /// At most 10,000; 0 is 1,000.
+    /// Page size, at most 10,000; 0 means 1,000.
     #[prost(uint32, tag = "2")]
     pub limit: u32,
 }
@@ -9723,7 +9774,7 @@ pub struct UserDescription {
     pub disabled: bool,
     #[prost(message, optional, tag = "6")]
     pub quota: ::core::option::Option<Quota>,
-    /// Milliseconds since 1970.
+    /// Creation time, in milliseconds since 1970.
     #[prost(int64, tag = "7")]
     pub created_ms: i64,
 }
@@ -9731,7 +9782,7 @@ pub struct UserDescription {
 pub struct AccessKeyDescription {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// Milliseconds since 1970.
+    /// Creation time, in milliseconds since 1970.
     #[prost(int64, tag = "2")]
     pub created_ms: i64,
 }
@@ -9739,7 +9790,7 @@ pub struct AccessKeyDescription {
 pub struct ListUsersResponse {
     #[prost(message, repeated, tag = "1")]
     pub users: ::prost::alloc::vec::Vec<UserDescription>,
-    /// More follow the last one.
+    /// Whether more users follow this page.
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
@@ -9782,34 +9833,33 @@ pub struct DeleteRoleResponse {}
 pub struct ListRolesRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRolesResponse {
-    /// Those that are always there first.
+    /// Role names, with the built-in roles first.
     #[prost(string, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Who may, or may not, do what with which things. What is denied is denied, whatever other rules
-/// allow.
+/// Allows or denies permissions on resources. Deny rules take precedence over allow rules.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Rule {
-    /// Denied instead of allowed.
+    /// Whether the rule denies the permissions instead of allowing them.
     #[prost(bool, tag = "3")]
     pub deny: bool,
     #[prost(enumeration = "Right", repeated, tag = "4")]
     pub rights: ::prost::alloc::vec::Vec<i32>,
     #[prost(enumeration = "ThingKind", tag = "5")]
     pub kind: i32,
-    /// The name of a thing, or how names begin.
+    /// Resource name, or a name prefix if `prefix` is set.
     #[prost(string, tag = "6")]
     pub name: ::prost::alloc::string::String,
-    /// `name` is how names begin; with an empty one, the rule is about all.
+    /// Whether `name` is a prefix. An empty prefix matches all resources.
     #[prost(bool, tag = "7")]
     pub prefix: bool,
-    /// One of these; neither: everybody who is let in.
+    /// The user or role that the rule applies to. Unset: all authenticated users.
     #[prost(oneof = "rule::Who", tags = "1, 2")]
     pub who: ::core::option::Option<rule::Who>,
 }
 /// Nested message and enum types in `Rule`.
 pub mod rule {
-    /// One of these; neither: everybody who is let in.
+    /// The user or role that the rule applies to. Unset: all authenticated users.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Who {
         #[prost(string, tag = "1")]
@@ -9825,10 +9875,10 @@ pub struct AddRuleRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddRuleResponse {
-    /// Its number, by which it is deleted.
+    /// Rule id, as used by DeleteRule.
     #[prost(uint64, tag = "1")]
     pub rule_id: u64,
-    /// The same rule was there already.
+    /// Whether an identical rule already existed.
     #[prost(bool, tag = "2")]
     pub existed: bool,
 }
@@ -9854,12 +9904,12 @@ pub mod list_rules_response {
         pub rule_id: u64,
         #[prost(message, optional, tag = "2")]
         pub rule: ::core::option::Option<super::Rule>,
-        /// Milliseconds since 1970.
+        /// Creation time, in milliseconds since 1970.
         #[prost(int64, tag = "3")]
         pub created_ms: i64,
     }
 }
-/// What may be done with a thing.
+/// A permission on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Right {
@@ -9869,13 +9919,13 @@ pub enum Right {
     /// Produce records; send and publish messages.
     Write = 2,
     Create = 3,
-    /// Change its settings.
+    /// Change the resource's settings.
     Alter = 4,
-    /// Delete it, or what is in it.
+    /// Delete the resource or its contents.
     Delete = 5,
-    /// See that it is there, and how it is. Every other right to a thing includes it.
+    /// List and describe the resource. Implied by every other permission on the resource.
     Describe = 6,
-    /// All of them.
+    /// All permissions.
     All = 7,
 }
 impl Right {
@@ -9910,20 +9960,20 @@ impl Right {
         }
     }
 }
-/// The kind of a thing.
+/// The type of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ThingKind {
-    /// Things of every kind.
+    /// Any resource type.
     Unspecified = 0,
     Topic = 1,
     Queue = 2,
     Exchange = 3,
     Subscription = 4,
     Group = 5,
-    /// The cluster itself; its name is `cluster`.
+    /// The cluster itself. The resource name is `cluster`.
     Cluster = 6,
-    /// Users, roles and rules; their name is `access`.
+    /// Users, roles and rules. The resource name is `access`.
     Access = 7,
 }
 impl ThingKind {
@@ -9969,13 +10019,13 @@ pub mod access_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Users, roles and rules: who may do what. They are in force on nodes that have `access.enabled`;
-    /// there, what no rule permits is denied.
+    /// Manages users, roles and access rules. Rules are enforced on nodes with `access.enabled`, which
+    /// deny everything that no rule allows.
     ///
-    /// Clients say who they are in the metadata of each call: `authorization: Basic ...` with a user and
-    /// password, or an access key and its secret; or `authorization: Bearer ...` with a token. Without
-    /// it, the name (CN) of the certificate counts that the client has connected with.
-    /// A caller with a token or certificate cannot create passwords or access keys.
+    /// Clients authenticate in the metadata of each call: `authorization: Basic ...` with a user name
+    /// and password or an access key id and secret, or `authorization: Bearer ...` with a token. Without
+    /// this header, the principal is the common name (CN) of the client certificate. A caller
+    /// authenticated by token or certificate cannot create passwords or access keys.
     #[derive(Debug, Clone)]
     pub struct AccessClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -10045,7 +10095,7 @@ pub mod access_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Who calls, and their roles.
+        /// Returns the caller's user name and roles.
         pub async fn who_am_i(
             &mut self,
             request: impl tonic::IntoRequest<super::WhoAmIRequest>,
@@ -10088,7 +10138,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("kontiki.v1.Access", "CreateUser"));
             self.inner.unary(req, path, codec).await
         }
-        /// A user who logged in with their password may replace it.
+        /// Changes a user. Users who authenticated with their password may always change that password.
         pub async fn alter_user(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterUserRequest>,
@@ -10113,7 +10163,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("kontiki.v1.Access", "AlterUser"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes some limits of a user, and keeps the others.
+        /// Changes individual quota limits of a user and leaves the others unchanged.
         pub async fn alter_user_limits(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterUserLimitsRequest>,
@@ -10138,7 +10188,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("kontiki.v1.Access", "AlterUserLimits"));
             self.inner.unary(req, path, codec).await
         }
-        /// Rules that name the user stay.
+        /// Deletes a user. Rules that refer to the user are kept.
         pub async fn delete_user(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteUserRequest>,
@@ -10187,7 +10237,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("kontiki.v1.Access", "ListUsers"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes a key for a program. Its secret is not shown again.
+        /// Creates an access key for an application. The secret is returned only once.
         pub async fn create_access_key(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateAccessKeyRequest>,
@@ -10260,7 +10310,7 @@ pub mod access_client {
                 .insert(GrpcMethod::new("kontiki.v1.Access", "CreateRole"));
             self.inner.unary(req, path, codec).await
         }
-        /// Refused while a user has the role or a rule names it.
+        /// Deletes a role. Fails if a user has the role or a rule refers to it.
         pub async fn delete_role(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRoleRequest>,
@@ -10395,7 +10445,7 @@ pub mod access_server {
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServer.
     #[async_trait]
     pub trait Access: std::marker::Send + std::marker::Sync + 'static {
-        /// Who calls, and their roles.
+        /// Returns the caller's user name and roles.
         async fn who_am_i(
             &self,
             request: tonic::Request<super::WhoAmIRequest>,
@@ -10407,7 +10457,7 @@ pub mod access_server {
             tonic::Response<super::CreateUserResponse>,
             tonic::Status,
         >;
-        /// A user who logged in with their password may replace it.
+        /// Changes a user. Users who authenticated with their password may always change that password.
         async fn alter_user(
             &self,
             request: tonic::Request<super::AlterUserRequest>,
@@ -10415,7 +10465,7 @@ pub mod access_server {
             tonic::Response<super::AlterUserResponse>,
             tonic::Status,
         >;
-        /// Changes some limits of a user, and keeps the others.
+        /// Changes individual quota limits of a user and leaves the others unchanged.
         async fn alter_user_limits(
             &self,
             request: tonic::Request<super::AlterUserLimitsRequest>,
@@ -10423,7 +10473,7 @@ pub mod access_server {
             tonic::Response<super::AlterUserLimitsResponse>,
             tonic::Status,
         >;
-        /// Rules that name the user stay.
+        /// Deletes a user. Rules that refer to the user are kept.
         async fn delete_user(
             &self,
             request: tonic::Request<super::DeleteUserRequest>,
@@ -10438,7 +10488,7 @@ pub mod access_server {
             tonic::Response<super::ListUsersResponse>,
             tonic::Status,
         >;
-        /// Makes a key for a program. Its secret is not shown again.
+        /// Creates an access key for an application. The secret is returned only once.
         async fn create_access_key(
             &self,
             request: tonic::Request<super::CreateAccessKeyRequest>,
@@ -10460,7 +10510,7 @@ pub mod access_server {
             tonic::Response<super::CreateRoleResponse>,
             tonic::Status,
         >;
-        /// Refused while a user has the role or a rule names it.
+        /// Deletes a role. Fails if a user has the role or a rule refers to it.
         async fn delete_role(
             &self,
             request: tonic::Request<super::DeleteRoleRequest>,
@@ -10494,13 +10544,13 @@ pub mod access_server {
             tonic::Status,
         >;
     }
-    /// Users, roles and rules: who may do what. They are in force on nodes that have `access.enabled`;
-    /// there, what no rule permits is denied.
+    /// Manages users, roles and access rules. Rules are enforced on nodes with `access.enabled`, which
+    /// deny everything that no rule allows.
     ///
-    /// Clients say who they are in the metadata of each call: `authorization: Basic ...` with a user and
-    /// password, or an access key and its secret; or `authorization: Bearer ...` with a token. Without
-    /// it, the name (CN) of the certificate counts that the client has connected with.
-    /// A caller with a token or certificate cannot create passwords or access keys.
+    /// Clients authenticate in the metadata of each call: `authorization: Basic ...` with a user name
+    /// and password or an access key id and secret, or `authorization: Bearer ...` with a token. Without
+    /// this header, the principal is the common name (CN) of the client certificate. A caller
+    /// authenticated by token or certificate cannot create passwords or access keys.
     #[derive(Debug)]
     pub struct AccessServer<T> {
         inner: Arc<T>,
@@ -11231,33 +11281,34 @@ pub struct DescribeClusterRequest {}
 pub struct NodeDescription {
     #[prost(uint32, tag = "1")]
     pub node_id: u32,
-    /// Where clients reach it, "host:port".
+    /// Address for clients, "host:port".
     #[prost(string, tag = "2")]
     pub client_address: ::prost::alloc::string::String,
-    /// Where the other nodes reach it.
+    /// Address for other nodes, "host:port".
     #[prost(string, tag = "3")]
     pub peer_address: ::prost::alloc::string::String,
     #[prost(enumeration = "NodeState", tag = "4")]
     pub state: i32,
-    /// Shards that it holds a replica of, and leads.
+    /// Number of shard replicas on the node, and number of shards that it leads.
     #[prost(uint32, tag = "5")]
     pub replicas: u32,
     #[prost(uint32, tag = "6")]
     pub leaders: u32,
-    /// Whether the answering node can reach it.
+    /// Whether the responding node can reach this node.
     #[prost(bool, tag = "7")]
     pub reachable: bool,
-    /// How far its clock is ahead of the time of the cluster (behind: negative), as the answering node
-    /// has measured it; absent where it isn't known.
+    /// Offset of the node's clock from cluster time (positive: ahead), as measured by the responding
+    /// node; absent if unknown.
     #[prost(int64, optional, tag = "8")]
     pub clock_offset_ms: ::core::option::Option<i64>,
-    /// Since when the answering node can't reach it, milliseconds since 1970; absent where it can.
+    /// Time since which the responding node has been unable to reach this node, in milliseconds since
+    /// 1970; absent if it is reachable.
     #[prost(int64, optional, tag = "9")]
     pub unreachable_since_ms: ::core::option::Option<i64>,
-    /// The release that it runs; empty where that isn't known.
+    /// Version that the node runs; empty if unknown.
     #[prost(string, tag = "10")]
     pub version: ::prost::alloc::string::String,
-    /// Of the disk with its data; 0 and 0 where that isn't known.
+    /// Free and total space of the data disk; both 0 if unknown.
     #[prost(uint64, tag = "11")]
     pub disk_free_bytes: u64,
     #[prost(uint64, tag = "12")]
@@ -11272,31 +11323,31 @@ pub struct ReplicaDescription {
     #[prost(uint64, tag = "3")]
     pub behind_entries: u64,
 }
-/// Whether a shard works, and what it can still lose.
+/// Availability and redundancy of a shard.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardHealth {
-    /// Without a quorum, nothing can be written or read.
+    /// Whether the shard has a quorum, which is required for reads and writes.
     #[prost(bool, tag = "1")]
     pub has_quorum: bool,
-    /// It has a quorum, and one more failure takes it away.
+    /// Whether the shard has a quorum but would lose it with one more failure.
     #[prost(bool, tag = "2")]
     pub at_risk: bool,
-    /// Replicas are missing, can't be reached, or haven't caught up.
+    /// Whether any replica is missing, unreachable or lagging.
     #[prost(bool, tag = "3")]
     pub under_replicated: bool,
-    /// How many replicas it should have, with the nodes that there are.
+    /// Target number of replicas, given the current number of nodes.
     #[prost(uint32, tag = "4")]
     pub replicas_wanted: u32,
-    /// Those that vote.
+    /// The voting replicas.
     #[prost(message, repeated, tag = "5")]
     pub replicas: ::prost::alloc::vec::Vec<ReplicaDescription>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardDescription {
-    /// 0 is the catalog.
+    /// Shard id; 0 is the catalog, which holds the cluster's metadata.
     #[prost(uint32, tag = "1")]
     pub shard: u32,
-    /// 0 while there is none, or it is not known.
+    /// Node id of the leader; 0 if there is none or it is unknown.
     #[prost(uint32, tag = "2")]
     pub leader: u32,
     /// Raft term.
@@ -11305,7 +11356,7 @@ pub struct ShardDescription {
     /// Node ids of the voters.
     #[prost(uint32, repeated, tag = "4")]
     pub voters: ::prost::alloc::vec::Vec<u32>,
-    /// Node ids of replicas that are catching up or leaving.
+    /// Node ids of replicas that are being added or removed.
     #[prost(uint32, repeated, tag = "5")]
     pub moving: ::prost::alloc::vec::Vec<u32>,
     #[prost(uint32, tag = "6")]
@@ -11317,18 +11368,18 @@ pub struct ShardDescription {
 pub struct Problem {
     #[prost(enumeration = "Severity", tag = "1")]
     pub severity: i32,
-    /// A name for programs, such as "no_quorum"; there may be new ones.
+    /// Machine-readable problem type, such as "no_quorum". Later releases may add types.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
-    /// What is wrong, and what to do about it: for people.
+    /// Human-readable description of the problem, and the suggested fix.
     #[prost(string, tag = "3")]
     pub text: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub advice: ::prost::alloc::string::String,
-    /// Since when the answering node knows of it, milliseconds since 1970.
+    /// Time at which the responding node first detected the problem, in milliseconds since 1970.
     #[prost(int64, tag = "5")]
     pub since_ms: i64,
-    /// What it is about.
+    /// The affected nodes and shards.
     #[prost(uint32, repeated, tag = "6")]
     pub nodes: ::prost::alloc::vec::Vec<u32>,
     #[prost(uint32, repeated, tag = "7")]
@@ -11336,13 +11387,13 @@ pub struct Problem {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterHealth {
-    /// Every shard has a leader and all its replicas, caught up, and none is on its way.
+    /// Whether every shard has a leader and all its replicas are caught up, with no move in progress.
     #[prost(bool, tag = "1")]
     pub whole: bool,
-    /// The worst first.
+    /// Current problems, most severe first.
     #[prost(message, repeated, tag = "2")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
-    /// The time of the cluster, milliseconds since 1970: what `since_ms` are compared with.
+    /// Current cluster time, in milliseconds since 1970, for comparison with `since_ms`.
     #[prost(int64, tag = "3")]
     pub time_ms: i64,
 }
@@ -11350,19 +11401,19 @@ pub struct ClusterHealth {
 pub struct DescribeClusterResponse {
     #[prost(string, tag = "1")]
     pub cluster_id: ::prost::alloc::string::String,
-    /// What all nodes may do; see `RaiseFeatureLevel`.
+    /// The cluster's feature level; see `RaiseFeatureLevel`.
     #[prost(uint32, tag = "2")]
     pub feature_level: u32,
     #[prost(message, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<NodeDescription>,
     #[prost(message, repeated, tag = "4")]
     pub shards: ::prost::alloc::vec::Vec<ShardDescription>,
-    /// Node id of the node that answers, and its version.
+    /// Id and version of the responding node.
     #[prost(uint32, tag = "5")]
     pub answered_by: u32,
     #[prost(string, tag = "6")]
     pub version: ::prost::alloc::string::String,
-    /// As the answering node sees it.
+    /// Cluster health as seen by the responding node.
     #[prost(message, optional, tag = "7")]
     pub health: ::core::option::Option<ClusterHealth>,
 }
@@ -11384,7 +11435,7 @@ pub struct RemoveNodeRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveNodeResponse {
-    /// Shards that have to move first.
+    /// Number of shards that must move before the node is removed.
     #[prost(uint32, tag = "1")]
     pub shards_to_move: u32,
 }
@@ -11399,7 +11450,7 @@ pub struct KeepNodeResponse {}
 pub struct MoveShardRequest {
     #[prost(uint32, tag = "1")]
     pub shard: u32,
-    /// Node ids of the replicas that it shall have.
+    /// Ids of the nodes that should host the shard's replicas.
     #[prost(uint32, repeated, tag = "2")]
     pub nodes: ::prost::alloc::vec::Vec<u32>,
 }
@@ -11416,7 +11467,7 @@ pub struct TransferLeadershipRequest {
 pub struct TransferLeadershipResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RebalanceRequest {
-    /// Only say what would be done.
+    /// Return the planned moves without starting them.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
 }
@@ -11429,7 +11480,7 @@ pub struct RebalanceResponse {
 }
 /// Nested message and enum types in `RebalanceResponse`.
 pub mod rebalance_response {
-    /// In Python, where `from` is a reserved word: getattr(move, "from").
+    /// A move of a shard's replicas. In Python, `from` is a keyword: use getattr(move, "from").
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Move {
         #[prost(uint32, tag = "1")]
@@ -11451,13 +11502,13 @@ pub mod rebalance_response {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaiseFeatureLevelRequest {
-    /// 0: the newest that the answering node speaks.
+    /// New feature level; 0 means the highest that the responding node supports.
     #[prost(uint32, tag = "1")]
     pub level: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaiseFeatureLevelResponse {
-    /// The level in force.
+    /// The feature level now in effect.
     #[prost(uint32, tag = "1")]
     pub feature_level: u32,
 }
@@ -11466,7 +11517,7 @@ pub struct RaiseFeatureLevelResponse {
 pub enum NodeState {
     Unspecified = 0,
     Active = 1,
-    /// Being removed: its shards move away.
+    /// The node is being removed, and its shards are moving to other nodes.
     Draining = 2,
     Removed = 3,
 }
@@ -11498,13 +11549,13 @@ impl NodeState {
 #[repr(i32)]
 pub enum ReplicaState {
     Unspecified = 0,
-    /// It has its shard's log but for the last entries.
+    /// The replica has the shard's log, except possibly the latest entries.
     CaughtUp = 1,
-    /// It lacks `behind_entries`.
+    /// The replica lags by `behind_entries` log entries.
     Behind = 2,
-    /// Its node can't be reached.
+    /// The replica's node is unreachable.
     Unreachable = 3,
-    /// Its data is gone or damaged: it is made anew from the others.
+    /// The replica's data was lost or corrupt and is being rebuilt from the other replicas.
     Rebuilding = 4,
 }
 impl ReplicaState {
@@ -11537,11 +11588,11 @@ impl ReplicaState {
 #[repr(i32)]
 pub enum Severity {
     Unspecified = 0,
-    /// Something that ends by itself, or can wait.
+    /// The problem resolves itself or is not urgent.
     Notice = 1,
-    /// Everything works, with less safety than it should have.
+    /// The cluster works, but with a reduced safety margin.
     Warning = 2,
-    /// Something doesn't work.
+    /// Part of the cluster does not work.
     Critical = 3,
 }
 impl Severity {
@@ -11579,7 +11630,7 @@ pub mod cluster_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The cluster: nodes, shards, where they live and who leads.
+    /// Cluster administration: nodes, shards (Raft groups), replica placement and leadership.
     #[derive(Debug, Clone)]
     pub struct ClusterClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -11673,8 +11724,8 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "DescribeCluster"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes a node a member that may be given shards. A node that starts with the cluster's
-        /// addresses in its configuration does this by itself.
+        /// Adds a node, which can then be assigned shards. A node configured with the addresses of cluster
+        /// members adds itself when it starts.
         pub async fn add_node(
             &mut self,
             request: impl tonic::IntoRequest<super::AddNodeRequest>,
@@ -11699,8 +11750,8 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "AddNode"));
             self.inner.unary(req, path, codec).await
         }
-        /// Takes a node out: its shards are moved to other nodes first. Returns when the removal has
-        /// begun (DescribeCluster shows the progress), or refuses where too few nodes would be left.
+        /// Removes a node, after moving its shards to other nodes. Returns once the removal has started;
+        /// DescribeCluster shows the progress. Fails if too few nodes would remain.
         pub async fn remove_node(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
@@ -11725,7 +11776,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "RemoveNode"));
             self.inner.unary(req, path, codec).await
         }
-        /// Takes a removal back: the node stays, with what it still has.
+        /// Cancels the removal of a node. The node keeps the shards that have not moved yet.
         pub async fn keep_node(
             &mut self,
             request: impl tonic::IntoRequest<super::KeepNodeRequest>,
@@ -11750,7 +11801,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "KeepNode"));
             self.inner.unary(req, path, codec).await
         }
-        /// Moves one shard to a set of nodes: new replicas catch up before old ones leave.
+        /// Moves a shard's replicas to the given nodes. New replicas catch up before old ones are removed.
         pub async fn move_shard(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveShardRequest>,
@@ -11775,7 +11826,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "MoveShard"));
             self.inner.unary(req, path, codec).await
         }
-        /// Asks a shard's leader to hand over to another of its replicas.
+        /// Requests that a shard's leader transfer its leadership to another replica.
         pub async fn transfer_leadership(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeadershipRequest>,
@@ -11800,7 +11851,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "TransferLeadership"));
             self.inner.unary(req, path, codec).await
         }
-        /// Spreads shards and leaderships evenly over the nodes. Returns the moves that it has begun.
+        /// Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
         pub async fn rebalance(
             &mut self,
             request: impl tonic::IntoRequest<super::RebalanceRequest>,
@@ -11825,8 +11876,9 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("kontiki.v1.Cluster", "Rebalance"));
             self.inner.unary(req, path, codec).await
         }
-        /// Raises the feature level: nodes then do what older releases don't know. When every node runs a
-        /// release that speaks the level; CONFLICT (code 207) names one that doesn't. It never falls.
+        /// Raises the feature level, enabling features that older releases do not support. Every node must
+        /// support the level; otherwise the call fails with CONFLICT (code 207) and names a node that does
+        /// not. The level cannot be lowered.
         pub async fn raise_feature_level(
             &mut self,
             request: impl tonic::IntoRequest<super::RaiseFeatureLevelRequest>,
@@ -11873,14 +11925,14 @@ pub mod cluster_server {
             tonic::Response<super::DescribeClusterResponse>,
             tonic::Status,
         >;
-        /// Makes a node a member that may be given shards. A node that starts with the cluster's
-        /// addresses in its configuration does this by itself.
+        /// Adds a node, which can then be assigned shards. A node configured with the addresses of cluster
+        /// members adds itself when it starts.
         async fn add_node(
             &self,
             request: tonic::Request<super::AddNodeRequest>,
         ) -> std::result::Result<tonic::Response<super::AddNodeResponse>, tonic::Status>;
-        /// Takes a node out: its shards are moved to other nodes first. Returns when the removal has
-        /// begun (DescribeCluster shows the progress), or refuses where too few nodes would be left.
+        /// Removes a node, after moving its shards to other nodes. Returns once the removal has started;
+        /// DescribeCluster shows the progress. Fails if too few nodes would remain.
         async fn remove_node(
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
@@ -11888,7 +11940,7 @@ pub mod cluster_server {
             tonic::Response<super::RemoveNodeResponse>,
             tonic::Status,
         >;
-        /// Takes a removal back: the node stays, with what it still has.
+        /// Cancels the removal of a node. The node keeps the shards that have not moved yet.
         async fn keep_node(
             &self,
             request: tonic::Request<super::KeepNodeRequest>,
@@ -11896,7 +11948,7 @@ pub mod cluster_server {
             tonic::Response<super::KeepNodeResponse>,
             tonic::Status,
         >;
-        /// Moves one shard to a set of nodes: new replicas catch up before old ones leave.
+        /// Moves a shard's replicas to the given nodes. New replicas catch up before old ones are removed.
         async fn move_shard(
             &self,
             request: tonic::Request<super::MoveShardRequest>,
@@ -11904,7 +11956,7 @@ pub mod cluster_server {
             tonic::Response<super::MoveShardResponse>,
             tonic::Status,
         >;
-        /// Asks a shard's leader to hand over to another of its replicas.
+        /// Requests that a shard's leader transfer its leadership to another replica.
         async fn transfer_leadership(
             &self,
             request: tonic::Request<super::TransferLeadershipRequest>,
@@ -11912,7 +11964,7 @@ pub mod cluster_server {
             tonic::Response<super::TransferLeadershipResponse>,
             tonic::Status,
         >;
-        /// Spreads shards and leaderships evenly over the nodes. Returns the moves that it has begun.
+        /// Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
         async fn rebalance(
             &self,
             request: tonic::Request<super::RebalanceRequest>,
@@ -11920,8 +11972,9 @@ pub mod cluster_server {
             tonic::Response<super::RebalanceResponse>,
             tonic::Status,
         >;
-        /// Raises the feature level: nodes then do what older releases don't know. When every node runs a
-        /// release that speaks the level; CONFLICT (code 207) names one that doesn't. It never falls.
+        /// Raises the feature level, enabling features that older releases do not support. Every node must
+        /// support the level; otherwise the call fails with CONFLICT (code 207) and names a node that does
+        /// not. The level cannot be lowered.
         async fn raise_feature_level(
             &self,
             request: tonic::Request<super::RaiseFeatureLevelRequest>,
@@ -11930,7 +11983,7 @@ pub mod cluster_server {
             tonic::Status,
         >;
     }
-    /// The cluster: nodes, shards, where they live and who leads.
+    /// Cluster administration: nodes, shards (Raft groups), replica placement and leadership.
     #[derive(Debug)]
     pub struct ClusterServer<T> {
         inner: Arc<T>,
