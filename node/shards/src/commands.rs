@@ -228,7 +228,8 @@ impl Node {
             let response = tokio::select! {
                 biased;
                 response = tokio::time::timeout_at(deadline, &mut proposal) => response.ok(),
-                _ = router.quorum_timeout(shard, quorum_deadline), if quorum_deadline < deadline => None,
+                _ = router.quorum_timeout(shard, quorum_deadline),
+                    if quorum_deadline < deadline => None,
             };
             let reply = response.unwrap_or_else(|| Err(proposal.timeout_error()))?;
             decode_outcome(&reply)?.map_err(Error::from)

@@ -308,14 +308,16 @@ where
             }
             tokio::select! {
                 biased;
-                response = self.session.responses.recv(), if has_in_flight => match self.decode_response(response) {
-                    Ok(response) => {
-                        self.in_flight.on_response(response);
-                        deadline = Instant::now() + factory.timeout;
+                response = self.session.responses.recv(), if has_in_flight => {
+                    match self.decode_response(response) {
+                        Ok(response) => {
+                            self.in_flight.on_response(response);
+                            deadline = Instant::now() + factory.timeout;
+                        }
+                        // Withheld responses are dropped with the session; openraft retries them.
+                        Err(error) => return Some(Err(error)),
                     }
-                    // Withheld responses are dropped with the session; openraft retries them.
-                    Err(error) => return Some(Err(error)),
-                },
+                }
                 request = self.input.next(), if polls_input => {
                     if let Some(request) = request
                         && let Err(error) = self.send(&request).await

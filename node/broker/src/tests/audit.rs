@@ -69,7 +69,11 @@ async fn change_data(session: &Session) {
         session.create_topic(topic);
         session.add_partitions("x", 2, false);
         session.alter_topic("x", BTreeMap::new(), Vec::new(), false);
-        session.delete_records(vec![records::DeleteTarget { topic: x(), partition: 0, before: None }]);
+        session.delete_records(vec![records::DeleteTarget {
+            topic: x(),
+            partition: 0,
+            before: None,
+        }]);
         session.delete_topic("x");
         session.create_subscription(subscription);
         session.delete_subscription("x");

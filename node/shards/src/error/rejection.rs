@@ -20,11 +20,9 @@ fn detail(rejection: &Rejection) -> String {
             "the cluster has {topics} topics and queues, and topics_max is {topics_max}: delete \
              some (a deleted one counts until it is purged) or raise the limit"
         )
-    } else if let Rejection::PartitionsLimit { requested: asked, partitions, partitions_max } =
-        rejection
-    {
+    } else if let Rejection::PartitionsLimit { requested, partitions, partitions_max } = rejection {
         format!(
-            "adding {asked} partitions to the existing {partitions} would exceed partitions_max \
+            "adding {requested} partitions to the existing {partitions} would exceed partitions_max \
              {partitions_max} (a queue counts as one): delete topics or queues, or raise the limit"
         )
     } else if let Rejection::SettingsChanged { current, expected, .. } = rejection {
@@ -44,24 +42,8 @@ fn detail(rejection: &Rejection) -> String {
 
 fn kind(rejection: &Rejection) -> Kind {
     match rejection {
-        Rejection::Exchange(refusal) => match refusal {
-            ExchangeRejection::Unknown { .. } => Kind::NotFound,
-            ExchangeRejection::Exists { .. } | ExchangeRejection::FilterMismatch { .. } => {
-                Kind::Exists
-            }
-            ExchangeRejection::Reserved { .. } => Kind::Denied,
-            ExchangeRejection::InUse { .. } => Kind::Conflict,
-            ExchangeRejection::Loop { .. } => Kind::Invalid,
-            ExchangeRejection::Limit { .. } => Kind::Throttled,
-        },
-        Rejection::Access(refusal) => match refusal {
-            AccessRejection::Unknown { .. } => Kind::NotFound,
-            AccessRejection::Exists { .. } => Kind::Exists,
-            AccessRejection::Limit { .. } => Kind::Throttled,
-            AccessRejection::InUse { .. } | AccessRejection::FeatureLevelTooLow { .. } => {
-                Kind::Conflict
-            }
-        },
+        Rejection::Exchange(rejection) => exchange_kind(rejection),
+        Rejection::Access(rejection) => access_kind(rejection),
         Rejection::InvalidArgument { .. }
         | Rejection::InvalidSetting { .. }
         | Rejection::UnsupportedSetting { .. }
@@ -114,5 +96,27 @@ fn kind(rejection: &Rejection) -> Kind {
         Rejection::UnsupportedCommand { .. }
         | Rejection::WrongShard { .. }
         | Rejection::PartitionExists { .. } => Kind::Internal,
+    }
+}
+
+fn exchange_kind(rejection: &ExchangeRejection) -> Kind {
+    match rejection {
+        ExchangeRejection::Unknown { .. } => Kind::NotFound,
+        ExchangeRejection::Exists { .. } | ExchangeRejection::FilterMismatch { .. } => Kind::Exists,
+        ExchangeRejection::Reserved { .. } => Kind::Denied,
+        ExchangeRejection::InUse { .. } => Kind::Conflict,
+        ExchangeRejection::Loop { .. } => Kind::Invalid,
+        ExchangeRejection::Limit { .. } => Kind::Throttled,
+    }
+}
+
+fn access_kind(rejection: &AccessRejection) -> Kind {
+    match rejection {
+        AccessRejection::Unknown { .. } => Kind::NotFound,
+        AccessRejection::Exists { .. } => Kind::Exists,
+        AccessRejection::Limit { .. } => Kind::Throttled,
+        AccessRejection::InUse { .. } | AccessRejection::FeatureLevelTooLow { .. } => {
+            Kind::Conflict
+        }
     }
 }

@@ -79,11 +79,8 @@ impl Router {
             }
             let FailedAttempt { tried, error } = failed;
             if Instant::now() >= options.deadline {
-                return Err(if error.kind == Kind::NotLeader {
-                    self.no_leader(shard)
-                } else {
-                    error
-                });
+                let is_leaderless = error.kind == Kind::NotLeader;
+                return Err(if is_leaderless { self.no_leader(shard) } else { error });
             }
             if let Some(node) = tried {
                 self.record_rejection(shard, node, &error);

@@ -136,7 +136,9 @@ impl Channel {
                 () = sleep_until(self.next_tick), if has_messages => self.tick()?,
                 stored = self.publishing.complete_batch() => stored.map_err(Fault::of(PUBLISH))?,
                 () = self.unacked.settler.complete_next() => {}
-                event = self.consumers.next_event() => self.consumers.handle_event(event, &mut self.unacked)?,
+                event = self.consumers.next_event() => {
+                    self.consumers.handle_event(event, &mut self.unacked)?;
+                }
                 batch = self.commands.recv(), if self.pending.is_empty() => match batch {
                     Some(batch) => self.pending = batch.into(),
                     None => return Ok(false),

@@ -173,7 +173,11 @@ impl VirtualHost {
             self.authorize("create_exchange", Right::Read, ResourceKind::Exchange, name)?;
             self.authorize("create_exchange", Right::Write, ResourceKind::Exchange, alternate)?;
         }
-        let label = json!({ "type": request.kind, "durable": request.durable, "arguments": request.arguments });
+        let label = json!({
+            "type": request.kind,
+            "durable": request.durable,
+            "arguments": request.arguments,
+        });
         let create = CreateExchange {
             name: self.native(name),
             kind,

@@ -112,7 +112,9 @@ async fn serve_member(
                 let (permit, event) = next_event?;
                 let mut messages = match event {
                     MembershipEvent::Unchanged => vec![v1::JoinGroupResponse::default()],
-                    MembershipEvent::Assigned(assignment) => wire::assignment_responses(assignment, bytes_max),
+                    MembershipEvent::Assigned(assignment) => {
+                        wire::assignment_responses(assignment, bytes_max)
+                    }
                 }.into_iter();
                 if let Some(first) = messages.next() {
                     permit.send(Ok(first));

@@ -84,7 +84,9 @@ async fn run(
     let result = tokio::select! {
         biased;
         error = service.session.permissions_changed() => Err(error),
-        result = serve_subscription(&mut subscribed, first, requests, responses, bytes_max) => result,
+        result = serve_subscription(&mut subscribed, first, requests, responses, bytes_max) => {
+            result
+        }
     };
     // A client that half-closed the stream waits until its acknowledgements are committed.
     let closed = subscribed.close().await;

@@ -378,8 +378,8 @@ proptest! {
                     send_heartbeat(&mut group, &mut clients[at]);
                 }
                 Step::LostResponse(at) => {
-                    let request = CoordinatorRequest::Heartbeat(heartbeat_request(&group, &clients[at], "orders"));
-                    let _ = group.call(request);
+                    let heartbeat = heartbeat_request(&group, &clients[at], "orders");
+                    let _ = group.call(CoordinatorRequest::Heartbeat(heartbeat));
                 }
                 Step::Leave(at) => {
                     let leaves = heartbeat_request(&group, &clients[at], "orders");

@@ -33,9 +33,8 @@ impl Log {
         readable: NameFilter,
     ) -> Result<SubscriptionStream, Error> {
         let deadline = self.node.default_deadline();
-        self.node
-            .catalog
-            .read(|catalog| catalog.cluster().map(drop).ok_or_else(Error::not_ready))?;
+        let is_ready = self.node.catalog.read(|catalog| catalog.cluster().is_some());
+        is_ready.then_some(()).ok_or_else(Error::not_ready)?;
         // After the barrier, any topic that appears is really new, so all its records are
         // delivered.
         let catalog = self.node.catalog.watch_streams();
@@ -67,10 +66,10 @@ impl Log {
         let joined = self.node.catalog.read(|catalog| cursors.refresh(catalog)).joined;
         check_partition_limit(cursors.all.len(), options.subscribe.partitions_max)?;
         let (durable, starts) = match row {
-            None => (
-                None,
-                ephemeral_start_offsets(self, &subscribe, &cursors, &joined, deadline).await?,
-            ),
+            None => {
+                let starts = ephemeral_start_offsets(self, &subscribe, &cursors, &joined, deadline);
+                (None, starts.await?)
+            }
             Some(row) => {
                 let named = (row.id, row.name.as_str());
                 let attachment =
@@ -95,10 +94,8 @@ impl Log {
         for (id, offset) in starts {
             cursors.set_start(id, offset);
         }
-        Ok(SubscriptionStream::new(
-            self,
-            StreamSetup { filter, session, durable, cursors, joined, catalog },
-        ))
+        let setup = StreamSetup { filter, session, durable, cursors, joined, catalog };
+        Ok(SubscriptionStream::new(self, setup))
     }
 }
 

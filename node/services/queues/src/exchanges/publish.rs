@@ -173,10 +173,8 @@ impl Queues {
             }
         }
         drop(sent);
-        let ends = messages.iter().zip(results);
-        Ok(ends
-            .map(|(message, result)| queues.finish_publish(&exchange, message, result))
-            .collect())
+        let finish = |(message, result)| queues.finish_publish(&exchange, message, result);
+        Ok(messages.iter().zip(results).map(finish).collect())
     }
 }
 

@@ -141,8 +141,8 @@ pub(super) fn delete_role(
         return Err(not_found("role", name));
     }
     let user = access.users.values().find(|user| user.roles.iter().any(|role| role == name));
-    let names_role = |rule: &&std::sync::Arc<RuleRow>| matches!(&rule.rule.subject, RuleSubject::Role(role) if role == name);
-    let used_by = match (user, access.rules().find(names_role)) {
+    let subject = RuleSubject::Role(name.to_owned());
+    let used_by = match (user, access.rules().find(|row| row.rule.subject == subject)) {
         (Some(user), _) => Some(format!("user {}: remove the role from the user first", user.name)),
         (None, Some(rule)) => Some(format!("rule {}: delete the rule first", rule.number)),
         (None, None) => None,

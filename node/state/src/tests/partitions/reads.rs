@@ -90,9 +90,8 @@ fn offsets_removed_by_concurrent_retention_are_below_the_start() {
     for from in 0..4 {
         assert_eq!(fetch(&shard, &stale, from).unwrap(), BatchReadPlan::BelowStart, "from {from}");
     }
-    assert!(
-        matches!(fetch(&shard, &stale, 5).unwrap(), BatchReadPlan::Batches(found) if found.len() == 1)
-    );
+    let plan = fetch(&shard, &stale, 5).unwrap();
+    assert!(matches!(plan, BatchReadPlan::Batches(found) if found.len() == 1));
 }
 
 #[test]
