@@ -186,10 +186,7 @@ impl Session {
     ) -> Result<(Vec<Lag>, bool), Error> {
         let call = self.caller.start(Verb::FetchOffsets, group)?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
-        let result = self.services.groups.lag(group, after).await.map(|(mut lags, more)| {
-            lags.retain(|lag| visible.allows(&lag.position.topic));
-            (lags, more)
-        });
+        let result = self.services.groups.lag(group, after, &visible).await;
         call.finish(result)
     }
 

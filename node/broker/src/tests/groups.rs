@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kontiki_access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
+use kontiki_shards::options::bounds;
 use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::CrashRetention;
 
@@ -109,6 +110,23 @@ async fn a_group_that_never_committed_lags_by_all_records() {
     let leave = Heartbeat { member: ann.member, epoch: Heartbeat::LEAVE_EPOCH, ..join_request() };
     heartbeat(&node, leave).await.expect("a member may leave");
     eventually("unknown lag has no gauge", || node.try_metric(gauge).is_none()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn hidden_topics_do_not_fill_a_page_of_lag() {
+    let node = node().await;
+    let page = u32::try_from(bounds::PARTITIONS_MAX).expect("a page is small");
+    node.create("hidden", page, Overrides::default()).await;
+    node.create("orders", 1, Overrides::default()).await;
+    let topics = vec!["hidden".to_owned(), "orders".to_owned()];
+    let subscription = Some(Subscription { topics, pattern: None });
+    heartbeat(&node, Heartbeat { subscription, ..join_request() }).await.expect("a member joins");
+
+    let rules = ["allow describe group billing", "allow describe topic orders"];
+    let ann = super::routes::ann(&node, &rules).await;
+    let (lag, more) = ann.group_lag("billing", None).await.expect("ann may describe the group");
+    let topics: Vec<&str> = lag.iter().map(|lag| lag.position.topic.as_str()).collect();
+    assert_eq!((topics, more), (vec!["orders"], false));
 }
 
 #[tokio::test(start_paused = true)]

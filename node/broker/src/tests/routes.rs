@@ -41,7 +41,7 @@ pub(super) fn rule(text: &str) -> Rule {
 }
 
 /// Adds rules, and returns a session of the user `ann`.
-async fn ann(node: &TestNode, rules: &[&str]) -> Session {
+pub(super) async fn ann(node: &TestNode, rules: &[&str]) -> Session {
     for text in rules {
         node.session.add_rule(rule(text)).await.expect(text);
     }

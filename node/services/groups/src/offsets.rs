@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kontiki_coordinator::{Committer, TopicPartition};
 use kontiki_log::offsets::{OffsetSpec, Query};
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, Routing};
+use kontiki_shards::{Code, Error, Kind, NameFilter, Routing};
 use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
 use kontiki_storage::id::TopicId;
 
@@ -214,7 +214,7 @@ impl Groups {
     }
 
     /// Returns a page of a group's lag in the partitions after `after`, and whether more follow.
-    /// Covers the partitions with a committed offset and those that members subscribe to.
+    /// Covers the `visible` topics' partitions that have a committed offset or a subscribed member.
     ///
     /// # Errors
     /// The group's coordinator is unavailable.
@@ -222,6 +222,7 @@ impl Groups {
         &self,
         group: &str,
         after: Option<(String, u32)>,
+        visible: &NameFilter,
     ) -> Result<(Vec<Lag>, bool), Error> {
         let mut positions = self.committed(group, None, Routing::Forward).await?;
         match self.describe(group, Routing::Forward).await {
@@ -229,6 +230,8 @@ impl Groups {
             Err(error) if error.code == Code::UNKNOWN_GROUP => {}
             Err(error) => return Err(error),
         }
+        // Filter before paging: an empty page would give the client no partition to continue after.
+        positions.retain(|one| visible.allows(&one.topic));
         positions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         if let Some((topic, partition)) = after {
             let after = (topic.as_str(), partition);
