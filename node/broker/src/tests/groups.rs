@@ -113,6 +113,32 @@ async fn a_group_that_never_committed_lags_by_all_records() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn lag_metrics_omit_uncommitted_partitions_once_a_group_has_committed() {
+    let node = node().await;
+    node.create("orders", 2, Overrides::default()).await;
+    node.produce("orders", 0, vec![record(b"a"), record(b"b")]).await.expect("the topic exists");
+    node.produce("orders", 1, vec![record(b"c"), record(b"d")]).await.expect("the topic exists");
+    let ann = heartbeat(&node, join_request()).await.expect("the group accepts members");
+    let commit = node.session.commit_offsets("billing", committer(&ann), vec![offset(1, 1)], LOCAL);
+    commit.await.expect("ann is a member");
+    let gauge = "broker_group_behind_records{group=\"billing\"}";
+    eventually("only partition 1 counts", || node.try_metric(gauge) == Some(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn hidden_groups_do_not_fill_a_page() {
+    let node = node().await;
+    node.create("orders", 1, Overrides::default()).await;
+    for group in ["a", "b", "c", "visible"] {
+        node.session.reset_offsets(group, vec![offset(0, 0)]).await.expect("the group is empty");
+    }
+    let ann = super::routes::ann(&node, &["allow describe group visible"]).await;
+    let page = ann.list_groups("", 2).await.expect("anyone may list");
+    let names: Vec<&str> = page.groups.iter().map(|(name, _)| name.as_str()).collect();
+    assert_eq!((names, page.more), (vec!["visible"], false));
+}
+
+#[tokio::test(start_paused = true)]
 async fn hidden_topics_do_not_fill_a_page_of_lag() {
     let node = node().await;
     let page = u32::try_from(bounds::PARTITIONS_MAX).expect("a page is small");

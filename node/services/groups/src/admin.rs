@@ -34,6 +34,21 @@ impl Groups {
         visible: &NameFilter,
     ) -> Result<GroupPage, Error> {
         let limit = bounds::LIST_REMOTE.size(limit)?;
+        let mut after = after.to_owned();
+        loop {
+            let mut page = self.list_page(&after, limit).await?;
+            let last = page.groups.last().map(|(name, _)| name.clone());
+            page.groups.retain(|(name, _)| visible.allows(name));
+            match last {
+                // A client cannot continue after an empty page.
+                Some(last) if page.more && page.groups.is_empty() => after = last,
+                Some(_) | None => return Ok(page),
+            }
+        }
+    }
+
+    /// Returns a page of all groups, visible or not.
+    async fn list_page(&self, after: &str, limit: u32) -> Result<GroupPage, Error> {
         let count = self.node.catalog.read(|catalog| catalog.cluster().map(|one| one.shard_count));
         let shards = 1..=count.ok_or_else(Error::not_ready)?;
         let requests = shards.map(|shard| async move {
@@ -75,7 +90,6 @@ impl Groups {
         }
         listed.more |= listed.groups.len() > limit as usize;
         listed.groups.truncate(limit as usize);
-        listed.groups.retain(|(name, _)| visible.allows(name));
         Ok(listed)
     }
 

@@ -136,9 +136,13 @@ async fn collect_shard(
         let had_members = head.epoch > 0;
         let lag = GroupLag { has_members, had_members, used_ms, ..GroupLag::default() };
         let mut named = groups.with_topic_names(committed);
-        match Coordinator::load(Limits::default(), head.epoch, &members, 0) {
-            Ok(stored) => groups.add_uncommitted(&stored.describe(), &mut named),
-            Err(error) => tracing::debug!(group = name, %error, "failed to decode group members"),
+        // Only for a group without commits: one that starts at the end commits nothing in an idle
+        // partition, whose old records would then raise the alert forever.
+        if named.is_empty() {
+            match Coordinator::load(Limits::default(), head.epoch, &members, 0) {
+                Ok(stored) => groups.add_uncommitted(&stored.describe(), &mut named),
+                Err(error) => tracing::debug!(group = name, %error, "failed to decode members"),
+            }
         }
         // Without any partition, the lag is unknown and not zero.
         if named.is_empty() {
