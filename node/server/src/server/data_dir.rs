@@ -4,6 +4,13 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
+/// Name of the lock file.
+pub const LOCK_FILE: &str = "kontiki.lock";
+/// Name of the key-value store's directory.
+pub const ROWS_DIR: &str = "rows";
+/// Name of the payload segments' directory.
+pub const SEGMENTS_DIR: &str = "segments";
+
 /// A data directory that this process has locked. Dropping the value releases the lock.
 #[derive(Debug)]
 pub struct DataDir {
@@ -45,7 +52,7 @@ impl DataDir {
     pub fn lock(path: &Path) -> Result<Self, DataDirError> {
         let failed = |source| DataDirError::Io { path: path.to_owned(), source };
         fs::create_dir_all(path).map_err(failed)?;
-        let lock = path.join("kontiki.lock");
+        let lock = path.join(LOCK_FILE);
         let failed = |source| DataDirError::Io { path: lock.clone(), source };
         let mut file = OpenOptions::new()
             .create(true)
@@ -81,13 +88,13 @@ impl DataDir {
     /// Returns the directory of the key-value store.
     #[must_use]
     pub fn rows(&self) -> PathBuf {
-        self.path.join("rows")
+        self.path.join(ROWS_DIR)
     }
 
     /// Returns the directory of the payload segments.
     #[must_use]
     pub fn segments(&self) -> PathBuf {
-        self.path.join("segments")
+        self.path.join(SEGMENTS_DIR)
     }
 }
 

@@ -10,7 +10,7 @@ use rustix::fs::{Access, AtFlags, CWD};
 use rustix::io::Errno;
 use tonic::transport::Endpoint;
 
-use super::data_dir::DataDirError;
+use super::data_dir::{DataDirError, LOCK_FILE, ROWS_DIR, SEGMENTS_DIR};
 use crate::config::{Config, GATEWAYS};
 use crate::exit::{Exit, Failure};
 use crate::net::TransportSecurity;
@@ -21,24 +21,29 @@ use crate::net::TransportSecurity;
 /// # Errors
 /// Returns the first failed check, with the exit status that a starting node would have.
 pub fn check(config: &Config, skip_files: bool) -> Result<(), Failure> {
-    if skip_files { check_addresses(config) } else { run(config).map(drop) }
+    if skip_files {
+        return check_addresses(config);
+    }
+    check_data_dir(&config.node.data_dir)?;
+    run(config)?;
+    config.access.check_files().map_err(usage)
 }
 
-/// Runs all checks, and returns the loaded certificates and peer secret.
+/// Runs the checks of a starting node, and returns the loaded certificates and peer secret. The
+/// administrator and JWKS files are left to the broker: a pipe can be read only once.
 pub(super) fn run(config: &Config) -> Result<TransportSecurity, Failure> {
     check_addresses(config)?;
-    let data_dir = &config.node.data_dir;
-    check_data_dir(data_dir)
-        .map_err(|source| DataDirError::Io { path: data_dir.clone(), source })?;
-    let usage = |reason: String| Failure::new(Exit::Usage, anyhow!(reason));
     let security = TransportSecurity::load(config).map_err(usage)?;
-    config.access.check_files().map_err(usage)?;
     if let Some(path) = &config.access.audit_file {
-        check_audit_file(path, data_dir).map_err(|error| {
+        check_audit_file(path, &config.node.data_dir).map_err(|error| {
             usage(format!("access.audit_file = {} is not writable: {error}", path.display()))
         })?;
     }
     Ok(security)
+}
+
+fn usage(reason: String) -> Failure {
+    Failure::new(Exit::Usage, anyhow!(reason))
 }
 
 fn check_addresses(config: &Config) -> Result<(), Failure> {
@@ -81,14 +86,30 @@ fn overlap(one: &str, other: &str) -> bool {
     a.port() != 0 && a.port() == b.port() && (a.ip() == b.ip() || is_wildcard)
 }
 
+/// Checks the entries that a node writes. They may have another owner than the data directory, as
+/// after a start as root.
+fn check_data_dir(dir: &Path) -> Result<(), DataDirError> {
+    let check = |path: &Path, result: io::Result<()>| {
+        result.map_err(|source| DataDirError::Io { path: path.to_owned(), source })
+    };
+    let lock = dir.join(LOCK_FILE);
+    match lock.metadata() {
+        Ok(found) if found.is_dir() => check(&lock, Err(Errno::ISDIR.into()))?,
+        Ok(_) => check(&lock, check_writable(&lock))?,
+        Err(_) => check(dir, check_dir(dir))?,
+    }
+    [dir.join(ROWS_DIR), dir.join(SEGMENTS_DIR)].iter().try_for_each(|it| check(it, check_dir(it)))
+}
+
 /// Checks that the directory is writable or can be created.
-fn check_data_dir(path: &Path) -> io::Result<()> {
+fn check_dir(path: &Path) -> io::Result<()> {
     // Prefix with `.`, so that the last ancestor of a relative path is the working directory.
     for dir in Path::new(".").join(path).ancestors() {
         match dir.metadata() {
             Ok(found) if found.is_dir() => return check_writable(dir),
             Ok(_) => return Err(Errno::NOTDIR.into()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            // A directory cannot be created through a dangling link.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !dir.is_symlink() => {}
             Err(error) => return Err(error),
         }
     }
@@ -125,6 +146,8 @@ fn check_writable(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+    use std::os::fd::AsRawFd as _;
     use std::path::PathBuf;
 
     use super::*;
@@ -186,6 +209,39 @@ mod tests {
             config.node.data_dir = data_dir;
             assert_eq!(check(&config, false).unwrap_err().status, Exit::Data.code());
         }
+    }
+
+    #[test]
+    fn unusable_entries_and_dangling_links_are_rejected() {
+        let obstacles: [fn(&Path) -> io::Result<()>; 4] = [
+            |dir| std::fs::create_dir(dir.join(LOCK_FILE)),
+            |dir| std::fs::write(dir.join(ROWS_DIR), ""),
+            |dir| std::os::unix::fs::symlink("unmounted", dir.join(SEGMENTS_DIR)),
+            |dir| {
+                std::fs::remove_dir(dir)?;
+                std::os::unix::fs::symlink("unmounted", dir)
+            },
+        ];
+        for obstruct in obstacles {
+            let scratch = tempfile::tempdir().unwrap();
+            let config = config(scratch.path());
+            std::fs::create_dir_all(&config.node.data_dir).unwrap();
+            check(&config, false).unwrap();
+            obstruct(&config.node.data_dir).unwrap();
+            assert_eq!(check(&config, false).unwrap_err().status, Exit::Data.code());
+        }
+    }
+
+    #[test]
+    fn a_starting_node_leaves_a_piped_administrator_file_to_the_broker() {
+        let (reader, mut writer) = io::pipe().unwrap();
+        writer.write_all(b"root:correct horse\n").unwrap();
+        drop(writer);
+        let scratch = tempfile::tempdir().unwrap();
+        let mut config = config(scratch.path());
+        config.access.administrator_file = Some(format!("/dev/fd/{}", reader.as_raw_fd()).into());
+        run(&config).unwrap();
+        config.access.check_files().unwrap();
     }
 
     #[test]
