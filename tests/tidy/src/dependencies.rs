@@ -94,7 +94,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-storage",
         ],
     ),
-    ("kontiki-access", &["kontiki-state", "kontiki-shards"]),
+    ("kontiki-access", &["kontiki-state", "kontiki-shards", "kontiki-text"]),
     (
         "kontiki-backup",
         &["kontiki-state", "kontiki-proto", "kontiki-raft", "kontiki-shards", "kontiki-storage"],

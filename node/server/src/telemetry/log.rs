@@ -56,8 +56,7 @@ impl Telemetry {
         let lines = if pretty {
             text::layer(std::io::stderr, std::io::stderr().is_terminal()).boxed()
         } else {
-            let format = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
-            format.json().flatten_event(true).boxed()
+            text::json_layer(std::io::stderr).boxed()
         };
         let traces = traces::provider(options, node)?;
         tracing_subscriber::registry()

@@ -1,10 +1,10 @@
-//! The text format of the log. Fields and messages contain names chosen by clients, so control
-//! characters are escaped: they could forge log lines or control the operator's terminal.
+//! The text and JSON formats of the log. Fields and messages contain names chosen by clients, so
+//! control characters are escaped: they could forge log lines or control the operator's terminal.
 
-use std::fmt;
+use std::{fmt, io};
 
 use tracing_subscriber::field::RecordFields;
-use tracing_subscriber::fmt::format::{DefaultFields, Format, Writer};
+use tracing_subscriber::fmt::format::{DefaultFields, Format, Json, JsonFields, Writer};
 use tracing_subscriber::fmt::{FormatFields, Layer, MakeWriter};
 
 /// Returns a layer that writes one line for each event.
@@ -13,6 +13,29 @@ where
     W: for<'writer> MakeWriter<'writer> + 'static,
 {
     tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(ansi).fmt_fields(EscapedFields)
+}
+
+/// Returns a layer that writes one JSON object for each event.
+pub(super) fn json_layer<S, W: io::Write + 'static>(
+    writer: impl Fn() -> W + 'static,
+) -> Layer<S, JsonFields, Format<Json>, impl Fn() -> EscapedJson<W>> {
+    let layer = tracing_subscriber::fmt::layer().with_writer(move || EscapedJson(writer()));
+    layer.json().flatten_event(true)
+}
+
+/// A writer that escapes the control characters that JSON permits in strings. Each write must be
+/// complete UTF-8, as a log line is.
+pub(super) struct EscapedJson<W>(W);
+
+impl<W: io::Write> io::Write for EscapedJson<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.0.write_all(kontiki_text::escape_json(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 /// The default field format, escaped. The default alone writes `%value` fields unchanged.
@@ -51,5 +74,17 @@ mod tests {
         let text = std::fs::read_to_string(log.path()).unwrap();
         assert_eq!(text.matches(r"a\x1b[31m\r\nb").count(), 3, "{text:?}");
         assert!(!text.trim_end().contains(char::is_control), "{text:?}");
+    }
+
+    #[test]
+    fn control_characters_are_escaped_in_json() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let file = Arc::new(log.reopen().unwrap());
+        let subscriber = tracing_subscriber::registry().with(json_layer(move || Arc::clone(&file)));
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::info!(group = "a\x1b\u{9b}\u{202e}b", "deleted");
+        });
+        let text = std::fs::read_to_string(log.path()).unwrap();
+        assert!(text.contains(r#""group":"a\u001b\u009b\u202eb""#), "{text:?}");
     }
 }

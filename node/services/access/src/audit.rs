@@ -102,7 +102,8 @@ impl AuditLog {
                 "kind": kind, "name": name, "allowed": allowed, "outcome": outcome,
                 "detail": detail,
             });
-            if file.try_send(format!("{line}\n")).is_ok() {
+            if file.try_send(format!("{}\n", kontiki_text::escape_json(&line.to_string()))).is_ok()
+            {
                 return;
             }
         }
@@ -161,7 +162,7 @@ mod tests {
             resource,
             allowed,
             outcome: "ok",
-            detail: "a\nb",
+            detail: "a\n\u{9b}b",
         }
     }
 
@@ -181,9 +182,10 @@ mod tests {
         let expected = serde_json::json!({
             "time_ms": 7, "who": "ann", "from": "127.0.0.1", "protocol": "grpc",
             "verb": "delete_topic", "kind": "topic", "name": "a \"b\"", "allowed": true,
-            "outcome": "ok", "detail": "a\nb",
+            "outcome": "ok", "detail": "a\n\u{9b}b",
         });
         assert_eq!(line, expected);
+        assert!(!text.trim_end().contains(char::is_control), "{text:?}");
     }
 
     #[tokio::test(start_paused = true)]
