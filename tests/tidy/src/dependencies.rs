@@ -117,7 +117,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-topics",
         ],
     ),
-    ("kontiki-gateway", &["kontiki-broker"]),
+    ("kontiki-gateway", &["kontiki-broker", "kontiki-text"]),
     (
         "kontiki-grpc",
         &[

@@ -187,7 +187,8 @@ fn read_files(options: &TlsOptions) -> Result<Option<Vec<Vec<u8>>>, String> {
         return Ok(None);
     };
     let read = |name: &str, path: &PathBuf| {
-        std::fs::read(path).map_err(|error| setting_error(name, path, &error.to_string()))
+        let file = std::fs::read(path).map(kontiki_text::to_utf8);
+        file.map_err(|error| setting_error(name, path, &error.to_string()))
     };
     let mut files = vec![read("certificate_file", certificate)?, read("key_file", key)?];
     if let Some(authority) = &options.authority_file {

@@ -45,6 +45,22 @@ fn load(options: &TlsOptions) -> Arc<Tls> {
     Tls::load(options).expect("the files are valid").expect("a certificate is configured")
 }
 
+#[test]
+fn files_may_have_a_byte_order_mark_or_be_utf16() {
+    let encodings: [fn(String) -> Vec<u8>; 2] =
+        [String::into_bytes, |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect()];
+    for encode in encodings {
+        let authority = Authority::new();
+        let options = authority.issue("one", &["one.example"], 2100);
+        let files = [&options.certificate_file, &options.key_file, &options.authority_file];
+        for path in files.into_iter().flatten() {
+            let text = std::fs::read_to_string(path).unwrap();
+            std::fs::write(path, encode(format!("\u{feff}{text}"))).unwrap();
+        }
+        load(&options);
+    }
+}
+
 type StreamPair = (client::TlsStream<DuplexStream>, server::TlsStream<DuplexStream>);
 
 async fn handshake(

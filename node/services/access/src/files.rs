@@ -41,7 +41,7 @@ impl SecretFiles {
         let files = [&options.administrator_file, &options.jwks_file];
         for path in files.into_iter().flatten() {
             let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
-            now.insert(path.clone(), bytes);
+            now.insert(path.clone(), kontiki_text::to_utf8(bytes));
         }
         if now == self.contents {
             return Ok(None);
@@ -149,5 +149,9 @@ mod tests {
         assert!(!error.contains("root:"), "the error does not quote the line: {error}");
         std::fs::write(&path, "root:battery staple").unwrap();
         assert!(files.read(&options).expect("the file is valid").is_some());
+        let utf16 = "\u{feff}ann:correct horse\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+        std::fs::write(&path, utf16.collect::<Vec<u8>>()).unwrap();
+        let secrets = files.read(&options).expect("UTF-16 is decoded").expect("the file changed");
+        assert_eq!(secrets.verify_administrator("ann", "correct horse"), Some(true));
     }
 }
