@@ -81,9 +81,16 @@ fn overlap(one: &str, other: &str) -> bool {
     let (Ok(a), Ok(b)) = (one.parse::<SocketAddr>(), other.parse::<SocketAddr>()) else {
         return one == other && !one.ends_with(":0");
     };
-    let is_wildcard =
-        a.is_ipv4() == b.is_ipv4() && (a.ip().is_unspecified() || b.ip().is_unspecified());
-    a.port() != 0 && a.port() == b.port() && (a.ip() == b.ip() || is_wildcard)
+    let covers = |wide: SocketAddr, other: SocketAddr| {
+        wide.ip().is_unspecified()
+            && (wide.is_ipv4() == other.is_ipv4() || wide.is_ipv6() && is_dual_stack())
+    };
+    a.port() != 0 && a.port() == b.port() && (a.ip() == b.ip() || covers(a, b) || covers(b, a))
+}
+
+/// Whether a listener on `[::]` also binds the IPv4 port, which is the Linux default.
+fn is_dual_stack() -> bool {
+    std::fs::read_to_string("/proc/sys/net/ipv6/bindv6only").is_ok_and(|only| only.trim() == "0")
 }
 
 /// Checks the entries that a node writes. They may have another owner than the data directory, as
@@ -252,6 +259,8 @@ mod tests {
         config.node.amqp_listen = Some("127.0.0.2:9640".to_owned());
         check(&config, true).unwrap();
         assert!(!overlap("127.0.0.1:0", "127.0.0.1:0") && overlap("localhost:1", "localhost:1"));
+        assert_eq!(overlap("0.0.0.0:1", "[::]:1"), is_dual_stack());
+        assert!(!overlap("0.0.0.0:1", "[::1]:1"));
         config.telemetry.otlp_endpoint = Some("http://a b".to_owned());
         assert_eq!(check(&config, true).unwrap_err().status, Exit::Usage.code());
     }
