@@ -23,6 +23,10 @@ impl FromStr for Start {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        // Kafka's tools use these numbers for the end and the start of a partition.
+        if let Some(count @ ("1" | "2")) = text.strip_prefix('-') {
+            return Err(format!("{text} is ambiguous: use last:{count}, latest or earliest"));
+        }
         let count = text.strip_prefix("last:").or_else(|| text.strip_prefix('-'));
         if let Some(count) = count.and_then(|count| count.parse().ok()) {
             return Ok(Self::Last(count));
@@ -95,6 +99,7 @@ mod tests {
         ] {
             assert_eq!(text.parse(), Ok(start), "{text}");
         }
+        assert!("-1".parse::<Start>().is_err() && "-2".parse::<Start>().is_err());
         assert!(matches!("-5m".parse(), Ok(Start::At(Position::Timestamp(_)))));
         for text in
             ["", "first", "-", "@", "@x", "last:", "last:-1", "5M", "2026-02-30", "01-02-26"]
