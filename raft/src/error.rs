@@ -23,7 +23,7 @@ pub enum ProposeError {
         limit: usize,
     },
     /// The disk is nearly full. The command was not proposed.
-    #[error("disk of node {node} is nearly full: {free} bytes are free, {limit} must stay free")]
+    #[error("only {free} bytes are free on the disk of node {node}; {limit} must stay free")]
     DiskFull {
         /// The node whose disk is nearly full.
         node: NodeId,

@@ -58,7 +58,7 @@ done(admin.create_topics([NewTopic("parcels", 3, config={"retention.ms": "864000
 refused(KafkaError.TOPIC_ALREADY_EXISTS, admin.create_topics([NewTopic("parcels", 3)]))
 compacted = NewTopic("others", config={"cleanup.policy": "compact"})
 why = refused(KafkaError.INVALID_CONFIG, admin.create_topics([compacted]))
-assert "cleanup.policy=compact is not offered" in why, why
+assert "cleanup.policy=compact is not supported" in why, why
 assert settings("topic", "parcels")["retention.ms"] == "86400000"
 done(alter("retention.ms", "3600000"))
 assert settings("topic", "parcels")["retention.ms"] == "3600000"
@@ -114,7 +114,7 @@ try:
     raise AssertionError("there are transactions")
 except KafkaException as error:
     why = error.args[0]
-    assert why.fatal() and "there are no transactions here" in why.str(), why
+    assert why.fatal() and "transactions are not supported" in why.str(), why
 
 done(admin.delete_topics(["parcels"]))
 assert "parcels" not in admin.list_topics(timeout=30).topics

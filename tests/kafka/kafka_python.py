@@ -38,13 +38,13 @@ assert {"orders", "letters"} <= set(admin.list_topics())
 refused(errors.TopicAlreadyExistsError, admin.create_topics, ["orders"])
 wrong = {"other": {"configs": {"cleanup.policy": "compact"}}}
 why = refused(errors.BrokerResponseError, admin.create_topics, wrong)
-assert "cleanup.policy=compact is not offered" in why, why
+assert "cleanup.policy=compact is not supported" in why, why
 assert settings("orders")["retention.ms"] == "86400000"
 assert settings("letters")["min.insync.replicas"] == "2"
 for name, value, outcome in [
     ("retention.ms", "3600000", "OK"),
     ("segment.bytes", "104857600", "OK"),
-    ("unclean.leader.election.enable", "true", "never leads"),
+    ("unclean.leader.election.enable", "true", "never elected leader"),
 ]:
     changed = ConfigResource("TOPIC", "orders", {name: value})
     told = admin.alter_configs([changed])["topic"]["orders"]

@@ -325,7 +325,7 @@ impl LinkReader {
         }
         let node = node.node;
         Err(format!(
-            "disk of node {node} is nearly full: {free} bytes are free, {limit} must stay free"
+            "only {free} bytes are free on the disk of node {node}; {limit} must stay free"
         ))
     }
 

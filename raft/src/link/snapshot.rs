@@ -111,7 +111,7 @@ pub(crate) async fn send(
         .max_encoding_message_size(link.message_bytes_max)
         .max_decoding_message_size(link.message_bytes_max);
     tracing::info!(shard = %factory.shard, to = %target, at = ?snapshot.meta.last_log_id,
-        "sending snapshot");
+        "sending a snapshot");
     let progress = transfer.clone();
     let parts = parts.map(move |part| {
         progress.advance();

@@ -186,6 +186,6 @@ async fn without_a_quorum_every_call_fails_with_no_quorum() {
     ] {
         let error = result.expect_err(call);
         assert_eq!((error.kind, error.code), (Kind::Unavailable, Code::NO_QUORUM), "{call}");
-        assert!(error.detail.contains("1 of its 3 nodes can be reached"), "{call}: {error}");
+        assert!(error.detail.contains("1 of its 3 nodes reachable"), "{call}: {error}");
     }
 }

@@ -85,7 +85,7 @@ async fn a_request_without_a_reply_times_out_and_is_not_delivered_later() {
     node.create_queue(QUEUE, &[]).await;
     let error = node.session.request(request("x", Duration::from_millis(300))).await.unwrap_err();
     assert_eq!((error.kind, error.code), (Kind::Unknown, Code::NO_REPLY));
-    assert!(error.detail.contains("nobody replied within 300 ms"), "{error}");
+    assert!(error.detail.contains("no reply within 300 ms"), "{error}");
     assert_eq!(node.broker.services.queues.callers(), 0);
     // The test controls the shard's clock.
     node.time_ms.fetch_add(10_000, std::sync::atomic::Ordering::SeqCst);

@@ -355,7 +355,7 @@ async fn a_durable_subscription_starts_at_creation_and_resumes_at_its_position()
     }
     subscriber.close().await;
     let error = node.session.subscribe(earliest(durable("d"))).await.err().expect("no reset");
-    assert!(error.detail.contains("goes on where it was"), "{error}");
+    assert!(error.detail.contains("resumes from its committed positions"), "{error}");
     let replay = SubscribeParams { reset: true, ..earliest(durable("d")) };
     let mut subscriber = Subscriber::open(&node, replay).await;
     assert_eq!(subscriber.take(5).await.len(), 5);
@@ -472,8 +472,8 @@ async fn invalid_subscriptions_are_rejected_with_the_field_name() {
     let amqp = rejected(pattern("orders.#")).await;
     assert!(amqp.contains("matches no topic") && amqp.contains("--syntax amqp"), "{amqp}");
     let nats = SubscribeParams { syntax: PatternSyntax::Amqp, ..pattern("orders.>") };
-    assert!(rejected(nats).await.contains("here `#` stands for any number of words"));
-    assert!(rejected(pattern("orders/eu")).await.ends_with("and never \"orders/eu\""));
+    assert!(rejected(nats).await.contains("in AMQP syntax, use `#` to match any number of words"));
+    assert!(rejected(pattern("orders/eu")).await.ends_with("and cannot be \"orders/eu\""));
     let invalid = SubscribeParams { filter: cel("headers.a =="), ..pattern("t") };
     assert!(rejected(invalid).await.starts_with("filter: "));
     let result = SubscribeParams { takeover: true, ..pattern("t") };

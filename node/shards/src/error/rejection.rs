@@ -22,8 +22,9 @@ fn detail(rejection: &Rejection) -> String {
         )
     } else if let Rejection::PartitionsLimit { requested, partitions, partitions_max } = rejection {
         format!(
-            "adding {requested} partitions to the existing {partitions} would exceed partitions_max \
-             {partitions_max} (a queue counts as one): delete topics or queues, or raise the limit"
+            "adding {requested} partitions to the existing {partitions} exceeds the cluster limit \
+             of {partitions_max} (partitions_max; a queue counts as one): delete topics or queues, \
+             or raise the limit"
         )
     } else if let Rejection::SettingsChanged { current, expected, .. } = rejection {
         format!(
@@ -32,8 +33,8 @@ fn detail(rejection: &Rejection) -> String {
         )
     } else if let Rejection::RecordTooLarge { partition, bytes, bytes_max } = rejection {
         format!(
-            "a batch of {bytes} bytes for partition {partition} is larger than message_bytes_max \
-             {bytes_max}: send smaller batches, or raise message_bytes_max"
+            "a batch of {bytes} bytes for partition {partition} exceeds the limit of {bytes_max} \
+             bytes (message_bytes_max): send smaller batches, or raise the limit"
         )
     } else {
         rejection.to_string()

@@ -162,7 +162,7 @@ async fn disabled_user_loses_access_immediately() {
     let result = tokio::time::timeout(wait::TIMEOUT, stream.next()).await.expect("the stream ends");
     assert!(result.is_err(), "the disabled user's stream must fail: {result:?}");
     let error = ann.admin().who_am_i(v1::WhoAmIRequest {}).await.expect_err("the user is disabled");
-    assert!(error.message.contains("locked") || error.message.contains("wrong"), "{error}");
+    assert!(error.message.contains("disabled") || error.message.contains("wrong"), "{error}");
 }
 
 /// With `kontiki dev --tls`, nodes use mutual TLS, clients verify the nodes' certificates, and

@@ -184,7 +184,7 @@ async fn live_cluster_is_backed_up_and_restored_into_new_cluster() {
     assert_eq!(created["cluster_id"], old_id.as_str());
     fixture.wait_for_progress().await;
     let not_empty_error = run_failing(backup(&store, Some(&fixture.cluster), "restore"), 4).await;
-    assert!(not_empty_error.contains("found a new cluster"), "{not_empty_error}");
+    assert!(not_empty_error.contains("bootstrap a new cluster"), "{not_empty_error}");
     let ledger = Arc::clone(&fixture.ledger);
     fixture.stop_and_verify("backup during writes").await;
 

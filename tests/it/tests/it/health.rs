@@ -34,8 +34,8 @@ async fn last_node_reports_lost_quorum_in_readyz_metrics_cli_and_log() {
     let output = kontiki(&cluster, &["cluster", "health"]).output().expect("the command starts");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(4), "{stdout}");
-    assert!(stdout.contains("NOT HEALTHY (says node 3)"), "{stdout}");
-    assert!(stdout.contains("start nodes 1 and 2 again"), "{stdout}");
+    assert!(stdout.contains("NOT HEALTHY (reported by node 3)"), "{stdout}");
+    assert!(stdout.contains("restart nodes 1 and 2"), "{stdout}");
     let described =
         kontiki(&cluster, &["cluster", "describe"]).output().expect("the command starts");
     let stdout = expect_success(&described);

@@ -108,8 +108,8 @@ async fn connection_over_quota_is_rejected_with_retry_hint() {
     let refused =
         connect_as_busy(&cluster).await.expect_err("the third connection exceeds the limit");
     assert_eq!(refused.code(), Code::ResourceExhausted);
-    assert!(refused.message().contains("busy is at their limit of 2 connections"), "{refused}");
-    assert!(refused.message().contains("try again after 1000 ms"), "{refused}");
+    assert!(refused.message().contains("busy has reached the quota of 2 connections"), "{refused}");
+    assert!(refused.message().contains("retry after 1000 ms"), "{refused}");
     drop(first);
     wait::until("a connection slot to be released", || async {
         connect_as_busy(&cluster).await.map(drop).map_err(|status| status.to_string())

@@ -176,7 +176,7 @@ async fn low_memory_rejects_produce_requests_but_not_acknowledgements() {
     let body = ChunkedBody::new(&framed(&produce(vec![record(100)])), 1 << 20);
     let rejected = status(&fixture.call(PRODUCE, &body).await);
     assert_eq!(rejected.code(), Code::ResourceExhausted);
-    assert!(rejected.message().contains("holds 94"), "{}", rejected.message());
+    assert!(rejected.message().contains("client memory: 94"), "{}", rejected.message());
     let rejected = status(&fixture.call(FETCH_STREAM, &ChunkedBody::default()).await);
     assert_eq!(rejected.code(), Code::ResourceExhausted);
     let receipts = vec!["x".repeat(60); 1_000];

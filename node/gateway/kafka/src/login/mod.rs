@@ -224,7 +224,11 @@ impl Caller {
         let SaslState::InProgress { exchange, raw } =
             std::mem::replace(&mut self.login, SaslState::Failed)
         else {
-            return Err(Error::invalid("SaslAuthenticate", "first", "SaslHandshake before it"));
+            return Err(Error::invalid(
+                "the SASL request",
+                "SaslAuthenticate",
+                "SaslHandshake first",
+            ));
         };
         match exchange.step(bytes).await? {
             Step::More { reply, exchange } => {

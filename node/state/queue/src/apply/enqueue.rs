@@ -187,6 +187,7 @@ fn check_delay(
     if delay_ms <= 0 {
         return Ok(());
     }
+    // The texts of both rejections are part of the replies that `frozen/replay.txt` hashes.
     let limited = |span_ms| (span_ms != UNLIMITED).then_some(span_ms);
     if let Some(retention_ms) =
         limited(settings.retention_ms).filter(|retention_ms| delay_ms >= *retention_ms)

@@ -163,7 +163,7 @@ fn check_step(step: &RedriveStep) -> Result<(), ApplyError> {
     }
     if failure.as_ref().is_some_and(|reason| reason.len() > limits::FAILURE_BYTES_MAX) {
         let expected = format!("at most {} bytes", limits::FAILURE_BYTES_MAX);
-        return Err(Rejection::invalid("failure", "longer", &expected).into());
+        return Err(Rejection::invalid("failure", "too long", &expected).into());
     }
     for group in moves {
         validate_queue_name(&group.target)?;
