@@ -134,7 +134,7 @@ async fn from_accepts_counts_dates_and_durations() {
     expect_success(&kontiki(&cluster, &["produce", "letters"]).stdin(input).output().unwrap());
 
     for (from, expected) in [
-        ("-2", "b\nc\n"),
+        ("-3", "a\nb\nc\n"),
         ("last:1", "c\n"),
         ("last:0", ""),
         ("last:9", "a\nb\nc\n"),
@@ -144,8 +144,8 @@ async fn from_accepts_counts_dates_and_durations() {
     ] {
         assert_eq!(run(&["consume", "letters", "--until-end", "--from", from]), expected, "{from}");
     }
-    assert_eq!(run(&["consume", "letters", "--from", "-2", "--max-records", "1"]), "b\n");
-    run(&["group", "reset", "readers", "--topic", "letters", "--from", "-1"]);
+    assert_eq!(run(&["consume", "letters", "--from", "last:2", "--max-records", "1"]), "b\n");
+    run(&["group", "reset", "readers", "--topic", "letters", "--from", "last:1"]);
     assert_eq!(run(&["consume", "letters", "--group", "readers", "--max-records", "1"]), "c\n");
 
     let mut consume = kontiki(&cluster, &["consume", "letters", "--until-end", "-o", "json"]);
