@@ -1,7 +1,7 @@
 //! Mutants: deliberate bugs in the Raft layer and the broker that the checks must detect.
 
-use kontiki_raft::mutant::{self as of_raft, Mutant as OfRaft};
-use kontiki_state::mutant::{self as of_queues, Mutant as OfQueues};
+use kontiki_raft::mutant::{self as raft_mutant, Mutant as RaftMutant};
+use kontiki_state::mutant::{self as state_mutant, Mutant as StateMutant};
 
 use crate::profile::Profile;
 
@@ -9,16 +9,16 @@ use crate::profile::Profile;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
     /// A bug in the Raft layer, such as replicas that diverge or lose data.
-    Raft(OfRaft),
+    Raft(RaftMutant),
     /// A bug in a state machine or the broker, which affects all replicas alike.
-    Queues(OfQueues),
+    Queues(StateMutant),
 }
 
 impl Bug {
     /// Returns all mutants.
     pub fn all() -> impl Iterator<Item = Self> {
-        let raft = OfRaft::ALL.into_iter().map(Self::Raft);
-        raft.chain(OfQueues::ALL.into_iter().map(Self::Queues))
+        let raft = RaftMutant::ALL.into_iter().map(Self::Raft);
+        raft.chain(StateMutant::ALL.into_iter().map(Self::Queues))
     }
 
     /// Returns the mutant's name on the command line.
@@ -33,27 +33,27 @@ impl Bug {
     /// Returns the profile that detects this mutant soonest.
     #[must_use]
     pub fn profile(self) -> Profile {
-        let lease_mutants = [OfRaft::VoteAfterRestart, OfRaft::TransferWithinLease];
+        let lease_mutants = [RaftMutant::VoteAfterRestart, RaftMutant::TransferWithinLease];
         match self {
             // Only frequent power losses expose this mutant.
-            Self::Raft(OfRaft::AckBeforeSync) => Profile::Disk,
-            Self::Raft(OfRaft::TrustOlderDisk) | Self::Queues(OfQueues::FoundsAgain) => {
+            Self::Raft(RaftMutant::AckBeforeSync) => Profile::Disk,
+            Self::Raft(RaftMutant::TrustOlderDisk) | Self::Queues(StateMutant::FoundsAgain) => {
                 Profile::Identity
             }
             Self::Queues(
-                OfQueues::LimitDropsTooMany
-                | OfQueues::DeleteDropsOutbox
-                | OfQueues::CatalogLeaseNeverEnds,
+                StateMutant::LimitDropsTooMany
+                | StateMutant::DeleteDropsOutbox
+                | StateMutant::CatalogLeaseNeverEnds,
             ) => Profile::Conservation,
-            Self::Queues(OfQueues::RestoreReusesIds) => Profile::Restore,
+            Self::Queues(StateMutant::RestoreReusesIds) => Profile::Restore,
             Self::Raft(
-                OfRaft::PurgeDuringSnapshot
-                | OfRaft::LeadWhileStalled
-                | OfRaft::TicksFillChannel
-                | OfRaft::ShortHeartbeatTimeout
-                | OfRaft::KeepWrongConnection
-                | OfRaft::NoQuorumProbe
-                | OfRaft::IgnoreReadErrors,
+                RaftMutant::PurgeDuringSnapshot
+                | RaftMutant::LeadWhileStalled
+                | RaftMutant::TicksFillChannel
+                | RaftMutant::ShortHeartbeatTimeout
+                | RaftMutant::KeepWrongConnection
+                | RaftMutant::NoQuorumProbe
+                | RaftMutant::IgnoreReadErrors,
             ) => Profile::Liveness,
             Self::Raft(bug) if lease_mutants.contains(&bug) => Profile::Leases,
             Self::Queues(bug) if bug.name().starts_with("group-") => Profile::Groups,
@@ -65,8 +65,8 @@ impl Bug {
     /// Enables this mutant for the rest of the process's lifetime.
     pub fn arm(self) {
         match self {
-            Self::Raft(bug) => of_raft::arm(bug),
-            Self::Queues(bug) => of_queues::arm(bug),
+            Self::Raft(bug) => raft_mutant::arm(bug),
+            Self::Queues(bug) => state_mutant::arm(bug),
         }
     }
 }

@@ -29,8 +29,8 @@ fn run_parses_defaults_and_all_flags() {
     let Ok(Command::Run(args)) = parse(&["run"]) else { panic!("`run` without flags must parse") };
     assert_eq!((args.seeds, args.minutes, args.first_seed), (None, None, None));
     assert!(!args.keep_going && !args.no_shrink);
-    assert_eq!((args.shrink_runs, args.children.seed_timeout), (60, 300));
-    assert_eq!((args.variant.profile.as_str(), args.variant.nodes), ("default", None));
+    assert_eq!((args.shrink_runs, args.child_args.seed_timeout), (60, 300));
+    assert_eq!((args.template.profile.as_str(), args.template.nodes), ("default", None));
     assert_eq!(args.output, Output::Human);
 
     let argv = ["run", "--seeds=9", "--first-seed=3", "--profile=disk", "--nodes=7", "--jobs=2"];
@@ -38,8 +38,8 @@ fn run_parses_defaults_and_all_flags() {
     let all: Vec<&str> = argv.into_iter().chain(more).collect();
     let Ok(Command::Run(args)) = parse(&all) else { panic!("`run` with all flags must parse") };
     assert_eq!((args.seeds, args.first_seed), (Some(9), Some(3)));
-    assert_eq!((args.variant.profile.as_str(), args.variant.nodes), ("disk", Some(7)));
-    assert_eq!((args.children.jobs(), args.children.seed_timeout), (2, 9));
+    assert_eq!((args.template.profile.as_str(), args.template.nodes), ("disk", Some(7)));
+    assert_eq!((args.child_args.jobs(), args.child_args.seed_timeout), (2, 9));
     assert_eq!(args.failures, std::path::PathBuf::from("x"));
     assert!(args.keep_going && args.output == Output::Json);
 }
@@ -67,7 +67,7 @@ fn invalid_arguments_are_rejected() {
 #[test]
 fn child_process_arguments_round_trip() {
     let args = OneArgs {
-        scene: run_config(),
+        config: run_config(),
         trace: Some("a b.jsonl".into()),
         evidence: Some("e".into()),
         details: Some("d".into()),
@@ -89,7 +89,7 @@ fn replay_command_round_trips() {
     );
     let argv: Vec<&str> = command.split(' ').skip(2).collect();
     let Ok(Command::Replay(parsed)) = parse(&argv) else { panic!("{command}") };
-    assert_eq!(parsed.scene, run_config());
+    assert_eq!(parsed.config, run_config());
 
     let plain = RunConfig { seed: 1, profile: "calm".to_owned(), ..RunConfig::default() };
     assert_eq!(plain.replay_command(), "kontiki sim replay --seed 1 --profile calm");

@@ -10,7 +10,7 @@ use rand::{Rng as _, SeedableRng as _};
 
 use crate::entropy::derive_seed;
 use crate::faults::{KINDS, SCENARIO, Scenario};
-use crate::workload::{Suite, Workload as Work};
+use crate::workload::{Suite, Workload};
 
 /// A selection of fault kinds, fault rates and workloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -132,7 +132,7 @@ pub struct SeedParams {
     /// Whether removed nodes keep running until the repair phase.
     pub keeps_removed_nodes: bool,
     /// The workload of each client.
-    pub clients: Vec<Work>,
+    pub clients: Vec<Workload>,
     /// Names of the enabled fault kinds.
     pub kinds: Vec<&'static str>,
     /// The only fault in a run of the `liveness` profile.
@@ -181,7 +181,7 @@ impl SeedParams {
                 Self { work_ms: work_ms(15_000), ..params.with_replaced_disks(node_count) }
             }
             Profile::Restore => {
-                Self { work_ms: work_ms(10_000), clients: vec![Work::Restorer], ..params }
+                Self { work_ms: work_ms(10_000), clients: vec![Workload::Restorer], ..params }
             }
             Profile::Calm
             | Profile::Default
@@ -211,7 +211,7 @@ impl SeedParams {
             Profile::Swarm => rng.random_range(1_500..8_000),
         };
         let clients = clients(seed, &mut rng);
-        let has_streams = clients.contains(&Work::StreamWorker);
+        let has_streams = clients.contains(&Workload::StreamWorker);
         Self {
             seed,
             profile,
@@ -251,10 +251,10 @@ impl SeedParams {
     fn with_ledgers(mut self) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "conservation"));
         let all = [
-            Work::Overfiller,
-            Work::QueueDeleter,
-            Work::BindingPublisher,
-            Work::LeaderOnlyProducer,
+            Workload::Overfiller,
+            Workload::QueueDeleter,
+            Workload::BindingPublisher,
+            Workload::LeaderOnlyProducer,
         ];
         let count = rng.random_range(1..=all.len());
         self.clients = all.choose_multiple(&mut rng, count).copied().collect();
@@ -269,8 +269,12 @@ impl SeedParams {
     /// continuously.
     fn with_replaced_disks(mut self, node_count: Option<u32>) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "identity"));
-        self.clients =
-            vec![Work::IdempotentProducer, Work::QueueSender, Work::QueueWorker, Work::TopicChurn];
+        self.clients = vec![
+            Workload::IdempotentProducer,
+            Workload::QueueSender,
+            Workload::QueueWorker,
+            Workload::TopicChurn,
+        ];
         match rng.random_range(0..3) {
             0 => self.kinds = vec!["older-disk"],
             1 => {
@@ -293,7 +297,8 @@ impl SeedParams {
         self.bootstrap_nodes = self.nodes;
         self.work_ms = SCENARIO.duration_ms.1;
         self.latency_max = self.latency_max.min(Duration::from_millis(4));
-        self.clients = vec![Work::SteadyWriter, Work::IdempotentProducer, Work::TailingConsumer];
+        self.clients =
+            vec![Workload::SteadyWriter, Workload::IdempotentProducer, Workload::TailingConsumer];
         self.cluster.shards = 1;
         self.cluster.replication_factor = self.nodes;
         let defaults = kontiki_raft::Options::default();
@@ -317,15 +322,18 @@ impl SeedParams {
                 (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
             }
             Scenario::UnreadableLeader => {
-                self.clients =
-                    vec![Work::SteadyWriter, Work::BallastWriter, Work::RewindingConsumer];
+                self.clients = vec![
+                    Workload::SteadyWriter,
+                    Workload::BallastWriter,
+                    Workload::RewindingConsumer,
+                ];
                 // Only the leader's replica serves reads, so disable automatic leader balancing.
                 self.cluster.leader_keep_ms = 600_000;
             }
             Scenario::SlowRebuild => {
                 // Sending 5 MB at 64 KiB per 100 ms takes 8 s, during which about 800 entries are
                 // written.
-                self.clients = vec![Work::BusyWriter, Work::BallastWriter];
+                self.clients = vec![Workload::BusyWriter, Workload::BallastWriter];
                 self.peer_window_bytes = 64 << 10;
                 let (round_trip_ms_max, log_entries_keep) = (150, 200);
                 self.raft =
@@ -350,10 +358,10 @@ impl SeedParams {
         self.nodes = node_count.unwrap_or(if rng.random_bool(0.5) { 3 } else { 5 });
         self.bootstrap_nodes = self.nodes;
         self.clients = vec![
-            Work::AllNodesWriter,
-            Work::AllNodesReader,
-            Work::TailingConsumer,
-            Work::IdempotentProducer,
+            Workload::AllNodesWriter,
+            Workload::AllNodesReader,
+            Workload::TailingConsumer,
+            Workload::IdempotentProducer,
         ];
         self.cluster.shards = 1;
         self.raft.election_timeout_ms_min = rng.random_range(600..=1_400);
@@ -436,23 +444,23 @@ fn kinds(profile: Profile, rng: &mut SmallRng) -> Vec<&'static str> {
     }
 }
 
-fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Work> {
+fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Workload> {
     let mut clients = vec![
-        Work::IdempotentProducer,
-        Work::IdempotentProducer,
-        Work::TailingConsumer,
-        Work::RewindingConsumer,
-        Work::OffsetProber,
-        Work::QueueSender,
-        Work::QueueWorker,
-        Work::QueueWorker,
+        Workload::IdempotentProducer,
+        Workload::IdempotentProducer,
+        Workload::TailingConsumer,
+        Workload::RewindingConsumer,
+        Workload::OffsetProber,
+        Workload::QueueSender,
+        Workload::QueueWorker,
+        Workload::QueueWorker,
     ];
     let others = [
-        Work::PlainProducer,
-        Work::TopicChurn,
-        Work::TopicChurn,
-        Work::Retention,
-        Work::RecordDeleter,
+        Workload::PlainProducer,
+        Workload::TopicChurn,
+        Workload::TopicChurn,
+        Workload::Retention,
+        Workload::RecordDeleter,
     ];
     clients.extend(others.into_iter().filter(|_| rng.random_bool(0.6)));
     // Optional workloads use their own random stream and come last, so they do not affect the

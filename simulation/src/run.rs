@@ -68,7 +68,7 @@ const REBALANCE_MS: Ms = 500;
 /// # Errors
 /// Fails if the profile or mutant is unknown, or if a file cannot be written.
 pub fn run_from_args(args: &OneArgs) -> anyhow::Result<(RunResult, Details)> {
-    let config = &args.scene;
+    let config = &args.config;
     let profile = Profile::ALL.into_iter().find(|profile| profile.name() == config.profile);
     let mutant = config.mutant.as_ref().map(|name| {
         let found = Bug::all().find(|mutant| mutant.name() == name);
@@ -580,7 +580,7 @@ fn operations(evidence: &Evidence) -> BTreeMap<String, u64> {
     for op in &evidence.history.ops {
         let outcome = match &op.returned {
             Some((_, Outcome::Ok(_))) => "ok",
-            Some((_, Outcome::Refused(_))) => "refused",
+            Some((_, Outcome::Rejected(_))) => "refused",
             Some((_, Outcome::Unknown(_))) => "unknown",
             None => "unfinished",
         };

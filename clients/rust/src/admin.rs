@@ -10,7 +10,7 @@ use v1::pub_sub_client::PubSubClient;
 use v1::queue_client::QueueClient;
 use v1::topics_client::TopicsClient;
 
-use crate::client::Repeat;
+use crate::client::RetryPolicy;
 use crate::{Client, Error};
 
 /// A client for managing topics, queues, exchanges, groups, users and the cluster.
@@ -28,18 +28,18 @@ pub struct Admin {
 
 /// Defines methods for a queue's messages. These try the queue's leader first.
 macro_rules! queue_calls {
-    ($($(#[$doc:meta])* $repeat:ident $name:ident($request:ident) -> $answer:ident;)*) => {
+    ($($(#[$doc:meta])* $retry:ident $name:ident($request:ident) -> $response:ident;)*) => {
         impl Admin {$(
             $(#[$doc])*
             ///
             /// # Errors
             /// Returns the node's error if the request is rejected, UNAVAILABLE if no node can
             /// serve it within `retry_timeout_ms`, or UNKNOWN if it may have taken effect.
-            pub async fn $name(&self, request: v1::$request) -> Result<v1::$answer, Error> {
+            pub async fn $name(&self, request: v1::$request) -> Result<v1::$response, Error> {
                 let bytes_max = self.client.options().message_bytes_max;
                 let queue = request.queue.clone();
                 self.client
-                    .call_near(&queue, Repeat::$repeat, request, |channel, request| async move {
+                    .call_near(&queue, RetryPolicy::$retry, request, |channel, request| async move {
                         QueueClient::new(channel)
                             .max_decoding_message_size(bytes_max)
                             .max_encoding_message_size(bytes_max)
@@ -53,18 +53,18 @@ macro_rules! queue_calls {
 }
 
 macro_rules! calls {
-    ($($(#[$doc:meta])* $service:ident $repeat:ident
-       $name:ident($request:ident) -> $answer:ident;)*) => {
+    ($($(#[$doc:meta])* $service:ident $retry:ident
+       $name:ident($request:ident) -> $response:ident;)*) => {
         impl Admin {$(
             $(#[$doc])*
             ///
             /// # Errors
             /// Returns the node's error if the request is rejected, UNAVAILABLE if no node can
             /// serve it within `retry_timeout_ms`, or UNKNOWN if it may have taken effect.
-            pub async fn $name(&self, request: v1::$request) -> Result<v1::$answer, Error> {
+            pub async fn $name(&self, request: v1::$request) -> Result<v1::$response, Error> {
                 let bytes_max = self.client.options().message_bytes_max;
                 self.client
-                    .call(Repeat::$repeat, request, |channel, request| async move {
+                    .call(RetryPolicy::$retry, request, |channel, request| async move {
                         $service::new(channel)
                             .max_decoding_message_size(bytes_max)
                             .max_encoding_message_size(bytes_max)
@@ -81,33 +81,33 @@ use v1::log_client::LogClient;
 
 calls! {
     /// Creates a topic.
-    TopicsClient IfNotDone create_topic(CreateTopicRequest) -> CreateTopicResponse;
+    TopicsClient IfNoEffect create_topic(CreateTopicRequest) -> CreateTopicResponse;
     /// Changes settings of a topic.
-    TopicsClient IfNotDone alter_topic(AlterTopicRequest) -> AlterTopicResponse;
+    TopicsClient IfNoEffect alter_topic(AlterTopicRequest) -> AlterTopicResponse;
     /// Returns the settings, partitions, sizes and offsets of a topic.
     TopicsClient Always describe_topic(DescribeTopicRequest) -> DescribeTopicResponse;
     /// Returns one page of topic names.
     TopicsClient Always list_topics(ListTopicsRequest) -> ListTopicsResponse;
     /// Deletes a topic and its records.
-    TopicsClient IfNotDone delete_topic(DeleteTopicRequest) -> DeleteTopicResponse;
+    TopicsClient IfNoEffect delete_topic(DeleteTopicRequest) -> DeleteTopicResponse;
     /// Increases the number of partitions of a topic.
-    TopicsClient IfNotDone add_partitions(AddPartitionsRequest) -> AddPartitionsResponse;
+    TopicsClient IfNoEffect add_partitions(AddPartitionsRequest) -> AddPartitionsResponse;
 
     /// Creates a queue.
-    QueueClient IfNotDone create_queue(CreateQueueRequest) -> CreateQueueResponse;
+    QueueClient IfNoEffect create_queue(CreateQueueRequest) -> CreateQueueResponse;
     /// Changes settings of a queue.
-    QueueClient IfNotDone alter_queue(AlterQueueRequest) -> AlterQueueResponse;
+    QueueClient IfNoEffect alter_queue(AlterQueueRequest) -> AlterQueueResponse;
     /// Returns the settings of a queue and its number of messages in each state.
     QueueClient Always describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
     /// Returns one page of queue names.
     QueueClient Always list_queues(ListQueuesRequest) -> ListQueuesResponse;
     /// Deletes a queue and its messages.
-    QueueClient IfNotDone delete_queue(DeleteQueueRequest) -> DeleteQueueResponse;
+    QueueClient IfNoEffect delete_queue(DeleteQueueRequest) -> DeleteQueueResponse;
     /// Deletes the available and scheduled messages of a queue. Leased messages remain.
-    QueueClient IfNotDone purge_queue(PurgeQueueRequest) -> PurgeQueueResponse;
+    QueueClient IfNoEffect purge_queue(PurgeQueueRequest) -> PurgeQueueResponse;
     /// Starts a background redrive, which moves messages of a queue to another queue or back to
     /// their source queues.
-    QueueClient IfNotDone start_redrive(RedriveRequest) -> StartRedriveResponse;
+    QueueClient IfNoEffect start_redrive(RedriveRequest) -> StartRedriveResponse;
     /// Returns the recent redrives of a queue, newest first.
     QueueClient Always list_redrives(ListRedrivesRequest) -> ListRedrivesResponse;
     /// Returns the progress of a redrive.
@@ -118,7 +118,7 @@ calls! {
     /// Creates an exchange. Succeeds if an identical exchange already exists.
     ExchangesClient Always create_exchange(CreateExchangeRequest) -> CreateExchangeResponse;
     /// Deletes an exchange and its bindings.
-    ExchangesClient IfNotDone delete_exchange(DeleteExchangeRequest) -> DeleteExchangeResponse;
+    ExchangesClient IfNoEffect delete_exchange(DeleteExchangeRequest) -> DeleteExchangeResponse;
     /// Returns one page of exchanges.
     ExchangesClient Always list_exchanges(ListExchangesRequest) -> ListExchangesResponse;
     /// Returns the definition of an exchange.
@@ -134,13 +134,13 @@ calls! {
     ///
     /// The request is not retried if it may have been stored. To retry safely after UNKNOWN, give
     /// each message a deduplication id and publish it again.
-    ExchangesClient IfNotDone publish(PublishRequest) -> PublishResponse;
+    ExchangesClient IfNoEffect publish(PublishRequest) -> PublishResponse;
 
     /// Creates a durable subscription.
-    PubSubClient IfNotDone create_subscription(CreateSubscriptionRequest)
+    PubSubClient IfNoEffect create_subscription(CreateSubscriptionRequest)
         -> CreateSubscriptionResponse;
     /// Deletes a durable subscription.
-    PubSubClient IfNotDone delete_subscription(DeleteSubscriptionRequest)
+    PubSubClient IfNoEffect delete_subscription(DeleteSubscriptionRequest)
         -> DeleteSubscriptionResponse;
     /// Returns one page of durable subscriptions, and all open subscriptions.
     PubSubClient Always list_subscriptions(ListSubscriptionsRequest) -> ListSubscriptionsResponse;
@@ -153,23 +153,23 @@ calls! {
     /// individually, so check the failures in the response.
     GroupsClient Always reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse;
     /// Deletes a consumer group that has no members.
-    GroupsClient IfNotDone delete_group(DeleteGroupRequest) -> DeleteGroupResponse;
+    GroupsClient IfNoEffect delete_group(DeleteGroupRequest) -> DeleteGroupResponse;
 
     /// Returns the nodes and shards of the cluster.
     ClusterClient Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
     /// Adds a node to the cluster.
-    ClusterClient IfNotDone add_node(AddNodeRequest) -> AddNodeResponse;
+    ClusterClient IfNoEffect add_node(AddNodeRequest) -> AddNodeResponse;
     /// Starts removing a node from the cluster. Its shards move to other nodes first.
-    ClusterClient IfNotDone remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
+    ClusterClient IfNoEffect remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
     /// Cancels the removal of a node.
     ClusterClient Always keep_node(KeepNodeRequest) -> KeepNodeResponse;
     /// Moves a shard to a set of nodes.
-    ClusterClient IfNotDone move_shard(MoveShardRequest) -> MoveShardResponse;
+    ClusterClient IfNoEffect move_shard(MoveShardRequest) -> MoveShardResponse;
     /// Transfers the leadership of a shard to another of its replicas.
-    ClusterClient IfNotDone transfer_leadership(TransferLeadershipRequest)
+    ClusterClient IfNoEffect transfer_leadership(TransferLeadershipRequest)
         -> TransferLeadershipResponse;
     /// Spreads shards and leaderships evenly over the nodes, or only returns the plan.
-    ClusterClient IfNotDone rebalance(RebalanceRequest) -> RebalanceResponse;
+    ClusterClient IfNoEffect rebalance(RebalanceRequest) -> RebalanceResponse;
     /// Raises the cluster's feature level. All nodes must run a release that supports it.
     ClusterClient Always raise_feature_level(RaiseFeatureLevelRequest)
         -> RaiseFeatureLevelResponse;
@@ -198,7 +198,7 @@ calls! {
     /// Sends a single produce request, without batching, sequence numbers or retries of failed
     /// partitions. Intended for tools and tests. Partitions fail individually, so check every
     /// result.
-    LogClient IfNotDone produce(ProduceRequest) -> ProduceResponse;
+    LogClient IfNoEffect produce(ProduceRequest) -> ProduceResponse;
     /// Sends a single fetch request, without prefetching. Intended for tools and tests. Partitions
     /// fail individually, so check every result.
     LogClient Always fetch(FetchRequest) -> FetchResponse;
@@ -209,16 +209,16 @@ queue_calls! {
     ///
     /// The request is not retried if it may have been stored. To retry safely after UNKNOWN, give
     /// each message a deduplication id and send it again.
-    IfNotDone send(SendRequest) -> SendResponse;
+    IfNoEffect send(SendRequest) -> SendResponse;
     /// Receives and leases one batch of messages. If the response is lost, its messages are
     /// redelivered when their leases expire.
     Always receive(ReceiveRequest) -> ReceiveResponse;
     /// Acknowledges messages. Messages fail individually, so check every result.
-    IfNotDone acknowledge(AcknowledgeRequest) -> SettleResponse;
+    IfNoEffect acknowledge(AcknowledgeRequest) -> SettleResponse;
     /// Releases messages for redelivery. Messages fail individually, so check every result.
-    IfNotDone release(ReleaseRequest) -> SettleResponse;
+    IfNoEffect release(ReleaseRequest) -> SettleResponse;
     /// Rejects messages. Messages fail individually, so check every result.
-    IfNotDone reject(RejectRequest) -> SettleResponse;
+    IfNoEffect reject(RejectRequest) -> SettleResponse;
     /// Extends the leases of messages. Messages fail individually, so check every result.
     Always extend(ExtendRequest) -> SettleResponse;
     /// Returns one page of a queue's messages without leasing them.
@@ -238,7 +238,7 @@ impl Admin {
         let bytes_max = self.client.options().message_bytes_max;
         let queue = request.receive.as_ref().map_or_else(String::new, |of| of.queue.clone());
         self.client
-            .call_near(&queue, Repeat::Always, request, |channel, request| async move {
+            .call_near(&queue, RetryPolicy::Always, request, |channel, request| async move {
                 let mut queues = QueueClient::new(channel).max_decoding_message_size(bytes_max);
                 queues.receive_attempt(request).await
             })
@@ -263,7 +263,7 @@ impl Admin {
     ) -> Result<v1::RedriveProgress, Error> {
         let mut updates = self
             .client
-            .call(Repeat::IfNotDone, request, |channel, mut request| async move {
+            .call(RetryPolicy::IfNoEffect, request, |channel, mut request| async move {
                 // No timeout: a redrive can run arbitrarily long.
                 request.metadata_mut().remove("grpc-timeout");
                 QueueClient::new(channel).redrive(request).await
@@ -303,7 +303,7 @@ impl Admin {
                 .read_backup(request)
                 .await
         };
-        self.client.call(Repeat::Always, request, read).await.map(BackupParts)
+        self.client.call(RetryPolicy::Always, request, read).await.map(BackupParts)
     }
 
     pub(crate) fn new(client: Client) -> Self {
@@ -330,31 +330,31 @@ calls! {
     /// Returns the principal that this client is authenticated as.
     AccessClient Always who_am_i(WhoAmIRequest) -> WhoAmIResponse;
     /// Creates a user.
-    AccessClient IfNotDone create_user(CreateUserRequest) -> CreateUserResponse;
+    AccessClient IfNoEffect create_user(CreateUserRequest) -> CreateUserResponse;
     /// Changes the password, roles or limits of a user.
     AccessClient Always alter_user(AlterUserRequest) -> AlterUserResponse;
     /// Changes the given limits of a user and leaves the others unchanged.
     AccessClient Always alter_user_limits(AlterUserLimitsRequest) -> AlterUserLimitsResponse;
     /// Deletes a user.
-    AccessClient IfNotDone delete_user(DeleteUserRequest) -> DeleteUserResponse;
+    AccessClient IfNoEffect delete_user(DeleteUserRequest) -> DeleteUserResponse;
     /// Returns one page of users, ordered by name.
     AccessClient Always list_users(ListUsersRequest) -> ListUsersResponse;
     /// Creates an access key. Its secret is returned only once.
-    AccessClient IfNotDone
+    AccessClient IfNoEffect
     create_access_key(CreateAccessKeyRequest) -> CreateAccessKeyResponse;
     /// Deletes an access key.
-    AccessClient IfNotDone
+    AccessClient IfNoEffect
     delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
     /// Creates a role.
-    AccessClient IfNotDone create_role(CreateRoleRequest) -> CreateRoleResponse;
+    AccessClient IfNoEffect create_role(CreateRoleRequest) -> CreateRoleResponse;
     /// Deletes a role. The role must not be assigned to any user.
-    AccessClient IfNotDone delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
+    AccessClient IfNoEffect delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
     /// Returns all roles.
     AccessClient Always list_roles(ListRolesRequest) -> ListRolesResponse;
     /// Adds an access rule.
     AccessClient Always add_rule(AddRuleRequest) -> AddRuleResponse;
     /// Deletes an access rule.
-    AccessClient IfNotDone delete_rule(DeleteRuleRequest) -> DeleteRuleResponse;
+    AccessClient IfNoEffect delete_rule(DeleteRuleRequest) -> DeleteRuleResponse;
     /// Returns all access rules.
     AccessClient Always list_rules(ListRulesRequest) -> ListRulesResponse;
 }

@@ -44,11 +44,11 @@ const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
 
 /// Whether a call may be retried after an attempt with an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Repeat {
+pub(crate) enum RetryPolicy {
     /// Always retry: the call is read-only or idempotent.
     Always,
     /// Retry only if the attempt certainly had no effect.
-    IfNotDone,
+    IfNoEffect,
 }
 
 impl Client {
@@ -185,7 +185,7 @@ impl Client {
             .call_within(
                 None,
                 self.request_timeout().min(METADATA_TIMEOUT),
-                Repeat::Always,
+                RetryPolicy::Always,
                 request,
                 |channel, request| async move { self.log(channel).metadata(request).await },
             )
@@ -238,7 +238,7 @@ impl Client {
     /// Makes a call, trying the nodes in turn and retrying with backoff until one responds.
     pub(crate) async fn call<Q, A, F, Fut>(
         &self,
-        repeat: Repeat,
+        retry_policy: RetryPolicy,
         request: Q,
         send: F,
     ) -> Result<A, Error>
@@ -247,7 +247,7 @@ impl Client {
         F: Fn(Channel, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
-        self.call_within(None, self.request_timeout(), repeat, request, send).await
+        self.call_within(None, self.request_timeout(), retry_policy, request, send).await
     }
 
     /// Returns the timeout of one attempt.
@@ -260,7 +260,7 @@ impl Client {
     pub(crate) async fn call_near<Q, A, F, Fut>(
         &self,
         queue: &str,
-        repeat: Repeat,
+        retry_policy: RetryPolicy,
         request: Q,
         send: F,
     ) -> Result<A, Error>
@@ -269,7 +269,7 @@ impl Client {
         F: Fn(Channel, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
-        self.call_near_within(queue, self.request_timeout(), repeat, request, send).await
+        self.call_near_within(queue, self.request_timeout(), retry_policy, request, send).await
     }
 
     /// Like [`Client::call_near`], but with `timeout` for each attempt.
@@ -277,7 +277,7 @@ impl Client {
         &self,
         queue: &str,
         timeout: Duration,
-        repeat: Repeat,
+        retry_policy: RetryPolicy,
         request: Q,
         send: F,
     ) -> Result<A, Error>
@@ -289,7 +289,7 @@ impl Client {
         if self.cache().is_stale(queue) {
             self.refresh_soon(&Arc::from(queue));
         }
-        self.call_within(Some(queue), timeout, repeat, request, send).await
+        self.call_within(Some(queue), timeout, retry_policy, request, send).await
     }
 
     /// Like [`Client::call`], but with `timeout` for each attempt.
@@ -297,7 +297,7 @@ impl Client {
         &self,
         queue: Option<&str>,
         timeout: Duration,
-        repeat: Repeat,
+        retry_policy: RetryPolicy,
         request: Q,
         send: F,
     ) -> Result<A, Error>
@@ -337,7 +337,7 @@ impl Client {
                     Err(failure) => failure,
                 };
                 self.cache().avoid(&address);
-                let safe = failure.surely_not_done() || repeat == Repeat::Always;
+                let safe = failure.surely_not_done() || retry_policy == RetryPolicy::Always;
                 if !failure.is_retriable() {
                     self.shared.availability.on_response();
                 }

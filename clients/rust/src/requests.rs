@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kontiki_proto::v1;
 use v1::requests_client::RequestsClient;
 
-use crate::client::Repeat;
+use crate::client::RetryPolicy;
 use crate::{Client, Error};
 
 /// Names of the reply address and correlation id headers. Nodes set the first name; senders of
@@ -95,7 +95,7 @@ impl Client {
                 .request(request)
                 .await
         };
-        self.call_near_within(&queue, timeout, Repeat::IfNotDone, request, send).await
+        self.call_near_within(&queue, timeout, RetryPolicy::IfNoEffect, request, send).await
     }
 
     /// Sends a reply to the address taken from a request's headers.
@@ -105,7 +105,7 @@ impl Client {
     /// malformed. Returns UNKNOWN if the reply may not have been delivered; retrying is safe.
     pub async fn reply(&self, reply: v1::ReplyRequest) -> Result<v1::ReplyResponse, Error> {
         let bytes_max = self.options().message_bytes_max;
-        self.call(Repeat::IfNotDone, reply, |channel, request| async move {
+        self.call(RetryPolicy::IfNoEffect, reply, |channel, request| async move {
             RequestsClient::new(channel)
                 .max_decoding_message_size(bytes_max)
                 .max_encoding_message_size(bytes_max)

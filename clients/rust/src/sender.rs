@@ -19,7 +19,7 @@ use v1::queue_client::QueueClient;
 use v1::send_response::Result as Sent;
 
 use crate::backoff::Backoff;
-use crate::client::Repeat;
+use crate::client::RetryPolicy;
 use crate::options::in_range;
 use crate::request_stream::{self, RequestStream, StreamingCall};
 use crate::security::Channel;
@@ -237,7 +237,7 @@ impl Future for Sending {
 /// Resends a request whose messages have deduplication ids, for up to `retry_timeout_ms`.
 async fn resend(client: Client, request: v1::SendRequest) -> Result<Vec<Sent>, Error> {
     let queue = request.queue.clone();
-    let sent = client.call_near(&queue, Repeat::Always, request, |channel, request| {
+    let sent = client.call_near(&queue, RetryPolicy::Always, request, |channel, request| {
         let mut service = service(&client, channel);
         async move { service.send(request).await }
     });

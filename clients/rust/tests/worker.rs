@@ -141,7 +141,7 @@ impl Node {
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 macro_rules! not_scripted {
-    ($($name:ident($request:ty) -> $answer:ty;)*) => {
+    ($($name:ident($request:ty) -> $response:ty;)*) => {
         #[tonic::async_trait]
         impl Queue for Node {
             type RedriveStream = ResponseStream<v1::RedriveProgress>;
@@ -193,7 +193,7 @@ macro_rules! not_scripted {
             $(async fn $name(
                 &self,
                 _: Request<$request>,
-            ) -> Result<Response<$answer>, Status> {
+            ) -> Result<Response<$response>, Status> {
                 Err(Status::unimplemented("not part of this fake"))
             })*
         }

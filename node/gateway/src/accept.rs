@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::budget::ConnectionBudget;
 use crate::closing::{ClosableListener, CloseSignal};
-use crate::connection::{Connection, Wire};
+use crate::connection::{Connection, Transport};
 use crate::connections::{ConnectionMetrics, OpenConnectionGuard};
 use crate::peer_info::PeerInfo;
 use crate::secret::{self, Secret};
@@ -289,7 +289,7 @@ impl PendingConnection {
     /// Returns the connection without any handshake.
     fn into_plain(self) -> Connection {
         let peer_info = PeerInfo::new(Some(self.from), None);
-        Connection::new(Wire::Plain(self.stream), peer_info, self.first_byte, self.resources)
+        Connection::new(Transport::Plain(self.stream), peer_info, self.first_byte, self.resources)
     }
 
     /// Performs the TLS handshake and verifies the certificate and the cluster secret. On failure,
@@ -324,9 +324,9 @@ impl PendingConnection {
                 certificate = presented.and_then(Tls::subject);
                 valid_for =
                     presented.filter(|_| purpose != ListenerKind::Nodes).and_then(Tls::valid_for);
-                Wire::Tls(Box::new(stream))
+                Transport::Tls(Box::new(stream))
             }
-            Some(_) | None => Wire::Plain(stream),
+            Some(_) | None => Transport::Plain(stream),
         };
         if let Some(secret) = &security.secret {
             // During a migration to TLS, some nodes have no secret yet.

@@ -16,14 +16,14 @@ use crate::peer_info::PeerInfo;
 
 /// The byte stream of a connection.
 #[derive(Debug)]
-pub(crate) enum Wire {
+pub(crate) enum Transport {
     /// Plain TCP.
     Plain(TcpStream),
     /// TLS over TCP.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-impl Wire {
+impl Transport {
     /// Peeks at the first byte. Returns `None` if the peer has closed the connection.
     pub(crate) async fn first_byte(&mut self) -> io::Result<Option<u8>> {
         match self {
@@ -40,7 +40,7 @@ impl Wire {
 /// An accepted connection with timeouts and rate limiting. Dropping it frees its listener slot.
 #[derive(Debug)]
 pub struct Connection {
-    wire: Wire,
+    transport: Transport,
     peer_info: PeerInfo,
     /// The first-byte timeout; `None` once data has arrived.
     first_byte_timer: Option<Pin<Box<Sleep>>>,
@@ -54,14 +54,14 @@ pub struct Connection {
 
 impl Connection {
     pub(crate) fn new(
-        wire: Wire,
+        transport: Transport,
         peer_info: PeerInfo,
         first_byte: Duration,
         resources: ConnectionResources,
     ) -> Self {
         let first_byte_timer = Some(Box::pin(tokio::time::sleep(first_byte)));
         Self {
-            wire,
+            transport,
             peer_info,
             first_byte_timer,
             throttle: None,
@@ -85,7 +85,7 @@ impl Connection {
     /// Whether the connection uses TLS.
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
-        matches!(self.wire, Wire::Tls(_))
+        matches!(self.transport, Transport::Tls(_))
     }
 
     /// Waits while the connection is throttled. Fails once the listener has closed the connection.
@@ -137,10 +137,10 @@ impl AsyncRead for Connection {
             .chunk_bytes_max()
             .filter(|chunk_max| *chunk_max < buffer.remaining())
         {
-            None => Pin::new(&mut self.wire).poll_read(context, buffer),
+            None => Pin::new(&mut self.transport).poll_read(context, buffer),
             Some(chunk_max) => {
                 let mut part = ReadBuf::new(buffer.initialize_unfilled_to(chunk_max));
-                let read = Pin::new(&mut self.wire).poll_read(context, &mut part);
+                let read = Pin::new(&mut self.transport).poll_read(context, &mut part);
                 let bytes = part.filled().len();
                 buffer.advance(bytes);
                 read
@@ -170,18 +170,18 @@ impl AsyncWrite for Connection {
     ) -> Poll<io::Result<usize>> {
         std::task::ready!(self.poll_throttle(context))?;
         let chunk_max = self.peer_info.chunk_bytes_max().unwrap_or(bytes.len()).min(bytes.len());
-        let written = Pin::new(&mut self.wire).poll_write(context, &bytes[..chunk_max]);
+        let written = Pin::new(&mut self.transport).poll_write(context, &bytes[..chunk_max]);
         let written = std::task::ready!(written);
         self.record_transfer(written.as_ref().copied().unwrap_or_default());
         Poll::Ready(written)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.wire).poll_flush(context)
+        Pin::new(&mut self.transport).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.wire).poll_shutdown(context)
+        Pin::new(&mut self.transport).poll_shutdown(context)
     }
 
     fn poll_write_vectored(
@@ -195,52 +195,52 @@ impl AsyncWrite for Connection {
             let first = slices.iter().find(|slice| !slice.is_empty());
             return self.poll_write(context, first.map_or(&[][..], |slice| &**slice));
         }
-        let written = Pin::new(&mut self.wire).poll_write_vectored(context, slices);
+        let written = Pin::new(&mut self.transport).poll_write_vectored(context, slices);
         let written = std::task::ready!(written);
         self.record_transfer(written.as_ref().copied().unwrap_or_default());
         Poll::Ready(written)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.wire.is_write_vectored()
+        self.transport.is_write_vectored()
     }
 }
 
 /// Evaluates an expression on the inner stream, whether plain or TLS.
-macro_rules! over {
-    ($wire:expr, $stream:ident => $call:expr) => {
-        match $wire {
-            Wire::Plain($stream) => $call,
-            Wire::Tls($stream) => $call,
+macro_rules! delegate {
+    ($transport:expr, $stream:ident => $call:expr) => {
+        match $transport {
+            Transport::Plain($stream) => $call,
+            Transport::Tls($stream) => $call,
         }
     };
 }
 
-impl AsyncRead for Wire {
+impl AsyncRead for Transport {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        over!(self.get_mut(), stream => Pin::new(stream).poll_read(context, buffer))
+        delegate!(self.get_mut(), stream => Pin::new(stream).poll_read(context, buffer))
     }
 }
 
-impl AsyncWrite for Wire {
+impl AsyncWrite for Transport {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        over!(self.get_mut(), stream => Pin::new(stream).poll_write(context, bytes))
+        delegate!(self.get_mut(), stream => Pin::new(stream).poll_write(context, bytes))
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        over!(self.get_mut(), stream => Pin::new(stream).poll_flush(context))
+        delegate!(self.get_mut(), stream => Pin::new(stream).poll_flush(context))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        over!(self.get_mut(), stream => Pin::new(stream).poll_shutdown(context))
+        delegate!(self.get_mut(), stream => Pin::new(stream).poll_shutdown(context))
     }
 
     fn poll_write_vectored(
@@ -248,10 +248,10 @@ impl AsyncWrite for Wire {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        over!(self.get_mut(), stream => Pin::new(stream).poll_write_vectored(context, slices))
+        delegate!(self.get_mut(), stream => Pin::new(stream).poll_write_vectored(context, slices))
     }
 
     fn is_write_vectored(&self) -> bool {
-        over!(self, stream => stream.is_write_vectored())
+        delegate!(self, stream => stream.is_write_vectored())
     }
 }

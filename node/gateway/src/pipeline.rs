@@ -132,7 +132,7 @@ pub async fn serve<Q, A, E>(
         let can_read = pending < limits.requests && has_capacity;
         tokio::select! {
             () = responses.closed() => return,
-            told = &mut stopped, if closed.is_none() => closed = Some(CloseReason::Failed(told)),
+            error = &mut stopped, if closed.is_none() => closed = Some(CloseReason::Failed(error)),
             request = requests.next(), if closed.is_none() && can_read => match request {
                 Some(Ok(request)) => {
                     let (parts, bytes) = (handler.parts(&request).max(1), handler.bytes(&request));

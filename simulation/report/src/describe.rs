@@ -141,7 +141,7 @@ fn group_arguments(call: &GroupCall) -> String {
         GroupCall::Commit(committed) => format!(": {}", offsets(committed)),
         GroupCall::Join { session_ms } => format!(", session timeout {session_ms} ms"),
         GroupCall::Resume
-        | GroupCall::Hear
+        | GroupCall::Poll
         | GroupCall::Leave
         | GroupCall::Describe
         | GroupCall::Gather => String::new(),
@@ -175,7 +175,7 @@ fn group_response(response: &GroupResponse) -> String {
 pub fn outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Ok(response) => format!("ok, {}", self::response(response)),
-        Outcome::Refused(rejection) => {
+        Outcome::Rejected(rejection) => {
             format!("rejected, {}: {}", rejection.kind, truncate(&rejection.text, TEXT_CHARS_MAX))
         }
         Outcome::Unknown(reason) => format!("unknown, {}", truncate(reason, TEXT_CHARS_MAX)),

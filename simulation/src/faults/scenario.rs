@@ -17,7 +17,7 @@ use super::{DEFAULTS, Fault, FaultKind};
 use crate::check::{ReplicaEvent, ScenarioRecord};
 use crate::cluster::{AdminCommand, Cluster, LAG_MAX, StopMode};
 use crate::history::Ms;
-use crate::workload::{BALLAST_RECORDS, Workload as Work};
+use crate::workload::{BALLAST_RECORDS, Workload};
 
 /// The only data shard of these runs.
 const SHARD: u32 = 1;
@@ -136,7 +136,8 @@ impl Fault for ScenarioFault {
     fn begin(&mut self, cluster: &mut Cluster, number: usize) -> Result<String, String> {
         let scenario = cluster.params.scenario.ok_or("the profile has no scenario")?;
         let mut clients = cluster.params.clients.iter();
-        let writer = clients.position(|it| matches!(it, Work::SteadyWriter | Work::BusyWriter));
+        let writer =
+            clients.position(|it| matches!(it, Workload::SteadyWriter | Workload::BusyWriter));
         let writer = writer.ok_or("no client writes continuously")?;
         let now = cluster.now();
         // Reading the leader's log every millisecond would cost more than the rest of the run.
@@ -268,7 +269,7 @@ impl ActiveScenario {
 fn ready_leader(cluster: &Cluster, scenario: Scenario) -> Result<u32, String> {
     let leader = cluster.leader(SHARD).ok_or("the shard has no leader")?;
     let disk = cluster.nodes[&leader].disk();
-    if cluster.params.clients.contains(&Work::BallastWriter)
+    if cluster.params.clients.contains(&Workload::BallastWriter)
         && disk.faults().payload_locations().len() < BALLAST_RECORDS
     {
         return Err("the large records are not stored yet".to_owned());

@@ -110,7 +110,7 @@ impl<'a> FailureAnalyzer<'a> {
     fn reproduces(&self, configs: &[RunConfig], signature: &str) -> Vec<bool> {
         let mut fail = vec![false; configs.len()];
         let work = |(index, config): (usize, &RunConfig), stop: &CancelFlag| {
-            let args = OneArgs { scene: config.clone(), ..OneArgs::default() };
+            let args = OneArgs { config: config.clone(), ..OneArgs::default() };
             match self.spawner.run(&args, stop) {
                 ChildOutcome::Finished(finished) => {
                     (index, finished.failure().as_deref() == Some(signature))
@@ -169,7 +169,7 @@ pub fn run_with_details(
 ) -> anyhow::Result<(ChildOutcome, Option<Details>)> {
     let scratch = ScratchDir::new()?;
     let file = scratch.file("details.json");
-    let args = OneArgs { scene: config, trace, evidence: None, details: Some(file.clone()) };
+    let args = OneArgs { config, trace, evidence: None, details: Some(file.clone()) };
     let outcome = spawner.run(&args, &CancelFlag::default());
     let details = match fs::read(&file) {
         Ok(bytes) => {

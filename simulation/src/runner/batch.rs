@@ -44,10 +44,10 @@ pub struct BatchArgs {
     pub first_seed: Option<u64>,
     /// Settings shared by all runs.
     #[command(flatten)]
-    pub variant: RunTemplate,
+    pub template: RunTemplate,
     /// Limits for the child processes.
     #[command(flatten)]
-    pub children: ChildArgs,
+    pub child_args: ChildArgs,
     /// Continue after the first failure.
     #[arg(long)]
     pub keep_going: bool,
@@ -70,22 +70,22 @@ pub struct BatchArgs {
 /// # Errors
 /// Fails if the simulation cannot be run or a failure report cannot be written.
 pub fn run(args: &BatchArgs) -> anyhow::Result<Verdict> {
-    let children = Spawner::new(&args.children)?;
+    let spawner = Spawner::new(&args.child_args)?;
     let first_seed = args.first_seed.unwrap_or_else(clock::fresh_seed);
     terminal::print_status(&format!(
         "profile {}, first seed {first_seed}, {} parallel runs",
-        args.variant.profile,
-        args.children.jobs()
+        args.template.profile,
+        args.child_args.jobs()
     ));
-    let (totals, failed, wall) = run_all(args, &children, first_seed)?;
+    let (totals, failed, wall) = run_all(args, &spawner, first_seed)?;
     let shrink = ShrinkArgs {
         runs: if args.no_shrink { 0 } else { args.shrink_runs },
-        jobs: args.children.jobs(),
+        jobs: args.child_args.jobs(),
         dir: args.failures.clone(),
     };
-    let mut analyzer = FailureAnalyzer::new(&children, shrink);
+    let mut analyzer = FailureAnalyzer::new(&spawner, shrink);
     for finished in failed {
-        let failure = analyzer.analyze(args.variant.with_seed(finished.seed), finished)?;
+        let failure = analyzer.analyze(args.template.with_seed(finished.seed), finished)?;
         if args.output == Output::Human {
             terminal::print(&format!("{failure}\n"));
         }
@@ -97,7 +97,7 @@ pub fn run(args: &BatchArgs) -> anyhow::Result<Verdict> {
 
 fn run_all(
     args: &BatchArgs,
-    children: &Spawner,
+    spawner: &Spawner,
     first_seed: u64,
 ) -> anyhow::Result<(Totals, Vec<RunResult>, Duration)> {
     let batch_limit = match args.minutes {
@@ -115,10 +115,10 @@ fn run_all(
     let mut progress = Progress::new(batch_limit);
     let (mut totals, mut failed, mut fatal) = (Totals::default(), Vec::new(), None);
     let work = |seed, stop: &_| {
-        let config = args.variant.with_seed(seed);
-        children.run(&OneArgs { scene: config, ..OneArgs::default() }, stop)
+        let config = args.template.with_seed(seed);
+        spawner.run(&OneArgs { config, ..OneArgs::default() }, stop)
     };
-    in_parallel(args.children.jobs(), seeds, work, |event| {
+    in_parallel(args.child_args.jobs(), seeds, work, |event| {
         if let JobEvent::Done(outcome) = event {
             match outcome {
                 ChildOutcome::Finished(finished) => {
@@ -144,7 +144,7 @@ fn run_all(
 
 /// Returns the required states that no run of the batch reached.
 fn unreached_states(args: &BatchArgs, totals: &Totals) -> Vec<&'static str> {
-    if totals.seeds < COVERAGE_SEEDS_MIN || args.variant.profile == "calm" {
+    if totals.seeds < COVERAGE_SEEDS_MIN || args.template.profile == "calm" {
         return Vec::new();
     }
     let states = names::required_states().iter().copied();

@@ -141,12 +141,12 @@ impl Spawner {
             let also_closed = closed.clone();
             let parsed = scope.spawn(move || {
                 let parsed = parse_stdout(stdout);
-                let _nobody = closed.send(());
+                let _ignored = closed.send(());
                 parsed
             });
             let stderr_tail = scope.spawn(move || {
                 let stderr_tail = last_lines(stderr);
-                let _nobody = also_closed.send(());
+                let _ignored = also_closed.send(());
                 stderr_tail
             });
             let end = loop {
@@ -223,7 +223,7 @@ fn crash_result(
     stderr: &str,
     stopwatch: Stopwatch,
 ) -> RunResult {
-    let config = &args.scene;
+    let config = &args.config;
     let mut finished = printed.unwrap_or_else(|| RunResult {
         seed: config.seed,
         profile: config.profile.clone(),

@@ -3,8 +3,8 @@ use super::*;
 /// Runs a shell script in place of the program.
 fn run(script: &str, limit: Duration, stop: &CancelFlag) -> ChildOutcome {
     let mut args = OneArgs::default();
-    args.scene.seed = 5;
-    args.scene.profile = "calm".to_owned();
+    args.config.seed = 5;
+    args.config.profile = "calm".to_owned();
     Spawner::for_script(script, limit).run(&args, stop)
 }
 

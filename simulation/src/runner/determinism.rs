@@ -29,10 +29,10 @@ pub struct DeterminismArgs {
     pub first_seed: Option<u64>,
     /// Settings shared by all runs.
     #[command(flatten)]
-    pub variant: RunTemplate,
+    pub template: RunTemplate,
     /// Limits for the child processes.
     #[command(flatten)]
-    pub children: ChildArgs,
+    pub child_args: ChildArgs,
 }
 
 /// Number of times a pair of runs is repeated to locate their first difference.
@@ -45,19 +45,19 @@ const LINE_CHARS: usize = 300;
 /// # Errors
 /// Fails if the simulation cannot be run.
 pub fn run(args: &DeterminismArgs) -> anyhow::Result<Verdict> {
-    let children = Spawner::new(&args.children)?;
+    let spawner = Spawner::new(&args.child_args)?;
     let first = args.first_seed.unwrap_or_else(clock::fresh_seed);
     terminal::print_status(&format!(
         "profile {}, {} seeds starting at {first}",
-        args.variant.profile, args.seeds
+        args.template.profile, args.seeds
     ));
     let seeds = (0..args.seeds).map(|count| first.wrapping_add(count));
     let (mut same, mut events, mut different, mut fatal) = (0_u64, 0_u64, None, None);
     let work = |seed, stop: &CancelFlag| {
-        let args = OneArgs { scene: args.variant.with_seed(seed), ..OneArgs::default() };
-        (args.scene.clone(), children.run(&args, stop), children.run(&args, stop))
+        let args = OneArgs { config: args.template.with_seed(seed), ..OneArgs::default() };
+        (args.config.clone(), spawner.run(&args, stop), spawner.run(&args, stop))
     };
-    in_parallel(args.children.jobs(), seeds, work, |event| {
+    in_parallel(args.child_args.jobs(), seeds, work, |event| {
         match event {
             JobEvent::Done((
                 config,
@@ -92,7 +92,7 @@ pub fn run(args: &DeterminismArgs) -> anyhow::Result<Verdict> {
         return Ok(Verdict::Passed);
     };
     terminal::print(&format!("seed {} is not deterministic", config.seed));
-    terminal::print(&describe_difference(&children, &config)?);
+    terminal::print(&describe_difference(&spawner, &config)?);
     Ok(Verdict::Failed)
 }
 
@@ -103,14 +103,14 @@ fn fingerprint(finished: &RunResult) -> (u64, u64, u64, &Option<crate::check::Vi
     (*hash, *events, *simulated_ms, violation, died.is_some())
 }
 
-fn describe_difference(children: &Spawner, config: &RunConfig) -> anyhow::Result<String> {
+fn describe_difference(spawner: &Spawner, config: &RunConfig) -> anyhow::Result<String> {
     let scratch = ScratchDir::new()?;
     let files: [PathBuf; 2] = ["one.jsonl", "other.jsonl"].map(|name| scratch.file(name));
     for _ in 0..ATTEMPTS_MAX {
         for file in &files {
             let trace = Some(file.clone());
-            let args = OneArgs { scene: config.clone(), trace, ..OneArgs::default() };
-            let _outcome = children.run(&args, &CancelFlag::default());
+            let args = OneArgs { config: config.clone(), trace, ..OneArgs::default() };
+            let _outcome = spawner.run(&args, &CancelFlag::default());
         }
         if let Some((number, one, other)) = first_difference(&files[0], &files[1])? {
             return Ok(format!("the traces first differ at line {number}:\n  {one}\n  {other}"));

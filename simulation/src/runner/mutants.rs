@@ -49,7 +49,7 @@ pub struct MutantsArgs {
     pub save: Option<PathBuf>,
     /// Limits for the child processes.
     #[command(flatten)]
-    pub children: ChildArgs,
+    pub child_args: ChildArgs,
 }
 
 /// Finds a detecting seed for each mutant and prints the results.
@@ -57,7 +57,7 @@ pub struct MutantsArgs {
 /// # Errors
 /// Fails if the simulation cannot be run.
 pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
-    let children = Spawner::new(&args.children)?;
+    let spawner = Spawner::new(&args.child_args)?;
     let mut mutants = args.mutant.clone();
     if mutants.is_empty() {
         mutants = names::mutants().into_iter().map(str::to_owned).collect();
@@ -67,11 +67,11 @@ pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
     let mut known = known_seeds();
     let use_known = !args.search && args.profile.is_none();
     let mut replayed =
-        if use_known { replay(args, &children, &mutants, &known) } else { BTreeMap::new() };
+        if use_known { replay(args, &spawner, &mutants, &known) } else { BTreeMap::new() };
     for mutant in &mutants {
         let (seeds, detected) = match replayed.remove(mutant.as_str()) {
             Some(finished) => (1, Some(finished)),
-            None => search(args, &children, mutant)?,
+            None => search(args, &spawner, mutant)?,
         };
         let Some(finished) = detected else {
             terminal::print(&format!("{mutant:width$}  NOT DETECTED in {seeds} seeds"));
@@ -118,7 +118,7 @@ fn format_seeds(seeds: &BTreeMap<&str, u64>) -> String {
 /// Runs each mutant with its known seed, and returns the runs that detected their mutant.
 fn replay<'a>(
     args: &MutantsArgs,
-    children: &Spawner,
+    spawner: &Spawner,
     mutants: &'a [String],
     known: &BTreeMap<&str, u64>,
 ) -> BTreeMap<&'a str, RunResult> {
@@ -133,13 +133,13 @@ fn replay<'a>(
         let run = |mutant: Option<&str>| {
             let (profile, mutant) = (names::profile_of(name).to_owned(), mutant.map(str::to_owned));
             let config = RunTemplate { profile, mutant, ..RunTemplate::default() }.with_seed(seed);
-            children.run(&OneArgs { scene: config, ..OneArgs::default() }, stop)
+            spawner.run(&OneArgs { config, ..OneArgs::default() }, stop)
         };
         let control = || controls[&key((name, seed))].get_or_init(|| run(None)).clone();
         (name, Trial::classify(run(Some(name)), control))
     };
     let mut detected = BTreeMap::new();
-    in_parallel(args.children.jobs(), jobs.iter().copied(), work, |event| {
+    in_parallel(args.child_args.jobs(), jobs.iter().copied(), work, |event| {
         if let JobEvent::Done((name, Trial::Detected(finished))) = event {
             detected.insert(name, *finished);
         }
@@ -190,7 +190,7 @@ impl Trial {
 /// Returns the number of seeds tried and the run that detected the mutant, if any.
 fn search(
     args: &MutantsArgs,
-    children: &Spawner,
+    spawner: &Spawner,
     mutant: &str,
 ) -> anyhow::Result<(u64, Option<RunResult>)> {
     let template = RunTemplate {
@@ -204,11 +204,11 @@ fn search(
         let seed = args.first_seed.wrapping_add(count);
         let run = |template: &RunTemplate| {
             let config = template.with_seed(seed);
-            children.run(&OneArgs { scene: config, ..OneArgs::default() }, stop)
+            spawner.run(&OneArgs { config, ..OneArgs::default() }, stop)
         };
         Trial::classify(run(&template), || run(&without))
     };
-    in_parallel(args.children.jobs(), 0..args.seeds, work, |event| {
+    in_parallel(args.child_args.jobs(), 0..args.seeds, work, |event| {
         match event {
             JobEvent::Done(Trial::Detected(finished)) => {
                 seeds += 1;

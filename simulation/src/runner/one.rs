@@ -17,7 +17,7 @@ use crate::report::Plan;
 pub struct OneArgs {
     /// The inputs of the run.
     #[command(flatten)]
-    pub scene: RunConfig,
+    pub config: RunConfig,
     /// Write all events to this file, one JSON object per line.
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
@@ -33,7 +33,7 @@ impl OneArgs {
     /// Returns the equivalent command-line arguments.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
-        let mut argv = self.scene.arguments();
+        let mut argv = self.config.arguments();
         for (flag, file) in
             [("--trace", &self.trace), ("--evidence", &self.evidence), ("--details", &self.details)]
         {

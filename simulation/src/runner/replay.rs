@@ -17,7 +17,7 @@ use crate::report::{Details, Failure, RunResult, timeline};
 pub struct ReplayArgs {
     /// The inputs of the run.
     #[command(flatten)]
-    pub scene: RunConfig,
+    pub config: RunConfig,
     /// Write all events to this file, one JSON object per line.
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
@@ -38,12 +38,12 @@ pub fn run(args: &ReplayArgs) -> anyhow::Result<Verdict> {
     let seed_timeout = args.seed_timeout;
     let spawner = Spawner::new(&ChildArgs { jobs: None, seed_timeout })?;
     let (finished, details) =
-        match run_with_details(&spawner, args.scene.clone(), args.trace.clone())? {
+        match run_with_details(&spawner, args.config.clone(), args.trace.clone())? {
             (ChildOutcome::Finished(finished), details) => (*finished, details),
             (ChildOutcome::Fatal(error), _) => bail!("failed to run the simulation: {error}"),
             (ChildOutcome::Canceled, _) => bail!("the run was canceled"),
         };
-    let replay = args.scene.replay_command();
+    let replay = args.config.replay_command();
     if let Some(path) = &args.timeline {
         let shown = details.as_ref().map_or(&[][..], |details| &details.shown);
         fs::write(path, timeline::page(&finished, shown, &replay))

@@ -383,7 +383,7 @@ fn outcome(done: Result<OpResponse, Error>) -> Outcome {
         Err(error) if error.surely_not_done() => {
             let kind = error.kind.as_str_name();
             let kind = kind.strip_prefix("ERROR_KIND_").unwrap_or(kind).to_owned();
-            Outcome::Refused(OpRejection { kind, text: error.to_string() })
+            Outcome::Rejected(OpRejection { kind, text: error.to_string() })
         }
         Err(error) => Outcome::Unknown(error.to_string()),
     }

@@ -384,14 +384,14 @@ impl Session {
 }
 
 fn to_proto(action: Action) -> Option<v1::settlement::Action> {
-    use v1::settlement::Action as Wire;
-    let released = |failed| Wire::Release(Released { failed, ..Released::default() });
+    use v1::settlement::Action as ProtoAction;
+    let released = |failed| ProtoAction::Release(Released { failed, ..Released::default() });
     Some(match action {
-        Action::Acknowledge => Wire::Acknowledge(Acknowledged { even_if_ended: false }),
+        Action::Acknowledge => ProtoAction::Acknowledge(Acknowledged { even_if_ended: false }),
         Action::Release => released(false),
         Action::Fail => released(true),
         Action::Return => return None,
-        Action::Reject => Wire::Reject(Rejected::default()),
-        Action::Extend => Wire::Extend(Extended { lease_ms: LEASE_MS }),
+        Action::Reject => ProtoAction::Reject(Rejected::default()),
+        Action::Extend => ProtoAction::Extend(Extended { lease_ms: LEASE_MS }),
     })
 }

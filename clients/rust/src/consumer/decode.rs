@@ -106,11 +106,11 @@ mod tests {
 
     #[test]
     fn a_corrupt_batch_is_an_error() {
-        let mut damaged = batch(0, &["a"], Compression::None).to_vec();
-        *damaged.last_mut().unwrap() ^= 1;
+        let mut corrupt = batch(0, &["a"], Compression::None).to_vec();
+        *corrupt.last_mut().unwrap() ^= 1;
         let limits = Limits::default();
         let mut decompressor = Decompressor::default();
-        let error = decode(vec![damaged.into()], 0, &limits, &mut decompressor).unwrap_err();
+        let error = decode(vec![corrupt.into()], 0, &limits, &mut decompressor).unwrap_err();
         assert!(error.message.contains("crc"), "{error}");
     }
 }

@@ -80,12 +80,12 @@ pub fn nats(directory: &Path, all: &[Ports], index: usize, sync_always: bool) ->
     format!(
         "server_name: n{number}\n\
          listen: \"127.0.0.1:{client}\"\n\
-         jetstream {{\n  store_dir: \"{folder}\"\n{sync}}}\n\
+         jetstream {{\n  store_dir: \"{store_dir}\"\n{sync}}}\n\
          cluster {{\n  name: peers\n  listen: \"127.0.0.1:{peer}\"\n  routes: [{routes}]\n}}\n",
         number = index + 1,
         client = all[index].client,
         peer = all[index].peer,
-        folder = directory.display(),
+        store_dir = directory.display(),
         routes = routes.join(", "),
     )
 }

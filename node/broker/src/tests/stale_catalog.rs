@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kontiki_access::{
-    Credentials, Kind as Thing, NewUser, ResourceNames, Right, Rights, Rule, RuleSubject,
+    Credentials, Kind as ResourceKind, NewUser, ResourceNames, Right, Rights, Rule, RuleSubject,
 };
 use kontiki_state::settings::Overrides;
 use kontiki_storage::id::ShardId;
@@ -86,13 +86,14 @@ async fn an_isolated_node_permits_only_describing_the_cluster() {
         .await
         .unwrap()
         .client;
-    ann.may(Right::Write, Thing::Queue, "q").expect("ann is an administrator");
+    ann.may(Right::Write, ResourceKind::Queue, "q").expect("ann is an administrator");
 
     cluster.cut(number);
     leader.session.delete_user("ann".to_owned()).await.unwrap();
-    let error = ann.may(Right::Write, Thing::Queue, "q").expect_err("the catalog may be stale");
+    let error =
+        ann.may(Right::Write, ResourceKind::Queue, "q").expect_err("the catalog may be stale");
     assert_eq!(error.kind, Kind::Unavailable);
-    ann.may(Right::Describe, Thing::Cluster, "").expect("operators need it in an outage");
+    ann.may(Right::Describe, ResourceKind::Cluster, "").expect("operators need it in an outage");
 }
 
 #[tokio::test]
@@ -104,7 +105,7 @@ async fn a_new_rule_is_in_force_on_an_isolated_node_when_it_is_acknowledged() {
         subject: RuleSubject::AllUsers,
         allow: true,
         rights,
-        kind: Some(Thing::Queue),
+        kind: Some(ResourceKind::Queue),
         names,
     };
     leader.session.add_rule(allow.clone()).await.unwrap();
@@ -113,11 +114,11 @@ async fn a_new_rule_is_in_force_on_an_isolated_node_when_it_is_acknowledged() {
         .await
         .unwrap()
         .client;
-    ann.may(Right::Write, Thing::Queue, "q").expect("the rule permits it");
+    ann.may(Right::Write, ResourceKind::Queue, "q").expect("the rule permits it");
 
     cluster.cut(number);
     leader.session.add_rule(Rule { allow: false, ..allow }).await.unwrap();
-    assert!(ann.may(Right::Write, Thing::Queue, "q").is_err());
+    assert!(ann.may(Right::Write, ResourceKind::Queue, "q").is_err());
     let login = Credentials::Password { name: "bob", password: "unknown here" };
     assert_eq!(
         authenticator(isolated).authenticate(login, None).await.unwrap_err().kind,

@@ -75,9 +75,9 @@ impl PortArgs {
         let mut gateways = Vec::new();
         for gateway in &GATEWAYS {
             let flag = format!("--{}-port", gateway.name);
-            let asked =
+            let requested =
                 self.requested_port(gateway).map(|first| allocator.require(first.into(), 1, &flag));
-            gateways.push((gateway, asked.transpose()?.unwrap_or_default()));
+            gateways.push((gateway, requested.transpose()?.unwrap_or_default()));
         }
         let mut notes = Vec::new();
         for ((gateway, ports), slot) in gateways.iter_mut().zip(REQUIRED_PORTS..) {

@@ -96,12 +96,12 @@ fn peer_info(request: &http::Request<Body>) -> PeerInfo {
 }
 
 /// A gRPC service that authenticates every call first.
-pub(super) struct Gate<S> {
+pub(super) struct AuthenticatedService<S> {
     authenticator: Arc<CallAuthenticator>,
     serve: Arc<dyn Fn(Arc<Service>) -> S + Send + Sync>,
 }
 
-impl<S> Gate<S> {
+impl<S> AuthenticatedService<S> {
     /// `serve` builds the inner service. It runs once per call, which is cheap.
     pub(super) fn new(
         authenticator: &Arc<CallAuthenticator>,
@@ -111,17 +111,17 @@ impl<S> Gate<S> {
     }
 }
 
-impl<S> Clone for Gate<S> {
+impl<S> Clone for AuthenticatedService<S> {
     fn clone(&self) -> Self {
         Self { authenticator: Arc::clone(&self.authenticator), serve: Arc::clone(&self.serve) }
     }
 }
 
-impl<S: NamedService> NamedService for Gate<S> {
+impl<S: NamedService> NamedService for AuthenticatedService<S> {
     const NAME: &'static str = S::NAME;
 }
 
-impl<S> TowerService<http::Request<Body>> for Gate<S>
+impl<S> TowerService<http::Request<Body>> for AuthenticatedService<S>
 where
     S: TowerService<
             http::Request<Body>,

@@ -186,7 +186,7 @@ fn description_to_wire(described: ClusterDescription) -> v1::DescribeClusterResp
         feature_level: described.feature_level,
         nodes: described.nodes.into_iter().map(node).collect(),
         shards: described.shards.into_iter().map(shard).collect(),
-        answered_by: described.answered_by.0,
+        answered_by: described.observer.0,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         health: Some(health),
     }
@@ -302,7 +302,7 @@ mod tests {
             feature_level: 1,
             nodes: vec![node],
             shards: vec![shard(None), shard(Some(NodeId(2)))],
-            answered_by: NodeId(1),
+            observer: NodeId(1),
             problems: vec![problem],
             time_ms: 9,
         });

@@ -15,16 +15,18 @@ use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_reflection::pb::{v1, v1alpha};
 
-use crate::authentication::{CallAuthenticator, Gate};
+use crate::authentication::{AuthenticatedService, CallAuthenticator};
 
 const PUBLIC_PACKAGE: &str = "kontiki.v1";
 const DESCRIPTORS_ARE_VALID: &str = "the descriptors are generated with the code";
 
 /// Adds both reflection services to the routes.
-pub(super) fn add(routes: Routes, gate: &Arc<CallAuthenticator>) -> Routes {
+pub(super) fn add(routes: Routes, authenticator: &Arc<CallAuthenticator>) -> Routes {
     let (v1, alpha) = services();
-    let v1 = Gate::new(gate, move |_| v1.clone());
-    routes.add_service(Gate::new(gate, move |_| alpha.clone())).add_service(v1)
+    let v1 = AuthenticatedService::new(authenticator, move |_| v1.clone());
+    routes
+        .add_service(AuthenticatedService::new(authenticator, move |_| alpha.clone()))
+        .add_service(v1)
 }
 
 type V1 = v1::server_reflection_server::ServerReflectionServer<Reflection>;
@@ -117,41 +119,45 @@ macro_rules! serve {
                 &self,
                 request: $version::ServerReflectionRequest,
             ) -> $version::ServerReflectionResponse {
-                use $version::server_reflection_request::MessageRequest as Asked;
-                use $version::server_reflection_response::MessageResponse as Answer;
-                let failed = |code: Code, why: String| {
+                use $version::server_reflection_request::MessageRequest;
+                use $version::server_reflection_response::MessageResponse;
+                let failed = |code: Code, message: String| {
                     let error_code = code as i32;
-                    Answer::ErrorResponse($version::ErrorResponse {
+                    MessageResponse::ErrorResponse($version::ErrorResponse {
                         error_code,
-                        error_message: why,
+                        error_message: message,
                     })
                 };
                 let file = |found: Option<&Arc<[u8]>>, what: &str, name: &str| match found {
                     Some(file) => {
-                        Answer::FileDescriptorResponse($version::FileDescriptorResponse {
+                        MessageResponse::FileDescriptorResponse($version::FileDescriptorResponse {
                             file_descriptor_proto: vec![file.to_vec()],
                         })
                     }
                     None => failed(Code::NotFound, format!("{what} {name:?} not found")),
                 };
-                let answer = match &request.message_request {
-                    Some(Asked::FileByFilename(name)) => file(self.files.get(name), "file", name),
-                    Some(Asked::FileContainingSymbol(name)) => {
+                let response = match &request.message_request {
+                    Some(MessageRequest::FileByFilename(name)) => {
+                        file(self.files.get(name), "file", name)
+                    }
+                    Some(MessageRequest::FileContainingSymbol(name)) => {
                         file(self.symbols.get(name), "symbol", name)
                     }
-                    Some(Asked::FileContainingExtension(asked)) => {
-                        file(None, "extension of", &asked.containing_type)
+                    Some(MessageRequest::FileContainingExtension(extension)) => {
+                        file(None, "extension of", &extension.containing_type)
                     }
                     // No message in this API has extensions.
-                    Some(Asked::AllExtensionNumbersOfType(name)) => {
-                        Answer::AllExtensionNumbersResponse($version::ExtensionNumberResponse {
-                            base_type_name: name.clone(),
-                            extension_number: Vec::new(),
-                        })
+                    Some(MessageRequest::AllExtensionNumbersOfType(name)) => {
+                        MessageResponse::AllExtensionNumbersResponse(
+                            $version::ExtensionNumberResponse {
+                                base_type_name: name.clone(),
+                                extension_number: Vec::new(),
+                            },
+                        )
                     }
-                    Some(Asked::ListServices(_)) => {
+                    Some(MessageRequest::ListServices(_)) => {
                         let services = self.services.iter().cloned();
-                        Answer::ListServicesResponse($version::ListServiceResponse {
+                        MessageResponse::ListServicesResponse($version::ListServiceResponse {
                             service: services
                                 .map(|name| $version::ServiceResponse { name })
                                 .collect(),
@@ -162,7 +168,7 @@ macro_rules! serve {
                 $version::ServerReflectionResponse {
                     valid_host: request.host.clone(),
                     original_request: Some(request),
-                    message_response: Some(answer),
+                    message_response: Some(response),
                 }
             }
         }
@@ -177,9 +183,9 @@ macro_rules! serve {
                 requests: Request<Streaming<$version::ServerReflectionRequest>>,
             ) -> Result<Response<Self::ServerReflectionInfoStream>, Status> {
                 let files = self.0.clone();
-                let answers =
+                let responses =
                     requests.into_inner().map(move |request| Ok(files.$version(request?)));
-                Ok(Response::new(answers.boxed()))
+                Ok(Response::new(responses.boxed()))
             }
         }
     };
@@ -191,8 +197,8 @@ serve!(v1alpha);
 #[cfg(test)]
 mod tests {
     use v1::server_reflection_client::ServerReflectionClient;
-    use v1::server_reflection_request::MessageRequest as Asked;
-    use v1::server_reflection_response::MessageResponse as Answer;
+    use v1::server_reflection_request::MessageRequest;
+    use v1::server_reflection_response::MessageResponse;
 
     use super::*;
 
@@ -225,34 +231,34 @@ mod tests {
 
     #[tokio::test]
     async fn the_stream_continues_after_an_unknown_symbol() {
-        let asked = [
-            Asked::FileContainingSymbol("kontiki.v1.Nothing".to_owned()),
-            Asked::FileByFilename("nothing.proto".to_owned()),
-            Asked::FileContainingExtension(v1::ExtensionRequest::default()),
-            Asked::FileContainingSymbol("kontiki.v1.Queue.Send".to_owned()),
-            Asked::FileContainingSymbol("kontiki.v1.ErrorKind".to_owned()),
-            Asked::ListServices(String::new()),
+        let messages = [
+            MessageRequest::FileContainingSymbol("kontiki.v1.Nothing".to_owned()),
+            MessageRequest::FileByFilename("nothing.proto".to_owned()),
+            MessageRequest::FileContainingExtension(v1::ExtensionRequest::default()),
+            MessageRequest::FileContainingSymbol("kontiki.v1.Queue.Send".to_owned()),
+            MessageRequest::FileContainingSymbol("kontiki.v1.ErrorKind".to_owned()),
+            MessageRequest::ListServices(String::new()),
         ];
-        let requests = asked.map(|asked| v1::ServerReflectionRequest {
+        let requests = messages.map(|message| v1::ServerReflectionRequest {
             host: "h".to_owned(),
-            message_request: Some(asked),
+            message_request: Some(message),
         });
         let nothing = v1::ServerReflectionRequest::default();
         let requests = requests.into_iter().chain([nothing]);
         let mut client = ServerReflectionClient::new(services().0);
-        let answers = client.server_reflection_info(tokio_stream::iter(requests)).await;
-        let answers: Vec<_> = answers.expect("the call succeeds").into_inner().collect().await;
-        let summaries: Vec<String> = answers
+        let responses = client.server_reflection_info(tokio_stream::iter(requests)).await;
+        let responses: Vec<_> = responses.expect("the call succeeds").into_inner().collect().await;
+        let summaries: Vec<String> = responses
             .into_iter()
-            .map(|answer| match answer.expect("the stream continues").message_response {
-                Some(Answer::ErrorResponse(error)) => {
+            .map(|response| match response.expect("the stream continues").message_response {
+                Some(MessageResponse::ErrorResponse(error)) => {
                     format!("{}: {}", error.error_code, error.error_message)
                 }
-                Some(Answer::FileDescriptorResponse(files)) => {
+                Some(MessageResponse::FileDescriptorResponse(files)) => {
                     let file = FileDescriptorProto::decode(&*files.file_descriptor_proto[0]);
                     file.expect("a valid descriptor").name().to_owned()
                 }
-                Some(Answer::ListServicesResponse(list)) => list.service.len().to_string(),
+                Some(MessageResponse::ListServicesResponse(list)) => list.service.len().to_string(),
                 other => panic!("{other:?}"),
             })
             .collect();

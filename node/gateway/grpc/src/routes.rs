@@ -16,14 +16,14 @@ use kontiki_proto::v1::requests_server::RequestsServer;
 use kontiki_proto::v1::topics_server::TopicsServer;
 use tonic::service::Routes;
 
-use crate::authentication::{CallAuthenticator, Gate};
+use crate::authentication::{AuthenticatedService, CallAuthenticator};
 use crate::metering::{DecodeCosts, Metered};
 use crate::{Options, health, reflection};
 
 /// State that all services of one listener share.
 struct Layers {
     broker: Broker,
-    gate: Arc<CallAuthenticator>,
+    authenticator: Arc<CallAuthenticator>,
     costs: Arc<DecodeCosts>,
 }
 
@@ -32,8 +32,8 @@ macro_rules! service {
     ($layers:expr, $server:ident, $bytes_max:expr) => {{
         let bytes_max = $bytes_max;
         let serve = move |service| $server::from_arc(service).max_decoding_message_size(bytes_max);
-        let gate = Gate::new(&$layers.gate, serve);
-        Metered::new(gate, &$layers.broker.memory(), &$layers.costs, bytes_max)
+        let authenticated = AuthenticatedService::new(&$layers.authenticator, serve);
+        Metered::new(authenticated, &$layers.broker.memory(), &$layers.costs, bytes_max)
     }};
 }
 
@@ -45,8 +45,8 @@ macro_rules! service {
 #[must_use]
 pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Routes {
     let listener = Listener { protocol: Protocol::Grpc, name: listener.map(Arc::from) };
-    let gate = CallAuthenticator::new(broker.clone(), listener, options);
-    let layers = Layers { broker, gate, costs: Arc::new(DecodeCosts::new()) };
+    let authenticator = CallAuthenticator::new(broker.clone(), listener, options);
+    let layers = Layers { broker, authenticator, costs: Arc::new(DecodeCosts::new()) };
     let admin_bytes_max = options.admin_message_bytes_max;
     let routes = data_routes(&layers, options)
         .add_service(service!(layers, TopicsServer, admin_bytes_max))
@@ -83,7 +83,7 @@ fn add_standard_services(routes: Routes, layers: &Layers, options: &Options) -> 
     let poll_interval = Duration::from_millis(options.health_watch_ms);
     reflection::add(
         routes.add_service(health::service(ready, stopped, poll_interval)),
-        &layers.gate,
+        &layers.authenticator,
     )
 }
 

@@ -73,7 +73,7 @@ async fn query_nodes(
 
 /// Registers this node's handler for client queries.
 pub(crate) fn register_handler(broker: &Broker, registry: Registry) {
-    let node = node_name(broker.overview().answered_by.0);
+    let node = node_name(broker.overview().observer.0);
     broker.set_gateway_responder(move |query| {
         let query = serde_json::from_slice::<ClientQuery>(query);
         let rows = query.map(|query| query.execute(&registry, &node)).unwrap_or_default();

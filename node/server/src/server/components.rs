@@ -265,8 +265,8 @@ fn random() -> [u8; 16] {
 /// Exits the process, because continuing could violate durability guarantees.
 fn fatal(error: &FatalError, rocks: &Weak<RocksEngine>) {
     // Check the engine for corruption: the first writer to fail may report only a secondary error.
-    if let Some(damage) = rocks.upgrade().and_then(|rocks| rocks.corruption().cloned()) {
-        let failure = Failure::from(StartError::Storage(damage));
+    if let Some(corruption) = rocks.upgrade().and_then(|rocks| rocks.corruption().cloned()) {
+        let failure = Failure::from(StartError::Storage(corruption));
         tracing::error!(error = %failure, status = failure.status, "fatal error, exiting");
         std::process::exit(failure.status.into());
     }

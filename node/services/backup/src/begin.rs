@@ -206,13 +206,13 @@ pub(crate) fn backup_id(bytes: &[u8]) -> Result<BackupId, Error> {
 }
 
 /// A peer response that may carry a failure.
-pub(crate) trait MayFail {
+pub(crate) trait PeerResponse {
     fn failure(&mut self) -> Option<Failure>;
 }
 
-macro_rules! may_fail {
-    ($($answer:ty),*) => {$(
-        impl MayFail for $answer {
+macro_rules! impl_peer_response {
+    ($($response:ty),*) => {$(
+        impl PeerResponse for $response {
             fn failure(&mut self) -> Option<Failure> {
                 self.failure.take()
             }
@@ -220,9 +220,9 @@ macro_rules! may_fail {
     )*};
 }
 
-may_fail!(HoldShardsResponse, ReleaseShardsResponse, KeepCopiesResponse);
+impl_peer_response!(HoldShardsResponse, ReleaseShardsResponse, KeepCopiesResponse);
 
-async fn call_peer<T: MayFail>(
+async fn call_peer<T: PeerResponse>(
     node: NodeId,
     timeout: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,

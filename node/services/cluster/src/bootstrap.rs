@@ -74,8 +74,8 @@ impl Cluster {
             raft.open_replicas().await.map_err(|error| internal(&error))?;
         }
         let node = self.0.node;
-        let damaged = raft.failed().iter().any(|(shard, _)| *shard == ShardId::CATALOG);
-        if !damaged && raft.shard(ShardId::CATALOG).is_none() {
+        let is_corrupt = raft.failed().iter().any(|(shard, _)| *shard == ShardId::CATALOG);
+        if !is_corrupt && raft.shard(ShardId::CATALOG).is_none() {
             let replica = ReplicaId(membership.catalog_replica);
             let created = raft.create_replica(ShardId::CATALOG, replica).await;
             created.map_err(|error| internal(&error))?;

@@ -124,7 +124,7 @@ pub struct ClusterDescription {
     /// All shards; 0 is the catalog.
     pub shards: Vec<ShardDescription>,
     /// The node that produced this description.
-    pub answered_by: NodeId,
+    pub observer: NodeId,
     /// Current problems with advice for operators, most severe first.
     pub problems: Vec<Problem>,
     /// The cluster time of this description, in milliseconds since 1970.
@@ -133,10 +133,10 @@ pub struct ClusterDescription {
 
 impl ClusterDescription {
     /// Returns an empty description, for a node that has no information yet.
-    pub(crate) fn unknown(answered_by: NodeId) -> Self {
+    pub(crate) fn unknown(observer: NodeId) -> Self {
         let (cluster_id, feature_level) = (String::new(), 0);
         let (nodes, shards, problems) = (Vec::new(), Vec::new(), Vec::new());
-        Self { cluster_id, feature_level, nodes, shards, answered_by, problems, time_ms: 0 }
+        Self { cluster_id, feature_level, nodes, shards, observer, problems, time_ms: 0 }
     }
 
     /// Whether every shard has a leader, is fully replicated, and is not being moved.
@@ -191,7 +191,7 @@ pub(crate) fn describe(
         feature_level: catalog.cluster().map_or(0, |c| c.feature_level.0),
         nodes: nodes.collect(),
         shards,
-        answered_by: view.observer,
+        observer: view.observer,
         problems: Vec::new(),
         time_ms: 0,
     }

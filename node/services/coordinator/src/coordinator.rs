@@ -113,8 +113,8 @@ impl Coordinator {
                 group.sync(context, token, sync)
             }
             (CoordinatorRequest::ClassicHeartbeat(heartbeat), Members::Classic(group)) => {
-                let heard = group.heartbeat(context, &heartbeat);
-                context.respond(token, heard.map(|()| CoordinatorResponse::Done));
+                let result = group.heartbeat(context, &heartbeat);
+                context.respond(token, result.map(|()| CoordinatorResponse::Done));
             }
             (CoordinatorRequest::Leave(leaving), Members::Classic(group)) => {
                 let left = leaving.iter().map(|one| group.leave(context, one).err()).collect();

@@ -132,12 +132,12 @@ impl Groups {
             join.member = join.info.new_id(&self.node.random_name());
             join.epoch = 0;
         }
-        let place = |at: (String, u32)| {
-            let place = self.node.catalog.locate(&at.0, at.1).ok()?;
-            let (topic, partition) = (place.topic, at.1);
+        let resolve = |at: (String, u32)| {
+            let location = self.node.catalog.locate(&at.0, at.1).ok()?;
+            let (topic, partition) = (location.topic, at.1);
             Some((at, TopicPartition { topic, partition }))
         };
-        let owned = std::mem::take(&mut join.owned).into_iter().filter_map(place).collect();
+        let owned = std::mem::take(&mut join.owned).into_iter().filter_map(resolve).collect();
         let session_ms = join.session_ms.unwrap_or(self.node.options.groups.session_ms);
         let attached = self.metrics.attached.clone();
         attached.inc();
@@ -204,10 +204,10 @@ impl Membership {
 
     /// Records that the client has stopped reading revoked partitions, so they can be reassigned.
     pub fn release(&mut self, partitions: impl IntoIterator<Item = (String, u32)>) {
-        for place in partitions {
+        for key in partitions {
             let is_revoked = |at: &TopicPartition| !self.announced.1.contains(at);
-            if self.owned.get(&place).is_some_and(is_revoked) {
-                self.owned.remove(&place);
+            if self.owned.get(&key).is_some_and(is_revoked) {
+                self.owned.remove(&key);
                 self.released = true;
             }
         }
@@ -330,11 +330,11 @@ impl Membership {
         for at in response.assignment.0 {
             // A deleted topic has no name and nothing to read.
             let known = names.get(&at.topic).map(|name| (name.clone(), at.partition));
-            let Some(place) = known else {
+            let Some(key) = known else {
                 self.has_withheld = true;
                 continue;
             };
-            let committed = match self.owned.get(&place) {
+            let committed = match self.owned.get(&key) {
                 Some(its) if *its == at => None,
                 // The client must first release this partition of a deleted topic with the same
                 // name.
@@ -353,8 +353,8 @@ impl Membership {
                 },
             };
             announced.insert(at);
-            let (topic, partition) = place.clone();
-            self.owned.insert(place, at);
+            let (topic, partition) = key.clone();
+            self.owned.insert(key, at);
             partitions.push(Position { topic, partition, committed });
         }
         let announced = (response.epoch, announced);

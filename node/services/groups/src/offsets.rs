@@ -115,8 +115,8 @@ impl Groups {
             );
             return Err(Error::new(Kind::Invalid, Code::OFFSET_METADATA, detail));
         }
-        let place = self.node.catalog.locate(topic, *partition)?;
-        Ok(TopicPartition { topic: place.topic, partition: *partition })
+        let location = self.node.catalog.locate(topic, *partition)?;
+        Ok(TopicPartition { topic: location.topic, partition: *partition })
     }
 
     /// Returns a group's committed offsets for the given partitions, in the same order, or for all
@@ -142,8 +142,8 @@ impl Groups {
         let resolved: Vec<Option<TopicPartition>> = wanted
             .iter()
             .map(|(topic, partition)| {
-                let place = self.node.catalog.locate(topic, *partition).ok()?;
-                Some(TopicPartition { topic: place.topic, partition: *partition })
+                let location = self.node.catalog.locate(topic, *partition).ok()?;
+                Some(TopicPartition { topic: location.topic, partition: *partition })
             })
             .collect();
         let requested = resolved.iter().flatten().copied().collect();
@@ -199,11 +199,11 @@ impl Groups {
         partitions: Vec<(String, u32)>,
         routing: Routing,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        let place = |(topic, partition): &(String, u32)| {
-            let place = self.node.catalog.locate(topic, *partition)?;
-            Ok(TopicPartition { topic: place.topic, partition: *partition })
+        let resolve = |(topic, partition): &(String, u32)| {
+            let location = self.node.catalog.locate(topic, *partition)?;
+            Ok(TopicPartition { topic: location.topic, partition: *partition })
         };
-        let resolved: Vec<Result<TopicPartition, Error>> = partitions.iter().map(place).collect();
+        let resolved: Vec<Result<TopicPartition, Error>> = partitions.iter().map(resolve).collect();
         let existing = resolved.iter().filter_map(|at| at.as_ref().ok()).copied().collect();
         match self.call_leader(group, GroupOperation::DeleteOffsets(existing), routing).await? {
             GroupResponse::Done => Ok(resolved.into_iter().map(|at| at.map(drop)).collect()),

@@ -68,7 +68,9 @@ impl Log {
         let mut shards: BTreeMap<ShardId, Vec<(usize, PartitionId)>> = BTreeMap::new();
         for (at, query) in queries.iter().enumerate() {
             match self.node.catalog.locate(&query.topic, query.partition) {
-                Ok(place) => shards.entry(place.shard).or_default().push((at, place.partition)),
+                Ok(location) => {
+                    shards.entry(location.shard).or_default().push((at, location.partition))
+                }
                 Err(error) => outcomes[at] = Some(Err(error)),
             }
         }

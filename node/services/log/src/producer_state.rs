@@ -47,15 +47,15 @@ impl Log {
     ) -> Result<Vec<ProducerInfo>, Error> {
         let node = &self.node;
         let with_partition = |error: Error| error.about(format_args!("{topic}/{partition}"));
-        let place = node.catalog.locate(topic, partition)?;
-        let replica = node.raft.shard(place.shard);
-        let not_leader = || Error::not_leader(&format!("shard {}", place.shard), None);
+        let location = node.catalog.locate(topic, partition)?;
+        let replica = node.raft.shard(location.shard);
+        let not_leader = || Error::not_leader(&format!("shard {}", location.shard), None);
         let replica = replica.ok_or_else(not_leader).map_err(with_partition)?;
         let (deadline, started) = (node.default_deadline(), Instant::now());
         let reading = ReadContext { node, replica: &replica, deadline, started };
         let found = reading
             .read_confirmed(|view, space| {
-                read::producers(view, space, place.partition, PRODUCERS_MAX)
+                read::producers(view, space, location.partition, PRODUCERS_MAX)
             })
             .await
             .map_err(with_partition)?;

@@ -46,10 +46,10 @@ impl Log {
 impl Log {
     async fn delete_below(&self, target: &DeleteTarget, deadline: Instant) -> Result<u64, Error> {
         let DeleteTarget { topic, partition, before } = target;
-        let place = self.node.catalog.locate(topic, *partition)?;
+        let location = self.node.catalog.locate(topic, *partition)?;
         // Batches beyond `limit` are removed later by retention.
         let command = partition::Command::DeleteRecords {
-            partition: place.partition,
+            partition: location.partition,
             before: before.map(Offset),
             limit: self.node.options.timers.retention_batches,
         };
@@ -61,7 +61,7 @@ impl Log {
         };
         let reply = self
             .node
-            .call_partitions(place.shard, command, deadline)
+            .call_partitions(location.shard, command, deadline)
             .await
             .map_err(with_partition)?;
         if let partition::Reply::RecordsDeleted(trimmed) = reply {

@@ -247,18 +247,18 @@ impl Queues {
     /// # Errors
     /// Unknown queue, or timeout; after a timeout, some messages may have been removed.
     pub async fn purge_queue(self: &Arc<Self>, name: &str) -> Result<u64, Error> {
-        let (place, settings) = self.queue(name)?;
+        let (location, settings) = self.queue(name)?;
         if settings.purge_interval_ms > 0 {
-            self.begin_purge(place).await.map_err(|error| queue_error(name, error))?;
+            self.begin_purge(location).await.map_err(|error| queue_error(name, error))?;
         }
-        let counts = self.queue_counts(name, place.partition, place.shard).await?;
+        let counts = self.queue_counts(name, location.partition, location.shard).await?;
         let before = Offset(counts.end_offset);
         let mut all = 0;
         loop {
-            let queue = place.partition;
+            let queue = location.partition;
             let command = Command::Purge { queue, before, limit: PURGE_BATCH_MAX };
             let deadline = self.node.default_deadline();
-            let reply = self.node.call_queue(place.shard, command, Vec::new(), deadline).await;
+            let reply = self.node.call_queue(location.shard, command, Vec::new(), deadline).await;
             let reply = reply.map_err(|error| queue_error(name, error))?;
             let Reply::Purged { removed, more } = reply else {
                 return Err(unexpected_reply(&reply));
@@ -270,10 +270,10 @@ impl Queues {
         }
     }
 
-    async fn begin_purge(&self, place: PartitionLocation) -> Result<(), Error> {
-        let command = Command::BeginPurge { queue: place.partition };
+    async fn begin_purge(&self, location: PartitionLocation) -> Result<(), Error> {
+        let command = Command::BeginPurge { queue: location.partition };
         let deadline = self.node.default_deadline();
-        let reply = self.node.call_queue(place.shard, command, Vec::new(), deadline).await?;
+        let reply = self.node.call_queue(location.shard, command, Vec::new(), deadline).await?;
         let Reply::PurgeTurn { wait_ms } = reply else { return Err(unexpected_reply(&reply)) };
         if wait_ms == 0 {
             return Ok(());

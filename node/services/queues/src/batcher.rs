@@ -19,7 +19,7 @@ pub(crate) trait BatchedCall: BatchItem {
     /// Proposes one command for all the calls, and responds to each when it completes.
     fn propose(
         queues: Arc<Queues>,
-        place: PartitionLocation,
+        location: PartitionLocation,
         all: Vec<Self>,
     ) -> BoxFuture<'static, ()>;
 }
@@ -28,17 +28,17 @@ impl Queues {
     /// Submits a call after the queue's earlier calls. Fails as throttled if the buffer is full.
     pub(crate) fn submit_call<T: BatchedCall>(
         self: &Arc<Self>,
-        place: PartitionLocation,
+        location: PartitionLocation,
         request: T,
     ) -> Result<(), Error> {
-        let queue = place.partition;
+        let queue = location.partition;
         let limit = self.node.options.queues.waiting_max;
         let admission = T::pending(self).lock().admit(queue, request, limit);
         match admission {
             Admission::Propose(request) => {
                 let queues = Arc::clone(self);
                 let task = BatchTask { queues, queue, ended: false, kind: PhantomData::<T> };
-                tokio::spawn(task.run(place, request));
+                tokio::spawn(task.run(location, request));
                 Ok(())
             }
             Admission::Buffered => Ok(()),
@@ -60,26 +60,26 @@ struct BatchTask<T: BatchedCall> {
 }
 
 impl<T: BatchedCall> BatchTask<T> {
-    async fn run(mut self, place: PartitionLocation, first: T) {
+    async fn run(mut self, location: PartitionLocation, first: T) {
         let mut all = vec![first];
         while !all.is_empty() {
-            T::propose(Arc::clone(&self.queues), place, all).await;
-            all = self.next(place);
+            T::propose(Arc::clone(&self.queues), location, all).await;
+            all = self.next(location);
         }
     }
 
     /// Takes the calls for the next command; if there are none, the task ends.
-    fn next(&mut self, place: PartitionLocation) -> Vec<T> {
-        let limit = self.limit(place);
+    fn next(&mut self, location: PartitionLocation) -> Vec<T> {
+        let limit = self.limit(location);
         let all = T::pending(&self.queues).lock().take(self.queue, limit);
         self.ended = all.is_empty();
         all
     }
 
-    fn limit(&self, place: PartitionLocation) -> Size {
+    fn limit(&self, location: PartitionLocation) -> Size {
         let options = &self.queues.node.options.queues;
         // A coalesced batch must not exceed the size limit of a single send.
-        let batch = self.queues.node.catalog.settings_of(place.topic).message_bytes_max as usize;
+        let batch = self.queues.node.catalog.settings_of(location.topic).message_bytes_max as usize;
         let bytes = options.gather_bytes_max.min(batch.saturating_sub(BATCH_BYTES));
         Size { messages: options.gather_messages_max, bytes }
     }

@@ -34,7 +34,7 @@ pub(crate) fn find(
 /// A queue or stream that messages are routed to.
 pub(crate) struct Destination {
     pub(crate) name: String,
-    pub(crate) place: PartitionLocation,
+    pub(crate) location: PartitionLocation,
     /// `None` for a stream.
     pub(crate) settings: Option<Arc<QueueSettings>>,
     /// Maximum size of a batch, in bytes.
@@ -48,7 +48,7 @@ pub(crate) fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Desti
         let at = found.partitions.first()?;
         Some(Destination {
             name: found.name.clone(),
-            place: PartitionLocation { topic, partition: at.partition, shard: at.shard },
+            location: PartitionLocation { topic, partition: at.partition, shard: at.shard },
             settings: found.queue.clone(),
             bytes_max: found.settings().message_bytes_max as usize,
         })

@@ -68,8 +68,8 @@ impl Queues {
         if max == 0 || max as usize > MESSAGES_MAX {
             return Err(Error::invalid("max_messages", max, &format!("1 to {MESSAGES_MAX}")));
         }
-        let (place, _) = self.queue(queue)?;
-        let peeked = self.peek_at(place.shard, place.partition, from, max).await;
+        let (location, _) = self.queue(queue)?;
+        let peeked = self.peek_at(location.shard, location.partition, from, max).await;
         peeked.map_err(|error| queue_error(queue, error))
     }
 }

@@ -41,11 +41,11 @@ impl Queues {
     /// # Errors
     /// Unknown queue, the queue is exclusive to another consumer, or no leader in time.
     pub async fn heartbeat(self: &Arc<Self>, queue: &str, consumer: &str) -> Result<(), Error> {
-        let (place, settings) = self.queue(queue)?;
+        let (location, settings) = self.queue(queue)?;
         if !settings.single_active_consumer && !settings.is_transient() {
             return Ok(());
         }
-        let result = self.send_presence(place, consumer.to_owned(), ConsumerEvent::Alive);
+        let result = self.send_presence(location, consumer.to_owned(), ConsumerEvent::Alive);
         result.await.map_err(|error| queue_error(queue, error))
     }
 
@@ -59,7 +59,7 @@ impl Queues {
         consumer: &str,
         sole: bool,
     ) -> Result<(), Error> {
-        let (place, settings) = self.queue(queue)?;
+        let (location, settings) = self.queue(queue)?;
         check(consumer, &settings)?;
         if sole && !self.node.supports(FeatureLevel::SQS_AMQP) {
             return Err(Error::invalid(
@@ -69,7 +69,7 @@ impl Queues {
             ));
         }
         let result = self.send_presence(
-            place,
+            location,
             consumer.to_owned(),
             if sole { ConsumerEvent::Sole } else { ConsumerEvent::Alive },
         );
@@ -88,14 +88,14 @@ impl Queues {
         consumer: &str,
         permanent: bool,
     ) -> Result<(), Error> {
-        let (place, settings) = self.queue(queue)?;
+        let (location, settings) = self.queue(queue)?;
         if settings.auto_delete && self.node.is_stopping() {
             // A restart must not delete messages: the consumer may reconnect to another node.
             return Err(Error::stopping());
         }
         let cancels = permanent && self.node.supports(FeatureLevel::SQS_AMQP);
         let presence = if cancels { ConsumerEvent::Cancelled } else { ConsumerEvent::Disconnected };
-        let result = self.send_presence(place, consumer.to_owned(), presence);
+        let result = self.send_presence(location, consumer.to_owned(), presence);
         result.await.map_err(|error| queue_error(queue, error))
     }
 }
@@ -103,11 +103,12 @@ impl Queues {
 impl Queues {
     /// Resets the `expires_ms` timer of an existing queue that a client has declared again.
     pub async fn redeclare(self: &Arc<Self>, name: &str) {
-        let Ok((place, settings)) = self.queue(name) else { return };
+        let Ok((location, settings)) = self.queue(name) else { return };
         if settings.expires_ms.is_none() {
             return;
         }
-        if let Err(error) = self.send_presence(place, String::new(), ConsumerEvent::Declared).await
+        if let Err(error) =
+            self.send_presence(location, String::new(), ConsumerEvent::Declared).await
         {
             tracing::debug!(queue = name, %error, "failed to reset the queue's expiry timer");
         }
@@ -115,14 +116,14 @@ impl Queues {
 
     async fn send_presence(
         self: &Arc<Self>,
-        place: PartitionLocation,
+        location: PartitionLocation,
         consumer: String,
         presence: ConsumerEvent,
     ) -> Result<(), Error> {
-        let queue = place.partition.0;
+        let queue = location.partition.0;
         let request = Request::Consumer(Consumer { queue, consumer, event: presence });
         let deadline: Instant = self.node.default_deadline();
-        self.node.read_shard(place.shard, request, deadline).await.map(|_| ())
+        self.node.read_shard(location.shard, request, deadline).await.map(|_| ())
     }
 }
 

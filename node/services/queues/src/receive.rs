@@ -100,12 +100,12 @@ impl Queues {
         if let Some(lease_ms) = lease_ms.filter(|lease| !(1..=604_800_000).contains(lease)) {
             return Err(Error::invalid("lease_ms", lease_ms, "1 to 604800000 (7 days)"));
         }
-        let (place, settings) = self.queue(&queue)?;
+        let (location, settings) = self.queue(&queue)?;
         presence::check(&consumer, &settings)?;
         let margin = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT.into());
         let deadline = Instant::now() + Duration::from_millis(wait_ms.into()) + margin;
         let request = wire::Receive {
-            queue: place.partition.0,
+            queue: location.partition.0,
             max,
             lease_ms: lease_ms.unwrap_or(0),
             wait_ms,
@@ -118,21 +118,21 @@ impl Queues {
             sole: receive.sole.then_some(true),
         };
         // Look this up before waiting, because the queue may be deleted meanwhile.
-        let ids = self.ids(place.partition);
+        let ids = self.ids(location.partition);
         let request = wire::Request::Receive(request);
-        let read = self.node.read(place.shard, request, deadline, Routing::Forward).await;
+        let read = self.node.read(location.shard, request, deadline, Routing::Forward).await;
         let (response, payloads) = read.map_err(|error| queue_error(&queue, error))?;
         let wire::Response::Received(delivered) = response else {
-            return Err(Node::unexpected_response(place.shard));
+            return Err(Node::unexpected_response(location.shard));
         };
         let grants = delivered.iter().map(grant).collect();
         // The guard releases the leases on an early return.
-        let leased = LeaseGuard::new(&self.node, place.shard, place.partition, grants);
+        let leased = LeaseGuard::new(&self.node, location.shard, location.partition, grants);
         let records = payloads.and_then(|payloads| records_of(&delivered, &payloads));
         let records = records.map_err(|error| queue_error(&queue, error))?;
         leased.hand_over(|_| true);
         self.metrics.queue.delivered.inc_by(delivered.len() as u64);
-        self.traffic.add_out(place.topic, records.iter().map(bytes_of).sum());
+        self.traffic.add_out(location.topic, records.iter().map(bytes_of).sum());
         Ok(delivered
             .iter()
             .zip(records)

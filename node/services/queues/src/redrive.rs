@@ -90,7 +90,7 @@ impl Queues {
     /// Unknown source or target queue, invalid filter, reserved header name, another redrive of the
     /// queue is still running, or no leader in time.
     pub async fn start_redrive(self: &Arc<Self>, redrive: Redrive) -> Result<u64, Error> {
-        let (place, _) = self.queue(&redrive.queue)?;
+        let (location, _) = self.queue(&redrive.queue)?;
         if !redrive.target.is_empty() {
             self.queue(&redrive.target)?;
             if redrive.target == redrive.queue {
@@ -99,8 +99,8 @@ impl Queues {
             }
         }
         let name = redrive.queue.clone();
-        let command = Command::StartRedrive { queue: place.partition, spec: spec(redrive)? };
-        self.propose_redrive(&name, place, command).await.map(|(number, _)| number)
+        let command = Command::StartRedrive { queue: location.partition, spec: spec(redrive)? };
+        self.propose_redrive(&name, location, command).await.map(|(number, _)| number)
     }
 
     /// Returns a queue's running redrive and its last ten finished ones, newest first.
@@ -108,9 +108,10 @@ impl Queues {
     /// # Errors
     /// Unknown queue, or no leader in time.
     pub async fn redrives(self: &Arc<Self>, queue: &str) -> Result<Vec<Task>, Error> {
-        let (place, _) = self.queue(queue)?;
-        let request = Request::Redrives(place.partition.0);
-        let result = self.node.read_shard(place.shard, request, self.node.default_deadline()).await;
+        let (location, _) = self.queue(queue)?;
+        let request = Request::Redrives(location.partition.0);
+        let result =
+            self.node.read_shard(location.shard, request, self.node.default_deadline()).await;
         let (response, _) = result.map_err(|error| queue_error(queue, error))?;
         let Response::Redrives(tasks) = response else {
             return Err(Error::internal("unexpected response to a redrive list request"));
@@ -148,9 +149,9 @@ impl Queues {
         number: u64,
     ) -> Result<Status, Error> {
         self.describe_redrive(queue, number).await?;
-        let (place, _) = self.queue(queue)?;
-        let command = Command::CancelRedrive { queue: place.partition, redrive: number };
-        self.propose_redrive(queue, place, command).await.map(|(_, status)| status)
+        let (location, _) = self.queue(queue)?;
+        let command = Command::CancelRedrive { queue: location.partition, redrive: number };
+        self.propose_redrive(queue, location, command).await.map(|(_, status)| status)
     }
 
     /// Starts a redrive and returns a handle for following its progress.
@@ -166,11 +167,11 @@ impl Queues {
     async fn propose_redrive(
         self: &Arc<Self>,
         name: &str,
-        place: PartitionLocation,
+        location: PartitionLocation,
         command: Command,
     ) -> Result<(u64, Status), Error> {
         let deadline = self.node.default_deadline();
-        let reply = self.node.call_queue(place.shard, command, Vec::new(), deadline).await;
+        let reply = self.node.call_queue(location.shard, command, Vec::new(), deadline).await;
         let reply = reply.map_err(|error| queue_error(name, error))?;
         let Reply::Redriving { redrive, status, .. } = reply else {
             return Err(unexpected_reply(&reply));

@@ -206,8 +206,8 @@ impl MessageSelector<'_> {
         if target == self.name {
             return false;
         }
-        let Ok((place, _)) = self.queues.queue(target) else { return false };
-        let limit = self.queues.node.catalog.settings_of(place.topic).message_bytes_max as usize;
+        let Ok((location, _)) = self.queues.queue(target) else { return false };
+        let limit = self.queues.node.catalog.settings_of(location.topic).message_bytes_max as usize;
         let set = self.spec.set_headers.iter().map(|(name, value)| name.len() + value.len());
         let reserved = bounds::RESERVED_PREFIX.as_bytes();
         let own = (message.headers.iter())

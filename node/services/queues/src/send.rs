@@ -76,15 +76,15 @@ impl Queues {
         let deadline = Instant::now() + timeout.min(timeout_max);
         let bytes = messages.iter().map(bytes_of).sum();
         let share = self.node.reserve_write(bytes)?;
-        let (place, settings) = self.queue(&queue)?;
-        let sent = self.enqueue(place, &settings, messages, deadline, Arc::new(share));
+        let (location, settings) = self.queue(&queue)?;
+        let sent = self.enqueue(location, &settings, messages, deadline, Arc::new(share));
         Ok(async move { sent.await.map_err(|error| queue_error(&queue, error)) })
     }
 
     /// Sends messages to a queue. Their order in the queue is fixed when this function returns.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
-        place: PartitionLocation,
+        location: PartitionLocation,
         settings: &QueueSettings,
         messages: Vec<NewMessage>,
         deadline: Instant,
@@ -92,17 +92,17 @@ impl Queues {
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + std::marker::Send + use<> {
         let (responder, mut response) = oneshot::channel();
         let (claim, router) = (Claim::default(), self.node.router.clone());
-        let taken = self.rates.take(place.partition, settings, &messages, self.node.time_ms());
+        let taken = self.rates.take(location.partition, settings, &messages, self.node.time_ms());
         let started =
             taken.and_then(|()| self.send_call(settings, messages, deadline, responder, share));
         let started = started.map(|parcel| SendCall { claim: claim.clone(), ..parcel });
-        let started = started.and_then(|parcel| self.submit_call(place, parcel));
+        let started = started.and_then(|parcel| self.submit_call(location, parcel));
         async move {
             started?;
             let mut result = tokio::time::timeout_at(deadline, &mut response).await;
             if result.is_err() {
                 if claim.take() {
-                    return Err(router.no_leader(place.shard));
+                    return Err(router.no_leader(location.shard));
                 }
                 // The command has the same deadline, and its error is more specific.
                 result = tokio::time::timeout(RESULT_GRACE, response).await;
@@ -110,7 +110,7 @@ impl Queues {
             result
                 .ok()
                 .and_then(Result::ok)
-                .unwrap_or_else(|| Err(router.outcome_unknown(place.shard)))
+                .unwrap_or_else(|| Err(router.outcome_unknown(location.shard)))
         }
     }
 
@@ -144,13 +144,13 @@ impl Queues {
     /// Proposes messages of a queue as one batch: all are stored, or none.
     fn store<'a>(
         &self,
-        place: PartitionLocation,
+        location: PartitionLocation,
         records: impl IntoIterator<Item = &'a Record, IntoIter: Clone>,
         attributes: Vec<Attributes>,
         deadline: Instant,
     ) -> Result<StoreFuture, Error> {
-        let settings = self.node.catalog.settings_of(place.topic);
-        let (records, queue) = (records.into_iter(), place.partition);
+        let settings = self.node.catalog.settings_of(location.topic);
+        let (records, queue) = (records.into_iter(), location.partition);
         let (header, payload) =
             batch::build_for_topic(records.clone(), &self.node.options.produce, &settings)?;
         let sizes = self.sizes(queue, records);
@@ -158,7 +158,7 @@ impl Queues {
         let enqueue = Enqueue { queue, payload: 0, header, attributes, origin: None, sizes };
         let options = ProposeOptions::applied_by(deadline).with_retries(retries);
         let proposal = self.node.call_queue_with(
-            place.shard,
+            location.shard,
             Command::Enqueue(enqueue),
             vec![payload],
             options,
@@ -219,20 +219,20 @@ impl BatchedCall for SendCall {
 
     fn propose(
         queues: Arc<Queues>,
-        place: PartitionLocation,
+        location: PartitionLocation,
         all: Vec<Self>,
     ) -> BoxFuture<'static, ()> {
-        Box::pin(store_all(queues, place, all))
+        Box::pin(store_all(queues, location, all))
     }
 }
 
-async fn store_all(queues: Arc<Queues>, place: PartitionLocation, all: Vec<SendCall>) {
+async fn store_all(queues: Arc<Queues>, location: PartitionLocation, all: Vec<SendCall>) {
     let now = Instant::now();
     let all = all.into_iter().filter(|one| one.claim.take());
     let (all, late): (Vec<_>, Vec<_>) = all.partition(|one| one.deadline > now);
     for parcel in late {
-        let error = queues.node.router.no_leader(place.shard);
-        parcel.respond(&queues, place, Err(&error), 0);
+        let error = queues.node.router.no_leader(location.shard);
+        parcel.respond(&queues, location, Err(&error), 0);
     }
     let Some(deadline) = all.iter().map(|parcel| parcel.deadline).max() else { return };
     let mut attributes = Vec::new();
@@ -243,24 +243,24 @@ async fn store_all(queues: Arc<Queues>, place: PartitionLocation, all: Vec<SendC
         count += parcel.count();
     }
     let records = all.iter().flat_map(|parcel| &parcel.records);
-    let stored = match queues.store(place, records, attributes, deadline) {
+    let stored = match queues.store(location, records, attributes, deadline) {
         Ok(stored) => stored.await,
         Err(error) => Err(error),
     };
     match &stored {
         // Propose the calls separately, so that one rejected call does not fail the others.
         Err(error) if all.len() > 1 && may_be_message_error(error) => {
-            store_each(queues, place, all).await;
+            store_each(queues, location, all).await;
         }
         Err(error) => {
             let failed = all.into_iter().map(|parcel| (parcel, error.clone())).collect();
-            fail_calls(&queues, place, failed).await;
+            fail_calls(&queues, location, failed).await;
         }
         Ok(enqueued) => {
             let mut first = 0;
             for parcel in all {
                 let count = parcel.count();
-                parcel.respond(&queues, place, Ok(enqueued), first);
+                parcel.respond(&queues, location, Ok(enqueued), first);
                 first += count;
             }
         }
@@ -268,11 +268,11 @@ async fn store_all(queues: Arc<Queues>, place: PartitionLocation, all: Vec<SendC
 }
 
 /// Proposes one command per call, in order.
-async fn store_each(queues: Arc<Queues>, place: PartitionLocation, all: Vec<SendCall>) {
+async fn store_each(queues: Arc<Queues>, location: PartitionLocation, all: Vec<SendCall>) {
     let started: Vec<_> = (all.into_iter())
         .map(|parcel| {
             let attributes = parcel.attributes.clone();
-            let stored = queues.store(place, &parcel.records, attributes, parcel.deadline);
+            let stored = queues.store(location, &parcel.records, attributes, parcel.deadline);
             (parcel, stored)
         })
         .collect();
@@ -283,22 +283,22 @@ async fn store_each(queues: Arc<Queues>, place: PartitionLocation, all: Vec<Send
             Err(error) => Err(error),
         };
         match stored {
-            Ok(enqueued) => parcel.respond(&queues, place, Ok(&enqueued), 0),
+            Ok(enqueued) => parcel.respond(&queues, location, Ok(&enqueued), 0),
             Err(error) => failed.push((parcel, error)),
         }
     }
-    fail_calls(&queues, place, failed).await;
+    fail_calls(&queues, location, failed).await;
 }
 
 /// Fails calls, after dead-lettering their messages if the queue is full and configured to.
-async fn fail_calls(queues: &Queues, place: PartitionLocation, failed: Vec<(SendCall, Error)>) {
-    let spills = queues.queue_settings(place.partition).is_some_and(|settings| {
+async fn fail_calls(queues: &Queues, location: PartitionLocation, failed: Vec<(SendCall, Error)>) {
+    let spills = queues.queue_settings(location.partition).is_some_and(|settings| {
         settings.overflow == Overflow::RejectDeadLetter && settings.has_dead_letter()
     });
     let started: Vec<_> = (failed.into_iter())
         .map(|(parcel, error)| {
             let is_full = error.kind == Kind::Throttled && may_be_message_error(&error);
-            let spilled = (spills && is_full).then(|| parcel.spill(queues, place));
+            let spilled = (spills && is_full).then(|| parcel.spill(queues, location));
             (parcel, error, spilled)
         })
         .collect();
@@ -310,7 +310,7 @@ async fn fail_calls(queues: &Queues, place: PartitionLocation, failed: Vec<(Send
             Some(Err(failure)) => Some(failure),
             None => None,
         };
-        parcel.respond(queues, place, Err(&failure.unwrap_or(error)), 0);
+        parcel.respond(queues, location, Err(&failure.unwrap_or(error)), 0);
     }
 }
 
@@ -336,31 +336,31 @@ impl SendCall {
     }
 
     /// Proposes to dead-letter the call's messages.
-    fn spill(&self, queues: &Queues, place: PartitionLocation) -> Result<SpillFuture, Error> {
-        let (node, queue) = (&queues.node, place.partition);
-        let settings = node.catalog.settings_of(place.topic);
+    fn spill(&self, queues: &Queues, location: PartitionLocation) -> Result<SpillFuture, Error> {
+        let (node, queue) = (&queues.node, location.partition);
+        let settings = node.catalog.settings_of(location.topic);
         let (header, payload) =
             batch::build_for_topic(&self.records, &node.options.produce, &settings)?;
         let (attributes, sizes) = (Vec::new(), Vec::new());
         let spill =
             Command::Spill(Enqueue { queue, payload: 0, header, attributes, origin: None, sizes });
-        Ok(Box::pin(node.call_queue(place.shard, spill, vec![payload], self.deadline)))
+        Ok(Box::pin(node.call_queue(location.shard, spill, vec![payload], self.deadline)))
     }
 
     /// Responds to the caller; `first` is the index of the call's first message in the batch.
     fn respond(
         self,
         queues: &Queues,
-        place: PartitionLocation,
+        location: PartitionLocation,
         stored: Result<&EnqueueReply, &Error>,
         first: u32,
     ) {
-        let ids = queues.ids(place.partition);
+        let ids = queues.ids(location.partition);
         let result = stored.map(|enqueued| outcomes(&ids, first, self.count(), enqueued));
         if let Ok(sent) = &result {
             let duplicates = sent.iter().filter(|sent| sent.duplicate).count();
             queues.metrics.queue.sent.inc_by(sent.len() as u64);
-            queues.traffic.add_in(place.topic, self.bytes);
+            queues.traffic.add_in(location.topic, self.bytes);
             queues.metrics.queue.duplicates.inc_by(duplicates as u64);
         }
         let Self { responder, records, share, .. } = self;

@@ -238,7 +238,7 @@ async fn load(
     let fetch = &reading.node.reads;
     let sum = parts.iter().map(|(batch, _)| batch.row.payload.len() as u64).sum();
     let all = if limit.is_none() { Some(fetch.reserve(sum)?) } else { None };
-    let mut room = limit.unwrap_or(u64::MAX);
+    let mut budget = limit.unwrap_or(u64::MAX);
     let mut left = None;
     let mut payloads: Vec<Bytes> = Vec::with_capacity(parts.len());
     let mut placed: Vec<Option<DeliveredMessage>> = vec![None; messages.len()];
@@ -260,22 +260,23 @@ async fn load(
         let bytes = stored.bytes().len() as u64 + wanted.len() as u64 * MESSAGE_BYTES;
         // The decoded size of a compressed batch is not known in advance.
         let plain = stored.header().compression == kontiki_records::Compression::None;
-        let fits = limit.is_none() || plain && bytes <= room;
+        let fits = limit.is_none() || plain && bytes <= budget;
         let whole = fits && wanted.len() as u64 * 2 >= count;
         let bytes = if whole {
             stored.into_bytes()
         } else {
-            let (taken, bytes) = extract_records(&stored, &wanted, room, payloads.is_empty())?;
+            let (taken, bytes) = extract_records(&stored, &wanted, budget, payloads.is_empty())?;
             left = wanted.get(taken).map(|(_, at)| messages[*at].offset);
             wanted.truncate(taken);
             bytes
         };
         if !wanted.is_empty() {
-            room = room.saturating_sub(bytes.len() as u64 + wanted.len() as u64 * MESSAGE_BYTES);
+            budget =
+                budget.saturating_sub(bytes.len() as u64 + wanted.len() as u64 * MESSAGE_BYTES);
             let payload = u32::try_from(payloads.len()).expect("bounded by the number of messages");
             payloads.push(share.attach(bytes));
-            for (place, (number, at)) in (0..).zip(wanted) {
-                let number = if whole { number } else { place };
+            for (position, (number, at)) in (0..).zip(wanted) {
+                let number = if whole { number } else { position };
                 placed[at] =
                     Some(DeliveredMessage { append_time_ms, payload, number, ..messages[at] });
             }
@@ -329,12 +330,12 @@ async fn find(
     Ok(parts)
 }
 
-/// Builds a batch of as many `wanted` records as fit in `room` bytes, and returns their count with
-/// it. `first`: include the first record regardless of its size.
+/// Builds a batch of as many `wanted` records as fit in `budget` bytes, and returns their count
+/// with it. `first`: include the first record regardless of its size.
 fn extract_records(
     batch: &kontiki_records::Batch,
     wanted: &[(u32, usize)],
-    room: u64,
+    budget: u64,
     first: bool,
 ) -> Result<(usize, Bytes), Error> {
     let mut wanted = wanted.iter().map(|(number, _)| *number).peekable();
@@ -348,7 +349,7 @@ fn extract_records(
         let headers: Vec<kontiki_records::Header> = record.headers.iter().collect();
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         bytes += BatchBuilder::record_bytes_max(key, value, &headers) as u64 + MESSAGE_BYTES;
-        if bytes > room && !(first && taken == 0) {
+        if bytes > budget && !(first && taken == 0) {
             break;
         }
         builder.push(record.timestamp.max(0), key, value, &headers)?;

@@ -91,15 +91,15 @@ impl Queues {
         settlements: Vec<Settle>,
     ) -> Result<Vec<Result<SettlementResult, Error>>, Error> {
         check_count("receipts", settlements.len())?;
-        let (place, _) = self.queue(name)?;
+        let (location, _) = self.queue(name)?;
         let mut results: Vec<Result<SettlementResult, Error>> =
             Vec::with_capacity(settlements.len());
         let mut valid: Vec<Settlement> = Vec::with_capacity(settlements.len());
-        let (mut reasons, ids) = (Reasons::default(), self.ids(place.partition));
+        let (mut reasons, ids) = (Reasons::default(), self.ids(location.partition));
         for Settle { receipt, action, cause } in &settlements {
             let checked = check(*action, cause.as_deref()).and_then(|action| {
                 let receipt = Receipt::decode(receipt)?;
-                if receipt.queue != place.partition {
+                if receipt.queue != location.partition {
                     let detail = format!(
                         "receipt does not belong to queue {name}: it is from another queue, or \
                          from a deleted queue of the same name"
@@ -126,15 +126,15 @@ impl Queues {
         let deadline = self.node.default_deadline();
         let (responder, response) = oneshot::channel();
         let call = SettleCall { settlements: valid, reasons: reasons.all, deadline, responder };
-        self.submit_call(place, call).map_err(|error| queue_error(name, error))?;
-        let unknown = || Error::outcome_unknown(&format!("the leader of shard {}", place.shard));
+        self.submit_call(location, call).map_err(|error| queue_error(name, error))?;
+        let unknown = || Error::outcome_unknown(&format!("the leader of shard {}", location.shard));
         let settled = match tokio::time::timeout_at(deadline, response).await {
             Ok(Ok(settled)) => settled,
             Ok(Err(_)) | Err(_) => Err(unknown()),
         };
         let settled = settled.map_err(|error| queue_error(name, error))?;
         let mut settled = settled.into_iter();
-        for result in results.iter_mut().filter(|answer| answer.is_ok()) {
+        for result in results.iter_mut().filter(|result| result.is_ok()) {
             let done = settled.next();
             *result = done.map_or_else(|| Err(Error::internal("missing settle result")), outcome);
         }
@@ -149,14 +149,14 @@ impl BatchedCall for SettleCall {
 
     fn propose(
         queues: Arc<Queues>,
-        place: PartitionLocation,
+        location: PartitionLocation,
         all: Vec<Self>,
     ) -> BoxFuture<'static, ()> {
-        Box::pin(settle_all(queues, place, all))
+        Box::pin(settle_all(queues, location, all))
     }
 }
 
-async fn settle_all(queues: Arc<Queues>, place: PartitionLocation, mut all: Vec<SettleCall>) {
+async fn settle_all(queues: Arc<Queues>, location: PartitionLocation, mut all: Vec<SettleCall>) {
     let deadline = all.iter().map(|requests| requests.deadline).max();
     let deadline = deadline.unwrap_or_else(|| queues.node.default_deadline());
     let counts: Vec<usize> = all.iter().map(|requests| requests.settlements.len()).collect();
@@ -169,8 +169,9 @@ async fn settle_all(queues: Arc<Queues>, place: PartitionLocation, mut all: Vec<
         reasons.extend(requests.reasons.drain(..).map(moved));
     }
     let actions: Vec<queue::Action> = settlements.iter().map(|one| one.action).collect();
-    let command = Command::Settle { queue: place.partition, settlements, reasons };
-    let settled = match queues.node.call_queue(place.shard, command, Vec::new(), deadline).await {
+    let command = Command::Settle { queue: location.partition, settlements, reasons };
+    let settled = match queues.node.call_queue(location.shard, command, Vec::new(), deadline).await
+    {
         Ok(Reply::Settled(settled)) if settled.len() == actions.len() => Ok(settled),
         Ok(reply) => Err(unexpected_reply(&reply)),
         Err(error) => Err(error),

@@ -134,16 +134,15 @@ impl Link {
             brings: request.options.brings.map(wire),
         };
         slot.send(message);
-        let (answer, receiver) = oneshot::channel();
+        let (responder, receiver) = oneshot::channel();
         let stream = state.stream;
         if state.in_flight.is_empty() {
             state.last_response = Some(now);
         }
         state.bytes += bytes;
-        state.in_flight.insert(
-            number,
-            InFlightProposal { stream, shard, bytes, sent: false, responder: answer },
-        );
+        state
+            .in_flight
+            .insert(number, InFlightProposal { stream, shard, bytes, sent: false, responder });
         Ok(receiver)
     }
 
@@ -200,12 +199,12 @@ impl Link {
             state.last_response = Some(Instant::now());
             open
         };
-        let answer = match response.failure {
+        let result = match response.failure {
             None => Ok(response.reply),
             Some(failure) => Err(failure.into()),
         };
         // The caller may have dropped the receiver.
-        let _ = open.responder.send(answer);
+        let _ = open.responder.send(result);
     }
 }
 
@@ -263,8 +262,8 @@ impl StreamTask {
         loop {
             tokio::select! {
                 biased;
-                answer = responses.message() => match answer {
-                    Ok(Some(answer)) => self.link.complete(answer),
+                response = responses.message() => match response {
+                    Ok(Some(response)) => self.link.complete(response),
                     Ok(None) => return Status::unavailable("the peer closed the stream"),
                     Err(reason) => return reason,
                 },
@@ -282,8 +281,8 @@ impl StreamTask {
                                 permit.send(request);
                             }
                         }
-                        answer = responses.message() => match answer {
-                            Ok(Some(answer)) => self.link.complete(answer),
+                        response = responses.message() => match response {
+                            Ok(Some(response)) => self.link.complete(response),
                             Ok(None) => {
                                 return Status::unavailable("the peer closed the stream");
                             }

@@ -143,11 +143,11 @@ impl Pipeline {
             let error = Error::throttled("broker.route.waiting_max", limit, retry_ms);
             return ProposalFuture::failed(self.shard, error);
         }
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         state.waiting.insert(number, QueuedProposal { request, responder: sender });
         self.start_drain(router, state);
         let (router, pipeline) = (router.clone(), Arc::clone(self));
-        ProposalFuture::queued(self.shard, Queued { router, pipeline, number, response: answer })
+        ProposalFuture::queued(self.shard, Queued { router, pipeline, number, response })
     }
 
     /// Removes a waiting proposal. Returns `None` if it was already sent or completed.
@@ -204,11 +204,11 @@ impl Pipeline {
         position: PipelinePosition,
         leader: NodeId,
         request: Request,
-        answer: Responder,
+        responder: Responder,
     ) {
         router.enter_waiting(usize::MAX);
         let mut state = self.lock();
-        state.waiting.insert(position.number, QueuedProposal { request, responder: answer });
+        state.waiting.insert(position.number, QueuedProposal { request, responder });
         state.last_rejection = Some((leader, Instant::now()));
         self.start_drain(router, &mut state);
         drop(state);
@@ -347,10 +347,10 @@ impl Pipeline {
             let waiting =
                 state.waiting.remove(&number).expect("the key was collected under the same lock");
             router.leave_waiting();
-            let answer =
+            let result =
                 waiting.request.final_result(self.shard, Err(router.no_leader(self.shard)));
             // The caller may have dropped the receiver.
-            let _ = waiting.responder.send(answer);
+            let _ = waiting.responder.send(result);
         }
     }
 
@@ -371,13 +371,13 @@ impl Pipeline {
         }
         let dequeued = waiting.into_iter().map(|(number, waiting)| {
             router.leave_waiting();
-            let QueuedProposal { request, responder: answer } = waiting;
+            let QueuedProposal { request, responder } = waiting;
             let receiver = self.submit(router, leader, &request);
             DequeuedProposal {
                 position: PipelinePosition { number, round },
                 leader,
                 request,
-                responder: answer,
+                responder,
                 receiver,
             }
         });
@@ -391,24 +391,23 @@ async fn drive(pipeline: Arc<Pipeline>, router: Router, dequeued: Vec<DequeuedPr
     let mut in_flight: FuturesUnordered<_> = dequeued
         .into_iter()
         .map(|dequeued| async move {
-            let DequeuedProposal { position, leader, request, responder: answer, receiver } =
-                dequeued;
+            let DequeuedProposal { position, leader, request, responder, receiver } = dequeued;
             let outcome = match receiver {
                 Ok(mut receiver) => poll_fn(|context| receiver.poll(shard, context)).await,
                 Err(error) => Err(error),
             };
-            (position, leader, request, answer, outcome)
+            (position, leader, request, responder, outcome)
         })
         .collect();
-    while let Some((position, leader, mut request, answer, outcome)) = in_flight.next().await {
+    while let Some((position, leader, mut request, responder, outcome)) = in_flight.next().await {
         if request.should_retry(&outcome) {
             if let Err(error) = outcome {
                 router.record_rejection(shard, leader, &error);
             }
-            pipeline.requeue(&router, position, leader, request, answer);
+            pipeline.requeue(&router, position, leader, request, responder);
         } else {
             // The caller may have dropped the receiver.
-            let _ = answer.send(request.final_result(shard, outcome));
+            let _ = responder.send(request.final_result(shard, outcome));
             pipeline.completed(position);
         }
     }

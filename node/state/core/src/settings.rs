@@ -182,12 +182,12 @@ impl Overrides {
 
     /// Whether the setting `name` is explicitly set.
     pub fn is_set(&self, name: SettingName) -> bool {
-        macro_rules! ask {
+        macro_rules! is_set {
             ($(($field:ident, $name:ident)),+) => {
                 match name { $(SettingName::$name => self.$field.is_some()),+ }
             };
         }
-        each_setting!(ask)
+        each_setting!(is_set)
     }
 }
 

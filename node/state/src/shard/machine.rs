@@ -86,8 +86,8 @@ impl ShardMachine {
                 Ok(Command::Restore(RestoreCommand::QueueEnds { .. })),
                 Self::Partitions(partitions, _),
             ) => Ok(queue_ends(&context, partitions.space())?),
-            (Ok(Command::Restore(asked)), _) => {
-                restore::apply(self, context, &mut effects.catalog, &asked)?.map(Reply::Restored)
+            (Ok(Command::Restore(request)), _) => {
+                restore::apply(self, context, &mut effects.catalog, &request)?.map(Reply::Restored)
             }
             (Ok(Command::Catalog(command)), Self::Catalog(catalog)) => {
                 catalog.apply(stamp, &command, batch, &mut effects.catalog).map(Reply::Catalog)

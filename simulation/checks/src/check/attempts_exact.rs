@@ -57,14 +57,14 @@ fn unseen_max(evidence: &Evidence, from: &AttemptCount<'_>, to: &AttemptCount<'_
     let leases = u64::try_from((to.at_ms - from.at_ms) / lease_ms).unwrap_or(0);
     let returned = to.op.returned.as_ref().map_or(Ms::MAX, |(at, _)| *at);
     let is_lost = |op: &&Op| {
-        let is_unanswered = matches!(&op.call, Call::Receive { queue, .. } if queue == BULKY)
+        let has_no_response = matches!(&op.call, Call::Receive { queue, .. } if queue == BULKY)
             && op.response().is_none()
             && op.may_take_effect();
         let ends = op
             .returned
             .as_ref()
             .map_or(Ms::MAX, |(at, _)| at.saturating_add(DISCONNECT_DETECTION_MS));
-        is_unanswered && op.invoked <= returned && ends >= from.op.invoked
+        has_no_response && op.invoked <= returned && ends >= from.op.invoked
     };
     leases + evidence.history.ops.iter().filter(is_lost).count() as u64
 }

@@ -108,7 +108,7 @@ fn check_unique_ids(by_name: &BTreeMap<&str, Vec<&Op>>) -> Result<(), Violation>
 fn entry<'a>(op: &'a Op, all: &[&Op]) -> Option<Entry<TopicOp<'a>>> {
     let (returned, response) = match &op.returned {
         Some((at, Outcome::Ok(response))) => (Some(*at), Some(response)),
-        Some((at, Outcome::Refused(rejection))) => {
+        Some((at, Outcome::Rejected(rejection))) => {
             let creates = matches!(op.call, Call::CreateTopic { .. });
             let exists = match (rejection.kind.as_str(), creates) {
                 ("EXISTS", true) => true,

@@ -59,7 +59,7 @@ fn unknown() -> Option<Outcome> {
 }
 
 fn rejected(kind: &str) -> Option<Outcome> {
-    Some(Outcome::Refused(OpRejection { kind: kind.to_owned(), text: String::new() }))
+    Some(Outcome::Rejected(OpRejection { kind: kind.to_owned(), text: String::new() }))
 }
 
 #[test]

@@ -56,14 +56,14 @@ impl Sample {
 
     /// Adds an assignment update on the member's stream.
     pub(super) fn reassign(&mut self, client: u32, epoch: i32, assigned: &[(u32, Option<u64>)]) {
-        self.assign(client, GroupCall::Hear, epoch, assigned);
+        self.assign(client, GroupCall::Poll, epoch, assigned);
     }
 
     /// Adds a notification that the member was evicted.
     pub(super) fn evict(&mut self, client: u32) {
-        let call = Call::Group { group: GROUPS[0].to_owned(), call: GroupCall::Hear };
+        let call = Call::Group { group: GROUPS[0].to_owned(), call: GroupCall::Poll };
         let rejection = OpRejection { kind: "NOT_FOUND".to_owned(), text: String::new() };
-        self.add(client, call, Outcome::Refused(rejection));
+        self.add(client, call, Outcome::Rejected(rejection));
     }
 
     pub(super) fn release(&mut self, client: u32, partition: u32) {

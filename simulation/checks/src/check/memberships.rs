@@ -108,7 +108,7 @@ impl<'e> Membership<'e> {
                 self.owned().for_each(|ownership| ownership.released_at = op.invoked)
             }
             GroupCall::Commit(offsets) => self.commit(op, offsets),
-            GroupCall::Join { .. } | GroupCall::Resume | GroupCall::Hear => {
+            GroupCall::Join { .. } | GroupCall::Resume | GroupCall::Poll => {
                 self.add_assignment(op, call)
             }
             GroupCall::Describe | GroupCall::Gather => {}
@@ -121,7 +121,7 @@ impl<'e> Membership<'e> {
 
     fn add_assignment(&mut self, op: &'e Op, call: &GroupCall) {
         let Some((returned, response)) = op.response() else {
-            let is_evicted = *call == GroupCall::Hear && !op.may_take_effect();
+            let is_evicted = *call == GroupCall::Poll && !op.may_take_effect();
             if is_evicted && let Some((at, _)) = op.returned {
                 let is_justified =
                     self.has_pending_resume || self.owned().any(|ownership| ownership.is_revoked);
@@ -131,7 +131,7 @@ impl<'e> Membership<'e> {
             return;
         };
         let OpResponse::Group(GroupResponse::Assigned(assignment)) = response else { return };
-        if *call != GroupCall::Hear {
+        if *call != GroupCall::Poll {
             self.last_active = self.last_active.max(op.invoked);
         }
         self.assignments.push((op, assignment));

@@ -174,7 +174,7 @@ impl<'e> Account<'e> {
                     self.models().for_each(|model| model.send(*message, *bytes));
                 }
             }
-            Some((_, Outcome::Refused(rejection)))
+            Some((_, Outcome::Rejected(rejection)))
                 if rejection.kind == "THROTTLED" && self.upper_bound.is_some() =>
             {
                 let text = format!(
@@ -185,7 +185,7 @@ impl<'e> Account<'e> {
                 );
                 return Err(violation(MESSAGES_CONSERVED.name, text, &[op.id]));
             }
-            Some((_, Outcome::Refused(_))) => {}
+            Some((_, Outcome::Rejected(_))) => {}
             Some((_, Outcome::Unknown(_))) | None => {
                 self.upper_bound = None;
                 if let Some(lower_bound) = &mut self.lower_bound {

@@ -39,7 +39,7 @@ impl Script {
     }
 
     fn rejected(self, kind: &str) -> Self {
-        self.with_outcome(Outcome::Refused(OpRejection {
+        self.with_outcome(Outcome::Rejected(OpRejection {
             kind: kind.to_owned(),
             text: String::new(),
         }))

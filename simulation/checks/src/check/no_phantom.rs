@@ -59,7 +59,7 @@ mod tests {
         assert_eq!(run(&sample.evidence), Ok(()));
         let mut other = sample.evidence.clone();
         let rejection = OpRejection { kind: "THROTTLED".to_owned(), text: String::new() };
-        other.history.ops[0].returned = Some((9, Outcome::Refused(rejection)));
+        other.history.ops[0].returned = Some((9, Outcome::Rejected(rejection)));
         assert!(run(&other).unwrap_err().text.contains("rejected"));
         sample.fetch(1, 2, &[8]);
         assert!(run(&sample.evidence).unwrap_err().text.contains("no client sent"));

@@ -24,7 +24,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     for sent in sent(evidence) {
         let count = counts.get(&sent.record).copied().unwrap_or_default();
         let (when, allowed, outcome) = match &sent.op.returned {
-            Some((when, Outcome::Refused(reason))) => {
+            Some((when, Outcome::Rejected(reason))) => {
                 (*when, 0, format!("was rejected: {}", reason.text))
             }
             Some((when, Outcome::Unknown(reason))) if sent.producer.idempotent => {
@@ -63,7 +63,7 @@ mod tests {
         assert!(run(&sample.evidence).unwrap_err().text.contains("2 times"));
         sample.log(0, 1, &[0]);
         let rejection = OpRejection { kind: "THROTTLED".to_owned(), text: "later".to_owned() };
-        sample.evidence.history.ops[0].returned = Some((1, Outcome::Refused(rejection)));
+        sample.evidence.history.ops[0].returned = Some((1, Outcome::Rejected(rejection)));
         assert!(run(&sample.evidence).unwrap_err().text.contains("later"));
     }
 }

@@ -16,7 +16,8 @@ pub enum GroupCall {
     Resume,
     /// Reads the next message of the member's stream. Recorded only if the message is an assignment
     /// or an eviction.
-    Hear,
+    #[serde(rename = "Hear")]
+    Poll,
     /// Releases revoked partitions, so that they can be assigned to other members.
     GiveUp(Vec<PartitionName>),
     /// Commits offsets: the next offset to read in each partition.
@@ -36,7 +37,7 @@ impl GroupCall {
         match self {
             Self::Join { .. } => "join-group",
             Self::Resume => "resume-group",
-            Self::Hear => "hear-group",
+            Self::Poll => "hear-group",
             Self::GiveUp(_) => "give-up-partitions",
             Self::Commit(_) => "commit-offsets",
             Self::Leave => "leave-group",
@@ -49,7 +50,7 @@ impl GroupCall {
 /// The response to a [`GroupCall`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupResponse {
-    /// Response to [`GroupCall::Join`], [`GroupCall::Resume`] and [`GroupCall::Hear`].
+    /// Response to [`GroupCall::Join`], [`GroupCall::Resume`] and [`GroupCall::Poll`].
     Assigned(Assignment),
     /// Response to [`GroupCall::Commit`].
     Committed {

@@ -451,7 +451,8 @@ pub enum Outcome {
     /// The operation succeeded.
     Ok(OpResponse),
     /// The operation was rejected and will never take effect.
-    Refused(OpRejection),
+    #[serde(rename = "Refused")]
+    Rejected(OpRejection),
     /// The operation may have taken effect, may do so later, or may never. Contains the error
     /// message.
     Unknown(String),
@@ -478,14 +479,14 @@ impl Op {
     pub fn response(&self) -> Option<(Ms, &OpResponse)> {
         match &self.returned {
             Some((at, Outcome::Ok(response))) => Some((*at, response)),
-            Some((_, Outcome::Refused(_) | Outcome::Unknown(_))) | None => None,
+            Some((_, Outcome::Rejected(_) | Outcome::Unknown(_))) | None => None,
         }
     }
 
     /// Whether the operation may have taken effect, or still may.
     #[must_use]
     pub fn may_take_effect(&self) -> bool {
-        !matches!(self.returned, Some((_, Outcome::Refused(_))))
+        !matches!(self.returned, Some((_, Outcome::Rejected(_))))
     }
 }
 

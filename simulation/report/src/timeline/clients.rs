@@ -36,7 +36,7 @@ impl OpSpan<'_> {
     fn outcome_index(&self) -> usize {
         match self.returned {
             Some((_, Outcome::Ok(_))) => 0,
-            Some((_, Outcome::Refused(_))) => 1,
+            Some((_, Outcome::Rejected(_))) => 1,
             Some((_, Outcome::Unknown(_))) => 2,
             None => 3,
         }

@@ -28,7 +28,7 @@ fn operation(at: u64, op: u64, client: u32, outcome: Option<Outcome>) -> Vec<Tim
 }
 
 fn rejected() -> Outcome {
-    Outcome::Refused(OpRejection { kind: "NOT_FOUND".to_owned(), text: "]]> \"'".to_owned() })
+    Outcome::Rejected(OpRejection { kind: "NOT_FOUND".to_owned(), text: "]]> \"'".to_owned() })
 }
 
 fn finished() -> RunResult {

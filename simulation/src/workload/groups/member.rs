@@ -243,7 +243,7 @@ impl Member {
             self.disconnect(context);
             let state = state_after(&error);
             if state == MemberState::Evicted && !self.is_leaving {
-                let op = context.invoke(self.call(GroupCall::Hear));
+                let op = context.invoke(self.call(GroupCall::Poll));
                 context.complete(op, outcome(Err(error)));
             }
             return state;
@@ -253,7 +253,7 @@ impl Member {
     fn handle_response(&mut self, context: &Context, response: JoinGroupResponse) {
         if let Some(assigned) = response.assignment.filter(|_| !self.is_leaving) {
             let response = GroupResponse::Assigned(self.apply_assignment(assigned));
-            let op = context.invoke(self.call(GroupCall::Hear));
+            let op = context.invoke(self.call(GroupCall::Poll));
             context.complete(op, Outcome::Ok(OpResponse::Group(response)));
         }
         let Some(v1::join_group_response::Committed { commit_id, failures }) = response.committed

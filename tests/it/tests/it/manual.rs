@@ -67,7 +67,7 @@ fn run_page(page: &Path, cluster: &Cluster, path: &str) {
         let step = step.replace(RECEIPT, &received);
         let mut shell = Command::new("timeout");
         shell.args(["60", "bash", "-euo", "pipefail", "-c", &step]);
-        shell.current_dir(cluster.folder()).env("PATH", path);
+        shell.current_dir(cluster.directory()).env("PATH", path);
         shell.env("KONTIKI_BOOTSTRAP", addresses.join(","));
         let result = shell.output().expect("`timeout` is installed");
         let (output, error) =

@@ -139,15 +139,15 @@ async fn target_offsets(
             .map(|at| (at, None))
             .collect(),
     };
-    let places: Vec<PartitionKey> = requested.keys().cloned().collect();
+    let keys: Vec<PartitionKey> = requested.keys().cloned().collect();
     let (starts, ends) = (
-        list_offsets(client, &places, At::Earliest(true)).await?,
-        list_offsets(client, &places, At::Latest(true)).await?,
+        list_offsets(client, &keys, At::Earliest(true)).await?,
+        list_offsets(client, &keys, At::Latest(true)).await?,
     );
     let found = match args.from {
         Some(Start::At(Position::Earliest)) => Some(starts.clone()),
         Some(Start::At(Position::Timestamp(ms))) => {
-            Some(list_offsets(client, &places, At::TimestampMs(ms)).await?)
+            Some(list_offsets(client, &keys, At::TimestampMs(ms)).await?)
         }
         Some(Start::At(Position::Latest | Position::Offset(_)) | Start::Last(_)) | None => None,
     };
@@ -179,7 +179,7 @@ async fn selected_partitions(
         return Ok(previous.keys().cloned().collect());
     }
     let topics: Vec<&str> = args.topic.iter().map(String::as_str).collect();
-    let mut places = Vec::new();
+    let mut keys = Vec::new();
     for topic in client.metadata(&topics).await?.topics {
         if let Some(error) = topic.error {
             return Err(Error::from(error).into());
@@ -188,7 +188,7 @@ async fn selected_partitions(
         let all = topic.partitions.iter().map(|info| info.partition);
         let is_selected =
             |number: &u32| args.partition.is_empty() || args.partition.contains(number);
-        places.extend(all.filter(is_selected).map(|number| (topic.topic.clone(), number)));
+        keys.extend(all.filter(is_selected).map(|number| (topic.topic.clone(), number)));
         if let Some(unknown) = args.partition.iter().find(|number| **number as usize >= count) {
             let topic = topic.topic;
             return Err(CommandError::usage(format!(
@@ -196,16 +196,16 @@ async fn selected_partitions(
             )));
         }
     }
-    Ok(places)
+    Ok(keys)
 }
 
 async fn list_offsets(
     client: &Client,
-    places: &[PartitionKey],
+    keys: &[PartitionKey],
     at: At,
 ) -> Result<BTreeMap<PartitionKey, u64>, CommandError> {
     let mut offsets = BTreeMap::new();
-    for chunk in places.chunks(QUERIES_MAX) {
+    for chunk in keys.chunks(QUERIES_MAX) {
         let query = |(topic, partition): &PartitionKey| Query {
             topic: topic.clone(),
             partition: *partition,

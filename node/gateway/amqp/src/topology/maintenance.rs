@@ -186,7 +186,7 @@ impl Hosts {
         let mut orphans = Vec::new();
         let unchecked = std::mem::take(&mut *lock(&self.0.unchecked));
         for connection in unchecked {
-            let Some(owned) = state.owned.get(&cluster.answered_by.0) else { break };
+            let Some(owned) = state.owned.get(&cluster.observer.0) else { break };
             if lock(&self.0.connections).values().any(|ids| ids.contains(&connection)) {
                 continue;
             }
@@ -207,7 +207,7 @@ impl Hosts {
 
 fn is_lost(node: u32, cluster: &ClusterDescription) -> bool {
     // Only the catalog leader decides: a partitioned node would see all other nodes as lost.
-    node != cluster.answered_by.0
+    node != cluster.observer.0
         && leads_catalog(cluster)
         && cluster.nodes.iter().find(|known| known.node.0 == node).is_none_or(|known| {
             let since_ms = known.unreachable_since_ms;
@@ -217,7 +217,7 @@ fn is_lost(node: u32, cluster: &ClusterDescription) -> bool {
 
 fn leads_catalog(cluster: &ClusterDescription) -> bool {
     let catalog = cluster.shards.iter().find(|shard| shard.shard.0 == 0);
-    catalog.is_some_and(|shard| shard.has_quorum && shard.leader == Some(cluster.answered_by))
+    catalog.is_some_and(|shard| shard.has_quorum && shard.leader == Some(cluster.observer))
 }
 
 #[cfg(test)]

@@ -130,10 +130,10 @@ pub(super) fn binding_to_wire(bound: BindingSpec) -> v1::Binding {
 pub(super) fn destination_from_wire(
     destination: v1::list_bindings_request::Destination,
 ) -> BindingTarget {
-    use v1::list_bindings_request::Destination as Wire;
+    use v1::list_bindings_request::Destination as ProtoDestination;
     match destination {
-        Wire::Queue(name) => BindingTarget::Queue(name),
-        Wire::ToExchange(name) => BindingTarget::Exchange(name),
+        ProtoDestination::Queue(name) => BindingTarget::Queue(name),
+        ProtoDestination::ToExchange(name) => BindingTarget::Exchange(name),
     }
 }
 

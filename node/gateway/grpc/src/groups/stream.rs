@@ -175,11 +175,11 @@ async fn commit(service: &Service, member: &mut Membership, offsets: Vec<Offset>
     let (group, committer) = (member.group().to_owned(), member.committer());
     match service.session.commit_offsets(&group, committer, owned, Routing::Forward).await {
         Ok(outcome) => {
-            for (place, outcome) in partitions.into_iter().zip(outcome) {
-                outcome.err().into_iter().for_each(|error| fail(place.clone(), error));
+            for (partition, outcome) in partitions.into_iter().zip(outcome) {
+                outcome.err().into_iter().for_each(|error| fail(partition.clone(), error));
             }
         }
-        Err(error) => partitions.into_iter().for_each(|place| fail(place, error.clone())),
+        Err(error) => partitions.into_iter().for_each(|partition| fail(partition, error.clone())),
     }
     failures
 }

@@ -206,19 +206,26 @@ fn handle_request<Q: QueueOperations>(
 type ParsedAction = (Action, Option<Arc<FailureReason>>);
 
 fn parse_action(action: Option<v1::settlement::Action>) -> Result<ParsedAction, Error> {
-    use v1::settlement::Action as Wire;
+    use v1::settlement::Action as ProtoAction;
     use v1::settlement::{Acknowledged, Extended, Rejected, Released};
     match action {
-        Some(Wire::Acknowledge(Acknowledged { even_if_ended })) => {
+        Some(ProtoAction::Acknowledge(Acknowledged { even_if_ended })) => {
             Ok((acknowledge_action(even_if_ended), None))
         }
-        Some(Wire::Release(Released { delay_ms, failed, error_class, error, unattempted })) => Ok(
-            (release_action(delay_ms, failed, unattempted)?, failure_details(error_class, error)),
-        ),
-        Some(Wire::Reject(Rejected { error, error_class })) => {
+        Some(ProtoAction::Release(Released {
+            delay_ms,
+            failed,
+            error_class,
+            error,
+            unattempted,
+        })) => Ok((
+            release_action(delay_ms, failed, unattempted)?,
+            failure_details(error_class, error),
+        )),
+        Some(ProtoAction::Reject(Rejected { error, error_class })) => {
             Ok((Action::Reject, failure_details(error_class, error)))
         }
-        Some(Wire::Extend(Extended { lease_ms })) => Ok((extend_action(lease_ms)?, None)),
+        Some(ProtoAction::Extend(Extended { lease_ms })) => Ok((extend_action(lease_ms)?, None)),
         None => {
             let expected = "one of acknowledge, release, reject, extend";
             Err(Error::invalid("settlements.action", "empty", expected))

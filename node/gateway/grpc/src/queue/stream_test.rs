@@ -145,7 +145,7 @@ impl Fixture {
         self.requests.send(Ok(request)).await.expect("the stream is open");
     }
 
-    async fn settle(&self, receipts: impl Iterator<Item = usize>, action: Wire) {
+    async fn settle(&self, receipts: impl Iterator<Item = usize>, action: ProtoAction) {
         let settlement =
             |number| v1::Settlement { receipt: receipt(number), action: Some(action.clone()) };
         let settlements = receipts.map(settlement).collect();
@@ -173,10 +173,10 @@ impl Fixture {
     }
 }
 
-use v1::settlement::{Acknowledged, Action as Wire, Extended};
+use v1::settlement::{Acknowledged, Action as ProtoAction, Extended};
 
-fn acknowledge() -> Wire {
-    Wire::Acknowledge(Acknowledged { even_if_ended: false })
+fn acknowledge() -> ProtoAction {
+    ProtoAction::Acknowledge(Acknowledged { even_if_ended: false })
 }
 
 fn receipt(number: usize) -> String {
@@ -346,7 +346,7 @@ async fn expired_leases_free_capacity() {
         got += fixture.next().await.messages.len();
     }
     // Extend one lease.
-    fixture.settle(5..6, Wire::Extend(Extended { lease_ms: 100_000 })).await;
+    fixture.settle(5..6, ProtoAction::Extend(Extended { lease_ms: 100_000 })).await;
     fixture.next().await;
     fixture.send_request(v1::StreamingReceiveRequest { credit: 3, ..Default::default() }).await;
     let receives = fixture.fake.with_state(|state| state.requested.len());

@@ -64,7 +64,7 @@ impl Collector for HealthMetrics {
         }
         let others = description.nodes.iter();
         let others = others.filter(|one| one.state != NodeState::Removed);
-        let others: Vec<_> = others.filter(|one| one.node != description.answered_by).collect();
+        let others: Vec<_> = others.filter(|one| one.node != description.observer).collect();
         let unreachable = others.iter().filter(|one| !one.reachable).count() as u64;
         gauge(
             "cluster_nodes_unreachable",

@@ -79,15 +79,15 @@ impl<'a> FanOut<'a> {
         let mut outcomes = Vec::with_capacity(request.partitions.len());
         for (at, requested) in request.partitions.iter().enumerate() {
             let bytes = requested.bytes_max()?;
-            let place = match log.node.catalog.locate(&requested.topic, requested.partition) {
-                Ok(place) => place,
+            let location = match log.node.catalog.locate(&requested.topic, requested.partition) {
+                Ok(location) => location,
                 Err(error) => {
                     outcomes.push(Some(Err(error)));
                     continue;
                 }
             };
             outcomes.push(None);
-            let shard = place.shard;
+            let shard = location.shard;
             let shard_fetch = shards.entry(shard).or_insert_with(|| ShardFetch {
                 shard,
                 indexes: Vec::new(),
@@ -95,7 +95,7 @@ impl<'a> FanOut<'a> {
                 max_bytes,
             });
             shard_fetch.indexes.push(at);
-            let (partition, offset) = (place.partition.0, requested.offset);
+            let (partition, offset) = (location.partition.0, requested.offset);
             shard_fetch.parts.push(FetchPart { partition, offset, max_bytes: bytes });
         }
         let mut shard_fetches: Vec<ShardFetch> = shards.into_values().collect();
@@ -151,14 +151,14 @@ impl<'a> FanOut<'a> {
         let indexes = &self.shard_fetches[at].indexes;
         match response {
             Ok(parts) => {
-                for (place, part) in indexes.iter().zip(parts) {
-                    self.outcomes[*place] = Some(part);
+                for (index, part) in indexes.iter().zip(parts) {
+                    self.outcomes[*index] = Some(part);
                 }
             }
             Err(error) => {
-                for place in indexes {
+                for index in indexes {
                     // Keep the result of an earlier response, which is still valid.
-                    self.outcomes[*place].get_or_insert_with(|| Err(error.clone()));
+                    self.outcomes[*index].get_or_insert_with(|| Err(error.clone()));
                 }
             }
         }
@@ -231,7 +231,7 @@ impl<'a> FanOut<'a> {
     }
 
     fn buffered_bytes(&self, at: usize) -> u64 {
-        let outcomes = self.shard_fetches[at].indexes.iter().map(|place| &self.outcomes[*place]);
+        let outcomes = self.shard_fetches[at].indexes.iter().map(|index| &self.outcomes[*index]);
         outcomes.flatten().flatten().map(|part| bytes(&part.batches)).sum()
     }
 
@@ -248,8 +248,8 @@ impl<'a> FanOut<'a> {
         if self.shard_fetches.len() > 1 {
             let mut offsets = vec![0; outcomes.len()];
             for shard_fetch in &self.shard_fetches {
-                for (place, part) in shard_fetch.indexes.iter().zip(&shard_fetch.parts) {
-                    offsets[*place] = part.offset;
+                for (index, part) in shard_fetch.indexes.iter().zip(&shard_fetch.parts) {
+                    offsets[*index] = part.offset;
                 }
             }
             trim_to_limit(&mut outcomes, &offsets, self.max_bytes, self.log.node.reads.rotation());

@@ -378,11 +378,11 @@ async fn fetch_cursor(
     wait: Duration,
     timeout: Duration,
 ) -> Result<FetchedRecords, Error> {
-    let place = log.node.catalog.locate(&open.topic, open.partition)?;
+    let location = log.node.catalog.locate(&open.topic, open.partition)?;
     let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(bounds::WAIT_MS_MAX);
-    let fetch = fetch(place.partition, open, max_bytes, wait_ms.min(bounds::WAIT_MS_MAX));
+    let fetch = fetch(location.partition, open, max_bytes, wait_ms.min(bounds::WAIT_MS_MAX));
     let deadline = Instant::now() + wait + timeout;
-    let part = fetch_from_shard(log, place.shard, fetch, deadline).await?;
+    let part = fetch_from_shard(log, location.shard, fetch, deadline).await?;
     Ok(part.into())
 }
 

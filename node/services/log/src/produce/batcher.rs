@@ -27,7 +27,7 @@ pub(crate) struct Batcher(Mutex<HashMap<PartitionId, PartitionBuffer>>);
 struct PartitionBuffer {
     /// Number of this partition's batches in flight.
     in_flight: usize,
-    place: PartitionLocation,
+    location: PartitionLocation,
     name: PartitionName,
     settings: Settings,
     pending: Vec<PendingWrite>,
@@ -52,7 +52,7 @@ pub(super) struct InFlightGuard {
 
 /// A write that may be coalesced with others.
 pub(super) struct SmallWrite {
-    pub(super) place: PartitionLocation,
+    pub(super) location: PartitionLocation,
     pub(super) name: PartitionName,
     pub(super) settings: Settings,
     pub(super) set: RecordSet,
@@ -101,15 +101,15 @@ impl Log {
         self: &Arc<Self>,
         small: SmallWrite,
     ) -> Result<PartitionWrite, Error> {
-        let SmallWrite { place, name, settings, set, deadline } = small;
-        let partition = place.partition;
+        let SmallWrite { location, name, settings, set, deadline } = small;
+        let partition = location.partition;
         // Validate first, so that an invalid write cannot fail a shared batch.
         check::record_set(&set, &settings, &self.node.options.produce)?;
         let options = &self.node.options.produce;
         let mut buffers = self.batcher.lock();
         let buffer = buffers.entry(partition).or_insert_with(|| PartitionBuffer {
             in_flight: 0,
-            place,
+            location,
             name: name.clone(),
             settings: settings.clone(),
             pending: Vec::new(),
@@ -119,7 +119,7 @@ impl Log {
             buffer.in_flight = 1;
             drop(buffers);
             let guard = InFlightGuard { log: Arc::clone(self), partition };
-            return self.propose_set(place, name, &settings, set, deadline, Some(guard));
+            return self.propose_set(location, name, &settings, set, deadline, Some(guard));
         }
         let bytes: usize = set.records.iter().map(check::record_bytes).sum();
         let full = buffer.bytes + bytes > options.gather_bytes_max
@@ -135,7 +135,7 @@ impl Log {
         if let Some(batch) = flushed {
             self.propose_coalesced(batch);
         }
-        let (router, shard) = (self.node.router.clone(), place.shard);
+        let (router, shard) = (self.node.router.clone(), location.shard);
         Ok(PartitionWrite::Coalesced(CoalescedWrite { result, claim, router, shard, name }))
     }
 
@@ -150,9 +150,9 @@ impl Log {
     }
 
     fn propose_coalesced(self: &Arc<Self>, batch: CoalescedBatch) {
-        let CoalescedBatch { place, name, settings, mut pending } = batch;
+        let CoalescedBatch { location, name, settings, mut pending } = batch;
         pending.retain(|pending| pending.claim.take());
-        let partition = place.partition;
+        let partition = location.partition;
         let guard = InFlightGuard { log: Arc::clone(self), partition };
         let deadline = pending.iter().map(|pending| pending.deadline).max();
         let deadline = deadline.unwrap_or_else(|| self.node.default_deadline());
@@ -172,7 +172,7 @@ impl Log {
             senders.push(pending.result);
         }
         let set = RecordSet { records, compression, producer: None };
-        let write = self.propose_set(place, name, &settings, set, deadline, None);
+        let write = self.propose_set(location, name, &settings, set, deadline, None);
         tokio::spawn(async move {
             // Drop the guard in this task: it takes the lock, which the caller of `send` may hold.
             let _guard = guard;
@@ -223,7 +223,7 @@ fn distribute(outcome: &Result<ProduceAck, Error>, counts: &[u64], senders: Vec<
 
 /// Buffered writes that are proposed as one batch.
 struct CoalescedBatch {
-    place: PartitionLocation,
+    location: PartitionLocation,
     name: PartitionName,
     settings: Settings,
     pending: Vec<PendingWrite>,
@@ -234,7 +234,7 @@ impl PartitionBuffer {
         self.bytes = 0;
         self.in_flight += 1;
         CoalescedBatch {
-            place: self.place,
+            location: self.location,
             name: self.name.clone(),
             settings: self.settings.clone(),
             pending: std::mem::take(&mut self.pending),

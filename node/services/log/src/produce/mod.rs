@@ -178,17 +178,17 @@ impl Log {
         routing: Routing,
         deadline: Instant,
     ) -> Result<PartitionWrite, Error> {
-        let place = self.node.catalog.locate(&name.topic, name.number)?;
-        let settings = self.node.catalog.settings_of(place.topic);
+        let location = self.node.catalog.locate(&name.topic, name.number)?;
+        let settings = self.node.catalog.settings_of(location.topic);
         let with_partition = |error: Error| error.about(name);
         if self.can_coalesce(&data, &settings, acks, routing)
             && let Data::Records(set) = data
         {
             let name = name.clone();
-            let small = SmallWrite { place, name, settings, set, deadline };
+            let small = SmallWrite { location, name, settings, set, deadline };
             return self.write_small(small).map_err(with_partition);
         }
-        self.flush(place.partition);
+        self.flush(location.partition);
         let batch = self.checked_batch(data, &settings).map_err(with_partition)?;
         let ack = match acks {
             Acks::None => Ack::Accepted,
@@ -196,7 +196,7 @@ impl Log {
             Acks::Leader | Acks::Quorum => Ack::Applied,
         };
         let proposed = self.propose_batch(
-            place,
+            location,
             &name.topic,
             batch,
             ProposeOptions { ack, routing, ..ProposeOptions::applied_by(deadline) },
@@ -206,7 +206,7 @@ impl Log {
 
     fn propose_set(
         &self,
-        place: PartitionLocation,
+        location: PartitionLocation,
         name: PartitionName,
         settings: &Settings,
         set: RecordSet,
@@ -215,19 +215,20 @@ impl Log {
     ) -> Result<PartitionWrite, Error> {
         let batch = self.checked_batch(Data::Records(set), settings)?;
         let options = ProposeOptions::applied_by(deadline);
-        let proposed = self.propose_batch(place, &name.topic, batch, options);
+        let proposed = self.propose_batch(location, &name.topic, batch, options);
         Ok(PartitionWrite::InFlight { proposed, acks: Acks::Quorum, name, _guard: guard })
     }
 
     fn propose_batch(
         &self,
-        place: PartitionLocation,
+        location: PartitionLocation,
         topic: &str,
         batch: Batch,
         options: ProposeOptions,
     ) -> ProposalFuture {
         let header: BatchHeader = batch::header(&batch);
-        let append = Append { partition: place.partition, payload: 0, header, leader_term: None };
+        let append =
+            Append { partition: location.partition, payload: 0, header, leader_term: None };
         let command = shard::Command::from(self.node.append_command(append)).encode();
         let metrics = &self.metrics;
         metrics.produced_batches.inc();
@@ -237,7 +238,7 @@ impl Log {
         // Batches of idempotent producers are deduplicated, so they are safe to retry.
         let retries = if header.producer.is_some() { Retries::Safe } else { Retries::Unsafe };
         self.node.router.propose(
-            place.shard,
+            location.shard,
             command,
             vec![batch.into_bytes()],
             options.with_retries(retries),

@@ -176,8 +176,8 @@ async fn respond(
             }
         };
         let name = log.node.catalog.read(|catalog| {
-            let place = catalog.partition(id)?;
-            Some((catalog.topic(place.topic)?.name.clone(), place.index))
+            let location = catalog.partition(id)?;
+            Some((catalog.topic(location.topic)?.name.clone(), location.index))
         });
         // This node's catalog copy or the requester's is stale. The requester retries after it has
         // checked its own copy; an immediate retry would fail the same way.

@@ -109,8 +109,8 @@ impl Cursors {
         if !deleted.is_empty() {
             self.topics.retain(|id, _| !deleted.contains(id));
             let exists = |id: &PartitionId| {
-                let place = catalog.partition(*id);
-                place.is_some_and(|place| self.topics.contains_key(&place.topic))
+                let location = catalog.partition(*id);
+                location.is_some_and(|location| self.topics.contains_key(&location.topic))
             };
             let left = self.all.keys().copied().filter(|id| !exists(id));
             change.left = left.collect();
@@ -131,9 +131,9 @@ impl Cursors {
                 continue;
             }
             let name: Arc<str> = topic.name.as_str().into();
-            for (number, place) in (0..).zip(&topic.partitions).skip(before) {
-                change.joined.entry(place.shard).or_default().push((place.partition, ()));
-                self.insert(place.partition, Arc::clone(&name), number, place.shard);
+            for (number, location) in (0..).zip(&topic.partitions).skip(before) {
+                change.joined.entry(location.shard).or_default().push((location.partition, ()));
+                self.insert(location.partition, Arc::clone(&name), number, location.shard);
             }
         }
         self.next_topic = catalog.next_topic();

@@ -293,19 +293,19 @@ impl Dispatcher {
     }
 
     /// Completes a receive. If its caller has gone, the messages become available again.
-    fn result(&mut self, waiter: ReceiveWaiter, answer: Result<Vec<Grant>, Error>) {
+    fn result(&mut self, waiter: ReceiveWaiter, result: Result<Vec<Grant>, Error>) {
         let mut registry = self.consumers.lock_term(self.term);
-        let grants = answer.as_deref().unwrap_or(&[]);
+        let grants = result.as_deref().unwrap_or(&[]);
         if !waiter.unregistered {
             registry.complete_receive(Instant::now(), &waiter.consumer, grants);
         }
         drop(registry);
-        if answer.is_ok() {
+        if result.is_ok() {
             self.credits.record(&waiter, grants.len());
         }
         let shard = self.replica.id();
         let leased =
-            answer.map(|grants| LeaseGuard::new(&self.queues.node, shard, self.queue, grants));
+            result.map(|grants| LeaseGuard::new(&self.queues.node, shard, self.queue, grants));
         // If the send fails, dropping the guard releases the leases.
         drop(waiter.responder.send(leased));
     }
@@ -378,13 +378,13 @@ impl Dispatcher {
                 let (settings, bytes) = (state.kind.queue().cloned(), state.bytes);
                 Ok(queue.map(|state| QueueSnapshot { settings, state, bytes }))
             }
-            Some(_) => Err(gone()),
+            Some(_) => Err(queue_deleted()),
             None => {
                 let known = |catalog: &kontiki_state::catalog::Catalog| {
                     catalog.partition(self.queue).is_some()
                 };
                 if !self.queues.node.catalog.read(known) {
-                    return Err(gone());
+                    return Err(queue_deleted());
                 }
                 if self.opened.elapsed() < CREATION_TIMEOUT {
                     return Ok(None);
@@ -409,20 +409,20 @@ impl Dispatcher {
         let fitting = self.lease_limit(snapshot);
         let mut left = plan.at_most.map_or(LEASES_PER_COMMAND, |most| most.min(LEASES_PER_COMMAND));
         let mut order = LeaseBatch { indexes: Vec::new(), wanted: Vec::new() };
-        for (place, waiter) in self.waiting.iter().enumerate() {
+        for (index, waiter) in self.waiting.iter().enumerate() {
             if left == 0 || order.indexes.len() == RECEIVES_PER_COMMAND {
                 break;
             }
             if self.may_serve(waiter, plan) {
                 let max = waiter.wanted.max.min(left).min(fitting);
                 left -= max;
-                order.indexes.push(place);
+                order.indexes.push(index);
                 order.wanted.push(Acquire { max, ..waiter.wanted });
             }
         }
         let mut behind: Option<(i32, u32)> = None;
-        for (place, wanted) in order.indexes.iter().zip(&mut order.wanted).rev() {
-            let ReceiveWaiter { priority, evenly, .. } = self.waiting[*place];
+        for (index, wanted) in order.indexes.iter().zip(&mut order.wanted).rev() {
+            let ReceiveWaiter { priority, evenly, .. } = self.waiting[*index];
             let peers = behind.filter(|(of, _)| *of == priority).map_or(0, |(_, count)| count);
             wanted.peers = if evenly { peers } else { 0 };
             behind = Some((priority, peers + 1));
@@ -435,7 +435,7 @@ impl Dispatcher {
         // Remove from the back so that the other indexes stay valid. They are usually near the
         // front, where the cost of a removal does not depend on the length.
         let indexes = order.indexes.iter().rev();
-        let mut batched: Vec<_> = indexes.filter_map(|place| self.waiting.remove(*place)).collect();
+        let mut batched: Vec<_> = indexes.filter_map(|index| self.waiting.remove(*index)).collect();
         batched.reverse();
         batched
     }
@@ -520,7 +520,7 @@ impl Dispatcher {
     }
 }
 
-fn gone() -> Error {
+fn queue_deleted() -> Error {
     let detail = "queue was deleted: check the name, or stop receiving from it";
     Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail)
 }

@@ -208,8 +208,8 @@ fn suspended(catalog: &Catalog, spec: &BindingSpec) -> Option<Destination> {
 fn destination(catalog: &Catalog, to: &BindingTarget) -> Result<Destination, Error> {
     match to {
         BindingTarget::Queue(name) => {
-            let (place, _) = crate::lookup::find(catalog, name)?;
-            Ok(Destination::Queue(place.topic))
+            let (location, _) = crate::lookup::find(catalog, name)?;
+            Ok(Destination::Queue(location.topic))
         }
         BindingTarget::Topic(name) => {
             let topic = catalog.topic_named(name).filter(|topic| topic.queue.is_none());

@@ -313,7 +313,8 @@ impl Queues {
         share: &Arc<Share>,
     ) -> impl Future<Output = Vec<DeliveryResult>> + Send + use<> {
         let queues = Arc::clone(self);
-        let Delivery { to: Destination { name, place, settings, bytes_max }, messages } = delivery;
+        let Delivery { to: Destination { name, location, settings, bytes_max }, messages } =
+            delivery;
         let mut outcomes = Vec::with_capacity(messages.len());
         let mut batches: Vec<(usize, Vec<usize>)> = Vec::new();
         let mut is_open = false;
@@ -341,9 +342,9 @@ impl Queues {
             let messages = batch.iter().map(|at| all[*at].message.clone()).collect();
             let sent = match &settings {
                 Some(settings) => self
-                    .enqueue(place, settings, messages, deadline, Arc::clone(share))
+                    .enqueue(location, settings, messages, deadline, Arc::clone(share))
                     .left_future(),
-                None => self.append(place, messages, deadline).right_future(),
+                None => self.append(location, messages, deadline).right_future(),
             };
             (batch, sent)
         });
@@ -353,7 +354,7 @@ impl Queues {
                 match sent.await {
                     Ok(sent) => outcomes.extend(batch.into_iter().zip(sent.into_iter().map(Ok))),
                     Err(error) => {
-                        let exists = || destination(&queues.node.catalog, place.topic).is_some();
+                        let exists = || destination(&queues.node.catalog, location.topic).is_some();
                         let error = if error.kind == Kind::NotFound && exists() {
                             being_created(&name)
                         } else {

@@ -15,7 +15,7 @@ impl Queues {
     /// Appends messages as one batch. Their order is fixed when this function returns.
     pub(super) fn append(
         &self,
-        place: PartitionLocation,
+        location: PartitionLocation,
         messages: Vec<NewMessage>,
         deadline: Instant,
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + Send + use<> {
@@ -27,25 +27,25 @@ impl Queues {
             timestamp_ms,
         };
         let records: Vec<Record> = messages.into_iter().map(record).collect();
-        self.append_records(place, records.iter().collect(), deadline)
+        self.append_records(location, records.iter().collect(), deadline)
     }
 
     /// Appends records as one batch. Their order is fixed when this function returns.
     pub(crate) fn append_records(
         &self,
-        place: PartitionLocation,
+        location: PartitionLocation,
         records: Vec<&Record>,
         deadline: Instant,
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + Send + use<> {
         let count = records.len() as u64;
-        let settings = self.node.catalog.settings_of(place.topic);
+        let settings = self.node.catalog.settings_of(location.topic);
         let batch = batch::build_for_topic(records, &self.node.options.produce, &settings);
-        let partition = place.partition;
+        let partition = location.partition;
         let proposed = batch.map(|(header, payload)| {
             let append = Append { partition, payload: 0, header, leader_term: None };
             let command = shard::Command::from(self.node.append_command(append)).encode();
             let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Unsafe);
-            self.node.router.propose(place.shard, command, vec![payload], options)
+            self.node.router.propose(location.shard, command, vec![payload], options)
         });
         async move {
             let mut proposed = proposed?;

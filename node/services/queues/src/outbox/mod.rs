@@ -223,12 +223,12 @@ impl<'a> Source<'a> {
                 message.history = rows::history(view.as_ref(), space, queue, offset)?;
             }
             if let Transfer::Redriven { redrive, .. } = message.outgoing.transfer
-                && let Entry::Vacant(place) = edits.entry(redrive)
+                && let Entry::Vacant(entry) = edits.entry(redrive)
             {
                 let task = rows::redrive(view.as_ref(), space, queue, redrive)?;
                 let lost =
                     || Error::internal(format!("header edits of redrive {redrive} not found"));
-                place.insert(task.ok_or_else(lost)?.spec);
+                entry.insert(task.ok_or_else(lost)?.spec);
             }
             same.push(message);
         }
@@ -265,8 +265,8 @@ impl<'a> Source<'a> {
             return Ok(Some(MISSING_TARGET));
         }
         let TransferGoal::Queue(name) = &route.goal else { return Ok(None) };
-        let Ok((place, _)) = queues.queue(name) else { return Ok(None) };
-        Ok(self.has_parked(place.partition)?.then_some(place.partition))
+        let Ok((location, _)) = queues.queue(name) else { return Ok(None) };
+        Ok(self.has_parked(location.partition)?.then_some(location.partition))
     }
 
     fn has_parked(&self, target: PartitionId) -> Result<bool, Error> {

@@ -46,7 +46,7 @@ pub(super) enum DeadLetterHeaders {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Target {
     pub(super) name: String,
-    pub(super) place: PartitionLocation,
+    pub(super) location: PartitionLocation,
     /// Whether the target uses message groups (FIFO or fair groups).
     pub(super) grouped: bool,
     /// Whether the target is a topic, which does not deduplicate a retried transfer.
@@ -80,7 +80,7 @@ pub(super) async fn transfer_batch(
         queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
         run = plan(queues, source, route, loaded).await?;
     }
-    let targets: Vec<PartitionId> = run.targets.iter().map(|one| one.place.partition).collect();
+    let targets: Vec<PartitionId> = run.targets.iter().map(|one| one.location.partition).collect();
     match route.parked {
         // The destination has changed: park the messages for the new targets.
         Some(parked) if !targets.is_empty() && targets != [parked] => {
@@ -200,10 +200,10 @@ async fn plan(
 }
 
 fn target(queues: &Queues, topic: TopicId) -> Option<Target> {
-    let Destination { name, place, settings, bytes_max } =
+    let Destination { name, location, settings, bytes_max } =
         destination(&queues.node.catalog, topic)?;
     let grouped = settings.as_ref().is_some_and(|queue| queue.fifo || queue.fair_groups);
-    Some(Target { name, place, grouped, is_stream: settings.is_none(), bytes_max })
+    Some(Target { name, location, grouped, is_stream: settings.is_none(), bytes_max })
 }
 
 /// Looks up a target by its partition.

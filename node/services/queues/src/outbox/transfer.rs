@@ -102,7 +102,7 @@ async fn send_to_targets(
     let mut sends: Vec<BoxFuture<'_, Option<TargetFailure>>> =
         Vec::with_capacity(run.targets.len());
     for target in run.targets.iter().filter(|target| chosen(target)) {
-        let queue = target.place.partition;
+        let queue = target.location.partition;
         if route.parked.is_none() && source.has_parked(queue)? {
             failures.push((queue, None));
             continue;
@@ -148,7 +148,7 @@ async fn remove_from_source(
             metrics.dead_letters.add(source.queue, count);
         }
     }
-    let here = run.targets.first().map(|target| target.place.shard) == Some(source.shard.id());
+    let here = run.targets.first().map(|target| target.location.shard) == Some(source.shard.id());
     if here && stays_in_source(route, run).is_none() {
         return Ok(Step::done());
     }
@@ -184,11 +184,11 @@ async fn send_to_target(
 ) -> Result<(), Error> {
     let records = run.messages.iter().map(|(_, record)| record);
     if target.is_stream {
-        let appended = queues.append_records(target.place, records.collect(), deadline).await;
+        let appended = queues.append_records(target.location, records.collect(), deadline).await;
         return appended.map(drop).map_err(|it| it.about(format_args!("topic {}", target.name)));
     }
     let mut attributes = Vec::new();
-    let PartitionLocation { partition, shard, .. } = target.place;
+    let PartitionLocation { partition, shard, .. } = target.location;
     for (number, (message, record)) in (0..).zip(&run.messages) {
         let own = &message.outgoing.message;
         // Read the headers: the source may not have stored a priority or group that the target
@@ -225,6 +225,6 @@ async fn send_to_target(
     let proposal =
         queues.node.call_queue(shard, Command::Enqueue(enqueue), vec![payload], deadline);
     proposal.await.map_err(|error| error.about(format_args!("queue {}", target.name)))?;
-    queues.traffic.add_in(target.place.topic, bytes);
+    queues.traffic.add_in(target.location.topic, bytes);
     Ok(())
 }

@@ -17,7 +17,7 @@ type SendFuture = BoxFuture<'static, Result<Vec<SendOutcome>, Error>>;
 
 pub(super) struct RequestGuard {
     queues: Arc<Queues>,
-    place: PartitionLocation,
+    location: PartitionLocation,
     /// The send, while it is in flight.
     sending: Option<SendFuture>,
     sent: Vec<SendOutcome>,
@@ -26,9 +26,13 @@ pub(super) struct RequestGuard {
 }
 
 impl RequestGuard {
-    pub(super) fn new(queues: &Arc<Queues>, place: PartitionLocation, sending: SendFuture) -> Self {
+    pub(super) fn new(
+        queues: &Arc<Queues>,
+        location: PartitionLocation,
+        sending: SendFuture,
+    ) -> Self {
         let (sending, shutdown) = (Some(sending), Some(queues.node.shutdown_guard()));
-        Self { queues: Arc::clone(queues), place, sending, sent: Vec::new(), shutdown }
+        Self { queues: Arc::clone(queues), location, sending, sent: Vec::new(), shutdown }
     }
 
     /// Resolves once, when the message is stored.
@@ -57,14 +61,14 @@ impl Drop for RequestGuard {
         }
         // No runtime: the process is exiting.
         let Ok(runtime) = Handle::try_current() else { return };
-        let (queues, place, shutdown) =
-            (Arc::clone(&self.queues), self.place, self.shutdown.take());
+        let (queues, location, shutdown) =
+            (Arc::clone(&self.queues), self.location, self.shutdown.take());
         runtime.spawn(async move {
             let sent = match sending {
                 Some(sending) => sending.await.unwrap_or_default(),
                 None => sent,
             };
-            if let Err(error) = withdraw(&queues, place, &sent).await {
+            if let Err(error) = withdraw(&queues, location, &sent).await {
                 tracing::debug!(%error, "failed to withdraw an abandoned request; it will expire");
             }
             drop(shutdown);
@@ -74,7 +78,7 @@ impl Drop for RequestGuard {
 
 async fn withdraw(
     queues: &Arc<Queues>,
-    place: PartitionLocation,
+    location: PartitionLocation,
     sent: &[SendOutcome],
 ) -> Result<(), Error> {
     let offsets = sent.iter().filter(|sent| !sent.duplicate);
@@ -85,7 +89,7 @@ async fn withdraw(
     if settlements.is_empty() || !queues.node.supports(FeatureLevel::PARKING) {
         return Ok(());
     }
-    let command = Command::Settle { queue: place.partition, settlements, reasons: Vec::new() };
+    let command = Command::Settle { queue: location.partition, settlements, reasons: Vec::new() };
     let deadline = queues.node.default_deadline();
-    queues.node.call_queue(place.shard, command, Vec::new(), deadline).await.map(drop)
+    queues.node.call_queue(location.shard, command, Vec::new(), deadline).await.map(drop)
 }

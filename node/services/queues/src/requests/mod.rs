@@ -143,8 +143,9 @@ impl Queues {
         match address {
             Address::Caller { node, token } => {
                 let _share = self.node.reserve_write(bytes)?;
-                let answer = ReplyMessage { body, headers, error, correlation_id: String::new() };
-                self.message(node, token, answer).await
+                let reply_message =
+                    ReplyMessage { body, headers, error, correlation_id: String::new() };
+                self.message(node, token, reply_message).await
             }
             Address::Queue(queue) => {
                 let mut headers = headers;
@@ -169,15 +170,15 @@ impl Queues {
         &self,
         node: NodeId,
         token: [u8; 16],
-        answer: ReplyMessage,
+        reply_message: ReplyMessage,
     ) -> Result<(), Error> {
         if node == self.node.id {
-            return self.callers.complete(token, answer);
+            return self.callers.complete(token, reply_message);
         }
         // If the node has left the cluster, its callers are gone too.
         let mut peer = self.node.router.peer(node).ok_or_else(callers::no_caller)?;
         let timeout = Duration::from_millis(self.node.options.route.timeout_ms);
-        let mut request = tonic::Request::new(callers::forward_request(token, answer));
+        let mut request = tonic::Request::new(callers::forward_request(token, reply_message));
         request.set_timeout(timeout);
         let forwarded = tokio::time::timeout(timeout, peer.pass_reply(request)).await;
         let cause = match forwarded {

@@ -33,8 +33,8 @@ pub(super) fn apply(
         return match existing.phase {
             Phase::Live if existing.topic == topic => Ok(Reply::PartitionCreated { existed: true }),
             Phase::Live => {
-                let (topic, asked) = (existing.topic, topic);
-                Err(Rejection::PartitionExists { partition, topic, requested: asked }.into())
+                let (topic, requested) = (existing.topic, topic);
+                Err(Rejection::PartitionExists { partition, topic, requested }.into())
             }
             Phase::Draining { .. } | Phase::Deleting { .. } | Phase::Deleted { .. } => {
                 Err(Rejection::PartitionDeleted { partition }.into())

@@ -168,7 +168,7 @@ fn lease(
             message.first_acquired_ms = Some(now_ms);
         }
     }
-    let delivery = |place| DeliveryRow { message, base: current.base, state: place, attempt };
+    let delivery = |state| DeliveryRow { message, base: current.base, state, attempt };
     grant(update, next.offset, lease, request.lease_ms, delivery)
 }
 

@@ -88,11 +88,11 @@ pub(super) fn check(
         return Ok(());
     }
     let (state, settings, queue) = (&update.queue.state, &update.settings, update.ctx.id);
-    let makes_room = settings.overflow.evicts();
+    let evicts = settings.overflow.evicts();
     let before = Usage::of(update);
     // Only messages that can be neither dropped nor delivered can cause a rejection.
     let (mut usage, mut credit) = (before, 0);
-    if makes_room {
+    if evicts {
         let counts_leased = settings.length_counted == LengthCounted::All;
         let messages = if counts_leased { state.leased } else { 0 };
         usage = Usage { messages, bytes: state.leased_bytes };
@@ -101,7 +101,7 @@ pub(super) fn check(
         usage.messages -= demand.messages.min(available);
         usage.bytes = usage.bytes.saturating_sub(if available > 0 { demand.bytes } else { 0 });
     }
-    let checks_length = !makes_room || settings.length_counted == LengthCounted::All;
+    let checks_length = !evicts || settings.length_counted == LengthCounted::All;
     let fresh = arrivals.filter(|incoming| !incoming.is_duplicate);
     for incoming in fresh.clone() {
         let after = usage.plus(incoming.size);
@@ -124,7 +124,7 @@ pub(super) fn check(
         }
         if credit > 0 && due_ms(update, &incoming.attributes).is_none() {
             credit -= 1;
-        } else if !makes_room {
+        } else if !evicts {
             usage = after;
         }
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::FetchPartition as RequestedPartition;
 use kafka_protocol::messages::{ApiKey, FetchRequest};
-use kontiki_broker::access::Kind as Thing;
+use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::fetch::{self, FetchPartition, FetchedPartition};
 use kontiki_broker::options::bounds;
 use kontiki_broker::{Error, Kind};
@@ -161,7 +161,7 @@ fn fetch_error_code(error: &Error) -> ResponseError {
         ResponseError::InvalidTopicException,
         ResponseError::UnknownServerError,
     ];
-    let code = code(error, Thing::Topic);
+    let code = code(error, ResourceKind::Topic);
     if KNOWN.contains(&code) { code } else { ResponseError::NotLeaderOrFollower }
 }
 

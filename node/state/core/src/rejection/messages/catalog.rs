@@ -23,8 +23,8 @@ messages! {
         "address {address} is already used by node {node}: each node needs its own address";
     nodes_limit(nodes, nodes_max) =
         "the cluster has {nodes} nodes and nodes_max is {nodes_max}: raise the limit first";
-    feature_level_falls(current, asked) =
-        "cannot lower the feature level from {current} to {asked}: it can only be raised";
+    feature_level_falls(current, requested) =
+        "cannot lower the feature level from {current} to {requested}: it can only be raised";
     topic_exists(name, _topic) =
         "topic {name} already exists: choose another name, or delete it first";
     unknown_topic(topic) =
@@ -36,15 +36,15 @@ messages! {
     topics_limit(topics, topics_max) =
         "the cluster has {topics} topics and topics_max is {topics_max}: delete some (deleted \
          topics count until they are purged), or raise the limit";
-    topic_partitions_limit(asked, partitions_max) =
-        "{asked} partitions exceed the limit of {partitions_max} per topic \
+    topic_partitions_limit(requested, partitions_max) =
+        "{requested} partitions exceed the limit of {partitions_max} per topic \
          (partitions_per_topic_max): request fewer, or raise the limit";
-    partitions_limit(asked, partitions, partitions_max) =
-        "adding {asked} partitions to the existing {partitions} exceeds the cluster limit of \
+    partitions_limit(requested, partitions, partitions_max) =
+        "adding {requested} partitions to the existing {partitions} exceeds the cluster limit of \
          {partitions_max} (partitions_max): request fewer, delete topics, or raise the limit";
-    partitions_fall(topic, partitions, asked) =
-        "topic {topic} has {partitions} partitions and cannot shrink to {asked}: partitions can \
-         only be added";
+    partitions_fall(topic, partitions, requested) =
+        "topic {topic} has {partitions} partitions and cannot shrink to {requested}: partitions \
+         can only be added";
     settings_changed(topic, expected, current) =
         "the settings of topic {topic} were changed concurrently (version {current}, expected \
          {expected}): read them again and retry";
@@ -61,8 +61,8 @@ messages! {
     unknown_replica(shard, replica) =
         "replica {replica} is not in the placement of shard {shard} and must not vote: stop it and \
          read the placement again";
-    producer_ids_exhausted(asked, left) =
-        "producer ids are exhausted: {asked} requested, {left} remaining";
+    producer_ids_exhausted(requested, left) =
+        "producer ids are exhausted: {requested} requested, {left} remaining";
     subscription_exists(name) =
         "subscription {name} already exists: attach to it, delete it first, or choose another name";
     unknown_subscription(name) =

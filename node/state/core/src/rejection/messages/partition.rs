@@ -4,8 +4,8 @@ messages! {
     unknown_partition(partition) =
         "partition {partition} does not exist on this shard: it was deleted or is not created yet; \
          refresh the metadata and retry";
-    partition_exists(partition, topic, asked) =
-        "partition {partition} belongs to topic {topic}, not to topic {asked}";
+    partition_exists(partition, topic, requested) =
+        "partition {partition} belongs to topic {topic}, not to topic {requested}";
     partition_deleted(partition) =
         "partition {partition} was deleted and its id cannot be reused: create a new partition";
     record_too_large(partition, bytes, bytes_max) =
