@@ -246,12 +246,6 @@ impl RaftNode {
         self.0.clocks.offsets()
     }
 
-    /// Returns the bytes of commands that are queued or in flight.
-    #[must_use]
-    pub fn waiting_bytes(&self) -> usize {
-        self.0.admission.pending_bytes()
-    }
-
     /// Starts every stored replica, and the background maintenance tasks.
     ///
     /// # Errors

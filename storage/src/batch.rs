@@ -122,12 +122,6 @@ impl WriteBatch {
         self.ops
     }
 
-    /// Returns the changes to payload references, in order.
-    #[must_use]
-    pub fn references(&self) -> &[Reference] {
-        &self.references
-    }
-
     /// Removes and returns the changes to payload references, for conversion to rows.
     pub fn take_references(&mut self) -> Vec<Reference> {
         std::mem::take(&mut self.references)

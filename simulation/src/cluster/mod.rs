@@ -324,11 +324,6 @@ impl Cluster {
         writes.map(|(index, _)| format!("c{}", index + 1)).collect()
     }
 
-    /// Returns the simulated network.
-    pub fn network(&mut self) -> &mut Sim<'static> {
-        &mut self.sim
-    }
-
     /// Whether the fault budget allows impairing this node.
     #[must_use]
     pub fn may_impair(&self, node: u32) -> bool {

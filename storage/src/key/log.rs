@@ -55,10 +55,3 @@ pub fn raft_entries(shard: ShardId, from: u64, to: u64) -> KeyRange {
 pub fn raft_rows(shard: ShardId) -> KeyRange {
     KeyRange::prefix(&shard.0.to_be_bytes())
 }
-
-/// Returns the log index in an entry key.
-#[must_use]
-pub fn entry_index(key: &[u8]) -> Option<LogIndex> {
-    let index = key.get(5..13)?.try_into().ok()?;
-    Some(LogIndex(u64::from_be_bytes(index)))
-}

@@ -118,11 +118,6 @@ impl Partitions {
         self.floor
     }
 
-    /// Returns the number of producers tracked across all partitions.
-    pub fn producers_count(&self) -> usize {
-        self.producers.count()
-    }
-
     /// Whether an `Expire` command would remove anything at `now_ms`.
     pub fn expiry_due(&self, now_ms: i64) -> bool {
         self.iter().any(|(id, state)| self.has_expired_state(id, state, now_ms))
