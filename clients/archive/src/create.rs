@@ -1,7 +1,7 @@
 //! Creates a backup of a running cluster.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -144,26 +144,12 @@ impl BackupWriter<'_> {
     }
 }
 
-/// Formats a time so that names sort chronologically: `20261224T180000Z`.
+/// Formats a time so that names sort chronologically: `20261224T180000Z`. Clamps the time to the
+/// years 1970 to 9999, because `humantime` fails outside them.
 pub(crate) fn format_timestamp(time_ms: i64) -> String {
-    let seconds = time_ms.div_euclid(1_000);
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = date(days);
-    let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
-    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
-}
-
-/// Converts days since 1970 to a Gregorian (year, month, day). The calculation starts each year in
-/// March, so that the leap day comes last.
-fn date(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let (day, month) =
-        (day - (153 * month + 2) / 5 + 1, if month < 10 { month + 3 } else { month - 9 });
-    (era * 400 + year + i64::from(month <= 2), month, day)
+    let time_ms = time_ms.clamp(0, 253_402_300_799_999).cast_unsigned();
+    let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(time_ms));
+    time.to_string().replace(['-', ':'], "")
 }
 
 #[cfg(test)]
@@ -178,6 +164,8 @@ mod tests {
             (951_782_400_000, "20000229T000000Z"),
             (1_798_135_200_000, "20261224T180000Z"),
             (4_107_542_400_000, "21000301T000000Z"),
+            (i64::MIN, "19700101T000000Z"),
+            (i64::MAX, "99991231T235959Z"),
         ];
         for (time_ms, name) in cases {
             assert_eq!(format_timestamp(time_ms), name);

@@ -9,6 +9,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use futures_util::stream::{self, Stream, StreamExt as _};
 use kontiki_broker::memory::{Memory, Purpose as MemoryPurpose, Share};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::budget::ConnectionBudget;
@@ -226,6 +228,27 @@ impl Acceptor {
                 },
             };
         }
+    }
+
+    /// Runs `handle` in a task for each connection until `stop` completes, then waits for all of
+    /// these tasks.
+    pub async fn serve<F>(self, stop: impl Future<Output = ()>, handle: impl Fn(Connection) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (mut accepted, mut stop) = (pin!(self.into_stream()), pin!(stop));
+        let mut connections = JoinSet::new();
+        loop {
+            tokio::select! {
+                Some(Ok(connection)) = accepted.next() => {
+                    connections.spawn(handle(connection));
+                }
+                // Finished connections stay in the set until they are joined.
+                Some(_) = connections.join_next() => {}
+                () = &mut stop => break,
+            }
+        }
+        while connections.join_next().await.is_some() {}
     }
 
     /// Returns the connections that complete their handshake, as an endless stream without errors.

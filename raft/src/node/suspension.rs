@@ -130,11 +130,8 @@ mod tests {
     const SHARD: ShardId = ShardId(1);
 
     async fn leader() -> (RaftNode, Shard) {
-        let (node, committer) = RaftNode::start(testing::config(NodeId(1), &Disk::new())).unwrap();
-        tokio::spawn(committer.run());
-        let shard = node.create_replica(SHARD, ReplicaId::new(NodeId(1), 1)).await.unwrap();
-        node.initialize(SHARD, &[shard.replica()]).await.unwrap();
-        shard.watch().wait_for(|role| role.ready).await.unwrap();
+        let node = testing::start(testing::config(NodeId(1), &Disk::new()));
+        let shard = testing::lead(&node, SHARD).await;
         (node, shard)
     }
 

@@ -88,8 +88,7 @@ async fn no_replica_outlives_the_shutdown_of_its_node() {
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_is_erased_only_after_its_state_machine_has_ended() {
-    let (node, committer) = RaftNode::start(testing::config(ONE.node(), &Disk::new())).unwrap();
-    tokio::spawn(committer.run());
+    let node = testing::start(testing::config(ONE.node(), &Disk::new()));
     let shard = node.create_replica(SHARD, ONE).await.unwrap();
     let (done, mut finished) = tokio::sync::oneshot::channel();
     let work = async move {

@@ -17,6 +17,7 @@ use crate::peers::args::{PeerWorkload, PeersArgs, RunSettings};
 use crate::peers::memory::PeakMemory;
 use crate::peers::metrics::{Metric, Metrics, cost_metrics};
 use crate::peers::system::{Kind, System};
+use crate::produce::random_bytes;
 use crate::stats::ResourceUsage;
 
 /// One measurement: a workload with its parameters.
@@ -157,16 +158,4 @@ impl Bodies {
         body.extend_from_slice(self.0.get(8..).unwrap_or_default());
         body.freeze()
     }
-}
-
-/// Returns incompressible bytes (xorshift). Every call returns the same sequence.
-fn random_bytes(bytes: usize) -> Vec<u8> {
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    let mut next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state
-    };
-    std::iter::repeat_with(|| (next() >> 56) as u8).take(bytes).collect()
 }

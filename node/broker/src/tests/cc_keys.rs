@@ -115,13 +115,8 @@ async fn a_message_with_no_matching_key_goes_to_the_alternate_or_is_returned() {
     queues(&node, &["a", "rest"]).await;
     exchange(&node, "late", ExchangeKind::Direct).await;
     let create = CreateExchange {
-        name: "direct".to_owned(),
-        kind: ExchangeKind::Direct,
         alternate: Some("late".to_owned()),
-        internal: false,
-        auto_delete: false,
-        delayed: false,
-        labels: Default::default(),
+        ..CreateExchange::new("direct", ExchangeKind::Direct)
     };
     node.session.create_exchange(create).await.expect("create succeeds");
     bind(&node, "direct", "a", "a").await;

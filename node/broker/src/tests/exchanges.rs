@@ -26,16 +26,7 @@ pub(super) async fn queue(node: &TestNode, name: &str, settings: &[(&str, &str)]
 }
 
 pub(super) async fn exchange(node: &TestNode, name: &str, kind: ExchangeKind) {
-    let (name, alternate, internal) = (name.to_owned(), None, false);
-    let create = CreateExchange {
-        name,
-        kind,
-        alternate,
-        internal,
-        auto_delete: false,
-        delayed: false,
-        labels: Default::default(),
-    };
+    let create = CreateExchange::new(name, kind);
     assert!(node.session.create_exchange(create).await.expect("create succeeds"));
 }
 
@@ -161,13 +152,8 @@ async fn an_unroutable_mandatory_message_is_returned() {
     queue(&node, "a", &[]).await;
     exchange(&node, "late", ExchangeKind::Fanout).await;
     let create = CreateExchange {
-        name: "direct".to_owned(),
-        kind: ExchangeKind::Direct,
         alternate: Some("late".to_owned()),
-        internal: false,
-        auto_delete: false,
-        delayed: false,
-        labels: Default::default(),
+        ..CreateExchange::new("direct", ExchangeKind::Direct)
     };
     node.session.create_exchange(create).await.expect("create succeeds");
     let mandatory = || Publication { mandatory: true, ..publication("none", "m") };
@@ -343,15 +329,8 @@ async fn exchanges_are_listed_described_and_deleted() {
     assert_eq!(node.session.delete_exchange("x.1", false).await, Ok(1));
     let missing = node.session.describe_exchange("x.1").await.expect_err("deleted");
     assert_eq!((missing.kind, missing.code), (Kind::NotFound, Code(260)));
-    let create = CreateExchange {
-        name: "hidden".to_owned(),
-        kind: ExchangeKind::Direct,
-        alternate: None,
-        internal: true,
-        auto_delete: false,
-        delayed: false,
-        labels: Default::default(),
-    };
+    let create =
+        CreateExchange { internal: true, ..CreateExchange::new("hidden", ExchangeKind::Direct) };
     node.session.create_exchange(create).await.expect("create succeeds");
     let (exchange, timeout) = ("hidden".to_owned(), Duration::from_secs(5));
     let messages = vec![publication("k", "1")];

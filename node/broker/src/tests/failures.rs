@@ -96,15 +96,7 @@ async fn a_dead_letter_has_headers_that_describe_its_failure() {
 #[tokio::test(start_paused = true)]
 async fn a_dead_letter_exchange_delivers_the_same_failure_headers_to_every_queue() {
     let node = node().await;
-    let graveyard = CreateExchange {
-        name: "graveyard".to_owned(),
-        kind: ExchangeKind::Fanout,
-        alternate: None,
-        internal: false,
-        auto_delete: false,
-        delayed: false,
-        labels: Default::default(),
-    };
+    let graveyard = CreateExchange::new("graveyard", ExchangeKind::Fanout);
     node.session.create_exchange(graveyard).await.expect("create succeeds");
     for name in ["dead", "audit"] {
         node.queue(name, &[]).await;

@@ -28,15 +28,12 @@ mod tests;
 pub mod topology;
 mod wire;
 
-use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use kontiki_broker::{Broker, Listener, Protocol};
 use kontiki_gateway::accept::Acceptor;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 pub use self::connection::serve_connection;
 pub use self::options::Options;
@@ -85,25 +82,18 @@ pub fn serve<'a>(
     // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
     Box::pin(async move {
         let gateway = Gateway::new(broker, options, listener, registry);
-        let mut maintenance = Box::pin(gateway.registry.hosts.run(&gateway.broker));
-        let mut accepted = pin!(acceptor.into_stream());
-        let mut connections = JoinSet::new();
-        loop {
+        let maintenance = Box::pin(gateway.registry.hosts.run(&gateway.broker));
+        let stopped = async {
             tokio::select! {
-                Some(accepted) = accepted.next() => {
-                    if let Ok(connection) = accepted {
-                        let peer = connection.peer_info().clone();
-                        connections.spawn(serve_connection(Arc::clone(&gateway), connection, peer));
-                    }
-                }
-                // Finished connections stay in the set until they are joined.
-                Some(_) = connections.join_next() => {}
-                () = &mut maintenance => break,
+                () = maintenance => {}
                 // A dropped sender also means stop.
-                _ = stop.wait_for(|stop| *stop) => break,
+                _ = stop.wait_for(|stop| *stop) => {}
             }
-        }
-        drop(maintenance);
-        while connections.join_next().await.is_some() {}
+        };
+        let served = acceptor.serve(stopped, |connection| {
+            let peer = connection.peer_info().clone();
+            serve_connection(Arc::clone(&gateway), connection, peer)
+        });
+        served.await;
     })
 }

@@ -46,12 +46,10 @@ mod topic_id;
 
 use std::sync::{Arc, OnceLock};
 
-use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use kontiki_broker::{Broker, Listener, Protocol, Session};
 use kontiki_gateway::accept::Acceptor;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 pub use self::options::Options;
 use self::topic_id::ClusterId;
@@ -92,22 +90,10 @@ pub fn serve<'a>(
         let listener = Listener { protocol: Protocol::Kafka, name: listener.map(Arc::from) };
         let (options, cluster) = (Arc::new(options.clone()), OnceLock::new());
         let gateway = Arc::new(Gateway { broker, listener, options, cluster });
-        let accepted = acceptor.into_stream();
-        tokio::pin!(accepted);
-        let mut connections = JoinSet::new();
-        loop {
-            tokio::select! {
-                Some(accepted) = accepted.next() => {
-                    if let Ok(connection) = accepted {
-                        connections.spawn(connection::serve(Arc::clone(&gateway), connection));
-                    }
-                }
-                // Finished connections stay in the set until they are joined.
-                Some(_) = connections.join_next() => {}
-                // Also stops if the sender is dropped.
-                _ = stop.wait_for(|stop| *stop) => break,
-            }
-        }
-        while connections.join_next().await.is_some() {}
+        let stopped = async {
+            // Also stops if the sender is dropped.
+            let _ = stop.wait_for(|stop| *stop).await;
+        };
+        acceptor.serve(stopped, |accepted| connection::serve(Arc::clone(&gateway), accepted)).await;
     })
 }
