@@ -27,7 +27,7 @@ pub enum DecodeError {
     #[error("{0} is truncated")]
     Truncated(&'static str),
     /// A tag or version is not supported by this node.
-    #[error("{what} has unknown value {value}; the other node may run a newer version")]
+    #[error("{what} has unknown value {value}; the other node may run a newer release")]
     Unknown {
         /// The field being decoded.
         what: &'static str,

@@ -127,5 +127,5 @@ fn corrupt_input_is_rejected_without_panic() {
     }
     let newer = Bytes::from_static(&[2, 0, 0]);
     let error = decode_row(newer).expect_err("the version is unknown");
-    assert!(error.to_string().contains("newer version"), "{error}");
+    assert!(error.to_string().contains("newer release"), "{error}");
 }

@@ -44,7 +44,7 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
             // A follower that needs a snapshot could never receive it from this replica. Another
             // leader can send it, and this replica is rebuilt.
             () = shard.0.progress.unreadable.notified() => {
-                shard.suspend("failed to read its state for a snapshot").await;
+                shard.suspend("failed to read the replica's state for a snapshot").await;
             }
         }
     }

@@ -137,7 +137,7 @@ def wait_until_ready(process: subprocess.Popen[bytes], log: Path) -> None:
     while time.monotonic() < deadline:
         has_exited = process.poll() is not None
         lines = log.read_text(errors="replace").splitlines()
-        errors = [line for line in lines if "has ended" in line]
+        errors = [line for line in lines if "has ended" in line or " exited: " in line]
         if errors or has_exited:
             reason = " ".join(errors[:1] or lines[-1:])
             raise Failure(f"the cluster did not start: {reason}")

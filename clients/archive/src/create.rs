@@ -66,7 +66,7 @@ impl KeepAliveTask {
                 let request = v1::KeepBackupRequest { backup_id, node_ids };
                 // Not fatal: if a snapshot has expired, reading it reports the error.
                 if let Err(error) = admin.keep_backup(request).await {
-                    tracing::debug!(%error, "backup keep-alive failed; snapshots may expire");
+                    tracing::debug!(%error, "backup keepalive failed; snapshots may expire");
                 }
             }
         }))

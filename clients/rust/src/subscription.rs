@@ -204,7 +204,7 @@ impl Subscription {
         let ended = self.close_stream().await;
         let Some(((topic, partition), offset)) = self.unconfirmed.pop_first() else { return ended };
         let message = format!(
-            "acknowledgment of records below offset {offset} of {topic}/{partition} was not \
+            "acknowledgement of records below offset {offset} of {topic}/{partition} was not \
              committed before the node failed: the records may be redelivered"
         );
         ended.and(Err(Error::new(ErrorKind::Unknown, message)))

@@ -224,7 +224,7 @@ fn row(label: &str, reports: &[&Report]) -> Vec<String> {
     };
     if let Some(lost) = sum(|report| report.lost) {
         let duplicated = sum(|report| report.duplicated).unwrap_or(0);
-        notes.push(format!("{lost} lost, {duplicated} doubled"));
+        notes.push(format!("{lost} lost, {duplicated} duplicated"));
     }
     for (text, digits, metric) in NOTES {
         if reports.iter().any(|report| metric(report).is_some()) {
@@ -278,7 +278,7 @@ mod tests {
         assert_eq!(lines.len(), 4, "{table}");
         assert_eq!(lines[2][1..4], ["x", "1", "20 (10-30)"]);
         assert_eq!(lines[3][1..4], ["x", "64", "200 (100-300)"]);
-        assert_eq!(lines[2][13], "3 lost, 0 doubled");
+        assert_eq!(lines[2][13], "3 lost, 0 duplicated");
     }
 
     #[test]

@@ -218,7 +218,7 @@ impl HeaderIndex {
         assert!(pair.all.is_empty() && pair.any.is_empty(), "an unused pair must have no bindings");
         let hash = self.hasher.hash_one((&*pair.name, pair.value.as_deref()));
         let entry = self.ids.find_entry(hash, |other| *other == id);
-        entry.expect("every pair is in the ID table").remove();
+        entry.expect("every pair is in the id table").remove();
         self.pairs.remove(id);
     }
 

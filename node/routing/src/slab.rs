@@ -26,7 +26,7 @@ impl<T> Slab<T> {
     pub(crate) fn insert(&mut self, value: T) -> u32 {
         let id = self.entries.insert(value);
         self.bound = self.bound.max(id + 1);
-        u32::try_from(id).expect("the routing limits keep IDs within 32 bits")
+        u32::try_from(id).expect("the routing limits keep ids within 32 bits")
     }
 
     pub(crate) fn remove(&mut self, id: u32) -> T {

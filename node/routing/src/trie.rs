@@ -125,7 +125,7 @@ impl Trie {
     fn add_child(&mut self, parent: u32, edge: Edge) -> u32 {
         let child = self.nodes.insert(Node::new(parent, edge));
         let link = NonZeroU32::new(child);
-        assert!(link.is_some(), "a child must not have the root's ID");
+        assert!(link.is_some(), "a child must not have the root's id");
         let node = self.nodes.get_mut(parent);
         match edge {
             Edge::Root => {}

@@ -53,13 +53,13 @@ impl WordInterner {
         }
         let hash = self.hasher.hash_one(&*word.text);
         let entry = self.ids.find_entry(hash, |other| *other == id);
-        entry.expect("every word is in the ID table").remove();
+        entry.expect("every word is in the id table").remove();
         self.words.remove(id);
     }
 
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        assert_eq!(self.words.len(), self.ids.len(), "every word must have one ID table entry");
+        assert_eq!(self.words.len(), self.ids.len(), "every word must have one id table entry");
         self.words.len()
     }
 }

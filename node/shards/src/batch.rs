@@ -95,7 +95,7 @@ pub fn explain_too_large(error: Error, settings: &Settings) -> Error {
         return error;
     }
     let detail = format!(
-        "{}; message_bytes_max is {}: send fewer records at a time, or raise it",
+        "{}; message_bytes_max is {}: send fewer records at a time, or raise the limit",
         error.detail, settings.message_bytes_max
     );
     Error { detail, ..error }

@@ -203,7 +203,8 @@ impl Error {
     /// The client's credentials or permissions have changed since its stream started.
     #[must_use]
     pub fn permissions_changed() -> Self {
-        let detail = "the login has ended or its permissions have changed: retry the request";
+        let detail = "the credentials are no longer valid or the permissions have changed: retry \
+                      the request";
         Self::new(Kind::Unavailable, Code::PERMISSIONS_CHANGED, detail)
     }
 

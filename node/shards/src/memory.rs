@@ -55,9 +55,9 @@ impl Purpose {
 
     fn limit_text(self) -> &'static str {
         match self {
-            Self::Write => "producers may use half",
-            Self::Open => "new connections and streams may use three quarters",
-            Self::Read | Self::Small => "reads may use all",
+            Self::Write => "producers may use half of it",
+            Self::Open => "new connections and streams may use 75% of it",
+            Self::Read | Self::Small => "reads may use all of it",
         }
     }
 }

@@ -51,7 +51,7 @@ pub fn escape_json(json: &str) -> Cow<'_, str> {
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
         if is_escaped(c) {
-            write!(escaped, "\\u{:04x}", u32::from(c)).expect("writing to a string cannot fail");
+            write!(escaped, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail");
         } else {
             escaped.push(c);
         }

@@ -255,7 +255,7 @@ async fn maintain_link(
                             reason = received => reason,
                             () = poll_clock(&links, &link), if has_clock => String::new(),
                         };
-                        tracing::info!(peer = %link.node, %reason, "link to peer lost");
+                        tracing::info!(peer = %link.node, %reason, "peer connection lost");
                         link.disconnect();
                         links.lost.send_replace(Some(link.node));
                     }
@@ -297,7 +297,7 @@ async fn connect(
     let call = client.link(super::outgoing(Some(hello), frames));
     let response = tokio::time::timeout(LOOKUP_TIMEOUT + links.connect_timeout, call)
         .await
-        .map_err(|_| "connect timed out".to_owned())?
+        .map_err(|_| "connection timed out".to_owned())?
         .map_err(|status| status.message().to_owned())?;
     let mut responses = response.into_inner();
     // Only the peer's `Hello` confirms that the address leads to the right node.
@@ -318,7 +318,7 @@ async fn connect(
         round_trips: VecDeque::new(),
     };
     *link.lock() = Some(connection);
-    tracing::info!(peer = %link.node, address, "link to peer established");
+    tracing::info!(peer = %link.node, address, "peer connection established");
     Ok((responses, peer_hello.clock.is_some()))
 }
 

@@ -55,7 +55,7 @@ impl RaftService {
         if hello.version != VERSION {
             let (remote, local) = (hello.version, VERSION);
             return Err(Status::failed_precondition(format!(
-                "link protocol version mismatch: the caller uses {remote}, the receiver uses \
+                "peer protocol version mismatch: the caller uses {remote}, the receiver uses \
                  {local}"
             )));
         }

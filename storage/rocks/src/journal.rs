@@ -96,7 +96,7 @@ impl Journal {
     /// Durably copies `length` bytes of a WAL file into the journal. The bytes must directly follow
     /// the previous copy, unless the journal was rewound.
     pub fn copy(&mut self, log: &File, from: Position, length: usize) -> io::Result<()> {
-        assert!(length <= self.available(), "{length} bytes don't fit into the journal");
+        assert!(length <= self.available(), "{length} bytes exceed the journal's free space");
         let frame = &mut self.frame;
         frame.clear();
         frame.put_u32_le(0);

@@ -73,7 +73,7 @@ impl BackgroundSync {
                     return;
                 }
                 if let Err(error) = synced.and(refreshed) {
-                    tracing::warn!(%error, "updating durable.mark failed; retrying");
+                    tracing::warn!(%error, "failed to update durable.mark; retrying");
                 }
             }
         };

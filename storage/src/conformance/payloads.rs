@@ -89,7 +89,7 @@ fn wrong_locations_are_detected(payloads: &dyn Payloads) {
         PayloadLocation { offset: first.offset, ..at },
     ];
     for at in wrong {
-        let error = payloads.read(at).expect_err("the location doesn't match the frame");
+        let error = payloads.read(at).expect_err("the location does not match the frame");
         assert!(matches!(error, Error::Corrupt { .. }), "{at:?}: {error}");
     }
     let missing = [
@@ -98,7 +98,7 @@ fn wrong_locations_are_detected(payloads: &dyn Payloads) {
         PayloadLocation { segment: SegmentId(0), ..at },
     ];
     for at in missing {
-        let error = payloads.read(at).expect_err("the location doesn't exist");
+        let error = payloads.read(at).expect_err("the location does not exist");
         assert!(matches!(error, Error::NoPayload { .. }), "{at:?}: {error}");
     }
 }

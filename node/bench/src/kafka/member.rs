@@ -150,7 +150,7 @@ impl ClientContext for RebalanceListener {
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        tracing::debug!(%error, reason, "librdkafka error, retrying");
+        tracing::debug!(%error, reason, "librdkafka error; retrying");
     }
 }
 

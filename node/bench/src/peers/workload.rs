@@ -59,7 +59,7 @@ impl Task {
     pub fn name(self, args: &PeersArgs) -> String {
         match self {
             Self::Idle => "memory, idle".to_owned(),
-            Self::Backlog => "memory, a backlog waits".to_owned(),
+            Self::Backlog => "memory, with a backlog".to_owned(),
             Self::Produce(window) => format!("produce, {window} in flight"),
             Self::Queue => {
                 format!("queue, {} producers, {} consumers", args.producers, args.consumers)

@@ -73,7 +73,9 @@ impl Session {
                 return error;
             }
             // Not retryable: the request may have been stored.
-            let detail = format!("access to queue {queue:?} ended before the reply arrived");
+            let detail = format!(
+                "access to queue {queue:?} expired or was revoked before the reply arrived"
+            );
             Error::new(ErrorKind::Unknown, Code::PERMISSIONS_CHANGED, detail)
         })
     }

@@ -170,7 +170,7 @@ impl Session {
         let Some(origins) = Box::pin(origins).await? else {
             return Err(self.denied(format_args!(
                 "redrive more than {ORIGINS_MESSAGES_MAX} messages to their original queues, \
-                 because a rule denies writing to some queues: name a target"
+                 because a rule denies writing to some queues: specify a target"
             )));
         };
         let check_origin =

@@ -131,7 +131,7 @@ async fn a_message_with_no_matching_key_goes_to_the_alternate_or_is_returned() {
     let returned = publish(&node, "direct", vec![mandatory(&["y"], &["z"])]).await;
     let error = returned[0].clone().expect_err("returned");
     assert_eq!((error.kind, error.code), (Kind::NotFound, Code::RETURNED));
-    assert!(error.detail.contains("\"x\" (and 2 further keys)"), "{error}");
+    assert!(error.detail.contains("\"x\" (and 2 more keys)"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

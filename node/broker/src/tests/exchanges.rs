@@ -363,7 +363,7 @@ async fn a_queue_being_created_is_not_treated_as_missing() {
     }
     let (name, early) = raced.expect("a publish wins the race at least once");
     assert_eq!((early.kind, early.code), (Kind::Unavailable, Code::NOT_READY));
-    assert_eq!(early.detail, format!("queue {name} is being created: try again"));
+    assert_eq!(early.detail, format!("queue {name} is being created: retry"));
     assert!(early.retry_after_ms > 0);
     node.wait_live(&name, 0).await;
     let published = publish(&node, "", vec![publication(&name, "now")]).await.remove(0);

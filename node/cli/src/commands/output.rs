@@ -152,7 +152,7 @@ pub(super) fn take_bytes(
     if let Some(encoded) = object.remove(&format!("{name}_base64")) {
         let encoded = serde_json::from_str::<String>(encoded).ok();
         let bytes = encoded.and_then(|encoded| BASE64.decode(encoded).ok());
-        let invalid = || CommandError::usage(format!("{name}_base64 is not valid base64"));
+        let invalid = || CommandError::usage(format!("{name}_base64 is not valid Base64"));
         return bytes.ok_or_else(invalid).map(Some);
     }
     match object.remove(name) {

@@ -242,7 +242,7 @@ fn bootstrap(nodes: &[Node]) -> String {
 fn exit_message(node: &Node, status: &ExitStatus, remaining: usize) -> String {
     let (id, log) = (node.id, node.log.display());
     let others = match remaining {
-        0 => String::from("No nodes are left."),
+        0 => String::from("No nodes are running."),
         1 => String::from("1 node is still running."),
         many => format!("{many} nodes are still running."),
     };
@@ -250,7 +250,7 @@ fn exit_message(node: &Node, status: &ExitStatus, remaining: usize) -> String {
     let exit = Exit::ALL.into_iter().find(|exit| Some(exit.code()) == code);
     let meaning = exit.map(|exit| format!(" ({})", exit.meaning())).unwrap_or_default();
     format!(
-        "node {id} has ended: {status}{meaning}; see {log}. {others}\nTo restart it, run this in \
+        "node {id} exited: {status}{meaning}; see {log}. {others}\nTo restart it, run this in \
          another terminal:\n  {}",
         node.command_line()
     )
@@ -317,7 +317,7 @@ mod tests {
         use std::os::unix::process::ExitStatusExt as _;
         let nodes = nodes();
         let text = exit_message(&nodes[2], &ExitStatus::from_raw(9), 2);
-        assert!(text.starts_with("node 3 has ended: signal: 9"), "{text}");
+        assert!(text.starts_with("node 3 exited: signal: 9"), "{text}");
         assert!(
             text.contains("my data/node-3.log") && text.contains("2 nodes are still running"),
             "{text}"

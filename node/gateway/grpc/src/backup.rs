@@ -141,7 +141,7 @@ fn parse_backup_id(id: &Bytes) -> Result<BackupId, Error> {
     let bytes = <[u8; 16]>::try_from(id.as_ref());
     bytes.map(BackupId).map_err(|_| {
         let value = format!("{} bytes long", id.len());
-        Error::invalid("backup_id", value, "the 16-byte ID returned by BeginBackup")
+        Error::invalid("backup_id", value, "the 16-byte id returned by BeginBackup")
     })
 }
 

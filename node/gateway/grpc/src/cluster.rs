@@ -129,12 +129,12 @@ impl Cluster for Service {
 /// Validates the target nodes of a shard move: at least one, and no duplicates.
 fn parse_replicas(nodes: Vec<u32>) -> Result<Vec<NodeId>, Error> {
     if nodes.is_empty() {
-        return Err(Error::invalid("nodes", "empty", "at least one node ID"));
+        return Err(Error::invalid("nodes", "empty", "at least one node id"));
     }
     let mut sorted = nodes.clone();
     sorted.sort_unstable();
     if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-        let expected = "distinct node IDs (a node holds at most one replica of a shard)";
+        let expected = "distinct node ids (a node holds at most one replica of a shard)";
         return Err(Error::invalid("nodes", format_args!("{} (listed twice)", twice[0]), expected));
     }
     nodes.into_iter().map(|node| fields::node_id("nodes", node)).collect()

@@ -66,7 +66,7 @@ where
 /// Parses a node ID; 0 is invalid.
 pub(super) fn node_id(field: &str, node: u32) -> Result<NodeId, Error> {
     if node == 0 {
-        return Err(Error::invalid(field, node, "a node ID of at least 1"));
+        return Err(Error::invalid(field, node, "a node id of at least 1"));
     }
     Ok(NodeId(node))
 }

@@ -33,7 +33,9 @@ pub(crate) struct Gateway {
 impl Gateway {
     pub(crate) fn new(broker: Broker, listener: Listener, options: Options) -> Self {
         let mut seed = [0; 16];
-        SystemRandom::new().fill(&mut seed).expect("the system random number generator works");
+        SystemRandom::new()
+            .fill(&mut seed)
+            .expect("the system random number generator is available");
         Self {
             memory: broker.memory(),
             catalog: broker.session(listener.clone(), Client::anonymous()),

@@ -97,9 +97,7 @@ struct Inner {
 /// Returns cryptographically secure random bytes.
 pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    SystemRandom::new()
-        .fill(&mut bytes)
-        .expect("the system's random number generator is available");
+    SystemRandom::new().fill(&mut bytes).expect("the system random number generator is available");
     bytes
 }
 

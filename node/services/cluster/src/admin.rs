@@ -103,7 +103,7 @@ impl Cluster {
         }
         if !blocked.is_empty() {
             let detail = format!(
-                "cannot remove node {node}: no other node can take its replicas of {} shards (a \
+                "cannot remove node {node}: no other node can host its replicas of {} shards (a \
                  node hosts at most one replica of each shard); add a node first",
                 blocked.len()
             );

@@ -9,7 +9,7 @@ impl Cluster {
         if identity.raise_format(self.0.shards.feature_level())
             && let Err(error) = self.store_identity(identity).await
         {
-            tracing::warn!(%error, "recording the feature level failed; retrying");
+            tracing::warn!(%error, "failed to record the feature level; retrying");
         }
     }
 }

@@ -45,7 +45,7 @@ impl Cluster {
                     biased;
                     changed = cluster.change(&shard, placement) => changed,
                     () = cluster.placement_changed(shard.id(), version) => {
-                        Err("the placement changed in the meantime".to_owned())
+                        Err("the placement was changed concurrently".to_owned())
                     }
                 };
                 if let Err(reason) = changed {

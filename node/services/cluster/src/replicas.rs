@@ -262,10 +262,12 @@ impl Cluster {
             match result {
                 Ok(ControlShardResponse { failure: None }) => return true,
                 Ok(ControlShardResponse { failure: Some(reason) }) => {
-                    tracing::debug!(%node, reason = reason.message, "follow request rejected");
+                    tracing::debug!(%node, reason = reason.message, "request to follow the catalog \
+                         was rejected");
                 }
                 Err(reason) => {
-                    tracing::debug!(%node, reason = reason.message(), "follow request failed")
+                    tracing::debug!(%node, reason = reason.message(), "request to follow the \
+                         catalog failed")
                 }
             }
         }

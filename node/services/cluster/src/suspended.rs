@@ -54,7 +54,7 @@ impl Cluster {
         let cluster = self.clone();
         tokio::spawn(async move {
             if let Err(error) = Box::pin(cluster.0.raft.resume_replica(shard)).await {
-                tracing::error!(%shard, %error, "resuming the replica failed");
+                tracing::error!(%shard, %error, "failed to resume the replica");
             }
             cluster.resuming().remove(&shard);
         });

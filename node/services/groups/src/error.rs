@@ -89,7 +89,7 @@ pub(crate) fn check_feature_level(node: &Node) -> Result<(), Error> {
     }
     let detail = format!(
         "consumer groups require feature level {needed}, but the cluster is at {current}: upgrade \
-         every node to this release, then run `kontiki cluster raise-feature-level`"
+         all nodes, then run `kontiki cluster raise-feature-level`"
     );
     Err(Error::new(Kind::Conflict, Code::UNSUPPORTED, detail))
 }

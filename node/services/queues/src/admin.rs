@@ -278,7 +278,8 @@ impl Queues {
         if wait_ms == 0 {
             return Ok(());
         }
-        let detail = format!("purged less than purge_interval_ms ago: retry in {wait_ms} ms");
+        let detail =
+            format!("queue was purged less than purge_interval_ms ago: retry after {wait_ms} ms");
         let retry_after_ms = u32::try_from(wait_ms).unwrap_or(u32::MAX);
         Err(Error { retry_after_ms, ..Error::new(Kind::Conflict, Code::PURGE_TOO_SOON, detail) })
     }

@@ -204,7 +204,7 @@ impl ConsumerRegistry {
         let full = self.consumers.len() >= CONSUMERS_MAX;
         if full && !self.consumers.contains_key(id) {
             if self.rules.watched() {
-                return Err(Error::throttled("consumers of one queue", CONSUMERS_MAX, 1_000));
+                return Err(Error::throttled("consumers per queue", CONSUMERS_MAX, 1_000));
             }
             return Ok(());
         }

@@ -49,7 +49,9 @@ const COLUMNS: [Column; 6] = [
         "Age of the queue's oldest message; 0 if the queue is empty",
         |one| one.oldest_seconds,
     ),
-    ("broker_queue_consumers", "Consumers known to the leader, by queue", |one| one.consumers),
+    ("broker_queue_consumers", "Consumers registered with the leader, by queue", |one| {
+        one.consumers
+    }),
     (
         "broker_queue_breaker",
         "Circuit breaker state, by queue: 0 disabled, 1 closed, 2 open, 3 half-open",

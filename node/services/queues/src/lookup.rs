@@ -21,7 +21,7 @@ pub(crate) fn find(
     let topic = catalog.topic_named(name).ok_or_else(|| unknown_queue(name))?;
     let settings = topic.queue.clone().ok_or_else(|| {
         let detail =
-            format!("{name} is a topic and not a queue: specify a queue, or use produce and fetch");
+            format!("{name} is a topic, not a queue: specify a queue, or use produce and fetch");
         Error::new(Kind::Invalid, Code::NOT_A_QUEUE, detail)
     })?;
     let at = topic.partitions.first().ok_or_else(|| unknown_queue(name))?;

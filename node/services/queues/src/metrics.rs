@@ -109,7 +109,11 @@ impl QueueMetrics {
             ("queue_duplicates", "Sent messages discarded as duplicates", &self.duplicates),
             ("queue_delivered", "Messages delivered through this node", &self.delivered),
             ("queue_acknowledged", "Messages acknowledged through this node", &self.acknowledged),
-            ("queue_released", "Messages released without failure via this node", &self.released),
+            (
+                "queue_released",
+                "Messages released without failure through this node",
+                &self.released,
+            ),
             ("queue_failed", "Messages released as failed through this node", &self.failed),
             ("queue_rejected", "Messages rejected through this node", &self.rejected),
             ("queue_extended", "Leases extended through this node", &self.extended),

@@ -65,7 +65,7 @@ impl Queues {
             return Err(Error::invalid(
                 "the consumer",
                 "exclusive",
-                "a non-exclusive one until all nodes are upgraded",
+                "a non-exclusive consumer until all nodes are upgraded",
             ));
         }
         let result = self.send_presence(

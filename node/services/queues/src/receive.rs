@@ -187,7 +187,7 @@ pub(crate) fn records_of(
         let records = batch.records(limits).map_err(corrupt)?;
         decoded.push(records.collect::<Result<_, _>>().map_err(corrupt)?);
     }
-    let missing = || Error::internal("response lacks the record of a message");
+    let missing = || Error::internal("response is missing the record of a message");
     delivered
         .iter()
         .map(|message| {

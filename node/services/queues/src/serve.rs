@@ -169,7 +169,8 @@ fn check_in_flight(
     if rows::queue(view.as_ref(), space, queue)?.is_none_or(|state| state.leased < max.into()) {
         return Ok(());
     }
-    let detail = format!("in_flight_max = {max} messages are leased: settle some, or raise it");
+    let detail =
+        format!("in_flight_max = {max} messages are leased: settle some, or raise the limit");
     Err(Error::new(Kind::Throttled, Code::IN_FLIGHT_LIMIT, detail))
 }
 

@@ -37,7 +37,7 @@ pub(crate) async fn remove_markers(node: &Node, shard: &Shard, below: PartitionI
             Ok(Reply::Expired { more: true, .. }) => {}
             Ok(_) => return true,
             Err(error) => {
-                tracing::debug!(shard = %shard.id(), %error, "removing markers failed; retrying");
+                tracing::debug!(shard = %shard.id(), %error, "failed to remove markers; retrying");
                 break;
             }
         }
@@ -111,7 +111,7 @@ async fn remove_origins(node: &Node, shard: &Shard, renumbered: bool, earlier: &
         } else if let Err(error) =
             node.call_partitions_default(shard.id(), Command::RemoveOrigins(rows)).await
         {
-            tracing::debug!(shard = %shard.id(), %error, "removing origin rows failed; retrying");
+            tracing::debug!(shard = %shard.id(), %error, "failed to remove origin rows; retrying");
             return;
         }
     }

@@ -164,7 +164,7 @@ impl Reconciler {
         let mut reports = reports.buffer_unordered(CONCURRENT_PROPOSALS);
         while let Some((topic, reported)) = reports.next().await {
             if let Err(error) = reported {
-                tracing::debug!(%topic, %error, "failed to report purged partitions; will retry");
+                tracing::debug!(%topic, %error, "failed to report purged partitions; retrying");
                 settled = false;
             }
         }
@@ -187,7 +187,7 @@ async fn raise_feature_level(node: &Arc<Node>, shard: &Shard) -> bool {
                 .await;
             if let Err(error) = &done {
                 tracing::debug!(shard = %shard.id(), %error, "failed to raise the feature level; \
-                     will retry");
+                     retrying");
             }
             done.is_ok()
         }
@@ -253,7 +253,7 @@ async fn reconcile_partition(
     };
     done.unwrap_or_else(|error| {
         let (shard, partition) = (shard.id(), item.partition);
-        tracing::debug!(%shard, %partition, %error, "failed to reconcile a partition; will retry");
+        tracing::debug!(%shard, %partition, %error, "failed to reconcile a partition; retrying");
         false
     })
 }

@@ -191,8 +191,8 @@ async fn expire(node: &Node, shard: &Shard) {
             Ok(partition::Reply::Expired { more: true, .. }) => {}
             Ok(_) => return,
             Err(error) => {
-                tracing::debug!(shard = %shard.id(), %error, "failed to expire producers; will \
-                     retry");
+                tracing::debug!(shard = %shard.id(), %error, "failed to expire producers; \
+                     retrying");
                 return;
             }
         }
@@ -225,7 +225,7 @@ async fn apply_retention(
                 return;
             }
             Err(error) => {
-                tracing::debug!(%partition, %error, "failed to apply retention; will retry");
+                tracing::debug!(%partition, %error, "failed to apply retention; retrying");
                 return;
             }
         }

@@ -175,9 +175,9 @@ fn number(name: SettingName, text: &str, low: i64, high: i64) -> Result<i64, Err
     let parsed = unit.map_or_else(|| text.parse().ok(), |unit| unit.parse(text));
     parsed.filter(|value| (low..=high).contains(value)).ok_or_else(|| {
         let expected = match (low, high) {
-            (UNLIMITED, i64::MAX) => "a whole number from 0, or -1 for no limit".to_owned(),
-            (low, i64::MAX) => format!("a whole number, at least {low}"),
-            (low, high) => format!("a whole number from {low} to {high}"),
+            (UNLIMITED, i64::MAX) => "an integer of at least 0, or -1 for no limit".to_owned(),
+            (low, i64::MAX) => format!("an integer of at least {low}"),
+            (low, high) => format!("an integer from {low} to {high}"),
         };
         let unit = unit.map(|unit| format!(" ({})", unit.examples())).unwrap_or_default();
         invalid_value(name, text, &(expected + &unit))

@@ -14,19 +14,19 @@ const TABLE: [(&str, &[&str], &[&str], &str); 11] = [
         "retention_ms",
         &["-1", "0", "9223372036854775807"],
         &["-2", "9223372036854775808", "7 days", "", " 1", "1.5"],
-        "a whole number from 0, or -1 for no limit",
+        "an integer of at least 0, or -1 for no limit",
     ),
     (
         "retention_bytes",
         &["-1", "0", "1000000"],
         &["-2", "1G"],
-        "a whole number from 0, or -1 for no limit",
+        "an integer of at least 0, or -1 for no limit",
     ),
     (
         "message_bytes_max",
         &["1024", "67108864"],
         &["1023", "67108865", "-1", "4294968320"],
-        "a whole number from 1024 to 67108864",
+        "an integer from 1024 to 67108864",
     ),
     (
         "durability",
@@ -51,11 +51,21 @@ const TABLE: [(&str, &[&str], &[&str], &str); 11] = [
         "producer_expiry_ms",
         &["60000", "9223372036854775807"],
         &["59999", "-1"],
-        "a whole number, at least 60000",
+        "an integer of at least 60000",
     ),
-    ("producers_max", &["1", "50000"], &["0", "50001"], "a whole number from 1 to 50000"),
-    ("timestamp_ahead_ms_max", &["-1", "0"], &["-2"], "a whole number from 0, or -1 for no limit"),
-    ("timestamp_behind_ms_max", &["-1", "0"], &["-2"], "a whole number from 0, or -1 for no limit"),
+    ("producers_max", &["1", "50000"], &["0", "50001"], "an integer from 1 to 50000"),
+    (
+        "timestamp_ahead_ms_max",
+        &["-1", "0"],
+        &["-2"],
+        "an integer of at least 0, or -1 for no limit",
+    ),
+    (
+        "timestamp_behind_ms_max",
+        &["-1", "0"],
+        &["-2"],
+        "an integer of at least 0, or -1 for no limit",
+    ),
 ];
 
 #[test]

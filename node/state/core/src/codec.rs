@@ -148,7 +148,7 @@ impl<K: IdWire + Ord, V: IdWire> IdWire for BTreeMap<K, V> {
 }
 
 /// Field codec for [`IdWire`] types: `#[cbor(n(0), with = "crate::codec::id")]`.
-#[allow(missing_docs, reason = "minicbor prescribes these functions")]
+#[allow(missing_docs, reason = "minicbor requires these signatures")]
 pub mod id {
     use super::{DecodeError, Decoder, EncodeError, Encoder, IdWire, Write};
 
@@ -167,7 +167,7 @@ pub mod id {
 
 /// Field codec for a field that was added later and is omitted while it has its default value:
 /// `#[cbor(n(0), with = "crate::codec::unset", has_nil)]`. Older data decodes to the default.
-#[allow(missing_docs, reason = "minicbor prescribes these functions")]
+#[allow(missing_docs, reason = "minicbor requires these signatures")]
 pub mod unset {
     use minicbor::data::Type;
     use minicbor::{Decode, Encode};
@@ -204,7 +204,7 @@ pub mod unset {
 }
 
 /// Like [`unset`], for numbers whose default is [`crate::settings::UNLIMITED`].
-#[allow(missing_docs, reason = "minicbor prescribes these functions")]
+#[allow(missing_docs, reason = "minicbor requires these signatures")]
 pub mod unlimited {
     use minicbor::data::Type;
 
@@ -237,7 +237,7 @@ pub mod unlimited {
 }
 
 /// Field codec for an `Option<Arc<T>>`, encoded like an `Option<T>`.
-#[allow(missing_docs, reason = "minicbor prescribes these functions")]
+#[allow(missing_docs, reason = "minicbor requires these signatures")]
 pub mod shared {
     use std::sync::Arc;
 

@@ -339,7 +339,7 @@ async fn invalid_requests_are_rejected_without_losing_messages() {
     assert_eq!(kind, v1::ErrorKind::NotFound, "{text}");
     let (kind, text) = rejection(send(&admin, "letters", vec![message("x")]).await);
     assert_eq!(kind, v1::ErrorKind::Invalid, "{text}");
-    assert!(text.contains("letters is a topic and not a queue"), "{text}");
+    assert!(text.contains("letters is a topic, not a queue"), "{text}");
     let (kind, text) = rejection(send(&admin, QUEUE, vec![]).await);
     assert_eq!(kind, v1::ErrorKind::Invalid, "{text}");
     let (kind, text) = rejection(send(&admin, "ordered", vec![message("x")]).await);

@@ -38,7 +38,7 @@ pub(super) async fn settle(conn: &ConnectionContext, queue: &str, settlements: &
         };
         let Err(error) = settled else { return true };
         if !error.is_retryable() || error.code == Code::STOPPING || Instant::now() >= deadline {
-            tracing::debug!(%error, "settlement failed, messages will be redelivered when their \
+            tracing::debug!(%error, "settlement failed; messages will be redelivered when their \
                                      leases expire");
             return error.kind == Kind::NotFound;
         }

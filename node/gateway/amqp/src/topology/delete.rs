@@ -81,8 +81,8 @@ impl VirtualHost {
     /// Deletes an exclusive queue. If this fails, the maintenance task deletes it later.
     pub(super) async fn discard(&self, queue: &Queue) {
         if let Err(error) = self.as_system().remove(queue).await {
-            tracing::debug!(queue = queue.native, %error, "failed to delete exclusive queue, will \
-                 retry");
+            tracing::debug!(queue = queue.native, %error, "failed to delete exclusive queue; \
+                 retrying");
         }
     }
 

@@ -97,7 +97,7 @@ impl Hosts {
             let took = std::mem::take(&mut state.scan_duration);
             tokio::time::sleep(INTERVAL_MIN + took * INTERVAL_FACTOR).await;
             if let Err(failure) = Box::pin(self.run_pass(broker, &session, &mut state)).await {
-                tracing::debug!(%failure, "virtual host maintenance failed, will retry");
+                tracing::debug!(%failure, "virtual host maintenance failed; retrying");
             }
         }
     }
@@ -130,7 +130,7 @@ impl Hosts {
         }
         for queue in self.orphans(state, &cluster) {
             if let Err(error) = Box::pin(session.delete_by_id(queue)).await {
-                tracing::debug!(queue, %error, "failed to delete exclusive queue, will retry");
+                tracing::debug!(queue, %error, "failed to delete exclusive queue; retrying");
             }
         }
         if state.grace > 0 {

@@ -52,7 +52,7 @@ fn resolve_topic_id(call: &RequestContext, id: uuid::Uuid) -> Result<TopicName, 
     let found = found.map_err(AdminError::of_topic)?.topics.into_iter().next();
     let found = found.filter(|topic| topic.outcome.is_ok());
     found.map(|topic| text(topic.topic).into()).ok_or_else(|| {
-        let reason = format!("topic with ID {id} does not exist");
+        let reason = format!("topic with id {id} does not exist");
         AdminError::new(ResponseError::UnknownTopicId, reason)
     })
 }

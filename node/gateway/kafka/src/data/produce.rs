@@ -163,7 +163,7 @@ impl ProducePlan {
                 return Some(PartitionError::new(ResponseError::InvalidRequiredAcks, text));
             }
             if resolved_name.is_none() {
-                let text = "topic with this ID does not exist: it may have been deleted";
+                let text = "topic with this id does not exist: it may have been deleted";
                 return Some(PartitionError::new(ResponseError::UnknownTopicId, text));
             }
             let (Ok(partition), Some(batch)) = (u32::try_from(data.index), data.records) else {

@@ -211,7 +211,7 @@ impl Writer {
     fn string(&mut self, text: &str) {
         match self.protocol {
             WireProtocol::Json => {
-                serde_json::to_writer(&mut self.out, text).expect("a Vec accepts all writes")
+                serde_json::to_writer(&mut self.out, text).expect("writing to a Vec cannot fail")
             }
             WireProtocol::Query => escape_xml(text, &mut self.out),
         }

@@ -169,7 +169,7 @@ fn shard_problems(description: &ClusterDescription, problems: &mut Vec<Problem>)
         let text = format!("{has} no quorum: too many nodes are unreachable");
         let advice = format!(
             "restart {}, or repair the network; these shards cannot be read or written until \
-             enough nodes are back",
+             enough nodes are reachable",
             format_list("node", &group.unreachable)
         );
         problems.push(group.problem(ProblemKind::NoQuorum, text, advice));

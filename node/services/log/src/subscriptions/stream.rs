@@ -445,7 +445,8 @@ impl SubscriptionStream {
                 }
                 SelectedPart::Failed { partition, failed } => {
                     let error = Error::from(failed);
-                    tracing::debug!(partition, %error, "subscription skips failed partition");
+                    tracing::debug!(partition, %error, "skipping a failed partition of a \
+                         subscription");
                     if let Some(part) = self.cursors.all.get_mut(&PartitionId(partition)) {
                         part.failed = true;
                         progressed = true;

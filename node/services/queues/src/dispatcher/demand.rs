@@ -77,7 +77,8 @@ impl Dispatcher {
         if (available == 0 || self.waiting.is_empty())
             && let Err(error) = pending.await
         {
-            tracing::debug!(queue = %self.queue, %error, "failed to record demand");
+            tracing::debug!(queue = %self.queue, %error, "failed to record consumer demand for a \
+                 queue");
         }
     }
 

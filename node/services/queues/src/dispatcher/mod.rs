@@ -74,7 +74,7 @@ impl Queues {
                 *dispatcher = self.spawn_dispatcher(replica, queue);
                 dispatcher
                     .try_send(waiter)
-                    .map_err(|_| Error::internal("dispatcher exited at once"))
+                    .map_err(|_| Error::internal("queue dispatcher exited immediately"))
             }
         }
     }
@@ -389,7 +389,7 @@ impl Dispatcher {
                 if self.opened.elapsed() < CREATION_TIMEOUT {
                     return Ok(None);
                 }
-                let detail = "queue is being created: try again";
+                let detail = "queue is being created: retry";
                 let error = Error::new(Kind::Unavailable, Code::NOT_READY, detail);
                 Err(Error { retry_after_ms: 200, ..error })
             }

@@ -73,7 +73,7 @@ impl Queues {
             .read(|catalog| catalog.cluster().map(drop))
             .ok_or_else(Error::not_ready)?;
         let detail = format!(
-            "{what} needs feature level {needed}: run this release on every node, then `kontiki \
+            "{what} requires feature level {needed}: upgrade all nodes, then run `kontiki \
              cluster raise-feature-level`"
         );
         Err(Error::new(Kind::Invalid, Code::UNSUPPORTED, detail))

@@ -260,7 +260,8 @@ impl Routing {
         if let Some(filter) = &binding.filter {
             let compiled = filters::compile(filter);
             if let Err(error) = &compiled {
-                tracing::warn!(binding = binding.id.0, %error, "invalid filter matches nothing");
+                tracing::warn!(binding = binding.id.0, %error, "binding filter is invalid and \
+                     matches no messages");
             }
             let queue = match &binding.route.destination {
                 Destination::Queue(topic) => Some(*topic),

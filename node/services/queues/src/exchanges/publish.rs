@@ -213,7 +213,7 @@ fn needs_own_call(message: &NewMessage, settings: &QueueSettings) -> bool {
 
 /// The error for a queue that is in the catalog but not yet open on its shard.
 fn being_created(queue: &str) -> Error {
-    let detail = format!("queue {queue} is being created: try again");
+    let detail = format!("queue {queue} is being created: retry");
     Error { retry_after_ms: 100, ..Error::new(Kind::Unavailable, Code::NOT_READY, detail) }
 }
 
@@ -385,7 +385,7 @@ impl Queues {
                     let key = &publication.routing_key;
                     let further = match publication.cc.len() + publication.bcc.len() {
                         0 => String::new(),
-                        count => format!(" (and {count} further keys)"),
+                        count => format!(" (and {count} more keys)"),
                     };
                     let detail = format!(
                         "exchange {exchange:?} routes key {key:?}{further} to no queue, so the \
