@@ -67,7 +67,7 @@ impl Row {
 /// Formats the rows as a Markdown table.
 #[must_use]
 pub fn table(rows: &[Row]) -> String {
-    let headings = ["figure", "fresh, or without", "aged, or with", "ratio", "at most"];
+    let headings = ["figure", "baseline", "under test", "ratio", "at most"];
     let mut cells = vec![headings.map(str::to_owned).to_vec()];
     cells.extend(rows.iter().map(Row::cells));
     markdown(&cells)
