@@ -1,10 +1,10 @@
 //! Log reversion: a follower has lost entries that it acknowledged, for example because its node
 //! was started from an older copy of its disk.
 //!
-//! A heartbeat names the last entry that the follower has acknowledged to this leader. A follower
-//! that lacks that entry takes its replica out of service, durably, because its votes would be
-//! based on an incomplete log and lost vote promises. The leader hides the conflict from openraft,
-//! which asserts that it cannot happen, and treats the follower as unreachable.
+//! Each heartbeat names the last entry that the follower has acknowledged to this leader. A
+//! follower that lacks this entry durably takes its replica out of service: with an incomplete log
+//! and forgotten votes, it cannot vote safely. The leader then reports the follower to openraft as
+//! unreachable, because openraft asserts that logs never revert.
 //!
 //! A leader that was elected after the loss has no record of the acknowledgment, and simply catches
 //! the follower up.
@@ -24,8 +24,8 @@ use crate::types::{LogId, Vote};
 const REASON: &str = "it has lost log entries that it had acknowledged; its node was probably \
     started from an older copy of its data directory";
 
-/// The acknowledgments of a leader's followers, each kept while openraft replicates to the
-/// follower.
+/// The last entry that each follower has acknowledged to this leader. Kept while openraft
+/// replicates to that follower.
 #[derive(Clone, Default)]
 pub(crate) struct Followers(Arc<Mutex<BTreeMap<ReplicaId, Weak<FollowerAck>>>>);
 
@@ -42,8 +42,8 @@ impl Followers {
 /// The last entry that one follower has acknowledged.
 #[derive(Default)]
 pub(crate) struct FollowerAck {
-    /// The leader's term and the entry's index. The index is valid only in that term: a leader in
-    /// between may have replaced uncommitted entries.
+    /// The leader's term and the index of the acknowledged entry. The index is valid only in that
+    /// term, because a later leader may replace uncommitted entries.
     last: Mutex<Option<(u64, u64)>>,
     reported: AtomicBool,
 }
@@ -59,7 +59,8 @@ impl FollowerAck {
         last.is_some_and(|(term, index)| term == leader.leader_id.term && entry.index <= index)
     }
 
-    /// Logs the loss only once, although every heartbeat detects it again.
+    /// Logs that a follower has lost acknowledged entries. Logs only once, although every heartbeat
+    /// detects the loss again.
     pub(crate) fn report(&self, shard: ShardId, follower: ReplicaId, missing: LogId) {
         if !self.reported.swap(true, Ordering::Relaxed) {
             tracing::error!(%shard, %follower, index = missing.index,
@@ -75,16 +76,17 @@ pub(crate) fn quarantine(shard: Shard, commits: CommitQueue) {
         return;
     }
     shard.0.progress.mark_corrupt();
-    // Spawned, because the request's future is dropped when its connection closes.
+    // Write in a separate task, so that the write completes even if the leader's connection closes.
     tokio::spawn(async move {
         let mut rows = WriteBatch::new();
         rows.put(Family::Log, key::raft_reverted(shard.id()), marker(shard.replica()));
-        // The committer reports a failed write.
+        // A failed write can be ignored here: the thread that writes the Raft logs reports it.
         let _ = tokio::join!(commits.write(rows, false), shard.quarantine(REASON));
     });
 }
 
-/// Fails for a replica whose log reversion was recorded before the node restarted.
+/// Fails if this replica was durably marked, before a restart, as having lost acknowledged log
+/// entries.
 pub(crate) fn check(view: &dyn View, shard: ShardId, replica: ReplicaId) -> Result<(), Error> {
     if view.get(Family::Log, &key::raft_reverted(shard))? == Some(marker(replica)) {
         return Err(Error::corrupt(format!("replica {replica} of shard {shard}"), REASON));
@@ -92,7 +94,8 @@ pub(crate) fn check(view: &dyn View, shard: ShardId, replica: ReplicaId) -> Resu
     Ok(())
 }
 
-/// The marker holds the replica id, so that a late write cannot fail the replica's successor.
+/// Returns the row value that marks a replica as having lost log entries. It contains the replica
+/// id, so that it cannot affect a replacement replica on this node.
 fn marker(replica: ReplicaId) -> Bytes {
     Bytes::copy_from_slice(&replica.0.to_be_bytes())
 }

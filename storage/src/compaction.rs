@@ -67,7 +67,7 @@ pub struct Compactor {
     dead: Mutex<BTreeSet<SegmentId>>,
 }
 
-/// A live payload of a sparse segment.
+/// A payload that is still in use, in a segment that is being compacted.
 struct LivePayload {
     space: Space,
     owner: Bytes,
@@ -95,8 +95,9 @@ impl Compactor {
         Self { engine, payloads, accounting, options, dead: Mutex::default() }
     }
 
-    /// Runs one bounded compaction step over the sealed segments among `candidates`. No Raft log
-    /// may refer to a candidate once the engine is synced. Calls must not run concurrently.
+    /// Runs one bounded compaction step over the sealed segments among `candidates`. Calls must not
+    /// run concurrently. Pass only segments that no Raft log will refer to after the next engine
+    /// sync.
     ///
     /// `with_shard_lock` runs a function with exclusive write access to a shard's state rows. If it
     /// doesn't run the function, the shard's payloads are not moved.
@@ -111,7 +112,8 @@ impl Compactor {
         let mut sealed = self.payloads.segments();
         sealed.retain(|segment| segment.sealed && candidates.contains(&segment.id));
         let removed_segments = self.remove_dead(&sealed).await?;
-        // Record dead segments before copying, which may fail until their space is freed.
+        // Note the unused segments first, so that the next step removes them even if copying fails
+        // on a full disk.
         self.record_dead(&sealed);
         let work = self.plan_step(self.sparse_segments(&sealed))?;
         let mut progress = Progress {
@@ -142,7 +144,8 @@ impl Compactor {
         *self.lock_dead() = dead.collect();
     }
 
-    /// Removes the segments that have been dead since the previous step.
+    /// Removes the segments that had no live payloads at the previous compaction step and still
+    /// have none.
     async fn remove_dead(&self, sealed: &[SegmentInfo]) -> Result<u64, Error> {
         let dead = std::mem::take(&mut *self.lock_dead());
         let ids = sealed.iter().map(|segment| segment.id);
@@ -155,7 +158,8 @@ impl Compactor {
         let mut removed = 0;
         let mut batch = WriteBatch::new();
         for id in dead {
-            // An incoming snapshot may have written its rows, and dropped its pin, during the sync.
+            // Check again: during the sync, an incoming snapshot may have added rows that refer to
+            // this segment.
             if self.is_dead(id) && self.payloads.remove(id)? {
                 batch.delete_range(Family::State, key::payload_refs(id));
                 removed += 1;
@@ -211,7 +215,7 @@ impl Compactor {
         Ok(work)
     }
 
-    /// Adds a payload to `work` if it is live. Returns whether its owner row still refers to it.
+    /// Adds a payload to `work` if it is live. Returns whether a row still refers to it.
     fn collect_payload(
         &self,
         segment: SegmentId,
@@ -254,7 +258,8 @@ impl Compactor {
             PayloadRef::Stored(at) if (at.segment, at.offset) == (segment, offset) => at,
             PayloadRef::Stored(_) | PayloadRef::Inline(_) => return Ok(PayloadLookup::Dangling),
         };
-        // Any other space is a snapshot being installed, or is about to be deleted.
+        // Skip payloads outside the shard's current state: they belong to a snapshot being
+        // installed, or to old state awaiting deletion.
         if current_space(self.engine.as_ref(), space.shard)? != space {
             return Ok(PayloadLookup::InactiveSpace);
         }
@@ -282,7 +287,8 @@ impl Compactor {
         Ok(copied)
     }
 
-    /// Points rows at the copies, unless they no longer refer to the original payloads.
+    /// Updates rows to refer to the copied payloads. Skips rows that no longer refer to the
+    /// original.
     fn update_rows(
         &self,
         copied: BTreeMap<Space, Vec<Relocation>>,
@@ -302,12 +308,13 @@ impl Compactor {
     }
 }
 
-/// Result of looking up a payload through its owner row.
+/// Result of checking a stored payload against the row that is recorded as referring to it.
 enum PayloadLookup {
     LivePayload(PayloadLocation, Bytes),
-    /// The payload belongs to a space that is not the shard's current one.
+    /// The payload belongs to an inactive copy of the shard's state: a snapshot being installed, or
+    /// old state awaiting deletion.
     InactiveSpace,
-    /// The owner row does not exist or refers to another payload.
+    /// The row that referred to the payload was deleted, or now refers to another payload.
     Dangling,
 }
 

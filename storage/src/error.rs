@@ -6,8 +6,8 @@ use rustix::io::Errno;
 
 use crate::id::{SegmentId, ShardId};
 
-/// Read errors caused by the device or the file. Other errors concern the process, such as its file
-/// descriptors or memory. The last four come from SCSI, NVMe and NFS.
+/// Read errors caused by the device or the file, as opposed to the process (such as running out of
+/// memory). The last four come from SCSI, NVMe and NFS.
 pub const UNREADABLE_ERRNOS: [Errno; 8] = [
     Errno::IO,
     Errno::UCLEAN,
@@ -51,8 +51,8 @@ pub enum Error {
         /// Description of the corruption.
         reason: String,
     },
-    /// Stored data can't be read. Unlike a checksum mismatch, this may be transient and may affect
-    /// all nodes at once, so the replica is rebuilt only if the other replicas are healthy.
+    /// Stored data can't be read. The cause may be transient and may affect all nodes, so the
+    /// replica is rebuilt only if the other replicas are healthy.
     #[error("{what} is unreadable: {source}")]
     Unreadable {
         /// The affected row, frame or file.
@@ -100,8 +100,8 @@ impl Error {
         Self::Io { op: op.into(), source: Arc::new(source) }
     }
 
-    /// Creates the error for a failed read of stored data: [`Self::Unreadable`], unless the cause
-    /// is the process rather than the data (see [`UNREADABLE_ERRNOS`]).
+    /// Creates the error for a failed read of stored data. It is [`Self::Unreadable`] if the device
+    /// or file is at fault (see [`UNREADABLE_ERRNOS`]), and an I/O error otherwise.
     #[must_use]
     pub fn unreadable(what: impl Into<String>, source: std::io::Error) -> Self {
         use std::io::ErrorKind::{Interrupted, OutOfMemory};

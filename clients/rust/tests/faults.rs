@@ -195,7 +195,7 @@ async fn the_delivery_timeout_reports_whether_the_record_may_be_stored() {
     let cluster = Cluster::start().await;
     let rejections = vec![Fault::Reject(ErrorKind::Unavailable, 1031); 1_000_000];
     cluster.script(&rejections);
-    // The timeout also covers connecting, and the last record has to be stored within it.
+    // The timeout must be long enough to connect and, at the end of the test, to store a record.
     let short_timeout = ProducerOptions { delivery_timeout_ms: 5_000, ..options() };
     let producer = client(&cluster).producer(short_timeout).await.unwrap();
     let error = send(&producer, 0..1).await.pop().unwrap().await.unwrap_err();
@@ -229,7 +229,8 @@ async fn a_full_buffer_blocks_send_and_invalid_records_are_rejected() {
     let cluster = Cluster::start().await;
     let small = ProducerOptions { buffer_bytes_max: 64 << 10, ..options() };
     let producer = client(&cluster).producer(small).await.unwrap();
-    // The records total many times the buffer size, so this finishes only if space is freed.
+    // The records are many times larger than the producer's buffer, so this finishes only if the
+    // producer frees buffer space.
     let outcomes = outcomes(send(&producer, 0..1_000).await).await;
     assert!(outcomes.iter().all(Result::is_ok));
     let large = producer.send(NewRecord::new("t", vec![0; 65 << 10])).await.unwrap_err();
@@ -371,7 +372,8 @@ async fn a_call_leaves_an_unresponsive_node_without_waiting_for_the_keepalive() 
         bootstrap: cluster.bootstrap(),
         keepalive_ms: 3_600_000,
         request_timeout_ms: 60_000,
-        // Shorter than the request timeout, so a call that waits for that timeout fails.
+        // Retries end before the request timeout, so the test fails if the client waits for that
+        // timeout.
         retry_timeout_ms: 50_000,
         ..Options::default()
     };

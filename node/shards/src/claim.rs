@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Claim(Arc<AtomicBool>);
 
 impl Claim {
-    /// Takes the claim. Returns `true` only for the first caller.
+    /// Tries to win the race to start or cancel the operation. Returns `true` only for the first
+    /// caller.
     pub fn take(&self) -> bool {
         !self.0.swap(true, Ordering::AcqRel)
     }

@@ -122,7 +122,8 @@ fn every_rejection_keeps_its_code_and_message_and_has_a_kind() {
         assert_eq!(error.code, Code(rejection.code().into()));
         assert!(error.code < Code::INVALID_FIELD, "{rejection:?} has a code in the broker's range");
         if [103, 224, 226, 228].contains(&error.code.0) {
-            // These apply to queues as well.
+            // These rejections apply to both topics and queues, so their messages must name both or
+            // neither.
             assert_eq!(error.detail.contains("topic"), error.detail.contains("queue"), "{error}");
         } else {
             assert_eq!(error.detail, rejection.to_string());

@@ -1,8 +1,8 @@
 //! Calls between nodes name their intended recipient, and any other node rejects them.
 //!
-//! An address can temporarily lead to another node or cluster (stale DNS, reused IP addresses), and
-//! a channel keeps its connection for as long as it works. A rejected caller therefore drops the
-//! channel. Earlier releases ignore the headers; only their Raft link checks the recipient.
+//! An address can temporarily lead to another node or cluster (stale DNS, reused IP addresses). A
+//! gRPC channel would stay connected to that node, so a rejected caller drops its channel. Older
+//! releases check the recipient only for Raft traffic.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,8 +53,8 @@ impl PeerChannel {
         }
     }
 
-    /// Makes a misdirected call set the flag instead of evicting the channel. For channels that the
-    /// dialer does not cache.
+    /// Sets `is_misdirected` when a call reaches the wrong node, instead of evicting the channel
+    /// from the connection cache. For channels that are not cached.
     #[must_use]
     pub fn reporting_to(self, is_misdirected: Arc<AtomicBool>) -> Self {
         Self { is_misdirected: Some(is_misdirected), ..self }
@@ -104,7 +104,8 @@ impl RecipientCheck {
         let Some(to_node) = header(TO_NODE) else { return Ok(()) };
         let (node, cluster) = (self.node, self.links.cluster());
         let to_cluster = header(TO_CLUSTER).unwrap_or(&cluster);
-        // A node that has not joined a cluster yet has no data that it could wrongly serve.
+        // Skip the cluster id check until this node has joined a cluster: it has no data to serve
+        // before then.
         let is_own_cluster = cluster.is_empty() || to_cluster == cluster;
         if is_own_cluster && to_node.parse::<u32>() == Ok(node.0) {
             return Ok(());

@@ -13,8 +13,8 @@ use crate::error::ReadError;
 use crate::mutant::{self, Mutant};
 
 impl Shard {
-    /// Whether this replica holds a valid leader lease now. Data read before a successful check was
-    /// current when it was read, even if the process paused between the read and the check.
+    /// Whether this replica holds a valid leader lease now. Call it after a read: `true` proves
+    /// that the data was current, even if the process paused in between.
     #[must_use]
     pub fn lease_holds(&self) -> bool {
         let (role, progress) = (self.role(), &self.0.progress);
@@ -29,13 +29,14 @@ impl Shard {
             let metrics = receiver.borrow_watched();
             (metrics.current_term, metrics.last_quorum_acked)
         };
-        // The cached role may be from an earlier term, in which fewer entries were applied.
+        // Compare terms, because `role` may be stale: leadership in an earlier term does not prove
+        // that all committed entries are applied.
         term == role.term && acked.is_some_and(|acked| acked.elapsed() < self.0.links.lease())
     }
 
-    /// Confirms leadership, by lease if it is valid and otherwise by ReadIndex, and waits until
-    /// everything committed before the call is applied: another replica may already have exposed it
-    /// while this one's disk is slow. Returns the applied index.
+    /// Confirms leadership, by lease if it is valid and otherwise by ReadIndex. Then waits until
+    /// all entries committed before the call are applied, because clients may already have read
+    /// them from another replica. Returns the applied index.
     ///
     /// # Errors
     /// This replica is not the leader, has no quorum, or has stopped.
@@ -48,8 +49,8 @@ impl Shard {
         }
         if self.lease_holds() && self.confirm(ReadPolicy::LeaseRead).await.is_ok() {
             let applied = self.applied();
-            // openraft's lease does not allow for clock drift. This lease is shorter, and if it is
-            // valid now, it was valid when openraft checked its own.
+            // Check this crate's leader lease again. Unlike openraft's, it is shortened to allow
+            // for clock drift.
             if self.lease_holds() {
                 return Ok(applied);
             }
@@ -62,7 +63,8 @@ impl Shard {
         let mut role = self.watch();
         let confirmed = tokio::select! {
             biased;
-            // The Raft core may be blocked, and nothing is applied until the stall ends.
+            // Fail as soon as this replica gives up leadership because of a stalled disk: openraft
+            // may not respond until the stall ends.
             () = role.wait_for(|_| self.is_withdrawn()).map(drop) => {
                 let leader = self.role().leader.filter(|leader| *leader != self.replica());
                 return Err(ReadError::NotLeader { leader });

@@ -80,13 +80,14 @@ pub enum Workload {
     DirectPublisher,
     /// Creates and deletes bindings.
     Binder,
-    /// Sends messages to the queues of an optional workload suite.
+    /// Sends messages to the queues of a suite (an optional group of queues and clients).
     SuiteSender(Suite),
-    /// Receives messages from the queues of an optional workload suite and settles most of them.
+    /// Receives messages from the queues of a suite (an optional group of queues and clients), and
+    /// settles most of them.
     SuiteWorker(Suite),
     /// Sends batches of messages of widely varying sizes.
     BulkSender,
-    /// Receives the bulk sender's messages over streams and with unary requests to random nodes.
+    /// Receives the messages of `BulkSender`, over streams and with unary requests to random nodes.
     StreamWorker,
     /// Redrives dead letters to their source queue.
     Redriver,
@@ -114,7 +115,7 @@ pub enum Workload {
     BindingPublisher,
     /// Writes as an idempotent producer to a topic with `durability=leader`.
     LeaderOnlyProducer,
-    /// Keeps its receipts and producer IDs across a backup and a restore.
+    /// Uses receipts and producer IDs from before a backup after the cluster has been restored.
     Restorer,
     /// Appends to one partition through each node, about ten times a second.
     SteadyWriter,
@@ -153,7 +154,7 @@ pub struct Topics {
     pub churned: Vec<String>,
     /// Queues, with their settings.
     pub queues: Vec<Queue>,
-    /// The optional workload suites of this run.
+    /// The optional groups of queues and clients that this run enables.
     pub suites: Vec<Suite>,
 }
 
@@ -164,9 +165,10 @@ pub struct Queue {
     pub name: String,
     /// The queue's settings.
     pub settings: Vec<(String, String)>,
-    /// Whether its messages have a group key.
+    /// Whether the queue's messages have a FIFO group key.
     pub grouped: bool,
-    /// Whether clients send to it directly; otherwise messages come from exchanges or other queues.
+    /// Whether clients send directly to the queue; otherwise its messages come from exchanges or
+    /// other queues.
     pub has_senders: bool,
 }
 
@@ -188,7 +190,8 @@ fn queues() -> Vec<Queue> {
         queue(ORDERED, &[("fifo", "true")]),
         queue(NARROW, &[("length_max", &length)]),
         queue(SPILLING, &spilling),
-        // Keep this queue last, so that it is drained after the queues that dead-letter into it.
+        // Keep the dead-letter queue last, so that it is emptied after the queues that dead-letter
+        // into it.
         queue(DEAD, &[]),
     ]
 }
@@ -336,7 +339,8 @@ impl Context {
         }
     }
 
-    /// Returns a random partition of the stable topics, with a bias toward the first topic.
+    /// Returns a random partition of the topics that exist for the entire run, favoring the first
+    /// topic.
     fn random_partition(&mut self) -> PartitionName {
         let topics = &self.topics.stable;
         let first = self.rng.random_bool(0.6);

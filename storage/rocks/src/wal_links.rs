@@ -11,11 +11,12 @@ use crate::{journal, wal};
 
 const EXTENSION: &str = "kept";
 
-/// Size of a WAL file with one empty batch. Each attempt to open a corrupt store may leave one.
+/// Size of a WAL file that contains one empty write batch. Each failed attempt to open a corrupt
+/// store may leave such a file.
 const EMPTY_LOG_BYTES: u64 = 7 + 12;
 
-/// Links the WAL files and the journal. Links from earlier attempts whose originals were deleted
-/// are kept. A failure is only logged, because some file systems don't support hard links.
+/// Creates hard links to the WAL files and the journal. Keeps links left by earlier recovery
+/// attempts. A failure is only logged, because some file systems don't support hard links.
 pub fn link(dir: &Path) {
     if let Err(error) = try_link(dir) {
         tracing::warn!(dir = %dir.display(), %error,
@@ -38,7 +39,8 @@ fn try_link(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Removes the links after a successful recovery. Leftovers are removed at the next start.
+/// Removes the hard links to the WAL files after a successful recovery. Links that cannot be
+/// removed now are removed at the next start.
 pub fn unlink(dir: &Path) {
     let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     for path in paths.filter(|path| path.extension().is_some_and(|it| it == EXTENSION)) {

@@ -60,7 +60,8 @@ pub(super) struct PayloadsDevice {
     last: SegmentId,
     /// Number of append calls.
     appends: u64,
-    /// Unsynced append calls, each with its number and the locations it wrote.
+    /// The append calls that are not yet synced: each call's sequence number and the locations it
+    /// wrote.
     unsynced: VecDeque<(u64, Vec<PayloadLocation>)>,
     appended_bytes: u64,
 }
@@ -202,8 +203,8 @@ pub struct MemoryPayloads {
 }
 
 impl MemoryPayloads {
-    /// Opens the payloads of a disk and starts a new segment. Stores opened on it earlier become
-    /// stale.
+    /// Opens the payload store on a simulated disk and starts a new segment. Stores opened earlier
+    /// on that disk become stale.
     #[must_use]
     pub fn open(disk: &Disk, options: Options) -> Arc<Self> {
         let epoch = disk.payloads().open();
@@ -234,7 +235,8 @@ impl Payloads for MemoryPayloads {
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<(), Error>> {
-        // Read the count before the future is polled: a sync covers the appends before the call.
+        // Read the number of appends now, not in the future: a sync covers only the appends made
+        // before it was called.
         let (appends, delay) = {
             let device = self.disk.payloads();
             (device.appends, device.status.fault_settings.delay)

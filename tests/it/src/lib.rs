@@ -1,5 +1,5 @@
 //! Support code for the integration tests: clusters of real `kontiki` processes on loopback, and a
-//! ledger that checks records that were sent, acknowledged and read.
+//! checker that compares the records that were sent, acknowledged and read.
 //!
 //! | module | contents |
 //! |---|---|

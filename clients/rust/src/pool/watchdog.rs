@@ -1,9 +1,9 @@
 //! Fails the calls of a connection whose node is unresponsive, long before the keepalive would.
 //!
 //! A short keepalive would also break healthy connections: its ping waits behind queued data, and
-//! its timer runs while this process is stalled. Here a late probe only triggers a second check.
-//! The node counts as unresponsive if it does not respond on a new connection either, while another
-//! node (a witness) does.
+//! its timer runs while this process is stalled. Here, a late health check only triggers a second
+//! one on a new connection. The node counts as unresponsive if it misses that one too, while
+//! another node responds.
 
 use std::future::{pending, poll_fn};
 use std::sync::{Arc, Weak};
@@ -20,20 +20,23 @@ use super::{Pool, QUARANTINE};
 use crate::connection::Connection;
 use crate::security::Channel;
 
-/// Interval between probes of a connection with open calls. Idle connections are not probed.
+/// Interval between health checks on a connection with open calls. Idle connections are not
+/// checked.
 const PROBE_INTERVAL: Duration = Duration::from_millis(1_500);
-/// Minimum probe timeout, first on the existing connection and then on a new one.
+/// Minimum timeout of a health check, both on the existing connection and on a new one.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// On slow networks, the probe timeout is this multiple of the measured round-trip time.
+/// On slow networks, the health check timeout is this multiple of the measured round-trip time.
 const ROUND_TRIPS: u32 = 4;
-/// The final wait is split into steps of this length, so a stall of this process uses up only one.
+/// The last wait for a health check is split into sleeps of this length, so that a pause of this
+/// process counts as only one sleep.
 const STEP: Duration = Duration::from_millis(100);
-/// Maximum interval between checks on new connections. The interval doubles while they succeed,
-/// since a probe on a healthy connection waits indefinitely at the stream limit.
+/// Maximum interval between health checks on new connections, which doubles while they succeed.
+/// They can go on for long: the check on the original connection waits while it is at its HTTP/2
+/// stream limit.
 const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(16);
 const REDIAL_PAUSE: Duration = Duration::from_millis(500);
-/// Number of other nodes probed for comparison. If a majority of five nodes is healthy, at least
-/// one of these is.
+/// Number of other nodes that get a health check when one node seems unresponsive. In a five-node
+/// cluster with a healthy majority, any three nodes include a healthy one.
 const WITNESSES_MAX: usize = 3;
 
 /// Runs until the connection is dropped or aborted.
@@ -70,7 +73,8 @@ pub(super) async fn run(pool: Weak<Pool>, address: Arc<str>, connection: Weak<Co
     }
 }
 
-/// Returns once the node has failed to respond on a new connection although a witness has.
+/// Returns once the node has failed a health check on a new connection while one of the `witnesses`
+/// (other nodes) responded.
 async fn until_unresponsive(
     pool: &Pool,
     address: &Arc<str>,
@@ -99,8 +103,8 @@ async fn until_unresponsive(
     }
 }
 
-/// Probes over a new connection. Returns false if the node closed it, as it does at its connection
-/// limit.
+/// Reconnects until it can send a health check, and returns whether the node responded. Returns
+/// false if the node closes the connection, as it does at its connection limit.
 async fn until_reachable(pool: &Pool, address: &Arc<str>) -> bool {
     loop {
         match Box::pin(pool.connect(address)).await {

@@ -1,4 +1,5 @@
-//! Creates the live data of both clusters and the history of the aged cluster.
+//! Fills the benchmark's two clusters: both get the same live data, and the aged one also gets a
+//! long history of past use.
 
 use anyhow::ensure;
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use super::{Scale, Target};
 
 /// The maximum lease duration: 7 days.
 const LEASE_MS_MAX: u64 = 604_800_000;
-/// A small body: aging depends on the number of messages, not on their size.
+/// A small message body: the benchmark needs many messages, not large ones.
 const BODY: Bytes = Bytes::from_static(&[b'x'; 100]);
 const BATCH: u32 = 500;
 const CONCURRENCY: usize = 64;

@@ -55,7 +55,8 @@ pub async fn measure(cluster: &Target, scale: Scale, body: &Bytes) -> anyhow::Re
         Row::measured(format!("{name}: {label} ms of another client"), 2, &rounds).with_target(1.2)
     };
     let entries = [0, 1].map(|side| rounds.iter().map(|round| round[side].log_entries).sum());
-    // One periodic command per queue, let alone per consumer, would exceed this limit.
+    // Idle consumers must not cause log writes: even one entry per queue and round would exceed
+    // this limit.
     let entries_max = entries[0] + QUEUES * ROUNDS as u64 / 2;
     let entries = Row::counted(format!("{name}: log entries"), entries, entries_max);
     Ok([latency("p50", 0.5), latency("p99", 0.99), entries])

@@ -1,4 +1,4 @@
-//! The operations that are measured, and that are used to age a cluster.
+//! Client operations that the benchmark measures, and also uses to simulate long use of a cluster.
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use kontiki_client::{Admin, v1};
 
 use super::Target;
 
-/// Names of the queue and the topic that exist in both clusters.
+/// Names of the queue and the topic that the benchmark uses in both the fresh and the aged cluster.
 pub const QUEUE: &str = "work";
 pub const TOPIC: &str = "records";
 

@@ -142,7 +142,7 @@ async fn relay(
     let relaying = async {
         while let Ok(count @ 1..) = from.read(&mut bytes).await {
             for end in [&mut first, &mut second] {
-                // The sender is dropped when the test ends.
+                // Waiting fails only when the test ends and drops the watch channel's sender.
                 let _ = end.wait_for(|state| *state != LinkState::Stalled).await;
             }
             if to.write_all(&bytes[..count]).await.is_err() {

@@ -68,7 +68,8 @@ async fn at_the_waiter_limit_a_poll_succeeds_and_every_waiter_gets_a_response() 
     send_one(&node).await;
     let results = consumers.join_all().await;
     let received: usize = results.into_iter().map(|result| result.expect("answered").len()).sum();
-    // The lease may expire while others still wait, so the message may be redelivered.
+    // The message may be received more than once: its lease can expire while other consumers still
+    // wait.
     assert!(received >= 1);
     assert_eq!(node.metric("broker_fetch_waiting"), 0);
 }

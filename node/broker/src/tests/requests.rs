@@ -87,7 +87,7 @@ async fn a_request_without_a_reply_times_out_and_is_not_delivered_later() {
     assert_eq!((error.kind, error.code), (Kind::Unknown, Code::NO_REPLY));
     assert!(error.detail.contains("no reply within 300 ms"), "{error}");
     assert_eq!(node.broker.services.queues.callers(), 0);
-    // The test controls the shard's clock.
+    // Advance the simulated clock, so that the request expires in the queue.
     node.time_ms.fetch_add(10_000, std::sync::atomic::Ordering::SeqCst);
     let is_empty = || async { node.receive(QUEUE, 1, 0).await.is_empty() };
     let mut tries = 0;
@@ -120,7 +120,8 @@ async fn pending_requests_are_limited() {
     node.session.reply(failure).await.expect("the requester waits");
     let response = pending.await.expect("no panic").expect("a reply arrives");
     assert_eq!(response.error.as_deref(), Some("no such file"));
-    // The second request was not enqueued, and the slot is free again.
+    // The rejected request was never enqueued, and the reply has made room for a new pending
+    // request.
     assert!(node.receive(QUEUE, 1, 0).await.is_empty());
     let error = node.session.request(request("x", Duration::from_millis(50))).await.unwrap_err();
     assert_eq!(error.code, Code::NO_REPLY);
@@ -175,7 +176,8 @@ async fn a_redrive_skips_expired_requests() {
     let received = node.receive_one(QUEUE).await;
     node.reject(QUEUE, received.receipt, "not yet").await;
     node.until("dead", |dead| dead.available == 1).await;
-    // Restart after the request's deadline: a clock jump on a running node would be ignored.
+    // Pass the request's deadline by restarting with a later clock, because a running node ignores
+    // clock jumps.
     pending.abort();
     node.disk.faults().crash(CrashRetention::ALL);
     let node = node_at(node.disk.clone(), BEGIN_MS + 61_000).await;
@@ -203,7 +205,8 @@ async fn replies_can_go_to_queues_and_invalid_addresses_are_rejected() {
     assert_eq!((error.kind, error.code), (Kind::NotFound, Code::UNKNOWN_QUEUE));
     let error = node.session.reply(reply("answers")).await.unwrap_err();
     assert_eq!((error.kind, error.code), (Kind::Invalid, Code::INVALID_FIELD));
-    // No requester waits for this token, whether or not the node is a cluster member.
+    // A reply to an unknown request is rejected, whether its address names a cluster member (node
+    // 1) or not (node 9).
     let token = "000102030405060708090a0b0c0d0e0f";
     for unknown in [NodeId(1), NodeId(9)] {
         let to = format!("node:{}:{token}", unknown.0);

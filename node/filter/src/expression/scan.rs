@@ -15,9 +15,11 @@ struct Level {
     /// The closing bracket; `None` at the top level.
     close: Option<char>,
     opened_at: usize,
-    /// Number of consecutive operators, which nest to the left.
+    /// Length of the current chain of binary operators, as in `a + b + c`. Each one adds a level to
+    /// the syntax tree.
     chain: usize,
-    /// Number of conditional operators (`? :`), which nest to the right.
+    /// Number of conditional operators (`? :`) in the current chain. Each one adds a level to the
+    /// syntax tree.
     conditions: usize,
 }
 

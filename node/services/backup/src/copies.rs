@@ -11,9 +11,10 @@ use kontiki_state::restore::BackupId;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
-/// Time after which copies expire unless a keepalive request extends them.
+/// Time after which a backup's shard copies are dropped, unless a keepalive request renews them.
 const COPY_TTL: Duration = Duration::from_secs(60);
-/// Maximum concurrent backups per node. Each one keeps deleted data on disk.
+/// Maximum number of concurrent backups per node. Each one prevents deleted data from being removed
+/// from disk.
 const BACKUPS_MAX: usize = 4;
 
 pub(crate) struct Copies {
@@ -22,7 +23,7 @@ pub(crate) struct Copies {
 }
 
 struct BackupState {
-    /// The shards that are held and accept no commands; `since` is the start of the hold.
+    /// The shards that are paused for the backup and accept no commands.
     held: Vec<HeldShard>,
     since: Instant,
     copies: BTreeMap<ShardId, ShardCopy>,
@@ -38,7 +39,7 @@ impl Copies {
         self.all.lock().expect("the lock is not poisoned")
     }
 
-    /// Holds (pauses) shards that this node leads, for at most `timeout`.
+    /// Pauses shards that this node leads for a backup, for at most `timeout`.
     pub(crate) async fn hold(
         self: &Arc<Self>,
         backup: BackupId,
@@ -64,7 +65,8 @@ impl Copies {
         Ok(())
     }
 
-    /// Releases the held shards and keeps their copies. Returns how long they were held.
+    /// Resumes the shards that were paused for a backup, and keeps their copies. Returns how long
+    /// they were paused.
     pub(crate) async fn release(&self, backup: BackupId) -> Result<Duration, Error> {
         let (held, since) = match self.lock().get_mut(&backup) {
             Some(state) => (std::mem::take(&mut state.held), state.since),
@@ -84,7 +86,7 @@ impl Copies {
         Ok(paused)
     }
 
-    /// Extends the lifetime of a backup's copies, or drops them if `end` is set.
+    /// Extends the lifetime of a backup's shard copies, or drops them if `end` is set.
     pub(crate) fn keep(&self, backup: BackupId, end: bool) -> Result<(), Error> {
         if end {
             self.end(backup);
@@ -96,7 +98,7 @@ impl Copies {
         Ok(())
     }
 
-    /// Drops a backup's copies.
+    /// Drops this node's shard copies for a backup.
     pub(crate) fn end(&self, backup: BackupId) {
         let ended = self.lock().remove(&backup);
         drop(ended);

@@ -83,8 +83,8 @@ pub struct ShardDescription {
     pub replicas_wanted: u32,
     /// Whether enough voters are available to commit entries.
     pub has_quorum: bool,
-    /// Whether one more failure would cost the shard its quorum, although it is configured to
-    /// tolerate one.
+    /// Whether the shard is configured to survive a node failure, but would currently lose its
+    /// quorum in one.
     pub at_risk: bool,
     /// Whether any replica is missing, unreachable, stalled or lagging.
     pub under_replicated: bool,
@@ -250,7 +250,8 @@ fn describe_shard(
         |r: &&ReplicaDescription| r.state == ReplicaState::CaughtUp && !is_stalled(r.node);
     let in_sync = replicas.iter().filter(is_in_sync).count();
     let quorum = replicas.len() / 2 + 1;
-    // A leader on another node may reach nodes that this node cannot, and vice versa.
+    // If another node leads the shard, trust its report of a quorum: it may reach different nodes
+    // than this one does.
     let leads_elsewhere = leadership.leader != Some(view.observer);
     let has_quorum = match leadership.has_quorum {
         Some(has_quorum) if leads_elsewhere || !has_quorum => has_quorum,

@@ -19,8 +19,8 @@ use crate::recent::used_ms;
 const PAGE: usize = 100;
 /// Maximum delay before a shard is scanned after this node becomes its leader.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Number of groups scanned per `timers.expiry_check_ms`. With more groups, scans run less often,
-/// so that their cost stays constant.
+/// Number of consumer groups scanned for expiry per `timers.expiry_check_ms`. With more groups,
+/// scans run less often, so that the load stays constant.
 const GROUPS_PER_CHECK: usize = 1_000;
 
 /// Scans the shards that this node leads periodically. Never returns.
@@ -42,8 +42,8 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
                 continue;
             }
             if let Err(error) = scan(groups, shard).await {
-                // Retry soon: until a scan completes, the lag metrics miss the groups after the
-                // error.
+                // Retry at the next poll: the consumer lag metrics lack some groups until a scan
+                // completes.
                 tracing::debug!(shard = %shard.id(), %error, "group maintenance scan failed");
                 continue;
             }
@@ -68,7 +68,8 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
             let command = cleanup_command(groups, name.clone(), &head, &committed);
             let is_expired = matches!(command, Some(Command::Delete { .. }));
             if head.members > 0 {
-                // Start the task, so that members that died with the previous coordinator time out.
+                // Start the group's coordinator task, so that the sessions of dead members expire
+                // even if no member contacts this node.
                 groups.ensure_task(shard, &name);
             } else if is_expired {
                 groups.recent.remove(shard.id(), &name);
@@ -106,7 +107,8 @@ fn cleanup_command(
     }
     let is_deleted = |at: &TopicPartition| {
         node.catalog.read(|catalog| {
-            // A lagging catalog copy lacks new topics, whose ids are higher; they are not deleted.
+            // Topic ids only increase, so an id from `next_topic` on is not a deleted topic, but a
+            // new one that this node's catalog has not seen yet.
             let is_known = catalog.topic(at.topic).is_some_and(|topic| topic.is_active());
             !is_known && at.topic < catalog.next_topic()
         })

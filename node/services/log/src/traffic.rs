@@ -138,7 +138,8 @@ impl TopicCounters {
         let bytes = [&self.produced_bytes, &self.fetched_bytes];
         let total: u64 = bytes.iter().map(|count| count.load(Ordering::Relaxed)).sum();
         let new = total.saturating_sub(self.scraped_bytes.swap(total, Ordering::Relaxed));
-        // Decay slowly, so that a short pause does not remove a topic's series.
+        // Decay slowly, so that a topic that pauses briefly stays among the busiest topics in
+        // `/metrics`.
         let before = self.activity.load(Ordering::Relaxed);
         let activity = new.saturating_add(before - before / 8);
         self.activity.store(activity, Ordering::Relaxed);

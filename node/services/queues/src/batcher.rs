@@ -1,4 +1,4 @@
-//! The per-queue task that proposes the calls buffered in `pending_calls` as shared commands.
+//! A task per queue that merges concurrent client calls into shared Raft commands.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use crate::message::BATCH_BYTES;
 use crate::pending_calls::{Admission, BatchItem, PendingCalls, Size};
 use crate::state::Queues;
 
-/// A kind of call that is coalesced into shared commands.
+/// A type of client call that can be merged with others into one Raft command.
 pub(crate) trait BatchedCall: BatchItem {
-    /// Returns the buffer for this kind of call.
+    /// Returns the buffer in which calls of this type wait to be proposed.
     fn pending(queues: &Queues) -> &PendingCalls<Self>;
 
     /// Proposes one command for all the calls, and responds to each when it completes.
@@ -50,11 +50,13 @@ impl Queues {
     }
 }
 
-/// A queue's batching task. If it ends early, dropping it fails the buffered calls.
+/// The task that merges a queue's buffered calls into Raft commands. If it is dropped early, the
+/// buffered calls fail.
 struct BatchTask<T: BatchedCall> {
     queues: Arc<Queues>,
     queue: PartitionId,
-    /// Whether the task has marked the queue as idle, so another task may own it now.
+    /// Whether this task found the buffer empty and finished. A new task may then be serving the
+    /// same queue.
     ended: bool,
     kind: PhantomData<T>,
 }
@@ -68,7 +70,8 @@ impl<T: BatchedCall> BatchTask<T> {
         }
     }
 
-    /// Takes the calls for the next command; if there are none, the task ends.
+    /// Takes the buffered calls for the next Raft command. If there are none, marks this task as
+    /// ended.
     fn next(&mut self, location: PartitionLocation) -> Vec<T> {
         let limit = self.limit(location);
         let all = T::pending(&self.queues).lock().take(self.queue, limit);
@@ -78,7 +81,7 @@ impl<T: BatchedCall> BatchTask<T> {
 
     fn limit(&self, location: PartitionLocation) -> Size {
         let options = &self.queues.node.options.queues;
-        // A coalesced batch must not exceed the size limit of a single send.
+        // Sends that are merged into one batch must stay within the size limit of a single send.
         let batch = self.queues.node.catalog.settings_of(location.topic).message_bytes_max as usize;
         let bytes = options.gather_bytes_max.min(batch.saturating_sub(BATCH_BYTES));
         Size { messages: options.gather_messages_max, bytes }

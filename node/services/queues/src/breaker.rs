@@ -11,7 +11,8 @@ use std::time::Duration;
 use kontiki_state::queue::{self, Totals};
 use tokio::time::Instant;
 
-/// Samples per window. An attempt counts for one window plus at most one sample interval.
+/// Number of counter samples per failure-rate window. A delivery counts for one window plus at most
+/// one sample interval.
 const SAMPLES: usize = 16;
 
 /// The state of a circuit breaker.
@@ -83,8 +84,8 @@ impl Breaker {
         }
     }
 
-    /// Updates the state from the queue's counters. Returns how many messages may be delivered
-    /// (`None`: unlimited) and, if the breaker is open, when it becomes half-open.
+    /// Updates the circuit breaker from the queue's delivery counters. Returns how many messages
+    /// may be delivered (`None`: unlimited) and, if the breaker is open, when it becomes half-open.
     pub(super) fn update(
         &mut self,
         now: Instant,
@@ -139,12 +140,12 @@ impl Breaker {
         (Some(0), Some(until))
     }
 
-    /// Whether too many of the attempts in the window have failed.
+    /// Whether the breaker must open because too many recent deliveries have failed.
     fn should_open(&mut self, now: Instant, totals: &Totals) -> bool {
         let queue::Breaker { window_ms, failure_milli, min_attempts, .. } = self.settings;
         let window = millis(window_ms);
         let interval = window / u32::try_from(SAMPLES).expect("SAMPLES fits in u32");
-        // Keep the newest sample that is older than the window as the baseline.
+        // Keep one sample from before the time window: the window's counts are measured from it.
         while self.samples.get(1).is_some_and(|(at, ..)| now.duration_since(*at) >= window) {
             self.samples.pop_front();
         }
@@ -188,7 +189,7 @@ mod tests {
         let begin = Instant::now();
         let at = |ms| begin + Duration::from_millis(ms);
         assert_eq!(breaker.update(at(0), &totals(100, 50, 0)), (None, None));
-        // Too few attempts, then too few failures.
+        // The breaker stays closed: first there are too few deliveries, then too few failures.
         assert_eq!(breaker.update(at(1), &totals(100, 53, 0)), (None, None));
         assert_eq!(breaker.update(at(2), &totals(104, 53, 0)), (None, None));
         assert_eq!(breaker.update(at(3), &totals(104, 54, 0)).0, Some(0));
@@ -198,12 +199,13 @@ mod tests {
         assert_eq!(breaker.update(at(1_003), &totals(104, 54, 0)).0, Some(2));
         assert_eq!(breaker.update(at(1_004), &totals(104, 54, 2)).0, Some(0));
         assert_eq!(breaker.update(at(1_005), &totals(105, 54, 1)).0, Some(0));
-        // A probe released without failure is inconclusive, so another probe is allowed.
+        // A trial message that is released without a failure proves nothing, so the half-open
+        // breaker allows another one.
         let released = Totals { released: 1, ..totals(105, 54, 1) };
         assert_eq!(breaker.update(at(1_006), &released).0, Some(1));
         assert_eq!(breaker.update(at(1_007), &totals(106, 54, 0)), (None, None));
         assert_eq!(breaker.state(at(1_007)), BreakerState::Closed);
-        // Attempts from before the breaker closed no longer count.
+        // Deliveries from before the breaker closed no longer count toward its failure rate.
         assert_eq!(breaker.update(at(1_008), &totals(106, 57, 0)).0, None);
     }
 
@@ -227,7 +229,8 @@ mod tests {
         for failed in 0..100 {
             assert_eq!(breaker.update(now, &totals(0, failed, 0)).0, None, "{failed}");
             assert!(breaker.samples.len() <= SAMPLES + 2);
-            // Three attempts per window stay below `min_attempts`.
+            // At this pace, each window has three deliveries, fewer than the `min_attempts` needed
+            // to open the breaker.
             now += Duration::from_millis(800);
         }
     }

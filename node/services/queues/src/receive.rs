@@ -42,11 +42,14 @@ pub struct Receive {
     /// For five minutes, a retry with the same id gets the same messages and receipts, if their
     /// leases are unchanged. At most [`ID_BYTES_MAX`] bytes; empty: none.
     pub attempt_id: String,
-    /// Whether to receive without registering as a consumer, so `auto_delete` is not triggered.
+    /// Whether to receive without counting as a consumer of the queue, so that the receive cannot
+    /// trigger `auto_delete`.
     pub unregistered: bool,
-    /// Whether to share the available messages evenly with pending receives of equal priority.
+    /// Whether to divide the available messages evenly between this receive and other waiting
+    /// receives of equal priority.
     pub evenly: bool,
-    /// Whether to fail at `in_flight_max` instead of returning no messages.
+    /// Whether to return an error, instead of no messages, when the queue has reached its limit of
+    /// leased messages (`in_flight_max`).
     pub fail_at_limit: bool,
     /// Whether the consumer is exclusive. Sent with each receive, so that a new leader learns it.
     pub sole: bool,
@@ -117,7 +120,8 @@ impl Queues {
             refuse_at_limit: receive.fail_at_limit.then_some(true),
             sole: receive.sole.then_some(true),
         };
-        // Look this up before waiting, because the queue may be deleted meanwhile.
+        // Look up the data for building message ids before waiting, because the queue may be deleted
+        // meanwhile.
         let ids = self.ids(location.partition);
         let request = wire::Request::Receive(request);
         let read = self.node.read(location.shard, request, deadline, Routing::Forward).await;
@@ -126,7 +130,7 @@ impl Queues {
             return Err(Node::unexpected_response(location.shard));
         };
         let grants = delivered.iter().map(grant).collect();
-        // The guard releases the leases on an early return.
+        // If this function returns early, the guard releases the leased messages.
         let leased = LeaseGuard::new(&self.node, location.shard, location.partition, grants);
         let records = payloads.and_then(|payloads| records_of(&delivered, &payloads));
         let records = records.map_err(|error| queue_error(&queue, error))?;
@@ -140,7 +144,8 @@ impl Queues {
             .collect())
     }
 
-    /// Validates and hashes a receive's attempt id.
+    /// Validates and hashes the id that a client sends to make a receive retryable, like SQS's
+    /// `ReceiveRequestAttemptId`.
     fn attempt(&self, id: &str) -> Result<Option<u64>, Error> {
         if id.is_empty() {
             return Ok(None);
@@ -172,7 +177,7 @@ fn grant(delivered: &DeliveredMessage) -> Grant {
     }
 }
 
-/// Returns the record of each message, decoding each batch once.
+/// Extracts the record of each delivered message from its batch, decoding each batch once.
 pub(crate) fn records_of(
     delivered: &[DeliveredMessage],
     payloads: &[Bytes],

@@ -37,13 +37,13 @@ pub(crate) async fn run(node: &Arc<Node>, drains: &Drains) {
 /// Caches which partitions are known to match the catalog.
 #[derive(Debug, Default)]
 struct Reconciler {
-    /// The catalog version at the last comparison, if that left nothing to do except polling
-    /// draining queues. While `terms` is unchanged, only topics changed since then are compared.
+    /// The catalog version up to which all changes have been applied to the shards. While `terms`
+    /// is unchanged, only topics changed after this version are checked.
     settled: Option<CatalogVersion>,
     terms: BTreeMap<ShardId, u64>,
     /// The confirmed settings version of each partition, by shard.
     known: HashMap<ShardId, HashMap<PartitionId, u64>>,
-    /// Shards that have no markers of deleted partitions to remove.
+    /// Shards that are known to have no leftover rows of deleted partitions.
     without_markers: BTreeSet<ShardId>,
     next_full_scan: Option<Instant>,
 }
@@ -116,8 +116,8 @@ impl Reconciler {
         self.settled = settled.then_some(version);
     }
 
-    /// Returns the lowest partition id that may still have to be created. Active partitions that
-    /// are not in `items` are known to exist.
+    /// Returns the lowest id among the partitions in `items` that should exist but are not yet
+    /// known to exist on `shard`.
     fn first_missing(&self, shard: ShardId, items: &[ReconcileItem]) -> Option<PartitionId> {
         let exists =
             |id: &PartitionId| self.known.get(&shard).is_some_and(|it| it.contains_key(id));
@@ -125,7 +125,8 @@ impl Reconciler {
         live.map(|item| item.partition).filter(|id| !exists(id)).min()
     }
 
-    /// Reconciles partitions of one shard. Returns whether each is now up to date or draining.
+    /// Brings partitions of one shard in line with the catalog. Returns whether each now matches
+    /// it, or is a deleted queue that still has messages in transit.
     async fn reconcile_shard(
         &mut self,
         node: &Arc<Node>,
@@ -226,7 +227,8 @@ fn pending_items(
     items
 }
 
-/// Returns the items for draining queues, without scanning all topics.
+/// Returns the reconciliation work for `queues`, which are deleted but still have messages in
+/// transit.
 fn draining(catalog: &Catalog, queues: &[PartitionId]) -> Vec<ReconcileItem> {
     let item = |&partition: &PartitionId| {
         Some(ReconcileItem {

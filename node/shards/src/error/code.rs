@@ -51,11 +51,11 @@ impl Code {
     pub const QUEUE_EXCLUSIVE: Self = Self(1022);
     /// The redrive does not exist.
     pub const UNKNOWN_REDRIVE: Self = Self(1023);
-    /// The redrive ended before it was complete.
+    /// The redrive (a move of dead letters to other queues) ended before it was complete.
     pub const REDRIVE_ENDED: Self = Self(1024);
     /// A mandatory message could not be routed to any queue.
     pub const RETURNED: Self = Self(1025);
-    /// Another consumer is attached to a durable subscription, or has taken it over.
+    /// Another consumer is reading the durable subscription, or has taken it over.
     pub const SUBSCRIPTION_ATTACHED: Self = Self(1026);
     /// The exchange is internal: clients may not publish to it.
     pub const INTERNAL_EXCHANGE: Self = Self(1027);
@@ -97,7 +97,7 @@ impl Code {
     pub const NOT_PERMITTED: Self = Self(1071);
     /// A consistent point-in-time copy of the shards could not be taken.
     pub const BACKUP_FAILED: Self = Self(1080);
-    /// A node no longer has its copy of the backup.
+    /// A node no longer has the shard copies that it made for the backup.
     pub const UNKNOWN_BACKUP: Self = Self(1081);
     /// The client is not a member of the group: its session expired, or it left.
     pub const GROUP_UNKNOWN_MEMBER: Self = Self(1100);

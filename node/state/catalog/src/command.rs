@@ -39,7 +39,7 @@ pub enum Command {
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
     },
-    /// Cancels a drain.
+    /// Cancels the draining of a node, so that it can get new replicas again.
     #[n(4)]
     ActivateNode {
         /// The node.
@@ -76,7 +76,7 @@ pub enum Command {
         /// The topic.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
-        /// The new partition count. The current count is a no-op.
+        /// The new partition count. If it equals the current count, nothing changes.
         #[n(1)]
         total: u32,
         /// Whether to validate the command without applying it.
@@ -91,13 +91,13 @@ pub enum Command {
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
     },
-    /// Records that the shards have purged these partitions of a deleted topic.
+    /// Records that the shards have removed the data of these partitions of a deleted topic.
     #[n(11)]
     PartitionsPurged {
         /// The topic.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
-        /// The purged partitions.
+        /// The partitions whose data has been removed.
         #[cbor(n(1), with = "crate::codec::id")]
         partitions: Vec<PartitionId>,
     },
@@ -107,7 +107,8 @@ pub enum Command {
         /// The shard.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// The placement version that the decision is based on.
+        /// The expected version of the shard's placement, so that a decision based on an outdated
+        /// placement is rejected.
         #[n(1)]
         version: PlacementVersion,
         /// The nodes that get one replica each. A node whose replica is lost gets a new one.
@@ -122,8 +123,8 @@ pub enum Command {
         /// The shard.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// The placement version that the report is based on, so that a delayed report cannot undo
-        /// a later one.
+        /// The version of the shard's placement that the leader last saw, so that a delayed report
+        /// of voters cannot undo a newer one.
         #[n(1)]
         version: PlacementVersion,
         /// All voters, in any order.
@@ -221,23 +222,25 @@ pub enum Command {
     /// Deletes a rule.
     #[n(29)]
     DeleteRule {
-        /// The rule number.
+        /// The number that identifies the access rule.
         #[n(0)]
         number: u64,
     },
     /// Changes an exchange.
     #[n(30)]
     AlterExchange(#[n(0)] AlterExchange),
-    /// Creates or replaces a parameter.
+    /// Creates or replaces a RabbitMQ-style runtime parameter, such as a policy or a virtual host.
     #[n(31)]
     SetParameter(#[n(0)] Parameter),
-    /// Deletes a parameter if it exists. Deleting a virtual host also deletes its contents.
+    /// Deletes a RabbitMQ-style runtime parameter if it exists. Deleting a virtual host also
+    /// deletes its contents.
     #[n(32)]
     ClearParameter(#[n(0)] ParameterKey),
-    /// Binds a suspended SNS subscription to a new queue with the same name, if both still exist.
+    /// Binds an SNS subscription whose queue was deleted to a new queue with the same name. Does
+    /// nothing if the subscription or the new queue no longer exists.
     #[n(40)]
     ResumeBinding {
-        /// The subscription.
+        /// The binding that represents the SNS subscription.
         #[n(0)]
         binding: super::BindingId,
         /// The queue.
@@ -287,8 +290,9 @@ pub struct AlterUser {
     /// The id of an access key to remove.
     #[n(6)]
     pub remove_key: Option<String>,
-    /// Used instead of `quota` if the user already has a quota, so that concurrent changes to
-    /// different limits all take effect. Set only from `FeatureLevel::QUOTA_CHANGES` on.
+    /// Changes to individual limits. Replaces `quota` if the user already has one, so that
+    /// concurrent changes to different limits all take effect. Requires
+    /// `FeatureLevel::QUOTA_CHANGES`.
     #[n(7)]
     pub quota_change: Option<QuotaChange>,
 }
@@ -341,8 +345,8 @@ pub struct InitCluster {
     /// The initial nodes. Nodes that join later get replicas through rebalancing.
     #[n(3)]
     pub nodes: Vec<NodeSpec>,
-    /// The nodes that host the catalog shard's initial replicas (incarnation 1). They already form
-    /// the Raft group that commits this command.
+    /// The nodes that host the catalog's initial replicas. They already form the Raft group that
+    /// commits this command.
     #[cbor(n(4), with = "crate::codec::id")]
     pub catalog_nodes: Vec<NodeId>,
     /// The initial limits.

@@ -22,7 +22,8 @@ pub enum Reply {
         /// Number of data directories that the node has had, starting at 1.
         #[n(0)]
         incarnation: u32,
-        /// Replicas that were lost with the previous data directory and must be replaced.
+        /// The node's replicas that were lost with its previous data directory and must be
+        /// replaced.
         #[n(1)]
         lost: Vec<LostReplica>,
     },
@@ -71,18 +72,19 @@ pub enum Reply {
     /// The topic is deleted.
     #[n(6)]
     TopicDeleted {
-        /// The partitions that are still to be purged.
+        /// The partitions whose data is still to be removed.
         #[n(0)]
         partitions: Vec<PartitionPlacement>,
     },
-    /// The purged partitions were recorded.
+    /// The catalog recorded that the data of these partitions has been removed.
     #[n(7)]
     Purged {
-        /// Number of partitions still to be purged. At 0 the topic's row is removed.
+        /// Number of partitions whose data is still to be removed. At 0, the topic's row is removed
+        /// from the catalog.
         #[n(0)]
         remaining: u32,
     },
-    /// The target placement was set.
+    /// The nodes that should host the shard were recorded.
     #[n(8)]
     Placed {
         /// The placement version after the command.
@@ -92,13 +94,13 @@ pub enum Reply {
         #[cbor(n(1), with = "crate::codec::id")]
         target: Vec<ReplicaId>,
     },
-    /// The reported voters were recorded.
+    /// The voters that the shard's leader reported were recorded.
     #[n(9)]
     PlacementCommitted {
         /// The placement version after the command.
         #[n(0)]
         version: PlacementVersion,
-        /// Whether the voters have reached the target.
+        /// Whether the shard's voters now match its target placement.
         #[n(1)]
         settled: bool,
     },
@@ -135,7 +137,7 @@ pub enum Reply {
     /// The rule was added.
     #[n(22)]
     RuleAdded {
-        /// The rule number.
+        /// The number that identifies the access rule.
         #[n(0)]
         number: u64,
         /// Whether an identical rule already existed.

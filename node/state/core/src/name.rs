@@ -24,7 +24,7 @@ pub fn validate_name(name: &str) -> Result<(), Rejection> {
     } else {
         return Ok(());
     };
-    // Truncate an overlong name, because the rejection is committed.
+    // Truncate the name, so that the size of the error reply is bounded.
     let truncated: String = name.chars().take(NAME_LENGTH_MAX).collect();
     Err(Rejection::InvalidTopicName { name: truncated, fault })
 }
@@ -65,7 +65,8 @@ pub fn validate_new(
 ) -> Result<(), Rejection> {
     match queue {
         Some(_) if level >= FeatureLevel::SQS_AMQP => validate_queue_name(name),
-        // A stream in a virtual host: AMQP clients name streams by the same rules as queues.
+        // An AMQP stream in a virtual host is stored as a topic, but follows the naming rules for
+        // queues.
         None if level >= FeatureLevel::SQS_AMQP && name.starts_with("vhost:") => {
             validate_queue_name(name)
         }

@@ -24,22 +24,23 @@ pub enum Phase {
     /// The partition is deleted, but some of its rows remain.
     #[n(1)]
     Deleting {
-        /// Start of the deletion, in milliseconds since 1970.
+        /// When the removal of the partition's data began, in milliseconds since 1970.
         #[n(0)]
         since_ms: i64,
     },
-    /// The partition is deleted and empty. Its row is a deletion marker that rejects a late create
-    /// command.
+    /// The partition is deleted and its data is removed. Its row remains, so that a delayed create
+    /// command cannot recreate it.
     #[n(2)]
     Deleted {
-        /// End of the deletion, in milliseconds since 1970.
+        /// When the partition's last data was removed, in milliseconds since 1970.
         #[n(0)]
         since_ms: i64,
     },
     /// A deleted queue that is still transferring messages to other queues. Clients cannot use it.
     #[n(3)]
     Draining {
-        /// Deletion time, in milliseconds since 1970. No timer of the queue fires after it.
+        /// When the queue was deleted, in milliseconds since 1970. Timers that are due after this
+        /// time never fire.
         #[n(0)]
         since_ms: i64,
     },
@@ -59,9 +60,9 @@ pub struct EpochStart {
 /// The end offset of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The latest epoch that is not after the requested one.
+    /// The newest leader epoch of the partition that is at most the requested epoch.
     pub term: u64,
-    /// The offset after its last record.
+    /// The offset after the last record of the epoch.
     pub end_offset: Offset,
 }
 
@@ -84,8 +85,8 @@ pub struct PartitionState {
     /// watermark and the last stable offset.
     #[cbor(n(4), with = "crate::codec::id")]
     pub log_end_offset: Offset,
-    /// The first offset of the oldest batch that has a row; `log_end_offset` when there is none.
-    /// Batches below the log start keep their rows until they are removed.
+    /// The first offset of the oldest stored batch, or `log_end_offset` if there is none. It can be
+    /// below the log start, because deleted batches are removed later.
     #[cbor(n(5), with = "crate::codec::id")]
     pub first_base_offset: Offset,
     /// Total payload size of all stored batches.
@@ -138,7 +139,8 @@ impl PartitionState {
         }
     }
 
-    /// When the queue was deleted, if it is [draining](Phase::Draining).
+    /// Returns the deletion time of a deleted queue that still has messages in transit to other
+    /// queues.
     pub fn draining_since_ms(&self) -> Option<i64> {
         match self.phase {
             Phase::Draining { since_ms } => Some(since_ms),
@@ -156,8 +158,9 @@ impl PartitionState {
         self.epochs.last().map(|epoch| epoch.term)
     }
 
-    /// Returns the end offset of the latest epoch that is not after `term`, or `None` if nothing
-    /// was ever written. A reader past that offset has read records that were never committed.
+    /// Returns the end offset of the newest leader epoch that is at most `term`, or `None` if the
+    /// partition was never written. Records that a client read beyond that offset in `term` were
+    /// never committed.
     ///
     /// For a term older than all stored epochs, the end is the start of the oldest stored epoch.
     pub fn end_offset_for_epoch(&self, term: u64) -> Option<EpochEnd> {
@@ -184,7 +187,8 @@ impl PartitionState {
         }
     }
 
-    /// Records that the next batch is written in `term`.
+    /// Records that the next batch is written in Raft term `term`, which may start a new leader
+    /// epoch.
     pub(super) fn enter_epoch(&mut self, term: u64) {
         let known = self.leader_epoch();
         assert!(

@@ -1,5 +1,5 @@
-//! Reads queues directly from rows, through an engine or a snapshot, concurrently with the state
-//! machine.
+//! Reads the state of queues directly from storage or from a snapshot. Safe to use while the state
+//! machine applies commands.
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
@@ -13,7 +13,7 @@ use super::state::QueueState;
 use crate::partition::decode_batch;
 use crate::partition::read::Batch;
 
-/// The placeholder target of dead letters that are parked (set aside) because their queue or
+/// Placeholder target for dead letters that are set aside because their dead-letter queue or
 /// exchange does not exist.
 pub const MISSING_TARGET: PartitionId = PartitionId(0);
 
@@ -70,7 +70,7 @@ pub fn batch_of(
     Ok(batch.filter(|batch| batch.next_offset() > offset))
 }
 
-/// Returns at most `rows` batches that begin at or after `from`.
+/// Returns at most `rows` of a queue's record batches, starting at offset `from`.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -86,8 +86,8 @@ pub fn batches(
     rows.iter().map(|row| decode_batch(space.shard, row)).collect()
 }
 
-/// Returns the oldest `limit` messages in a queue's outbox (its messages in transit), with their
-/// sequences.
+/// Returns the oldest `limit` messages that are in transit from this queue to others, with their
+/// sequence numbers.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -109,8 +109,8 @@ pub fn outbox(
         .collect()
 }
 
-/// Returns at most `limit` messages parked for `target`, with their parking numbers, starting at
-/// number `from`.
+/// Returns at most `limit` messages that are set aside because `target` does not accept them. Each
+/// comes with its sequence number, starting at `from`.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -132,7 +132,8 @@ pub fn parked(
         .collect()
 }
 
-/// Returns at most `limit` queues for which messages are parked, starting after `after`.
+/// Returns at most `limit` target queues, with ids after `after`, for which this queue has set
+/// aside messages that they did not accept.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -173,7 +174,7 @@ pub fn history(
     row.map(|row| super::FailureHistory::decode(space.shard, &row)).transpose()
 }
 
-/// Returns a message's lease number, if it is leased.
+/// Returns the number that identifies a message's current lease, if it is leased.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -245,7 +246,7 @@ pub fn message_state(
     Ok(is_queued.then(|| (MessageState::Available, super::Message::plain())))
 }
 
-/// Returns one redrive task of a queue.
+/// Returns one of a queue's redrives (moves of its messages to other queues).
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -259,7 +260,8 @@ pub fn redrive(
     row.map(|row| RedriveTask::decode(space.shard, &row)).transpose()
 }
 
-/// Returns a queue's redrive tasks, oldest first.
+/// Returns a queue's running and recent redrives (moves of its messages to other queues), oldest
+/// first.
 ///
 /// # Errors
 /// Fails on a storage error.

@@ -163,7 +163,8 @@ fn groups_are_in_order() {
         sample.send(ORDERED, number, &format!("5-{number}"), Some(7));
     }
     sample.receive(ORDERED, &[(0, "5-0", 1, 0), (1, "5-1", 1, 0)]);
-    // Both were delivered in one batch, so the first may be redelivered after the second.
+    // Both messages were delivered in one batch, so redelivering the first after the second does
+    // not violate FIFO order.
     sample.receive(ORDERED, &[(0, "5-0", 2, 200)]);
     assert_eq!(check_group_order(&sample.0), Ok(()));
     sample.receive(ORDERED, &[(2, "5-2", 1, 150)]);

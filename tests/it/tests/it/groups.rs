@@ -98,7 +98,8 @@ async fn all_records_are_read_when_consumer_and_coordinator_are_killed() {
     let mut consumers: Vec<Consumer> =
         (0..3).map(|number| Consumer::start(&cluster, number)).collect();
     let watcher = client(&cluster, 1);
-    // Otherwise the first consumer could read everything before the others have joined.
+    // Wait for all members; otherwise the first consumer could read everything before the others
+    // have joined.
     wait::until("three members with partitions", || async {
         let request = v1::DescribeGroupRequest { group: GROUP.to_owned(), after: None };
         let described = watcher.admin().describe_group(request).await;

@@ -38,7 +38,8 @@ fn blocks(page: &Path) -> Vec<String> {
     parts.filter_map(|part| Some(part.split_once("\n```")?.0.to_owned())).collect()
 }
 
-/// Splits a block before each command that needs a receipt.
+/// Splits a shell block of the documentation before each command that needs a message receipt from
+/// earlier output.
 fn steps(block: &str) -> Vec<String> {
     let mut steps = vec![String::new()];
     for line in block.lines() {

@@ -86,8 +86,8 @@ pub(super) async fn remove(
     }
 }
 
-/// Waits until the nodes are removed. If one of them responds, polling switches to the remaining
-/// nodes: a node that has left the catalog's Raft group keeps reporting stale state.
+/// Waits until the nodes are removed. Avoids polling those nodes themselves, because a node that
+/// has left the catalog's Raft group keeps reporting stale state.
 async fn wait(
     mut admin: Admin,
     globals: &Globals,

@@ -95,7 +95,7 @@ pub struct EffectivePolicy {
     pub policy: Option<String>,
     /// Name of the matching operator policy.
     pub operator_policy: Option<String>,
-    /// The merged definition of both policies.
+    /// The definitions of the policy and the operator policy, merged.
     pub definition: Arguments,
 }
 

@@ -19,18 +19,21 @@ use crate::error::plain_status;
 
 /// Size of the prefix of each gRPC message: compression flag and length.
 const PREFIX_BYTES: usize = 5;
-/// Minimum reservation for a message, in addition to its bytes.
+/// Memory reserved for each gRPC message, in addition to the amount that depends on its size.
 const MESSAGE_BYTES: usize = 4 << 10;
-/// Bytes reserved per request byte: one as received, and one as stored or forwarded.
+/// Memory reserved per byte of a request, which is held twice: as received, and as stored or
+/// forwarded.
 const MEMORY_FACTOR: usize = 2;
-/// Requests without records or messages are counted but never rejected up to this size.
+/// Requests that carry no records or messages and need at most this much memory are accepted even
+/// at the memory limit.
 const SMALL_BYTES: usize = 256 << 10;
 
-/// The memory reservations of a call's unfinished requests, in arrival order.
+/// The memory reservations of a gRPC call's unfinished requests, in arrival order.
 #[derive(Clone)]
 pub(crate) struct Reservations {
     shares: Arc<Mutex<VecDeque<Share>>>,
-    /// Whether each request releases the previous reservation, because no handler takes them.
+    /// Whether to keep only the newest request's memory reservation. Set for calls whose handler
+    /// does not take the reservations.
     last_only: bool,
 }
 
@@ -44,7 +47,7 @@ impl Reservations {
         extensions.get::<Self>().cloned().unwrap_or_else(|| Self::new(true))
     }
 
-    /// Takes the reservation of a stream's next request, which the caller keeps until the request
+    /// Takes the memory reservation of a stream's next request; keep it until the request
     /// completes. Call once per request, in order.
     pub(crate) fn next(&self) -> Option<Share> {
         self.lock().pop_front()
@@ -58,7 +61,7 @@ impl Reservations {
         shares.push_back(share);
     }
 
-    /// Releases all reservations.
+    /// Releases the memory reserved for all requests of this gRPC call.
     pub(super) fn clear(&self) {
         self.lock().clear();
     }
@@ -68,7 +71,7 @@ impl Reservations {
     }
 }
 
-/// Properties of a call that determine how its requests are counted.
+/// Properties of a gRPC call that determine how memory is reserved for its requests.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
     /// Maximum message size. The decoder rejects a larger message from its length prefix.
@@ -100,18 +103,20 @@ pub(super) struct MeteredRequest {
     layout: usize,
     limits: Limits,
     reservations: Reservations,
-    /// The frame that is not yet passed on, and the number of its bytes already scanned.
+    /// The received HTTP/2 data frame that has not yet been passed to the decoder.
     data: Option<Bytes>,
     scanned: usize,
     step: FrameState,
-    /// The length, purpose and pending reservation of a message that waits for memory.
+    /// The next gRPC message, if it is waiting for memory: its length, its memory category and the
+    /// pending reservation.
     pending: Option<(usize, Purpose, PendingShare)>,
 }
 
 enum FrameState {
     Prefix([u8; PREFIX_BYTES], usize),
     Message(PartialMessage),
-    /// The message is too large: pass the rest on uncounted, for the decoder to reject.
+    /// The message is too large. The rest of the body is passed on without reserving memory, and
+    /// the gRPC decoder rejects it.
     Oversized,
 }
 
@@ -121,11 +126,12 @@ struct PartialMessage {
     scan: SizeScanner,
     share: Share,
     purpose: Purpose,
-    /// The decoded size, excluding the encoded bytes, that `share` currently covers.
+    /// The memory reserved so far for the decoded message, in addition to that for its encoded
+    /// bytes.
     reserved: usize,
 }
 
-/// The result of scanning a frame.
+/// The result of reserving memory for the gRPC messages in an HTTP/2 data frame.
 enum ScanOutcome {
     Complete,
     Pending,
@@ -155,7 +161,8 @@ impl MeteredRequest {
         }
     }
 
-    /// Scans and counts a frame. Stops early if a message has to wait for memory.
+    /// Reserves memory for the gRPC messages in an HTTP/2 data frame. Stops early if a message has
+    /// to wait for memory.
     fn scan_frame(&mut self, data: &[u8]) -> ScanOutcome {
         while self.scanned < data.len() {
             let bytes = &data[self.scanned..];
@@ -193,7 +200,7 @@ impl MeteredRequest {
         ScanOutcome::Complete
     }
 
-    /// Reserves memory for a message. Returns `false` if the reservation is pending.
+    /// Reserves memory for a gRPC message. Returns `false` if the message has to wait for memory.
     fn reserve(&mut self, length: usize) -> bool {
         if length > self.limits.request_bytes_max {
             self.step = FrameState::Oversized;
@@ -220,7 +227,8 @@ impl MeteredRequest {
         self.finish_message();
     }
 
-    /// If the current message is complete, stores its reservation and expects the next prefix.
+    /// If the current gRPC message is complete, stores its memory reservation and prepares for the
+    /// next message's length prefix.
     fn finish_message(&mut self) {
         if !matches!(&self.step, FrameState::Message(message) if message.left == 0) {
             return;
@@ -233,13 +241,15 @@ impl MeteredRequest {
 }
 
 impl PartialMessage {
-    /// Grows the reservation to cover the decoded size so far. Returns whether that succeeded.
+    /// Grows the memory reservation to cover the message's estimated decoded size so far. Returns
+    /// whether that succeeded.
     fn ensure_reserved(&mut self) -> bool {
         let decoded_bytes = self.scan.decoded_bytes();
         if decoded_bytes <= self.reserved {
             return true;
         }
-        // Grow by at least half if possible, to avoid one reservation per item.
+        // Try to grow the memory reservation by at least half, so that it need not grow for every
+        // decoded item.
         let needed = decoded_bytes - self.reserved;
         let more = needed.max(self.share.bytes() / 2);
         self.grow(more) || self.grow(needed)

@@ -1,5 +1,5 @@
-//! `SubscribeParams`: one task per stream. The subscription is polled only when the response
-//! channel has capacity, so a client that does not read holds only the records already read ahead.
+//! The streaming `Subscribe` call, served by one task per stream. Records are read only while the
+//! response channel has room, so a client that stops reading uses bounded memory.
 
 use std::sync::Arc;
 
@@ -88,13 +88,14 @@ async fn run(
             result
         }
     };
-    // A client that half-closed the stream waits until its acknowledgements are committed.
+    // Commit the pending acknowledgements before ending the stream, because a client that
+    // half-closed it waits for that.
     let closed = subscribed.close().await;
     result.and(closed)
 }
 
-/// Awaits `opening`, or cancels it and returns `None` if the client disconnects. Opening a
-/// subscription late would take it over from its current consumer and restart it.
+/// Awaits `opening`, or cancels it and returns `None` if the client disconnects. An abandoned
+/// request must not take the subscription over from its current consumer.
 async fn unless_disconnected<T>(
     responses: &ResponseSender,
     opening: impl Future<Output = Result<T, Error>>,
@@ -124,7 +125,7 @@ async fn serve_subscription(
                 permit = responses.reserve() => permit,
                 error = subscribed.absorb() => return Err(error),
             };
-            // The client has disconnected; the `closed` branch handles that.
+            // The client has disconnected, which the `closed` branch of the `select!` handles.
             let Ok(permit) = permit else { return std::future::pending().await };
             Ok::<_, Error>((permit, subscribed.next().await?))
         };

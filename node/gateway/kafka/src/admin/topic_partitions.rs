@@ -51,7 +51,7 @@ impl Api for DescribeTopicPartitions {
         let found = match find(&call.session, names, &from, remaining) {
             Ok(found) => found,
             Err(error) => {
-                // The response has error codes only per topic.
+                // The response has no top-level error code, so report the error for each topic.
                 let error_code = code(&error, ResourceKind::Topic).code();
                 let topics = request.topics.into_iter().map(|topic| {
                     let shown = DescribeTopicPartitionsResponseTopic::default();
@@ -99,7 +99,7 @@ fn find(
     }
     let first = if from.is_empty() { Vec::new() } else { vec![from.to_owned()] };
     let mut found = session.metadata(TopicSelector::ByName(first))?;
-    // The cursor's topic may have been deleted since the previous page.
+    // The topic at which this page starts may have been deleted since the previous page.
     found.topics.retain(|topic| topic.outcome.is_ok());
     let (mut name, partitions_max) = (from.to_owned(), partitions + 1);
     let mut remaining = partitions_max;
@@ -109,7 +109,8 @@ fn find(
         let last = topics.as_slice().last().map(|topic| topic.topic.clone());
         found.topics.extend(topics.filter(|topic| !topic.is_queue));
         let of = |topic: &TopicInfo| topic.outcome.as_ref().map_or(0, |(_, all)| all.len());
-        // The previous page may already have covered part of the first topic.
+        // Do not count the first topic: the previous page may already have returned some of its
+        // partitions.
         let collected: usize = found.topics.iter().skip(1).map(of).sum();
         remaining = partitions_max.saturating_sub(collected);
         match last {

@@ -39,7 +39,8 @@ struct InFlightRequest {
     response: ResponseFuture,
 }
 
-/// Only awaits the responses: the reader has already started the requests.
+/// A pipeline handler that only awaits each response, because requests are started as soon as they
+/// are read.
 struct AwaitResponse;
 
 impl PipelineHandler<InFlightRequest, Result<Option<EncodedResponse>, CloseReason>>

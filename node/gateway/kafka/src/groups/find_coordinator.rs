@@ -63,7 +63,8 @@ fn find(call: &RequestContext, key_type: i8, key: StrBytes) -> Coordinator {
     };
     match found {
         Ok(node) => {
-            // If the coordinator has no address for this client, this node stands in and forwards.
+            // If the coordinator advertises no address for this client's listener, name this node
+            // instead; it forwards the group's requests.
             let (node, address) = match session.client_address(node) {
                 Some(address) => (node, address),
                 None => {
@@ -79,9 +80,9 @@ fn find(call: &RequestContext, key_type: i8, key: StrBytes) -> Coordinator {
     }
 }
 
-/// Chooses the code that makes clients fail with the error message. The Java client shows the
-/// message only for an unexpected code. librdkafka, which uses old versions, always shows it, but
-/// stops retrying only on [`NO_TRANSACTIONS`].
+/// Returns the error code that makes clients fail and show why transactions are rejected.
+/// librdkafka (version 2 or lower) stops retrying only on [`NO_TRANSACTIONS`]. The Java client
+/// shows the message only for a code that it does not expect.
 fn no_transactions(version: i16) -> ResponseError {
     if version <= 2 { NO_TRANSACTIONS } else { ResponseError::UnsupportedVersion }
 }

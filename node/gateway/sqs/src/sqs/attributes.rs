@@ -1,7 +1,7 @@
 //! `GetQueueAttributes`: a queue's settings and message counts as SQS attributes.
 //!
 //! Attributes are derived from the queue's settings, so they reflect changes made over any
-//! protocol. Attributes without a setting are stored in the labels `sqs.NAME`.
+//! protocol. Other attributes are stored in the queue's metadata, as labels named `sqs.NAME`.
 
 use std::collections::BTreeMap;
 

@@ -21,11 +21,14 @@ use kontiki_broker::memory::{Memory, Purpose, Share};
 pub(crate) use self::input::Input;
 pub(crate) use self::writer::Writer;
 
-/// Maximum number of values per request. A full batch with all attributes has about 700.
+/// Maximum number of parameter values per request. A full message batch with all attributes has
+/// about 700.
 const VALUES_MAX: usize = 2_048;
-/// Requests with up to this many values, such as a delete batch, need no memory reservation.
+/// Requests with up to this many parameter values, such as a `DeleteMessageBatch`, need no memory
+/// reservation.
 const VALUES_SMALL: usize = 64;
-/// Maximum memory overhead per value, excluding its text: one B-tree node.
+/// Maximum memory overhead per parsed request parameter, excluding its text: the size of one B-tree
+/// node.
 const VALUE_BYTES: usize = 832;
 
 /// The wire protocol of a request and its response.
@@ -46,19 +49,21 @@ impl WireProtocol {
     }
 }
 
-/// A parameter tree. Strings and keys are UTF-8, and slices of the body unless they were escaped.
+/// A tree of request parameters. Strings and keys are valid UTF-8, and share the request body's
+/// buffer unless they had to be unescaped.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Value {
     Null,
     Integer(i64),
-    /// A boolean, a fraction or an out-of-range integer. No parameter has these types.
+    /// A JSON boolean, fraction or out-of-range integer. No request parameter accepts these.
     Other,
     Text(Bytes),
     List(Vec<Value>),
     Map(BTreeMap<Bytes, Value>),
 }
 
-/// Reserves memory for a tree of `values` values, which a long poll retains while it waits.
+/// Reserves memory for `values` parsed request parameters, which stay in memory while a long poll
+/// waits.
 pub(crate) fn reserve_values(values: usize, memory: &Arc<Memory>) -> Result<Option<Share>, Error> {
     if values <= VALUES_SMALL {
         return Ok(None);
@@ -68,7 +73,7 @@ pub(crate) fn reserve_values(values: usize, memory: &Arc<Memory>) -> Result<Opti
     share.map(Some).ok_or_else(|| memory.limit_error(bytes, Purpose::Write))
 }
 
-/// The names of a list or map member in each wire protocol.
+/// The names that a list or map parameter has in the JSON and Query protocols.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Member {
     json: &'static str,

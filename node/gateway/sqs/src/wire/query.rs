@@ -53,7 +53,8 @@ pub(crate) fn pairs(form: &Bytes) -> impl Iterator<Item = (Bytes, Bytes)> {
     })
 }
 
-/// Inserts a parameter into the tree. Returns the number of nodes added.
+/// Inserts a dot-separated parameter into the tree of request parameters. Returns the number of
+/// tree nodes added.
 fn insert(mut node: &mut Value, name: &Bytes, value: Bytes) -> Result<usize, &'static str> {
     let mut added = 0;
     for (depth, part) in name.split(|byte| *byte == b'.').enumerate() {

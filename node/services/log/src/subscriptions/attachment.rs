@@ -1,5 +1,5 @@
-//! A consumer's attachment to a durable subscription: renews it periodically, and detects a
-//! takeover by another consumer.
+//! Keeps a consumer registered as the only reader of a durable subscription: renews the
+//! registration periodically, and detects a takeover by another consumer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 use crate::Log;
 
-/// Keeps a consumer attached until it is dropped or [`end`](Self::end) is called.
+/// A consumer's registration as the only reader of a durable subscription. It lasts until it is
+/// dropped or [`end`](Self::end) is called.
 pub(super) struct Attachment {
     log: Arc<Log>,
     attach: Attach,
@@ -23,7 +24,8 @@ pub(super) struct Attachment {
 }
 
 impl Attachment {
-    /// Attaches a consumer to a subscription, and starts the renewal task.
+    /// Makes a consumer the only reader of a durable subscription, and starts a task that renews
+    /// this registration.
     ///
     /// # Errors
     /// Another consumer is attached, or the catalog has no leader before the deadline.
@@ -60,18 +62,19 @@ impl Attachment {
         Ok(Self { log: Arc::clone(log), attach, generation, lost, renewal })
     }
 
-    /// Returns the attachment's generation, which is higher than that of all earlier consumers. It
-    /// is 0 if the catalog leader runs an older release that sends none.
+    /// Returns this consumer's fencing token, which is higher than that of all earlier consumers of
+    /// the subscription. It is 0 if the catalog leader runs an older release.
     pub(super) fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// Returns the node of the consumer that has taken over, if a takeover has been detected.
+    /// Returns the node of the consumer that has taken over the subscription, if a takeover has
+    /// been detected.
     pub(super) fn lost_to(&self) -> Option<u32> {
         *self.lost.borrow()
     }
 
-    /// Waits until another consumer takes over, and returns its node.
+    /// Waits until another consumer takes over the subscription, and returns that consumer's node.
     pub(super) async fn lost(&mut self) -> u32 {
         let lost = self.lost.wait_for(Option::is_some).await.ok().and_then(|lost| *lost);
         match lost {
@@ -80,7 +83,7 @@ impl Attachment {
         }
     }
 
-    /// Detaches, so that another consumer can attach immediately.
+    /// Gives up the subscription, so that another consumer can open it immediately.
     pub(super) async fn end(self) {
         self.renewal.abort();
         let deadline = Instant::now() + self.ttl();
@@ -110,7 +113,8 @@ async fn renew_periodically(
     let interval = Duration::from_millis(log.node.options.subscribe.attach_ms) / 4;
     loop {
         tokio::time::sleep(interval).await;
-        // Time out early, so that a dead leader does not hold up the next renewal.
+        // Use a short timeout, so that a request to a dead catalog leader does not delay the next
+        // renewal.
         match send_attach(&log, attach, Instant::now() + interval * 2).await {
             Ok(AttachResponse { other: None, .. }) => {}
             Ok(AttachResponse { other: Some(node), .. }) => {
@@ -145,7 +149,7 @@ fn already_attached(name: &str, node: u32) -> Error {
     Error::new(Kind::Conflict, Code::SUBSCRIPTION_ATTACHED, detail)
 }
 
-/// Returns the error for a consumer whose subscription was taken over.
+/// Returns the error for a consumer that another consumer has replaced on a durable subscription.
 pub(super) fn taken_over(name: &str, node: u32) -> Error {
     let detail = format!("subscription {name} was taken over by a consumer on node {node}");
     Error::new(Kind::Conflict, Code::SUBSCRIPTION_ATTACHED, detail)

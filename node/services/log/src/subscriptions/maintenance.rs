@@ -1,5 +1,5 @@
-//! Leader maintenance for durable subscriptions: deletes the positions of deleted subscriptions,
-//! and records when this node became the catalog's leader, which controls attachments.
+//! Background work for durable subscriptions: deletes the stored positions of deleted
+//! subscriptions, and records when this node became the catalog's leader.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -35,8 +35,8 @@ impl Log {
         let deadline = self.node.default_deadline();
         let is_ready = self.node.catalog.read(|catalog| catalog.cluster().is_some());
         is_ready.then_some(()).ok_or_else(Error::not_ready)?;
-        // After the barrier, any topic that appears is really new, so all its records are
-        // delivered.
+        // Bring this node's catalog up to date first. Any topic that appears later is then newly
+        // created, and is read from its first record.
         let catalog = self.node.catalog.watch_streams();
         self.node.catalog_barrier(deadline).await?;
         let row = validate(self, &subscribe)?;
@@ -44,7 +44,8 @@ impl Log {
             Some(row) => (row.pattern.clone(), row.syntax, row.filter.clone()),
             None => (subscribe.pattern.clone(), subscribe.syntax, subscribe.filter.clone()),
         };
-        // A stored pattern is exempt from the checks for new patterns.
+        // An existing subscription keeps its topic pattern, even if it would be rejected for a new
+        // subscription.
         let compile = if row.is_some() { compile_pattern } else { compile_new_pattern };
         let compiled = compile(&text, syntax)?;
         if let Some(filter) = &filter {

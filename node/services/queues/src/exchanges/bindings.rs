@@ -22,7 +22,7 @@ pub enum BindingTarget {
     Queue(String),
     /// The exchange of this name.
     Exchange(String),
-    /// The first partition of the topic of this name: a stream.
+    /// The topic of this name, used as a stream: messages are appended to its first partition.
     Topic(String),
 }
 
@@ -41,7 +41,8 @@ pub struct BindingSpec {
     pub arguments: Vec<Argument>,
     /// A filter that messages must also match.
     pub filter: Option<FilterText>,
-    /// Labels stored with the binding. If not empty, they replace those of an existing binding.
+    /// Free-form metadata stored with the binding. If not empty, it replaces that of an existing
+    /// binding.
     pub labels: Labels,
 }
 
@@ -108,7 +109,8 @@ impl Queues {
         Ok(changed.is_new)
     }
 
-    /// The keys of up to `limit` bindings of an exchange that are not suspended.
+    /// Returns the routing keys of up to `limit` bindings of an exchange. Skips suspended bindings,
+    /// whose queue was deleted.
     ///
     /// # Errors
     /// The catalog is not current.
@@ -120,7 +122,8 @@ impl Queues {
         }))
     }
 
-    /// The suspended SNS subscriptions of an exchange whose queues exist again.
+    /// Returns an exchange's SNS subscriptions whose queue was deleted and has since been created
+    /// again.
     #[must_use]
     pub fn resumable_bindings(&self, source: &str) -> Vec<BindingInfo> {
         self.node.catalog.read(|catalog| {
@@ -129,7 +132,8 @@ impl Queues {
         })
     }
 
-    /// Resumes a suspended binding for the queue with this id, unless either has been deleted.
+    /// Reconnects a binding whose queue was deleted to the new queue with id `queue`. Does nothing
+    /// if the binding or the new queue no longer exists.
     ///
     /// # Errors
     /// The catalog is unavailable.
@@ -196,7 +200,8 @@ fn route(catalog: &Catalog, spec: BindingSpec) -> Result<Route, Error> {
     Ok(Route { source, destination, key, syntax, arguments })
 }
 
-/// Finds a suspended SNS subscription, which can be changed or deleted while its queue is missing.
+/// Finds an SNS subscription whose queue was deleted. Such a subscription can still be changed or
+/// deleted.
 fn suspended(catalog: &Catalog, spec: &BindingSpec) -> Option<Destination> {
     let BindingTarget::Queue(name) = &spec.to else { return None };
     let destination = Destination::Suspended(name.clone());
@@ -219,7 +224,7 @@ fn destination(catalog: &Catalog, to: &BindingTarget) -> Result<Destination, Err
     }
 }
 
-/// Converts a binding for listing. `None`: its queue was just deleted.
+/// Converts a catalog binding to a list entry. Returns `None` if its queue was just deleted.
 fn listed(catalog: &Catalog, binding: &Binding) -> Option<BindingInfo> {
     let Binding { id, route, filter, created_ms, labels } = binding.clone();
     let Route { source, destination, key, syntax, arguments } = route;
@@ -235,7 +240,8 @@ fn listed(catalog: &Catalog, binding: &Binding) -> Option<BindingInfo> {
     Some(BindingInfo { id: id.0, spec, created_ms })
 }
 
-/// Rewrites an unknown-topic error to name the queue, because the caller does not know its id.
+/// Replaces an unknown-topic error with an unknown-queue error that has the queue's name, because
+/// clients do not know internal topic ids.
 fn by_name(to: &BindingTarget, error: Error) -> Error {
     let gone = Rejection::UnknownTopic { topic: TopicId(0) }.code();
     match to {

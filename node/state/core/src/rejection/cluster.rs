@@ -1,4 +1,4 @@
-//! Catalog types that rejections carry as fields.
+//! Catalog types that appear in the error replies of state machines.
 
 use std::fmt;
 
@@ -14,7 +14,8 @@ pub enum NodeState {
     /// The node gets no new replicas, and its replicas are being moved away.
     #[n(1)]
     Draining,
-    /// The node was removed. Its row is kept, so that its id is not mistaken for a new node's.
+    /// The node was removed. The catalog keeps its row, so that its id is not mistaken for a new
+    /// node's.
     #[n(2)]
     Removed,
 }

@@ -6,7 +6,7 @@
 //! queue do not count, and their bytes are freed when the transfer completes.
 //!
 //! From [`FeatureLevel::MESSAGE_LIMITS`] on, [`super::limits`] decides how much is dropped, and
-//! only [`Head`] is used of this module.
+//! uses [`EvictionFinder`] to choose the messages.
 
 use std::collections::BTreeSet;
 
@@ -24,12 +24,14 @@ use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 use crate::search::{self, Detached, MessageSearch};
 use crate::{LengthCounted, Overflow, QueueSettings, QueueState, Transfer};
 
-/// Maximum number of messages that one send drops in addition to the number it adds. This bounds
-/// the cost of a send after `length_max` was lowered.
+/// A send to a full queue drops at most this many more messages than it adds. This bounds the cost
+/// of a send after `length_max` was lowered.
 const EXTRA_DROPS_MAX: u64 = 64;
-/// Maximum number of messages that one send skips while searching for messages to drop.
+/// Maximum number of messages that one send to a full queue skips while searching for messages to
+/// drop.
 const SKIP_BUDGET: u32 = 1_024;
-/// Message rows per scan in a FIFO queue. Small, because the first row nearly always matches.
+/// Number of message rows read per scan for a FIFO queue's oldest available message. Small, because
+/// that is nearly always the first row.
 const ROWS_PER_SCAN: usize = 16;
 
 /// The size of a send.
@@ -44,8 +46,8 @@ pub(super) struct SendSize {
 }
 
 impl SendSize {
-    /// Whether this is a single transferred message that exceeds `bytes_max` by itself. It is
-    /// accepted anyway, or it would block itself and later transfers forever.
+    /// Whether this is a single message from another queue that alone exceeds `bytes_max`. It is
+    /// accepted anyway, because it would otherwise block the messages behind it forever.
     fn never_fits(self, settings: &QueueSettings) -> bool {
         self.is_single_transfer && exceeds(self.bytes.into(), settings.bytes_max)
     }
@@ -64,7 +66,8 @@ fn length(queue: &QueueState, settings: &QueueSettings) -> u64 {
     }
 }
 
-/// Rejects a send unless it fits, or may fit after dropping messages.
+/// Rejects a send that exceeds the queue's limits, unless dropping older messages may make room for
+/// it.
 pub(super) fn check(
     machine: &Machine<'_>,
     id: PartitionId,
@@ -72,7 +75,8 @@ pub(super) fn check(
     send: SendSize,
 ) -> Result<(), Rejection> {
     let SendSize { messages: more, bytes: more_bytes, .. } = send;
-    // A duplicate stores nothing, and must report the success of the original send.
+    // If all messages are duplicates, the send stores nothing and must succeed even on a full
+    // queue.
     if more == 0 || mutant::is(Mutant::IgnoreLength) {
         return Ok(());
     }
@@ -86,7 +90,7 @@ pub(super) fn check(
         Overflow::Reject | Overflow::RejectDeadLetter => {
             (exceeds(messages + more, settings.length_max), too_large)
         }
-        // The number of bytes that can be freed is determined later, when dropping.
+        // Whether dropping old messages frees enough bytes is checked later, when they are dropped.
         Overflow::DropHead | Overflow::DeadLetterHead => {
             let stays = messages == queue.leased && queue.moving() == 0;
             let counted = settings.length_counted == LengthCounted::All;
@@ -113,8 +117,9 @@ pub(super) fn dropped_max(send: SendSize) -> u64 {
     send.messages + EXTRA_DROPS_MAX
 }
 
-/// Drops messages so that a send fits, or rejects the send unless `is_self_transfer` is set. `left`
-/// is the number of messages that may be dropped for `length_max`.
+/// Drops old messages to make room for a send. If there is still no room, rejects the send, unless
+/// the queue is moving the messages to itself (`is_self_transfer`). `left` limits how many messages
+/// are dropped for `length_max`.
 pub(super) fn free_capacity(
     machine: &mut Machine<'_>,
     context: Context<'_>,
@@ -190,7 +195,8 @@ fn drop_while(
 }
 
 impl QueueUpdate<'_> {
-    /// Drops or dead-letters a detached message according to the overflow policy.
+    /// Drops or dead-letters a message that was taken out of a full queue, according to the
+    /// overflow policy.
     pub(super) fn evict(&mut self, next: Detached) -> Result<(), Error> {
         match self.settings.overflow {
             Overflow::DeadLetterHead => self.dispose(next, Transfer::MaxLength),
@@ -201,7 +207,7 @@ impl QueueUpdate<'_> {
     }
 }
 
-/// Finds the messages to drop on overflow, during one command.
+/// Finds the messages that one command drops from a full queue.
 pub(super) struct EvictionFinder {
     search: MessageSearch,
     /// The offset at which the scan of a FIFO queue's message rows resumes. Messages that this
@@ -220,8 +226,8 @@ impl EvictionFinder {
         }
     }
 
-    /// Detaches the next message to drop. Returns `None` if there is none or the skip budget is
-    /// exhausted.
+    /// Takes the next message to drop out of the queue. Returns `None` if there is none, or if the
+    /// search has skipped [`SKIP_BUDGET`] messages.
     fn next(&mut self, update: &mut QueueUpdate<'_>) -> Result<Option<Detached>, Error> {
         let waiting =
             if update.settings.fifo { self.in_fifo(update)? } else { self.by_priority(update)? };
@@ -231,8 +237,8 @@ impl EvictionFinder {
         }
     }
 
-    /// Like [`next`](Self::next), but each call gets a full skip budget, and an exhausted budget
-    /// never causes a different message to be dropped.
+    /// Like [`next`](Self::next), but each call may skip [`SKIP_BUDGET`] messages. If it reaches
+    /// that limit, it does not fall back to a scheduled message.
     pub(super) fn next_exact(
         &mut self,
         update: &mut QueueUpdate<'_>,
@@ -244,20 +250,22 @@ impl EvictionFinder {
         if waiting.is_none() && !self.is_incomplete() {
             return self.scheduled(update);
         }
-        // Advance the cursor. Otherwise a FIFO queue without consumers would keep a row for each
-        // dropped message, and every search would read them all.
+        // Move the queue's delivery cursor past the dropped message. Otherwise a FIFO queue without
+        // consumers would keep a row for each dropped message, and every search would read them
+        // all.
         if waiting.is_some_and(|next| next.offset == update.queue.state.cursor) {
             update.queue.state.cursor.0 += 1;
         }
         Ok(waiting)
     }
 
-    /// Whether the last search exhausted its skip budget. The next search resumes from there.
+    /// Whether the last search stopped early because it had skipped [`SKIP_BUDGET`] messages. The
+    /// next search resumes from there.
     pub(super) fn is_incomplete(&self) -> bool {
         self.search.is_exhausted()
     }
 
-    /// Detaches the oldest available message of the lowest priority.
+    /// Takes the oldest available message of the lowest priority out of the queue.
     fn by_priority(&mut self, update: &mut QueueUpdate<'_>) -> Result<Option<Detached>, Error> {
         let mut classes: BTreeSet<u8> = update.queue.state.ready.keys().copied().collect();
         classes.extend(search::returned_classes(update.queue));
@@ -282,7 +290,7 @@ impl EvictionFinder {
         Ok(None)
     }
 
-    /// Returns the oldest message in the ready index of a priority class.
+    /// Returns the oldest message of priority `class` in the queue's index of available messages.
     fn ready(update: &mut QueueUpdate<'_>, class: u8) -> Result<Option<Offset>, Error> {
         if !update.queue.state.ready.contains_key(&class) {
             return Ok(None);
@@ -297,7 +305,8 @@ impl EvictionFinder {
         Ok(offset)
     }
 
-    /// Returns the message with the earliest due time among those already due.
+    /// Returns the message that has been due the longest, among the scheduled messages whose time
+    /// has come.
     fn overdue(update: &mut QueueUpdate<'_>) -> Result<Option<Offset>, Error> {
         if update.queue.state.overdue == 0 {
             return Ok(None);
@@ -311,14 +320,15 @@ impl EvictionFinder {
         Ok(Some(due.1))
     }
 
-    /// Detaches the oldest available message of a FIFO queue, even if its group is blocked.
+    /// Takes the oldest available message out of a FIFO queue, even if its group is blocked.
     fn in_fifo(&mut self, update: &mut QueueUpdate<'_>) -> Result<Option<Detached>, Error> {
         let returned = update.queue.returned.first().map(|(_, offset)| *offset);
         let end = update.partition.log_end_offset;
         let marked = self.first_available_row(update, returned.unwrap_or(end))?;
         match marked.or(returned) {
             Some(offset) => self.detach(update, offset).map(Some),
-            // Many messages in transit precede the first available one: fall back to the cursor.
+            // The scan reached its row limit, for example on messages in transit to other queues.
+            // Take a never-delivered message instead.
             None if self.rows_left == 0 => {
                 self.search.in_order_before(update.queue, &mut update.ctx, end)
             }
@@ -365,7 +375,7 @@ impl EvictionFinder {
         Ok(None)
     }
 
-    /// Detaches the scheduled message that is due first.
+    /// Takes the scheduled message that is due first out of the queue.
     fn scheduled(&mut self, update: &mut QueueUpdate<'_>) -> Result<Option<Detached>, Error> {
         let mut earliest = update.queue.delayed.first().copied();
         if update.queue.state.scheduled > 0 {

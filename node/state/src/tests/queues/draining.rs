@@ -1,5 +1,5 @@
-//! Tests of draining: a deleted queue rejects clients immediately but still transfers the messages
-//! in its outbox to other queues.
+//! Tests that a deleted queue rejects clients immediately, but finishes moving the messages that
+//! are in transit to other queues.
 
 use kontiki_storage::id::{Offset, PartitionId};
 

@@ -1,4 +1,4 @@
-//! Tests of redrive tasks, which move messages to other queues.
+//! Tests of redrives, which move a queue's messages back to their source or to another queue.
 
 use kontiki_storage::id::Offset;
 
@@ -38,7 +38,7 @@ impl Fixture {
     }
 }
 
-/// Returns a step that moves all messages in `from..to`.
+/// Returns a redrive command that moves all messages with offsets in `from..to`.
 fn step(redrive: u64, from: u64, to: u64) -> RedriveStep {
     let offsets = (from..to).map(Offset).collect();
     RedriveStep {
@@ -67,7 +67,7 @@ fn a_task_resumes_at_its_position_and_each_step_applies_once() {
     fixture.send(2);
     let leased = fixture.receive(1);
     assert_eq!(fixture.step(step(1, 0, 3)), (RedriveStatus::Running, 2), "a leased one was moved");
-    // A duplicate step, from another leader or from a node that missed the reply.
+    // The same redrive command arrives twice, as after a leader change or a lost reply.
     assert_eq!(fixture.step(step(1, 0, 3)), (RedriveStatus::Running, 2));
     assert_eq!(fixture.step(step(1, 0, 2)), (RedriveStatus::Running, 2));
     assert_eq!(fixture.task().progress.examined, 3);
@@ -183,7 +183,8 @@ fn the_last_ten_tasks_and_those_with_pending_header_edits_are_kept() {
     assert_eq!(number, 36);
     assert!(message.starts_with("redrive 16 of queue 7 is still running"), "{message}");
     assert_eq!(fixture.tasks().len(), 2 * redrive_limits::FINISHED_MAX);
-    // After the transfer, the task's header edits are no longer needed.
+    // Once its messages have reached their target, a redrive's header edits are no longer needed,
+    // so it can be removed from the history.
     fixture
         .apply(Command::Transferred { queue: QUEUE, through: 0, dropped: None, parked: None }, &[])
         .unwrap();
@@ -229,7 +230,7 @@ fn a_redrive_moves_fifo_messages_and_unblocks_their_groups() {
     fixture.start(RedriveSpec::default()).unwrap();
     assert_eq!(fixture.step(step(1, 0, 1)), (RedriveStatus::Running, 1));
     assert_eq!(fixture.offsets(9), [1, 2]);
-    // Deleting the queue deletes its tasks.
+    // Deleting the queue also deletes its redrives.
     let delete = crate::partition::Command::DeletePartition { partition: QUEUE, limit: 100 };
     fixture.shard.apply(delete, &[]).unwrap();
     assert_eq!(fixture.tasks(), []);

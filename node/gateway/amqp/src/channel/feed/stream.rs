@@ -1,4 +1,5 @@
-//! The feed of a stream consumer: reads partition 0 of a topic, starting at `x-stream-offset`.
+//! Reads records for an AMQP stream consumer from partition 0 of a topic, starting at
+//! `x-stream-offset`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,7 +27,7 @@ const FETCH_BYTES: u32 = 512 << 10;
 /// Read position and filter of one stream consumer.
 pub(in crate::channel) struct StreamReader {
     topic: String,
-    /// First offset to deliver. A fetched batch may start earlier; those records are skipped.
+    /// First offset to deliver. Earlier records in a fetched batch are skipped.
     first: u64,
     /// Offset of the next fetch.
     next: u64,
