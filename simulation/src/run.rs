@@ -32,7 +32,7 @@ use crate::workload::{self, Context, DirectClient, DrainProgress, Topics};
 pub struct Spec {
     /// The seed.
     pub seed: u64,
-    /// The profile.
+    /// The profile, which selects the workload and the faults of the run.
     pub profile: Profile,
     /// Number of nodes; `None`: chosen by the seed.
     pub nodes: Option<u32>,
@@ -223,12 +223,13 @@ impl Run {
         Ok(())
     }
 
-    /// Runs a scenario and checks it immediately: after a failure, the final read may never finish.
+    /// Runs a scripted fault scenario and checks its outcome immediately, because after a failure
+    /// the run may never reach its final checks.
     fn run_scenario(&mut self, scenario: Scenario) -> Result<(), Violation> {
         while !self.nemesis.is_finished() {
             self.step()?;
         }
-        // Nothing is checked if `--drop` has removed the scenario.
+        // The fault plan is empty if the `--drop` flag has removed the scenario.
         let Some(planned) = self.nemesis.plan().pop() else { return Ok(()) };
         let never_begun = || ScenarioRecord {
             name: scenario.name().to_owned(),
@@ -282,22 +283,24 @@ impl Run {
         }
     }
 
-    /// Fails the run immediately if a second cluster appears, and wipes all disks on a client's
-    /// request.
+    /// Fails the run immediately if the nodes have formed two separate clusters. Also wipes all
+    /// disks if a simulated client has asked to replace the cluster.
     fn check_identity(&mut self) -> Result<(), Violation> {
         self.cluster.observe_members();
         self.evidence.observations.clone_from(&self.cluster.observations);
         (check::ONE_CLUSTER.run)(&self.evidence)?;
         if self.replace_cluster.swap(false, Ordering::Relaxed) {
             self.cluster.wipe_all_disks();
-            // The new cluster reuses terms, indexes and replica IDs.
+            // Forget what was observed so far: the new cluster reuses terms, indexes and replica
+            // IDs.
             self.probes().clear();
             self.samples.clear();
         }
         Ok(())
     }
 
-    /// Rebalances shards from the only bootstrap node across the nodes that have joined.
+    /// If the cluster was bootstrapped with a single node, spreads its shards over the nodes that
+    /// joined later.
     fn grow(&mut self) -> Result<(), Violation> {
         let end = self.cluster.now() + BOOTSTRAP_MS;
         while self.cluster.params.bootstrap_nodes < self.cluster.params.nodes {
@@ -502,8 +505,8 @@ impl Run {
     /// Reads all topics once more, and drains the queues, the subscription and the consumer groups.
     fn read_all(&mut self) -> Result<(), Violation> {
         if self.evidence.end.whole_at.is_none() {
-            // The liveness check reports this; failed reads from an unhealthy cluster prove
-            // nothing.
+            // The cluster never recovered, which the liveness check reports. Reading from it would
+            // only add misleading failures.
             return Ok(());
         }
         let mut rng = SmallRng::seed_from_u64(derive_seed(self.cluster.params.seed, "reader"));

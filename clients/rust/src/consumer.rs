@@ -58,7 +58,7 @@ pub(crate) enum PrefetchItem {
 /// A fetch error and the partition that it affects.
 #[derive(Debug)]
 pub(crate) struct FetchFailure {
-    /// `None` if the whole consumer has failed.
+    /// The affected partition; `None` if the whole consumer has failed.
     pub(crate) key: Option<PartitionKey>,
     /// Whether the error ended the partition's assignment.
     pub(crate) is_final: bool,
@@ -78,7 +78,8 @@ pub struct Consumer {
     next_generation: u64,
     commands: mpsc::Sender<DriverCommand>,
     items: mpsc::Receiver<PrefetchItem>,
-    /// The driver, until the first assignment spawns it.
+    /// The background fetch task. It is held here until the first partition is assigned, and then
+    /// spawned.
     driver: Option<Driver>,
 }
 

@@ -289,7 +289,7 @@ struct Worker<'a> {
     queue: &'a str,
     options: WorkerOptions,
     leases: Leases,
-    /// Passes the receipts of received messages to the settler, which extends their leases.
+    /// Passes the receipts of received messages to the background task that extends their leases.
     leased: mpsc::Sender<String>,
     verdicts: mpsc::Sender<Settlement>,
     /// The running handlers. Each returns whether the next message of its group may start.
@@ -339,7 +339,7 @@ impl Worker<'_> {
     async fn accept(&mut self, messages: Vec<v1::IncomingMessage>) {
         self.leases.renew(messages.iter().map(|one| &one.receipt), Instant::now());
         for message in &messages {
-            // The send cannot fail: the settler outlives the worker loop.
+            // The send cannot fail: the receiving task outlives the worker loop.
             let _ = self.leased.send(message.receipt.clone()).await;
         }
         if messages.len() > 1 && !self.scheduler.knows_order() {
@@ -360,8 +360,8 @@ struct MessageTask {
 }
 
 impl MessageTask {
-    /// Awaits the handler and passes its verdict to the settler. Returns whether the next message
-    /// of the group may start.
+    /// Awaits the handler and passes its verdict to the task that settles messages. Returns whether
+    /// the next message of the FIFO group may start.
     async fn run<F: Future<Output = Verdict>>(
         self,
         started: Result<F, Box<dyn Any + Send>>,

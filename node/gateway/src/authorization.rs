@@ -10,7 +10,7 @@ use crate::peer_info::PeerInfo;
 
 /// The credentials in an `authorization` header.
 pub enum Authorization {
-    /// The request has no such header.
+    /// The request has no `authorization` header.
     Absent,
     /// A user name and a password, from the `Basic` scheme.
     Password(String, String),
@@ -22,8 +22,8 @@ impl Authorization {
     /// Parses the `authorization` header.
     ///
     /// # Errors
-    /// The header is not valid `Basic` or `VerifiedToken`. The error omits its value, which may be
-    /// a secret.
+    /// The header is not valid `Basic` or `Bearer`. The error omits its value, which may be a
+    /// secret.
     pub fn from_headers(headers: &http::HeaderMap) -> Result<Self, Error> {
         let Some(header) = headers.get(AUTHORIZATION) else { return Ok(Self::Absent) };
         let invalid = || {
@@ -46,7 +46,7 @@ impl Authorization {
     }
 
     /// Returns the credentials to authenticate with. The connection's client certificate is used
-    /// only if the request has no header.
+    /// only if the request has no `authorization` header.
     #[must_use]
     pub fn credentials<'a>(&'a self, peer_info: &'a PeerInfo) -> Credentials<'a> {
         match (self, peer_info.certificate()) {

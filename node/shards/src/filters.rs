@@ -7,20 +7,20 @@ use kontiki_records::Header;
 use kontiki_routing::Syntax;
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
-/// The filter steps that a task evaluates before it yields: about 1 ms, at up to 40 ns a step.
-/// Filters are evaluated in bulk, and would otherwise starve other tasks, including Raft heartbeats
-/// and elections. A single filter may exceed this, up to [`COST_MAX`]: about 10 ms.
+/// Number of filter evaluation steps after which a task yields, so that it does not starve Raft
+/// heartbeats and other tasks: about 1 ms, at up to 40 ns a step. A single filter may take up to
+/// [`COST_MAX`] steps: about 10 ms.
 pub const YIELD_STEPS: u64 = COST_MAX / 10;
 
-/// Counts the filter steps that a task has evaluated since it last yielded.
+/// Counts the work that a task has spent evaluating filters since it last yielded to the scheduler.
 #[derive(Debug, Default)]
 pub struct YieldBudget {
     steps: u64,
 }
 
 impl YieldBudget {
-    /// Adds steps, and yields to the scheduler if the budget is used up. Returns whether it
-    /// yielded.
+    /// Counts `steps` of filter evaluation, and yields to the scheduler if the task has run long
+    /// enough. Returns whether it yielded.
     pub async fn consume(&mut self, steps: u64) -> bool {
         self.steps = self.steps.saturating_add(steps);
         let is_spent = self.steps >= YIELD_STEPS;
@@ -31,7 +31,7 @@ impl YieldBudget {
         is_spent
     }
 
-    /// Returns the steps left before the next yield.
+    /// Returns the number of filter evaluation steps left before the task must yield.
     pub fn remaining(&self) -> u64 {
         YIELD_STEPS - self.steps
     }

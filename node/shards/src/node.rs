@@ -89,7 +89,7 @@ pub struct Node {
     /// The memory budget for clients.
     pub memory: Arc<Memory>,
     writes: Arc<Budget>,
-    /// Limits on the bytes read for clients, and on waiting reads.
+    /// Limits on the memory that client reads use, and on the number of waiting reads.
     pub reads: ReadLimits,
     pub(crate) queues: Arc<dyn QueueEvents>,
     random: Arc<dyn Fn() -> [u8; 16] + Send + Sync>,
@@ -112,7 +112,8 @@ impl Drop for ShutdownGuard {
 }
 
 impl Node {
-    /// Creates a node. The caller must run the committer on a dedicated thread.
+    /// Creates a node. The caller must run the returned [`Committer`], which writes and syncs the
+    /// Raft logs, on a dedicated thread.
     ///
     /// # Errors
     /// A setting is out of range, or storage fails.
@@ -173,7 +174,8 @@ impl Node {
         Ok((Arc::new(started), committer))
     }
 
-    /// Sets the read handler. Must be called once, before any read can arrive.
+    /// Sets the handler that serves reads of the shards that this node leads. Must be called once,
+    /// before any read can arrive.
     pub fn attach(&self, read_handler: Weak<dyn ReadHandler>) {
         assert!(
             self.read_handler.set(read_handler).is_ok(),
@@ -301,8 +303,8 @@ pub fn is_ready_leader(shard: &Shard) -> bool {
     shard.role().ready && !shard.has_failed()
 }
 
-/// Returns the result of a row read, or `None` on error. Corruption takes the replica out of
-/// service.
+/// Returns the result of a row read, or `None` on error. If the error is corruption, also takes the
+/// replica out of service.
 pub async fn check_corruption<T>(
     shard: &Shard,
     found: Result<T, kontiki_storage::Error>,

@@ -1,4 +1,5 @@
-//! The server side of links: decodes frames and dispatches them to the shards.
+//! The receiving side of Raft connections between nodes: decodes frames and dispatches them to the
+//! shards.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -31,13 +32,15 @@ use crate::types::{AppendRequest, AppendResult, SpaceNeed, Types, append_need};
 /// The time that a peer may take to send its `Hello`.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The maximum queued AppendEntries requests per session; larger than a peer's window.
+/// Maximum number of queued AppendEntries requests per replication stream. It exceeds the number
+/// that a leader keeps in flight.
 const SESSION_APPENDS: usize = 1_024;
 
-/// The maximum in-flight unary calls per link; at the limit, the link is not read.
+/// Maximum number of requests in progress on one peer connection. At the limit, reading from it
+/// pauses.
 const CALLS_MAX: usize = 4_096;
 
-/// The number of snapshot parts between two syncs.
+/// The number of received snapshot chunks after which they are synced to disk.
 const SNAPSHOT_PARTS_UNSYNCED: u32 = 32;
 
 /// Node-to-node Raft over gRPC.
@@ -65,7 +68,8 @@ impl RaftService {
                 self.node.0.foreign_callers.record(hello, is_member);
             }
         })?;
-        // Recorded even if the link is misdirected: after addresses rotate, all links are.
+        // Record the caller's address even if it meant to reach another node: after nodes swap
+        // addresses, every connection reaches the wrong node.
         if let Some(link) = self.node.0.links.get(NodeId(hello.from_node)) {
             *link.advertised() = Some(hello.peer_address.clone()).filter(|at| !at.is_empty());
         }
@@ -203,7 +207,7 @@ impl RaftRpc for RaftService {
 
 type Call = Pin<Box<dyn Future<Output = Frame> + Send>>;
 
-/// Reads and dispatches the frames of one incoming link.
+/// Reads and dispatches the frames of one incoming Raft connection.
 struct LinkReader {
     service: RaftService,
     peer: NodeId,
@@ -280,8 +284,8 @@ impl LinkReader {
         self.calls.push(Box::pin(call));
     }
 
-    /// Starts a call that may wait for the disk. It times out when the sender would, or the calls
-    /// to a stalled shard would use up [`CALLS_MAX`] and block the link.
+    /// Starts handling a request that may wait for the disk, with the same timeout as its sender.
+    /// Otherwise requests to a stalled shard could fill [`CALLS_MAX`] and block the connection.
     fn call_shard<F>(&mut self, frame: Frame, call: impl FnOnce(Frame) -> F)
     where
         F: Future<Output = Frame> + Send + 'static,
@@ -293,8 +297,8 @@ impl LinkReader {
         );
     }
 
-    /// Rejects a request to a stalled replica, but records a heartbeat's leader; see
-    /// [`crate::stall`].
+    /// Rejects a request because the replica's disk is stalled (see [`crate::stall`]). If the
+    /// request is a heartbeat, its sender is still recorded as the leader.
     fn reject_stalled(&mut self, shard: &Shard, kind: FrameKind, frame: &Frame) {
         if kind == FrameKind::Append
             && frame.sequence == 0
@@ -329,7 +333,7 @@ impl LinkReader {
         ))
     }
 
-    /// Queues a streamed AppendEntries request in its session, preserving order.
+    /// Queues an AppendEntries request behind the earlier ones of its replication stream.
     fn append(&mut self, shard: Shard, mut frame: Frame) {
         let payloads = std::mem::take(&mut frame.payloads);
         let request = match codec::decode_append(frame.body.clone(), payloads) {
@@ -353,7 +357,7 @@ impl LinkReader {
     }
 }
 
-/// Serves the AppendEntries requests of one session and responds in order.
+/// Serves the AppendEntries requests of one replication stream and responds in order.
 async fn serve_session(
     shard: Shard,
     mut first: Frame,
@@ -413,7 +417,7 @@ fn error_response(frame: &Frame, reason: &str) -> Frame {
     response_to(frame, FrameKind::Error, Bytes::copy_from_slice(reason.as_bytes()))
 }
 
-/// Handles a heartbeat: an AppendEntries request outside of a session.
+/// Handles a heartbeat: an AppendEntries request that is not part of a replication stream.
 async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame) -> Frame {
     let payloads = std::mem::take(&mut frame.payloads);
     let request = match codec::decode_append(frame.body.clone(), payloads) {

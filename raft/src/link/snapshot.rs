@@ -13,8 +13,8 @@ use crate::codec;
 use crate::snapshot::{RowReader, Snapshot, SnapshotData, checksum};
 use crate::types::Vote;
 
-/// The timeout for one snapshot part and for the installation; the whole transfer has none. A
-/// running transfer keeps deleted rows and segments on disk.
+/// Timeout for sending one snapshot chunk, and for installing the snapshot. Without it, a stuck
+/// transfer would keep deleted data on disk. There is no overall timeout.
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The reason why sending a snapshot failed.

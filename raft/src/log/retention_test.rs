@@ -11,7 +11,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// A leader with 1,000 entries, all within the window, and one follower.
+    /// Creates a leader with one follower and 1,000 log entries, all recent enough to be retained.
     fn new(matched: Option<u64>, reachable: bool) -> Self {
         let log = LogStatus {
             leads: true,

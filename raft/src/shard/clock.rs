@@ -1,9 +1,9 @@
 //! The shard time, which a leader uses to timestamp commands.
 //!
-//! The shard time follows the cluster time (see [`clocks`](crate::clocks)) and never decreases. If
-//! the last command has a later timestamp (an earlier release trusted a clock that was ahead), the
-//! shard time runs slower until the cluster time catches up. While the cluster time is unknown, the
-//! shard time advances at normal speed from the last command.
+//! The shard time follows the cluster time (see [`clocks`](crate::clocks)) and never decreases. It
+//! can be ahead if an earlier release trusted a wrong clock; it then runs slower until the cluster
+//! time catches up. While the cluster time is unknown, the shard time advances at normal speed from
+//! the last command's timestamp.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,8 +14,8 @@ use super::Progress;
 use crate::clocks::{Clocks, SLEW};
 use crate::mutant::{self, Mutant};
 
-/// The interval at which a shard that is ahead moves its anchor. Its rate is exact over this
-/// period.
+/// How often a shard clock that is ahead of the cluster time takes a new reference point. Rounding
+/// errors do not accumulate within this interval.
 const ANCHOR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A monotonic clock for one shard that follows the cluster time.
@@ -43,7 +43,8 @@ impl ShardClock {
         let (applied, now) = (self.progress.applied_ms(), Instant::now());
         let mut anchor = self.anchor.lock().expect("nothing panics under this lock");
         let known = anchor.filter(|known| known.term == term).unwrap_or_else(|| {
-            // A shard without commands has no data that a wrong clock could expire.
+            // If the shard has no commands yet, use the local clock: even if it is wrong, there is
+            // no data that it could expire.
             let time_ms = self.progress.time_ms().unwrap_or_else(|| self.clocks.wall_ms());
             Anchor { term, time_ms, at: now }
         });
@@ -55,7 +56,8 @@ impl ShardClock {
         } else {
             self.clocks.time_ms()
         };
-        // The lower bound, extrapolated from the anchor.
+        // The earliest time to return: the previous reference time plus the time elapsed since,
+        // slowed down if the cluster time is known.
         let floor = if cluster.is_some() { steady - elapsed_ms / SLEW } else { steady };
         let time_ms = cluster.unwrap_or(floor).max(floor).max(applied);
         let follows = time_ms > floor || elapsed >= ANCHOR_INTERVAL;
@@ -111,7 +113,8 @@ mod tests {
         for ahead in [MINUTE, 60 * MINUTE, 8 * DAY] {
             let fixture = Fixture::of(TestClocks::with_offsets(&[ahead, 0, 0]));
             fixture.progress.set_applied_ms(fixture.nodes.now_ms() - 10);
-            // Without peer readings, the time continues from the last command.
+            // Until the node has read its peers' clocks, the shard time continues from the last
+            // command's timestamp.
             assert_eq!(fixture.error_ms(), -10);
             fixture.nodes.advance(5_000).await;
             assert_eq!(fixture.error_ms(), -10);

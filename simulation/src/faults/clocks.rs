@@ -52,7 +52,7 @@ pub const AHEAD: FaultKind = FaultKind {
 struct ClockAhead {
     rng: SmallRng,
     node: u32,
-    /// The next shard whose leadership is transferred to the node.
+    /// The next shard whose leadership is transferred to the node with the wrong clock.
     shard: u32,
 }
 

@@ -4,8 +4,9 @@
 //! synced, so a torn write leaves the other slot intact. The mark advances after every WAL sync and
 //! is itself synced in the background: losing an update leaves an older mark, which is still valid.
 //!
-//! The file is locked while it is open. RocksDB takes its own lock too late to protect the journal,
-//! which a second process would delete while the first one uses it.
+//! The file is locked while it is open, to keep a second process out of the directory. RocksDB
+//! takes its own lock too late: by then the second process would have deleted the journal (a copy
+//! of the WAL's tail).
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -15,20 +16,23 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use kontiki_storage::Error;
 
-/// Name of the durability mark's file in the engine's directory.
+/// Name of the file, in the engine's directory, that records up to which sequence number writes are
+/// synced.
 pub const FILE: &str = "durable.mark";
 
 const MAGIC: &[u8; 4] = b"kmk1";
-/// Distance between the slots: one block, so that a torn block affects only one slot.
+/// Distance in bytes between the file's two copies of the value: one block, so that a torn block
+/// affects only one.
 pub(crate) const STRIDE: u64 = 4096;
 const SLOT: usize = 16;
 
-/// The open, locked file of the durability mark.
+/// The open, locked file that records the sequence number up to which all writes are synced.
 #[derive(Debug)]
 pub struct DurabilityMark {
     file: Arc<File>,
     sequence: u64,
-    /// Index of the slot that receives updates; the other slot is durable.
+    /// Index of the file's slot that receives updates. The other of the two slots holds the last
+    /// synced value.
     slot: u64,
     is_dirty: bool,
 }
@@ -69,13 +73,14 @@ impl DurabilityMark {
         Ok(Self { file: Arc::new(file), sequence: 0, slot: 1, is_dirty: false })
     }
 
-    /// Returns the highest sequence number recorded as durable.
+    /// Returns the highest RocksDB sequence number recorded as synced.
     #[must_use]
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// Advances the mark to a durable sequence number. Lower values are ignored.
+    /// Records that all writes up to `sequence` are synced. A value below the recorded one is
+    /// ignored.
     ///
     /// # Errors
     /// I/O errors. The next sync retries the write.
@@ -97,7 +102,7 @@ impl DurabilityMark {
         Ok(())
     }
 
-    /// Syncs without holding the lock, so that no commit waits for it.
+    /// Syncs the file with the mutex released, so that commits do not wait for the sync.
     pub(crate) fn sync_shared(shared: &Mutex<Self>) -> io::Result<()> {
         let lock = || shared.lock().unwrap_or_else(PoisonError::into_inner);
         let mark = lock();
@@ -113,8 +118,8 @@ impl DurabilityMark {
         Ok(())
     }
 
-    /// Switches slots after a sync of `sequence`. If the slot was updated during the sync, it can
-    /// still be torn, so the other slot must not be overwritten yet.
+    /// Directs further updates to the file's other slot, now that `sequence` is synced. Does
+    /// nothing if the current slot was updated during the sync: it can still be torn.
     fn finish_sync(&mut self, sequence: u64) {
         if self.is_dirty && sequence == self.sequence {
             self.slot = 1 - self.slot;
@@ -152,7 +157,7 @@ fn encode(sequence: u64) -> [u8; SLOT] {
     bytes
 }
 
-/// Reads the sequence numbers of both slots; `None` for an invalid slot.
+/// Reads both copies of the sequence number from the file; `None` for an invalid copy.
 fn slots(file: &File) -> io::Result<[Option<u64>; 2]> {
     Ok([read(file, 0)?, read(file, 1)?])
 }

@@ -24,7 +24,8 @@ const WRITEBACK_BYTES: u64 = 32 << 10;
 pub struct Wal {
     dir: PathBuf,
     journal: Option<Journal>,
-    /// Whether the inventory lists the journal, which is required before the first copy.
+    /// Whether the store's list of required files includes the journal. It must, before the journal
+    /// is first written.
     journal_is_listed: bool,
     inventory: Arc<Mutex<Inventory>>,
     /// Everything before this position is durable, either in the WAL or in the journal.
@@ -40,13 +41,14 @@ struct WalEnd {
 }
 
 impl Wal {
-    /// Uses a journal of `journal_bytes`, unless that is 0 or the file can't be created.
+    /// Creates the WAL's journal (a file for fast syncs of small writes) with a size of
+    /// `journal_bytes`. Works without one if that is 0 or the file can't be created.
     pub fn new(dir: &Path, journal_bytes: usize, inventory: Arc<Mutex<Inventory>>) -> Self {
         let created = (journal_bytes > 0).then(|| Journal::create(dir, journal_bytes)).transpose();
         let journal = created.unwrap_or_else(|error| {
             tracing::warn!(dir = %dir.display(), %error,
                 "failed to create the journal; small writes will be slower until restart");
-            // A partially created journal has no frames and only wastes space.
+            // Remove the partially created file, which only wastes space.
             let _ = journal::remove(dir);
             None
         });
@@ -69,7 +71,7 @@ impl Wal {
         let now = current_file(&self.dir, db, before);
         let added = before.zip(now.as_ref()).and_then(|(before, (log, end))| {
             let length = usize::try_from(end.since(before)?).ok()?;
-            // If the file hasn't grown, RocksDB may be writing to another one.
+            // If this WAL file hasn't grown, RocksDB may have switched to a new one.
             (1..=journal.available()).contains(&length).then_some((log, before.position, length))
         });
         if let Some((log, from, length)) = added {
@@ -132,8 +134,9 @@ fn current_file(dir: &Path, db: &DB, before: Option<WalEnd>) -> Option<(File, Wa
     Some((log, WalEnd { position: Position { file, offset }, version }))
 }
 
-/// Returns a number that increases before anything is written to a new WAL file. RocksDB starts one
-/// only together with a new write buffer in some family, including the unused default family.
+/// Returns a number that increases before anything is written to a new WAL file. It tracks the
+/// memtables of all column families, because RocksDB starts a WAL file only together with a new
+/// memtable.
 fn version(db: &DB) -> Option<u64> {
     let default_version = db.property_int_value(CURRENT_SUPER_VERSION_NUMBER).ok()?;
     let family_version = |family: Family| {

@@ -121,7 +121,7 @@ impl Faults {
     }
 
     /// Sets whether the disk is full. Payload appends then fail; row writes still succeed, because
-    /// real engines have a reserve for them.
+    /// real storage reserves space for them.
     pub fn set_full(&self, device: Device, full: bool) {
         self.configure(device, |settings| settings.full = full);
     }
@@ -156,7 +156,7 @@ impl Faults {
         self.disk.rows().corrupt(family, Bytes::copy_from_slice(key), None);
     }
 
-    /// Returns all keys of a family in order, for choosing a row to corrupt.
+    /// Returns all keys of a column family in order, for choosing a row to corrupt.
     #[must_use]
     pub fn row_keys(&self, family: Family) -> Vec<Bytes> {
         let all = KeyRange::new(Vec::new(), vec![0xff; 64]);

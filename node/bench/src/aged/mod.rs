@@ -92,14 +92,14 @@ impl Target {
     }
 }
 
-/// The size of a run.
+/// The workload sizes of one benchmark run.
 #[derive(Debug, Clone, Copy)]
 struct Scale {
     queues: u64,
     abandoned: u64,
     settled: u64,
     idle_consumers: u64,
-    /// Calls of each operation per round.
+    /// Number of times that each operation is called in one measurement round.
     calls: u64,
     /// Time for background work to catch up before measuring starts.
     pause: Duration,
@@ -118,7 +118,8 @@ impl AgedArgs {
         }
     }
 
-    /// Ages the second cluster and compares it with the first. Calls `progress` once per phase.
+    /// Runs a long history of activity on the second cluster, then compares its performance with
+    /// the first. Calls `progress` once per phase.
     ///
     /// # Errors
     /// Fails if a request to either cluster fails.

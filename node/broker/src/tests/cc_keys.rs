@@ -63,7 +63,8 @@ async fn a_message_reaches_each_queue_that_any_key_matches_once() {
 
     let sent = with("a", "1", &["x", "a", "c"], &["c", "a"]);
     assert_eq!(copies(&publish(&node, "direct", vec![sent]).await), [2]);
-    // The second exchange routes by all keys, including those that did not match its binding.
+    // The message passes through two exchanges. The second one routes by all of the message's keys,
+    // not only the key that led to it.
     let sent = with("a.all", "2", &["b"], &["c"]);
     assert_eq!(copies(&publish(&node, "topic", vec![sent]).await), [3]);
     // The default exchange routes to the queue named by each key.
@@ -170,7 +171,7 @@ async fn a_filter_is_evaluated_once_however_many_keys_match() {
         let filter = Some(FilterText { language: Language::Cel, text: text.to_owned() });
         BindingSpec { filter, ..bound("topic", queue, "#") }
     };
-    // Filters cannot see BCC keys either.
+    // Binding filters can see CC keys, but not BCC keys.
     let cc_only = "headers['kontiki.cc'] == 'y' && !headers.exists(name, headers[name] == 'z')";
     for bound in [filtered("a", "body.n == 1"), filtered("b", cc_only)] {
         assert!(node.session.bind(bound).await.expect("bind succeeds"));

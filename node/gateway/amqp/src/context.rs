@@ -17,9 +17,10 @@ use crate::wire::encode::{method, short};
 /// The side that closed a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EndedBy {
-    /// The client: unacknowledged deliveries count as failed attempts.
+    /// The client closed it. Unacknowledged deliveries count as failed attempts.
     Client,
-    /// The node: they do not count as failed, so a restart uses up no delivery attempts.
+    /// The node closed it. Unacknowledged deliveries do not count as failed attempts, so a restart
+    /// uses up none.
     Node,
 }
 
@@ -35,7 +36,7 @@ pub(crate) struct ConnectionContext {
     pub(crate) backlog: Arc<Gauge>,
     pub(crate) consumers: Arc<Gauge>,
     pub(crate) ended_by: OnceLock<EndedBy>,
-    /// Replaced when the client's permissions change.
+    /// The connection's virtual host. Replaced when the client's permissions change.
     host: watch::Sender<Arc<VirtualHost>>,
     blocks: AtomicUsize,
 }
@@ -80,7 +81,7 @@ impl ConnectionContext {
         self.host.send_replace(Arc::new(host));
     }
 
-    /// Updates a channel's entry in the registry.
+    /// Updates the information that this node reports about one channel of the connection.
     pub(crate) fn update_channel_info(&self, channel: u16, change: impl FnOnce(&mut ChannelInfo)) {
         if let Some(info) = self.registration.info().channels.get_mut(&channel) {
             change(info);

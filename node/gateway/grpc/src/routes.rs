@@ -20,14 +20,14 @@ use crate::authentication::{AuthenticatedService, CallAuthenticator};
 use crate::metering::{DecodeCosts, Metered};
 use crate::{Options, health, reflection};
 
-/// State that all services of one listener share.
+/// State that all gRPC services of one listener share.
 struct Layers {
     broker: Broker,
     authenticator: Arc<CallAuthenticator>,
     costs: Arc<DecodeCosts>,
 }
 
-/// A service behind authentication and memory accounting, with a limit on the request size.
+/// Wraps a gRPC service with authentication, memory accounting and a limit on the request size.
 macro_rules! service {
     ($layers:expr, $server:ident, $bytes_max:expr) => {{
         let bytes_max = $bytes_max;
@@ -57,7 +57,7 @@ pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Rout
     add_standard_services(routes, &layers, options).prepare()
 }
 
-/// The services that carry messages.
+/// Builds the routes of the gRPC services that carry records and messages.
 fn data_routes(layers: &Layers, options: &Options) -> Routes {
     let bytes_max = options.message_bytes_max;
     Routes::new(service!(layers, LogServer, bytes_max))
@@ -67,7 +67,7 @@ fn data_routes(layers: &Layers, options: &Options) -> Routes {
         .add_service(service!(layers, PubSubServer, options.admin_message_bytes_max))
 }
 
-/// Health and reflection.
+/// Adds the gRPC health and reflection services.
 fn add_standard_services(routes: Routes, layers: &Layers, options: &Options) -> Routes {
     let ready = {
         let broker = layers.broker.clone();

@@ -20,10 +20,10 @@ use tokio::time::Instant;
 use super::Cluster;
 use super::leader::{CAUGHT_UP_LAG_MAX, lag};
 
-/// The number of check rounds for which a node's report is valid.
+/// The number of disk check intervals for which a node's report of its disk state stays valid.
 const VALID_ROUNDS: u32 = 5;
 
-/// The longest interval between the reports of a stalled node.
+/// The longest interval at which a node tells its peers that its disk is stalled.
 const STALL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The disk states that other nodes have reported.
@@ -84,8 +84,8 @@ impl Cluster {
             let is_stalled = self.0.raft.is_disk_stalled();
             if is_stalled || was_stalled {
                 let responsive = self.report_disk_state(self.own_disk_state()).await;
-                // Responses from an earlier stall must be discarded: they would make the node give
-                // up its leaderships at the next one, even if all disks stall together.
+                // Forget the responsive peers when the stall ends. Otherwise, at the next stall,
+                // this node would give up its leaderships even if their disks had stalled too.
                 let peers = if is_stalled { responsive } else { BTreeSet::new() };
                 self.0.raft.set_responsive_peers(peers);
             }
@@ -99,8 +99,8 @@ impl Cluster {
         self.has_low_disk(node) == Some(true)
     }
 
-    /// Runs one check round: reports low disk space, transfers leaderships because of it, and stops
-    /// writes to shards whose followers have no space.
+    /// Checks disk space once. Tells peers if it is low, moves leaderships to nodes with space, and
+    /// stops writes to shards whose followers are out of space.
     pub(super) async fn check_disks(&self) {
         let own = self.own_disk_state();
         if own.low || self.0.disks.reported_low.load(Ordering::Relaxed) {
@@ -123,7 +123,7 @@ impl Cluster {
             let mut peer = self.member_peer(node, &address);
             async move {
                 let response = peer.exchange_disk_state(self.request(own));
-                // Shorter than the usual call timeout, because the check round waits for it.
+                // Use a short timeout, because the periodic disk check waits for this response.
                 tokio::time::timeout(self.0.options.check_interval(), response).await.ok()?.ok()
             }
         });
@@ -157,7 +157,8 @@ impl Cluster {
         }
     }
 
-    /// The number of followers with low disk space if there is no quorum without them, otherwise 0.
+    /// Returns the number of voters with low disk space if the others are too few for a quorum,
+    /// otherwise 0.
     fn blocking_followers(&self, shard: &Shard) -> u32 {
         if self.0.disks.reports.lock().expect("nothing panics under this lock").is_empty() {
             return 0;

@@ -216,7 +216,8 @@ pub struct Heartbeat {
     /// Requests from an earlier connection are fenced.
     #[n(9)]
     pub connection: Option<u32>,
-    /// The part of `subscription` that keeps its previous value.
+    /// The part of `subscription` (topic names or pattern) that this heartbeat omits because it is
+    /// unchanged.
     #[n(10)]
     pub unchanged: Option<UnchangedPart>,
 }
@@ -228,7 +229,7 @@ pub enum UnchangedPart {
     /// The topic names.
     #[n(0)]
     Topics,
-    /// The pattern.
+    /// The pattern that selects topics.
     #[n(1)]
     Pattern,
 }

@@ -40,14 +40,15 @@ impl Groups {
             let last = page.groups.last().map(|(name, _)| name.clone());
             page.groups.retain(|(name, _)| visible.allows(name));
             match last {
-                // A client cannot continue after an empty page.
+                // The client may see none of this page. Read on, because it needs a name to request
+                // the next page.
                 Some(last) if page.more && page.groups.is_empty() => after = last,
                 Some(_) | None => return Ok(page),
             }
         }
     }
 
-    /// Returns a page of all groups, visible or not.
+    /// Returns a page of consumer groups, without filtering by the client's permissions.
     async fn list_page(&self, after: &str, limit: u32) -> Result<GroupPage, Error> {
         let count = self.node.catalog.read(|catalog| catalog.cluster().map(|one| one.shard_count));
         let shards = 1..=count.ok_or_else(Error::not_ready)?;
@@ -64,7 +65,8 @@ impl Groups {
             match response {
                 Ok(GroupResponse::Listed(groups)) => {
                     if groups.len() > limit as usize {
-                        // This shard may have more groups after the last one that it returned.
+                        // The shard may have more consumer groups after the last one that it
+                        // returned.
                         let last = groups.last().map(|(name, _)| name.clone());
                         cut_off = cut_off.into_iter().chain(last).min();
                     }

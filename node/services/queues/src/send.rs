@@ -104,7 +104,8 @@ impl Queues {
                 if claim.take() {
                     return Err(router.no_leader(location.shard));
                 }
-                // The command has the same deadline, and its error is more specific.
+                // Wait briefly for the proposed command: it times out at the same deadline, with a
+                // more specific error.
                 result = tokio::time::timeout(RESULT_GRACE, response).await;
             }
             result
@@ -133,7 +134,8 @@ impl Queues {
             *at_ms = self.node.raft.time_at_wall_ms(*at_ms);
         }
         let bytes = messages.iter().map(bytes_of).sum();
-        // Nodes of earlier releases would show the header to consumers.
+        // Add the send-time header only once all nodes support it: earlier releases would show it
+        // to consumers.
         let has_sent_at = skew_ms > 0 && self.node.supports(FeatureLevel::WALL_TIME);
         let records =
             messages.into_iter().map(|one| record(one, now_ms, skew_ms, has_sent_at)).collect();
@@ -267,7 +269,7 @@ async fn store_all(queues: Arc<Queues>, location: PartitionLocation, all: Vec<Se
     }
 }
 
-/// Proposes one command per call, in order.
+/// Proposes a separate Raft command for each send request, in order.
 async fn store_each(queues: Arc<Queues>, location: PartitionLocation, all: Vec<SendCall>) {
     let started: Vec<_> = (all.into_iter())
         .map(|parcel| {
@@ -290,7 +292,8 @@ async fn store_each(queues: Arc<Queues>, location: PartitionLocation, all: Vec<S
     fail_calls(&queues, location, failed).await;
 }
 
-/// Fails calls, after dead-lettering their messages if the queue is full and configured to.
+/// Fails send requests. If the queue is full and dead-letters its overflow, their messages are
+/// dead-lettered first.
 async fn fail_calls(queues: &Queues, location: PartitionLocation, failed: Vec<(SendCall, Error)>) {
     let spills = queues.queue_settings(location.partition).is_some_and(|settings| {
         settings.overflow == Overflow::RejectDeadLetter && settings.has_dead_letter()
@@ -303,8 +306,8 @@ async fn fail_calls(queues: &Queues, location: PartitionLocation, failed: Vec<(S
         })
         .collect();
     for (parcel, error, spilled) in started {
-        // If dead-lettering fails, return that error so that the sender retries. An AMQP channel
-        // without confirms would take "queue full" to mean that the dead letters were stored.
+        // If dead-lettering fails, return its error so that the sender retries. On "queue full", an
+        // AMQP channel without confirms would assume that the messages were dead-lettered.
         let failure = match spilled {
             Some(Ok(spilling)) => spilling.await.err(),
             Some(Err(failure)) => Some(failure),
@@ -318,7 +321,8 @@ async fn fail_calls(queues: &Queues, location: PartitionLocation, failed: Vec<(S
 pub(crate) fn may_be_message_error(error: &Error) -> bool {
     match error.kind {
         Kind::Invalid | Kind::Conflict | Kind::Denied => true,
-        // A full queue may accept a smaller batch; an overloaded node must not get more requests.
+        // True for a full queue, which may accept a smaller batch. False for an overloaded node,
+        // which must not get more requests.
         Kind::Throttled => error.code.is_state_machine_code(),
         Kind::NotFound
         | Kind::Exists
@@ -335,7 +339,7 @@ impl SendCall {
         u32::try_from(self.records.len()).expect("bounded")
     }
 
-    /// Proposes to dead-letter the call's messages.
+    /// Proposes a command that dead-letters the messages of this send request.
     fn spill(&self, queues: &Queues, location: PartitionLocation) -> Result<SpillFuture, Error> {
         let (node, queue) = (&queues.node, location.partition);
         let settings = node.catalog.settings_of(location.topic);
@@ -347,7 +351,7 @@ impl SendCall {
         Ok(Box::pin(node.call_queue(location.shard, spill, vec![payload], self.deadline)))
     }
 
-    /// Responds to the caller; `first` is the index of the call's first message in the batch.
+    /// Responds to one send request; `first` is the index of its first message in the stored batch.
     fn respond(
         self,
         queues: &Queues,
@@ -364,7 +368,8 @@ impl SendCall {
             queues.metrics.queue.duplicates.inc_by(duplicates as u64);
         }
         let Self { responder, records, share, .. } = self;
-        // Free the memory first: the caller may send again as soon as it has the response.
+        // Release the request's memory reservation first: the caller may send again as soon as it
+        // has the response.
         drop((records, share));
         // The caller may have gone.
         let _ = responder.send(result.map_err(Error::clone));
@@ -446,8 +451,8 @@ fn deduplication(message: &NewMessage, settings: &QueueSettings) -> Option<[u8; 
     })
 }
 
-/// Returns the priority and group hash from a message's headers. A queue's own state stores them
-/// only if its settings use them.
+/// Returns the priority and the hash of the message group from a message's headers. The queue's
+/// rows have them only if its settings use them.
 pub(crate) fn priority_and_group(headers: &[Header]) -> (Option<u8>, Option<u64>) {
     let text = |name: &str| {
         let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;

@@ -1,6 +1,6 @@
-//! Removes the last rows that refer to deleted partitions: their deletion markers, and the origin
-//! rows (transfer deduplication state) in the queues that they transferred messages to. Also
-//! removes such rows left by earlier releases.
+//! Removes the last rows that refer to deleted partitions, including rows left by earlier releases.
+//! These are deletion markers, and the "origin rows" with which a queue deduplicates messages moved
+//! to it from another queue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use kontiki_state::partition::{Command, Phase, Reply, read};
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 
-/// An origin row outlives its source queue by at least this time, and normally by at most twice
-/// that. By then every node that may lead the target has seen the purge, and rejects a repeated
-/// transfer.
+/// Minimum time for which a queue keeps deduplicating messages moved from a deleted queue; normally
+/// it is at most twice this. By then every possible leader knows of the deletion and rejects such
+/// messages.
 const ORIGIN_GRACE: Duration = Duration::from_secs(300);
-/// Rows read in one step.
+/// Number of rows read per scan.
 const PAGE: usize = 1_000;
 
-/// Raises the shard's floor (the lowest partition id that can be created) to `below`, if that
-/// removes a deletion marker. All active partitions of the shard with a lower id must already
-/// exist. Returns whether no marker below `below` is left.
+/// Removes the markers of deleted partitions with ids below `below`, and forbids creating such ids
+/// from then on. The shard's active partitions below `below` must already exist. Returns whether
+/// all such markers are gone.
 pub(crate) async fn remove_markers(node: &Node, shard: &Shard, below: PartitionId) -> bool {
     match check_corruption(shard, has_marker(shard, below)).await {
         None => return false,
@@ -61,7 +61,7 @@ fn has_marker(shard: &Shard, below: PartitionId) -> Result<bool, Error> {
 
 /// A snapshot of the catalog's partition ids. Uses 8 bytes per partition.
 struct PartitionSnapshot {
-    /// Sorted in ascending order.
+    /// The partition ids, in ascending order.
     ids: Vec<PartitionId>,
     next: PartitionId,
 }
@@ -77,8 +77,8 @@ impl PartitionSnapshot {
     }
 }
 
-/// Removes the origin rows of purged source queues from the shards that this node leads. Never
-/// returns.
+/// Periodically removes the rows that deduplicate messages moved from queues that no longer exist.
+/// Covers the shards that this node leads. Never returns.
 pub(crate) async fn run(node: &Arc<Node>) {
     loop {
         let earlier = node.catalog.read(PartitionSnapshot::of);

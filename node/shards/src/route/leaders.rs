@@ -18,7 +18,7 @@ use crate::error::{Code, Error};
 /// The polling interval for leader changes if there is no local replica to watch.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Watches a shard for leader changes from its creation on.
+/// Reports the changes of a shard's leader that happen after this watch is created.
 pub(super) struct LeaderWatch {
     role: Option<watch::Receiver<Role>>,
     hints: watch::Receiver<BTreeMap<ShardId, NodeId>>,
@@ -34,7 +34,7 @@ impl LeaderWatch {
                     Ok(()) => {}
                     Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
                 },
-                // Poll, because a local replica may be created.
+                // There is no local replica to watch. Wake up periodically, in case one is created.
                 None => tokio::time::sleep(POLL_INTERVAL).await,
             }
         };
@@ -70,7 +70,7 @@ impl Router {
     /// Returns the local replica, if it takes part in the shard's Raft group.
     fn replica(&self, shard: ShardId) -> Option<Shard> {
         let replica = self.0.raft.shard(shard).filter(|replica| !replica.has_failed())?;
-        // A replica that is still empty, or has never had a leader, has no information.
+        // At term 0 the replica has never seen an election, so it cannot know the leader.
         (replica.role().term > 0).then_some(replica)
     }
 
@@ -108,7 +108,8 @@ impl Router {
             return Some(leader);
         }
         if self.replica(shard).is_some() {
-            // This node takes part in the election, and will learn its result.
+            // This node has a replica of the shard, so it will learn the next leader without asking
+            // other nodes.
             return None;
         }
         let nodes: Vec<NodeId> = self.0.catalog.read(|catalog| {

@@ -17,7 +17,7 @@ pub struct Select {
     /// also limits the bytes returned (at least one record).
     #[n(2)]
     pub max_bytes: u32,
-    /// The time to wait for a record to scan.
+    /// Long-poll timeout: how long to wait if there are no new records.
     #[n(3)]
     pub wait_ms: u32,
 }
@@ -57,8 +57,8 @@ pub struct SelectedRecords {
     /// The high watermark.
     #[n(2)]
     pub end_offset: u64,
-    /// One item for each of this partition's payloads (record batches), in order: the offsets of
-    /// its records. An empty list means that the batch's own offsets apply.
+    /// The offsets of the records in each returned batch, in order. An empty list means that the
+    /// offsets in the batch itself apply.
     #[n(3)]
     pub batches: Vec<Vec<u64>>,
     /// The number of records that did not match.
@@ -102,7 +102,7 @@ pub enum AttachAction {
     /// Attach, replacing any other consumer.
     #[n(1)]
     TakeOver,
-    /// Extend the attachment.
+    /// Keep the current consumer attached to the subscription for another period.
     #[n(2)]
     Renew,
     /// Detach.
@@ -113,7 +113,7 @@ pub enum AttachAction {
 /// The response to an [`Attach`] request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct AttachResponse {
-    /// The node of another consumer that is attached; `None` if the caller is attached.
+    /// The node of another consumer that holds the subscription; `None` if the caller holds it.
     #[n(0)]
     pub other: Option<u32>,
     /// After attaching or taking over: a fencing number, higher than that of any earlier consumer.

@@ -14,11 +14,11 @@ use kontiki_storage::id::Offset;
 
 use super::gaps::Gaps;
 
-/// Maximum number of groups with a cached bound, about 40 bytes each. One more group clears the
-/// cache.
+/// Maximum number of message groups with a cached scan start, about 40 bytes each. One more group
+/// clears the cache.
 const GROUPS_MAX: usize = 1_024;
 
-/// A lower bound: no row has a smaller key.
+/// A lower bound for a range of row keys: no row in the range has a smaller key.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Bound<K>(K);
 
@@ -27,34 +27,35 @@ impl<K: Copy + Ord> Bound<K> {
         self.0
     }
 
-    /// Lowers the bound, if necessary, for a newly written row.
+    /// Lowers the scan start to `key`, if necessary, so that scans find a newly written row.
     pub(super) fn put(&mut self, key: K) {
         self.0 = self.0.min(key);
     }
 
-    /// Sets the bound after a scan found no row below `key`.
+    /// Moves the scan start to `key`, after a scan found no row below it.
     pub(super) fn advance_to(&mut self, key: K) {
         self.0 = key;
     }
 }
 
-/// The scan bounds and known key gaps of one queue.
+/// The keys at which scans of one queue's rows can start, and the key ranges known to be empty.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ScanBounds {
-    /// Bound for the rows of available and scheduled messages.
+    /// The offset at which scans for available and scheduled messages start.
     pub messages: Bound<Offset>,
     pub due_times: Bound<(i64, Offset)>,
     pub expiries: Bound<(i64, Offset)>,
-    /// Bound for the cleanup times of deduplication ids.
+    /// The expiry time at which scans for old deduplication ids start.
     pub deduplication: Bound<i64>,
-    /// Gaps between batches, by base offset. New batches always follow every gap.
+    /// Offset ranges known to have no record batches. New batches are always appended after these
+    /// ranges.
     pub batch_gaps: Gaps,
-    /// Gaps between message rows, by offset.
+    /// Offset ranges known to have no message rows.
     pub message_gaps: Gaps,
-    /// Gaps between expiry rows, by [`time_key`].
+    /// Key ranges known to have no message expiry rows, by [`time_key`].
     pub expiry_gaps: Gaps,
-    /// Whether the group bounds were ever cleared for exceeding [`GROUPS_MAX`]. If so, a group
-    /// without a bound may not be new.
+    /// Whether the cached scan starts of message groups were ever cleared for exceeding
+    /// [`GROUPS_MAX`]. If so, a group that is missing from the cache may still have rows.
     pub has_evicted_groups: bool,
     ready: BTreeMap<u8, Bound<Offset>>,
     groups: BTreeMap<u64, Bound<Offset>>,
@@ -78,7 +79,7 @@ impl ScanBounds {
         self.expiry_gaps.put(time_key((time_ms, offset)));
     }
 
-    /// Returns the bound for the ready index of a priority class.
+    /// Returns the offset at which a scan for available messages of one priority starts.
     pub(super) fn ready(&self, class: u8) -> Offset {
         self.ready.get(&class).copied().unwrap_or_default().get()
     }
@@ -93,7 +94,7 @@ impl ScanBounds {
         self.ready.insert(class, Bound(offset));
     }
 
-    /// Returns the bound for the queued messages of a group.
+    /// Returns the offset at which a scan for the queued messages of a message group starts.
     pub(super) fn group(&self, group: u64) -> Offset {
         self.groups.get(&group).copied().unwrap_or_default().get()
     }
@@ -113,7 +114,8 @@ impl ScanBounds {
     }
 }
 
-/// Bounds are hints, not queue state, so they always compare equal.
+/// Always equal: scan start positions are only a cache, and must not affect comparisons of queue
+/// state.
 impl PartialEq for ScanBounds {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -50,9 +50,9 @@ pub(super) struct Queue {
     pub deliveries: BTreeMap<Offset, DeliveryRow>,
     /// The next timer of each in-flight message, by time.
     pub deadlines: BTreeSet<(i64, Offset)>,
-    /// Messages that can be redelivered now, by priority class.
+    /// Messages that can be redelivered now, ordered by priority.
     pub returned: BTreeSet<(u8, Offset)>,
-    /// Messages awaiting a delayed redelivery, by due time.
+    /// Messages awaiting a delayed redelivery, ordered by due time.
     pub delayed: BTreeSet<(i64, Offset)>,
     /// Leased messages by receive attempt id, for receives that had one.
     pub attempts: BTreeSet<(u64, Offset)>,
@@ -60,22 +60,25 @@ pub(super) struct Queue {
     pub groups: BTreeMap<u64, BTreeSet<Offset>>,
     /// The first in-flight message of each group, if it can be redelivered now.
     pub redeliverable_heads: BTreeSet<Offset>,
-    /// Groups that can resume before the cursor, by the offset of their next message.
+    /// Message groups that delivery has skipped and can return to, keyed by the offset of their
+    /// next message.
     pub resume_points: BTreeMap<Offset, u64>,
-    /// The offset at which each group can resume before the cursor.
+    /// For each message group that delivery has skipped, the offset of its next message.
     pub resume_by_group: BTreeMap<u64, Offset>,
-    /// With fair groups: the skipped groups, by in-flight count and next message.
+    /// With fair delivery: the message groups that were passed over, as (messages in flight, offset
+    /// of the next message).
     pub skipped_groups: BTreeSet<(usize, Offset)>,
-    /// Hints for where to start row scans.
+    /// Cached keys at which scans of the queue's rows can start.
     pub bounds: ScanBounds,
-    /// The numbers of the stored redrive tasks. Old tasks are evicted.
+    /// The numbers of the redrives (moves of dead letters) in the queue's history. Old ones are
+    /// evicted.
     pub redrives: BTreeSet<u64>,
-    /// The number of the active redrive task.
+    /// The number of the running redrive (a move of dead letters out of this queue), if any.
     pub active_redrive: Option<u64>,
 }
 
-/// The context of one queue command: its stamp (log index, term and time), feature level, row
-/// access and effects.
+/// The context for applying one queue command: its log index, term and time, the feature level,
+/// access to rows, and notifications for the node.
 pub(super) struct QueueContext<'a> {
     pub space: Space,
     pub id: PartitionId,
@@ -89,13 +92,14 @@ pub(super) struct QueueContext<'a> {
 }
 
 impl QueueContext<'_> {
-    /// Whether the command must be applied as by releases before
-    /// [`FeatureLevel::QUEUE_SETTINGS`], because replicas of such a release may apply it too.
+    /// Whether the shard may still have replicas from before [`FeatureLevel::QUEUE_SETTINGS`]. If
+    /// so, the command must be applied exactly as they apply it.
     pub(super) fn is_legacy(&self) -> bool {
         self.level < FeatureLevel::QUEUE_SETTINGS
     }
 
-    /// Whether limits apply to each message by its own size.
+    /// Whether the shard's feature level supports counting each message's own size against queue
+    /// limits.
     pub(super) fn has_sizes(&self) -> bool {
         self.level >= FeatureLevel::MESSAGE_LIMITS
     }
@@ -207,7 +211,8 @@ impl Queue {
         delivery
     }
 
-    /// Records that a group can resume at `offset`, before the cursor.
+    /// Records that a message group that delivery has skipped can continue with the message at
+    /// `offset`.
     pub(super) fn set_resume_point(
         &mut self,
         ctx: &mut QueueContext<'_>,
@@ -220,7 +225,7 @@ impl Queue {
         ctx.put(row, Bytes::copy_from_slice(&group.to_be_bytes()));
     }
 
-    /// Removes the resume point of the group at `offset`.
+    /// Forgets that a skipped message group has its next message at `offset`.
     pub(super) fn clear_resume_point(&mut self, ctx: &mut QueueContext<'_>, offset: Offset) {
         let group = self
             .resume_points
@@ -325,7 +330,8 @@ impl Queues {
         }
     }
 
-    /// Must be called before each command.
+    /// Prepares reads to see the uncommitted changes in `batch`. Must be called before each
+    /// command.
     pub fn begin(&mut self, batch: &WriteBatch) {
         self.pending.0.begin(batch);
     }
@@ -335,7 +341,7 @@ impl Queues {
         self.queues.get(&queue).map(|queue| &queue.state)
     }
 
-    /// Returns the number of a queue's active redrive task, if any.
+    /// Returns the number of a queue's running redrive (a move of its dead letters), if any.
     pub fn active_redrive(&self, queue: PartitionId) -> Option<u64> {
         self.queues.get(&queue).and_then(|queue| queue.active_redrive)
     }

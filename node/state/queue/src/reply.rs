@@ -21,10 +21,10 @@ pub enum Reply {
     /// Due timers were processed.
     #[n(3)]
     Ticked {
-        /// Number of items processed.
+        /// Number of due timers processed.
         #[n(0)]
         done: u32,
-        /// Whether more work is already due.
+        /// Whether more timers are already due.
         #[n(1)]
         more: bool,
     },
@@ -34,34 +34,34 @@ pub enum Reply {
         /// Number of messages removed.
         #[n(0)]
         removed: u64,
-        /// Whether there is more to remove.
+        /// Whether more messages remain to be purged.
         #[n(1)]
         more: bool,
     },
-    /// Transferred messages were removed from the source queue.
+    /// Messages that have been moved to another queue were removed from this one.
     #[n(5)]
     Transferred {
         /// Number of messages removed by this command.
         #[n(0)]
         removed: u64,
     },
-    /// Messages were queued for transfer to another queue.
+    /// Messages were marked to be moved to another queue.
     #[n(6)]
     Diverted {
-        /// Number of messages affected.
+        /// Number of messages that will be moved.
         #[n(0)]
         messages: u64,
     },
-    /// The state of a redrive task.
+    /// The state of a redrive: a background move of dead letters out of this queue.
     #[n(7)]
     Redriving {
-        /// The task's number.
+        /// The number that identifies the redrive (a move of dead letters out of this queue).
         #[n(0)]
         redrive: u64,
-        /// The task's status.
+        /// The status of the redrive (a move of dead letters out of this queue).
         #[n(1)]
         status: RedriveStatus,
-        /// The task's progress counters.
+        /// The progress counters of the redrive (a move of dead letters out of this queue).
         #[n(2)]
         progress: RedriveProgress,
     },
@@ -72,10 +72,11 @@ pub enum Reply {
         #[n(0)]
         wait_ms: i64,
     },
-    /// The demand of consumers is recorded.
+    /// The number of messages that waiting consumers can accept was recorded.
     #[n(9)]
     DemandSet,
-    /// The reply to [`Restore::QueueEnds`](crate::restore::Restore::QueueEnds).
+    /// The end offsets of queues, as requested by
+    /// [`Restore::QueueEnds`](crate::restore::Restore::QueueEnds).
     #[n(12)]
     Ends(#[cbor(n(0), with = "crate::codec::id")] QueueEnds),
 }
@@ -100,7 +101,7 @@ pub struct Grant {
     /// The message's offset.
     #[cbor(n(0), with = "crate::codec::id")]
     pub offset: Offset,
-    /// The lease number.
+    /// The number that identifies this lease.
     #[n(1)]
     pub lease: u64,
     /// Lease expiry by the shard's clock, in milliseconds since 1970.

@@ -1,4 +1,4 @@
-//! Views of the evidence that several checks share.
+//! Views of a simulation run's recorded history that several checks share.
 
 use std::collections::BTreeMap;
 
@@ -68,7 +68,7 @@ pub(super) fn reads(evidence: &Evidence) -> impl Iterator<Item = FetchView<'_>> 
     })
 }
 
-/// Iterates over all final logs.
+/// Iterates over the contents of each partition, as read at the end of the run.
 pub(super) fn logs(evidence: &Evidence) -> impl Iterator<Item = (PartitionName, &FinalLog)> {
     evidence.logs.iter().flat_map(|(topic, partitions)| {
         partitions.iter().map(|(partition, log)| {

@@ -93,7 +93,7 @@ impl Ledger {
         self.context.op(Call::Ledger(call), Box::pin(work)).await
     }
 
-    /// Records a step that has succeeded.
+    /// Adds an operation that has already succeeded to the run's history.
     async fn record(&self, call: LedgerCall, response: OpResponse) {
         self.op(call, async { Ok(response) }).await;
     }

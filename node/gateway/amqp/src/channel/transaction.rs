@@ -41,7 +41,8 @@ impl Channel {
             self.publishing.add([entry]);
             return Ok(());
         };
-        // Exclude the message from the backlog: if reading paused, `tx.commit` would never arrive.
+        // Do not count the message as unprocessed input: that could pause reading from the socket,
+        // and `tx.commit` would never arrive.
         entry.cost.backlog = None;
         transaction.bytes += entry.cost.memory.bytes();
         transaction.entries.push(entry);

@@ -164,8 +164,8 @@ async fn run(
     if writing.is_terminated() || !matches!(timeout(CLOSE_TIMEOUT, writing).await, Ok(Ok(()))) {
         return Termination::Lost("client is not reading".to_owned());
     }
-    // Do not send `close-ok` after a failure: a publisher would assume that its messages are
-    // stored.
+    // If publishes may have been lost, do not send `close-ok`: the client would assume that they
+    // are stored.
     match (end, conn.registration.fault()) {
         (Termination::ClientClose, Some(fault)) => fault.into(),
         (Termination::ClientClose, None) if !finished => {

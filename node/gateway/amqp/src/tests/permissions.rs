@@ -24,8 +24,8 @@ async fn start() -> (TestNode, AuditFile) {
         .add_rule(Rule { subject: RuleSubject::AllUsers, allow: false, rights, kind: None, names })
         .await
         .unwrap();
-    // A policy that names an exchange must not exempt the client's own arguments from
-    // authorization.
+    // This policy also uses `ledger` for dead letters. A client that names `ledger` in its own
+    // arguments must still be denied.
     let key = ParameterKey::new(Component::Policy, "/", "p");
     let value = json!({ "pattern": "", "definition": { "dead-letter-exchange": "ledger" } });
     session.set_parameter(Parameter { key, value: value.to_string() }).await.unwrap();

@@ -17,11 +17,13 @@ pub struct Hosts(pub(super) Arc<HostsState>);
 pub(super) struct HostsState {
     /// Connection ids by virtual host. A virtual host without connections has no entry.
     pub(super) connections: Mutex<BTreeMap<Arc<str>, BTreeSet<String>>>,
-    /// Connections whose exclusive queues the next maintenance pass must check.
+    /// Connections that may have closed. Background maintenance deletes the exclusive queues of
+    /// those that have.
     pub(super) unchecked: Mutex<BTreeSet<String>>,
     /// Signals that a virtual host with connections has been deleted.
     pub(super) deletions: watch::Sender<()>,
-    /// Held by the listener that runs the maintenance task.
+    /// Held by the one listener that runs background maintenance, such as deleting orphaned
+    /// exclusive queues.
     pub(super) maintenance: tokio::sync::Mutex<()>,
 }
 

@@ -43,7 +43,8 @@ impl Authenticator {
                  user create-key`"
             ))),
         };
-        // Every request is signed, so only failures are counted as logins.
+        // Count only failures in the login metrics: otherwise every signed request would count as a
+        // login.
         let login = found.or_else(|error| self.record_login(Err(error), id, from))?;
         Ok(self.authenticated_client(login, from).client)
     }

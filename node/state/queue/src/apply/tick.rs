@@ -32,7 +32,8 @@ pub(super) fn apply(
     activate_due(&mut update, &mut left)?;
     let unordered = update.queue.state.unordered;
     if left > 0 && unordered.is_some_and(|(_, until_ms)| until_ms <= update.ctx.stamp.time_ms) {
-        // Every message that was skipped for its delay is now due and has been processed.
+        // All messages that were out of due-time order (after the queue's delay was shortened) have
+        // now been processed.
         update.queue.state.unordered = None;
     }
     expire_by_own_ttl(&mut update, &mut left)?;
@@ -134,7 +135,8 @@ fn activate_due(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Erro
         let row = search::row_from_index(&mut update.ctx, offset, &value)?;
         let Message { class, group, .. } = row.message;
         if !update.settings.fifo && class == LAST_CLASS && group.is_none() {
-            // Leave the message in the due-time index, which saves row writes.
+            // Count the message as due, but leave its row in the due-time index, which saves row
+            // writes.
             let state = &mut update.queue.state;
             state.scheduled -= 1;
             state.overdue += 1;
@@ -198,7 +200,7 @@ fn expire_by_own_ttl(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(),
     Ok(())
 }
 
-/// Expires the messages at the cursor that exceed the queue's time to live.
+/// Expires the oldest undelivered messages that have exceeded the queue's time to live.
 fn expire_in_order(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error> {
     let time_to_live_ms = update.settings.time_to_live_ms;
     if time_to_live_ms == UNLIMITED {
@@ -227,7 +229,8 @@ fn expire_in_order(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), E
     Ok(())
 }
 
-/// Returns the base offset, end offset and append time of the batch at or after the cursor.
+/// Returns the base offset, end offset and append time of the first batch at or after the next
+/// offset to deliver.
 fn batch_at_cursor(update: &mut QueueUpdate<'_>) -> Result<Option<(Offset, Offset, i64)>, Error> {
     let (space, id) = (update.ctx.space, update.ctx.id);
     let (cursor, end) = (update.queue.state.cursor, update.partition.log_end_offset);
@@ -245,7 +248,7 @@ fn batch_at_cursor(update: &mut QueueUpdate<'_>) -> Result<Option<(Offset, Offse
     Ok(found.map(|batch| (batch.base_offset, batch.next_offset(), batch.row.append_time)))
 }
 
-/// Returns the time at which the next tick has work to do.
+/// Returns the time at which the queue's next timer is due.
 fn next_due(update: &mut QueueUpdate<'_>) -> Result<Option<i64>, Error> {
     let (space, id) = (update.ctx.space, update.ctx.id);
     let mut due = update.queue.deadlines.first().map(|(at, _)| *at);

@@ -116,7 +116,7 @@ fn fairness_can_be_enabled_and_disabled_at_run_time() {
     fixture.alter(fair());
     send(&mut fixture, 3, in_group(2));
     send(&mut fixture, 3, in_group(3));
-    // The groups of messages sent before the change are not recorded.
+    // Messages sent before fairness was enabled are treated as having no group.
     assert_eq!(fixture.offsets(5), [0, 1, 2, 3, 6]);
     assert_eq!(fixture.offsets(1), [4]);
     fixture.alter(QueueSettings::default());

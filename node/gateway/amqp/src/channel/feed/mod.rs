@@ -1,5 +1,5 @@
-//! Feeds: one task per consumer that fetches messages on demand from a queue, stream or reply
-//! mailbox.
+//! One task per consumer (its "feed") that fetches messages on demand from a queue, a stream or
+//! direct reply-to.
 
 pub(super) mod queue;
 pub(super) mod stream;
@@ -16,8 +16,8 @@ use super::unacked::DeliveryOrigin;
 use crate::context::ConnectionContext;
 use crate::message::outbound::OutboundMessage;
 
-/// Approximate size limit of one batch of replies. The rest stay in the mailbox, where they count
-/// toward the node's memory.
+/// Approximate size limit of one batch of direct reply-to messages. Further replies stay buffered,
+/// and count toward the node's memory budget.
 const REPLIES_BYTES: usize = 64 << 10;
 
 pub(super) enum FeedSource {
@@ -26,19 +26,22 @@ pub(super) enum FeedSource {
     Replies(Mailbox),
 }
 
-/// Output of a feed: at least one message, or the error that ended it.
+/// The result of one fetch for a consumer: at least one message, or the error that ended the
+/// consumer.
 pub(super) struct FeedEvent {
     pub(super) origin: Arc<DeliveryOrigin>,
     pub(super) outcome: Result<Vec<OutboundMessage>, Box<Error>>,
 }
 
-/// The channel's handle to a feed task. Dropping it stops the task gracefully.
+/// A channel's handle to the task that fetches messages for one consumer. Dropping it stops the
+/// task gracefully.
 pub(super) struct Feed {
     demand: watch::Sender<usize>,
     task: JoinHandle<()>,
 }
 
-/// The feed task's side: receives demand and sends events.
+/// The channels through which a consumer's fetch task receives requests for messages and returns
+/// the messages.
 struct FeedSink {
     conn: Arc<ConnectionContext>,
     origin: Arc<DeliveryOrigin>,
@@ -63,7 +66,7 @@ impl Feed {
         Self { demand: sender, task }
     }
 
-    /// Requests one event with at most `max` messages.
+    /// Asks the consumer's fetch task for one batch of at most `max` messages.
     pub(super) fn request(&self, max: usize) {
         self.demand.send_replace(max);
     }
@@ -74,7 +77,7 @@ impl Feed {
 }
 
 impl FeedSink {
-    /// Waits for demand and returns the maximum number of messages; `None` if the consumer has
+    /// Waits until the channel asks for messages, and returns how many; `None` if the consumer has
     /// stopped.
     async fn next_demand(&mut self) -> Option<usize> {
         self.demand.changed().await.ok()?;
