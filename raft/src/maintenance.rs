@@ -14,7 +14,8 @@ use crate::shard::Shard;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The number of maintenance rounds between sweeps for the rows of abandoned snapshots.
+/// Number of maintenance rounds (one per second) between deletions of the rows of abandoned
+/// snapshots.
 const DISCARD_ROUNDS: u32 = 15;
 
 /// The log retention limit with low disk space; followers that lag further need a snapshot.
@@ -84,7 +85,7 @@ async fn purge(node: &RaftNode, shard: &Shard, retention: &mut Retention, leader
             "follower is catching up too slowly for the retained log and needs a new snapshot; \
              raise raft.log_bytes_catch_up_max, free disk space, or reduce the write rate");
     }
-    // openraft purges only up to its last snapshot, which costs nothing to take.
+    // openraft purges the log only up to its last snapshot. Taking a snapshot is cheap here.
     let snapshot = shard.0.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
     let (trigger, target) = (shard.0.raft.trigger(), decision.purge.min(snapshot));
     let mut done = Ok(());
@@ -145,16 +146,17 @@ fn discard_stale(node: &RaftNode) {
     }
 }
 
-/// Returns the sealed segments that no log refers to, and all replicas. `None` if no segment is
-/// sealed, or if the references are not known yet.
+/// Returns the full payload files (sealed segments) that no Raft log refers to, and this node's
+/// replicas. `None` if no segment is sealed, or if the logs' references are not known yet.
 fn candidates(node: &RaftNode) -> Option<(BTreeSet<SegmentId>, Vec<Shard>)> {
-    // List the segments first: anything appended after this goes to later segments.
+    // List the segments before reading the logs: payloads appended meanwhile go to newer segments.
     let sealed = node.0.staging.payloads.segments().into_iter().filter(|segment| segment.sealed);
     let mut candidates: BTreeSet<SegmentId> = sealed.map(|segment| segment.id).collect();
     if candidates.is_empty() {
         return None;
     }
-    // A replica that is being dropped is no longer listed, but its log is still stored.
+    // Give up while a replica is being added or removed: its log may be on disk although the
+    // replica is not listed.
     let shards = node.0.lifecycle.try_lock().ok().map(|_lifecycle| node.shards())?;
     if node.has_unopened_log() {
         return None;
@@ -176,7 +178,8 @@ fn candidates(node: &RaftNode) -> Option<(BTreeSet<SegmentId>, Vec<Shard>)> {
 /// Runs one bounded step of compaction.
 async fn compact(node: &RaftNode, compactor: &mut Compactor) {
     let Some((candidates, shards)) = candidates(node) else {
-        // Otherwise an unreadable log would block compaction forever.
+        // Take replicas with a corrupt log out of service; they would otherwise block compaction
+        // forever.
         for shard in node.shards().iter().filter(|it| it.0.log.is_corrupt() && !it.has_failed()) {
             shard.suspend("its log is corrupt or unreadable").await;
         }

@@ -17,7 +17,8 @@ use crate::conformance::Stateless;
 use crate::{Dialer, ProposeError, RaftNode, RaftNodeConfig, ReadError, testing};
 
 const SHARD: ShardId = ShardId(1);
-/// Long enough for ticks to fill openraft's notification channel twice.
+/// Duration of a disk hang: long enough for timer ticks to fill openraft's notification channel
+/// twice.
 const HANG: Duration = Duration::from_secs(300);
 const SOON: Duration = Duration::from_secs(10);
 
@@ -53,7 +54,8 @@ impl TestNode {
         self.shard.submit(Bytes::from_static(b"x"), Vec::new())
     }
 
-    /// Retries while the leader waits for its lease.
+    /// Writes one command, retrying until it is applied. A leader may reject writes until it has
+    /// its lease.
     async fn write(&self) -> crate::Applied {
         loop {
             match self.submit().await {
@@ -90,7 +92,8 @@ async fn cluster(count: u32) -> Vec<TestNode> {
     nodes
 }
 
-/// Reports the responsive nodes to the stalled ones, as the cluster layer does.
+/// Spawns a task that tells each node with a stalled disk which nodes have a working disk, as the
+/// cluster service does.
 fn exchange_disk_states(nodes: &[TestNode]) {
     let all: Vec<RaftNode> = nodes.iter().map(|node| node.raft.clone()).collect();
     tokio::spawn(async move {

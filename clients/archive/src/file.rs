@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::manifest::File;
 
-/// A fast zstd level: most of the data is records, which producers compress where it matters.
+/// A fast zstd level. Most of the data is records, which producers often compress already.
 const COMPRESSION_LEVEL: i32 = 1;
 /// Upper bound on a file's decompressed size. A single row can be as large as a record batch.
 const EXPANDED_BYTES_MAX: u64 = 1 << 30;

@@ -42,7 +42,7 @@ impl Availability {
         self.outage.send_if_modified(|outage| {
             let first = outage.is_none();
             if first {
-                // As a string field, the log escapes its control characters.
+                // Log the error as a string, so that its control characters are escaped.
                 let error = failure.to_string();
                 tracing::warn!(error, "no node is responding; retrying");
                 *outage = Some(failure.clone());

@@ -18,7 +18,8 @@ pub enum Destination<'a> {
     Queue(QueueId),
     /// The exchange with this name, which must be declared.
     Exchange(&'a str),
-    /// The exchange with this name, only for messages that satisfy the gate's condition.
+    /// The exchange with this name, only for messages that satisfy the caller-defined condition
+    /// with this ID.
     Gate(GateId, &'a str),
 }
 
@@ -27,19 +28,19 @@ pub enum Destination<'a> {
 pub enum Candidate {
     /// A queue.
     Queue(QueueId),
-    /// A gate: the condition on a binding to another exchange.
+    /// A caller-defined condition on a binding to another exchange.
     Gate(GateId),
 }
 
 /// The caller's decision on routing a message to a [`Candidate`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Verdict {
-    /// The message is routed to the candidate.
+    /// The message is routed to this destination.
     Accepted,
-    /// The message is not routed to the candidate.
+    /// The message is not routed to this destination.
     Rejected,
-    /// The decision is pending: the message is routed neither to the candidate nor to the alternate
-    /// exchange.
+    /// The caller has not decided yet, so the message is routed neither to this destination nor to
+    /// the alternate exchange.
     Undecided,
 }
 
@@ -91,7 +92,8 @@ impl<'a> Binding<'a> {
         Self::new(source, Destination::Exchange(destination), key)
     }
 
-    /// Creates a binding to another exchange that applies only to messages that `gate` accepts.
+    /// Creates a binding to another exchange that applies only to messages that satisfy the
+    /// caller-defined condition `gate`.
     #[must_use]
     pub fn to_gate(source: &'a str, gate: GateId, destination: &'a str, key: &'a str) -> Self {
         Self::new(source, Destination::Gate(gate, destination), key)
@@ -123,7 +125,7 @@ pub(crate) struct StoredBinding {
     pub(crate) arguments: Box<[u8]>,
     /// Position in the source exchange's list of outgoing bindings.
     pub(crate) source_position: u32,
-    /// Position in the target's list of incoming bindings.
+    /// Position in the destination's list of incoming bindings.
     pub(crate) target_position: u32,
     pub(crate) location: IndexLocation,
 }
@@ -131,8 +133,9 @@ pub(crate) struct StoredBinding {
 /// The location of a binding in the index of its source exchange.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct IndexLocation {
-    /// ID of the trie node or header matcher that holds the binding; 0 in other indexes.
+    /// ID of the trie node (topic exchange) or header rule (headers exchange) that holds the
+    /// binding; 0 for other exchange types.
     pub(crate) entry_id: u32,
-    /// Position in the list of sinks that holds the binding.
+    /// The binding's position in the list of destinations that holds it.
     pub(crate) position: u32,
 }

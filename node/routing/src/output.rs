@@ -47,7 +47,7 @@ impl RouteOutput {
 /// The state of the traversal of exchanges for one message.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Traversal {
-    /// Target IDs visited so far.
+    /// IDs of the queues and exchanges visited so far.
     pub(crate) visited: VisitedSet,
     pub(crate) queues: Vec<QueueId>,
     /// IDs of exchanges that were reached but whose bindings are not yet evaluated.

@@ -7,35 +7,35 @@ use std::sync::{Mutex, MutexGuard};
 use kontiki_proto::node::Hello;
 use kontiki_storage::id::NodeId;
 
-/// The maximum number of recorded callers; more would add no information.
+/// The maximum number of nodes of other clusters that are recorded.
 const CALLERS_MAX: usize = 32;
 
-/// A node whose link was rejected because this node is not in the caller's cluster.
+/// A node whose connection was rejected because this node is not in its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForeignCaller {
-    /// The caller's node id.
+    /// The id of the connecting node.
     pub node: NodeId,
-    /// The caller's cluster id.
+    /// The cluster id of the connecting node.
     pub cluster_id: String,
-    /// The caller's peer address; releases before feature level 8 do not send it.
+    /// The peer address of the connecting node; releases before feature level 8 do not send it.
     pub peer_address: Option<String>,
 }
 
 struct CallerRecord {
     caller: ForeignCaller,
-    /// Whether the node has called since the last [`ForeignCallers::take_recent`].
+    /// Whether the node has tried to connect since the last [`ForeignCallers::take_recent`].
     recent: bool,
     logged: bool,
 }
 
-/// The latest connection attempt of each node of another cluster. Entries do not expire, because a
-/// cluster that stops calling may still exist.
+/// The latest connection attempt by each node of another cluster. Entries do not expire, because a
+/// cluster that stops connecting may still exist.
 #[derive(Default)]
 pub struct ForeignCallers(Mutex<BTreeMap<NodeId, CallerRecord>>);
 
 impl ForeignCallers {
-    /// Records an attempt. If this node already belongs to a cluster (`is_member`), also logs each
-    /// caller once.
+    /// Records a connection attempt by a node of another cluster. If this node belongs to a cluster
+    /// (`is_member`), also logs each such node once.
     pub(crate) fn record(&self, hello: &Hello, is_member: bool) {
         let (node, mut entries) = (NodeId(hello.from_node), self.lock());
         if entries.len() >= CALLERS_MAX && !entries.contains_key(&node) {
@@ -53,13 +53,14 @@ impl ForeignCallers {
         entries.insert(node, CallerRecord { caller, recent: true, logged: logged || is_member });
     }
 
-    /// Returns all callers recorded since the process started.
+    /// Returns all nodes of other clusters that tried to connect since the process started.
     #[must_use]
     pub fn list(&self) -> Vec<ForeignCaller> {
         self.lock().values().map(|entry| entry.caller.clone()).collect()
     }
 
-    /// Returns the callers that have connected since the last call of this method.
+    /// Returns the nodes of other clusters that tried to connect since the last call of this
+    /// method.
     #[must_use]
     pub fn take_recent(&self) -> Vec<ForeignCaller> {
         let take =

@@ -111,7 +111,8 @@ impl Cluster {
                 health_problems
                     .push(format!("shard {shard} still has {voter} on removed node n{voter_node}"));
             } else if !self.hosts_replica(voter_node, *voter, status) {
-                // The leader's replication progress for this voter may predate a lost disk.
+                // Check the node itself: the leader may still report progress from before the node
+                // lost its disk.
                 health_problems.push(format!("shard {shard}: {voter} is not on n{voter_node}"));
             }
         }

@@ -1,8 +1,8 @@
 //! The scenarios of the `liveness` profile: one scripted fault under load, during which a healthy
 //! majority stays connected. Each produces a record for the `liveness_during_faults` check.
 //!
-//! A scenario injects its fault, holds it, removes everything that prevents recovery, and waits
-//! until the cluster is healthy. Slow links stay slow until the end.
+//! A scenario injects its fault, keeps it for a while, ends it, and waits until the cluster is
+//! healthy. Slow links stay slow until the end of the run.
 
 use std::time::Duration;
 
@@ -19,12 +19,12 @@ use crate::cluster::{AdminCommand, Cluster, LAG_MAX, StopMode};
 use crate::history::Ms;
 use crate::workload::{BALLAST_RECORDS, Workload};
 
-/// The only data shard of these runs.
+/// The only data shard in these scenarios.
 const SHARD: u32 = 1;
 /// Maximum time without an acknowledged write. Covers detecting a stall, several elections, and a
 /// write that times out meanwhile.
 const WRITE_BOUND_MS: Ms = 12_000;
-/// Minimum time for which writes are observed, so that a violation of their bound can show.
+/// Minimum time for which writes are observed: long enough to detect a gap above `WRITE_BOUND_MS`.
 const INTERVAL_MS_MIN: Ms = WRITE_BOUND_MS + 2_000;
 /// Maximum recovery time: about four times the transfer time of the largest snapshot.
 const RECOVERY_BOUND_MS: Ms = 40_000;
@@ -51,8 +51,8 @@ pub enum Scenario {
     LeaderStall,
     /// A follower's syncs hang.
     FollowerStall,
-    /// A follower's sync of a vote hangs for more ticks than openraft's notification channel can
-    /// hold.
+    /// A follower's disk hangs while it syncs a vote, long enough for timer ticks to fill
+    /// openraft's notification channel.
     LongStall,
     /// All payloads on the leader's disk become unreadable.
     UnreadableLeader,
@@ -116,7 +116,7 @@ impl Scenario {
 
 struct ScenarioFault {
     rng: SmallRng,
-    /// The reason why the scenario could not begin at the last inspection.
+    /// The reason why the scenario could not begin when the cluster was last checked.
     blocked_reason: String,
     running: Option<ActiveScenario>,
 }
@@ -206,7 +206,7 @@ impl Fault for ScenarioFault {
 }
 
 impl ActiveScenario {
-    /// Removes everything that prevents recovery.
+    /// Ends the fault, so that the cluster can recover.
     fn release(&mut self, cluster: &mut Cluster, number: usize) {
         self.is_held = false;
         cluster.record_event(Some(number), "recovery begins", self.scenario.name());
@@ -254,7 +254,8 @@ impl ActiveScenario {
                 });
                 (!has_installed).then_some("the replica was rebuilt without a snapshot")
             }
-            // Stalls are verified when they end, and an unreadable replica by its replacement.
+            // These need no check here. A disk stall is checked when it ends, and an unreadable
+            // replica by waiting for its replacement.
             Scenario::LeaderStall
             | Scenario::FollowerStall
             | Scenario::LongStall
@@ -312,7 +313,8 @@ fn inject(
         }
         Scenario::LongStall => {
             cluster.nodes[&follower].set_stalled(true);
-            // openraft's core waits for the sync of a vote and processes no ticks meanwhile.
+            // A leadership transfer makes the stalled follower sync a vote. openraft processes no
+            // ticks while it waits for that sync.
             let transfer =
                 AdminCommand::Transfer { shard: SHARD, to: other, through: Some(leader) };
             cluster.operator.command(transfer);
@@ -331,7 +333,7 @@ fn inject(
             vec![follower]
         }
         Scenario::SwappedAddresses => {
-            // `followers` is shuffled, so its order decides whether the leader takes part.
+            // Pick the leader or the other follower at random (the followers were shuffled).
             let partner = if follower < other { leader } else { other };
             cluster.stop(follower, StopMode::Killed);
             cluster.stop(partner, StopMode::Killed);
@@ -339,8 +341,8 @@ fn inject(
             vec![follower, partner]
         }
         Scenario::MinorityLeader => {
-            // With one node down, no election succeeds without the follower that still follows the
-            // leader.
+            // With one node down, a new leader needs the vote of the one follower that still hears
+            // from the old leader.
             cluster.stop(other, StopMode::Killed);
             cut_all_but(cluster, leader, follower, number);
             vec![leader, other]

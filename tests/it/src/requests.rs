@@ -60,7 +60,7 @@ fn sample_message(name: &str, messages: &[(String, &DescriptorProto)], depth: us
     let mut bytes = BytesMut::new();
     let mut chosen = Vec::new();
     for field in &message.field {
-        // Only valid for some kinds of exchange.
+        // Omit this field: it is valid only for some kinds of exchange.
         if field.name() == "hash_header" {
             continue;
         }

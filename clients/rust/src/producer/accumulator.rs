@@ -140,8 +140,8 @@ impl Accumulator {
         Ok(PushOutcome { delivery, wake: is_new || filled || rolled || completed })
     }
 
-    /// Reports that a batch of `records` records has completed. Call this before resolving their
-    /// deliveries.
+    /// Reports that a batch of `records` records has completed. Call this before the application is
+    /// told their results.
     pub(crate) fn on_completed(&mut self, now: Instant, records: usize) {
         let buffered = self.open.as_ref().map_or(0, count);
         self.adaptive.on_response(now, records, buffered);
@@ -155,7 +155,7 @@ impl Accumulator {
     }
 
     /// Removes and returns the next batch that is due. If the partition is `idle` (no batch in
-    /// flight), the open batch lingers only for records that are expected immediately.
+    /// flight), a partly filled batch waits only if more records are expected immediately.
     pub(crate) fn take(&mut self, now: Instant, idle: bool) -> Option<PendingBatch> {
         if let Some(full) = self.full.pop_front() {
             self.adaptive.clear();

@@ -7,7 +7,8 @@ use kontiki_state::partition::read;
 use super::exchanges::reject;
 use super::node::{TestNode, eventually, node};
 
-/// Counts the partition rows (including deletion markers) and the origin rows of all shards.
+/// Counts, over all shards, the partition rows (including deletion markers) and the rows that track
+/// messages moved in from other queues.
 fn rows(node: &TestNode) -> (usize, usize) {
     let (mut partitions, mut origins) = (0, 0);
     for shard in node.broker.node().led_shards() {

@@ -1,7 +1,7 @@
 //! Splits JSON into values that keep their original text.
 //!
-//! serde_json's `RawValue` is avoided: its feature flag makes every `Value` in the program re-parse
-//! the string under one reserved key, without a nesting limit, so a message could overflow the
+//! serde_json's `RawValue` is avoided. With its feature flag, every `Value` in the program parses
+//! strings under a reserved key as JSON without a nesting limit, so a message could overflow the
 //! stack.
 
 use std::collections::BTreeMap;

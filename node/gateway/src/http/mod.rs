@@ -31,7 +31,8 @@ use crate::accept::Acceptor;
 use crate::connection::Connection;
 use crate::peer_info::PeerInfo;
 
-/// Memory for hyper's buffers and a pending request, in addition to what the acceptor counts.
+/// Memory per connection for hyper's buffers and a pending request, in addition to the memory that
+/// is counted for every accepted connection.
 const CONNECTION_BYTES: usize = 16 << 10;
 
 /// The result of [`Handler::handle`].
@@ -58,14 +59,15 @@ pub struct Peer {
 pub struct Limits {
     /// Maximum size of a request line with its headers; at least 8,192.
     pub header_bytes_max: usize,
-    /// Time to send the headers of a request, including the wait since the previous response.
+    /// Time allowed for a client to send a request's headers, including the wait since the previous
+    /// response.
     pub header_timeout: Option<Duration>,
-    /// Closes a connection after one to two such periods in which no request starts or ends.
-    /// Cheaper than `header_timeout`, which resets a timer for each request.
+    /// An idle connection is closed after one to two times this duration. Cheaper than
+    /// `header_timeout`, which resets a timer for each request.
     pub idle_timeout: Option<Duration>,
-    /// Time for an in-flight request to finish at shutdown.
+    /// Time allowed for an in-flight request to finish at shutdown.
     pub shutdown_timeout: Duration,
-    /// The budget that the connection's buffers count against.
+    /// The memory budget that the connection's buffers count against.
     pub memory: Option<Arc<Memory>>,
 }
 
@@ -109,8 +111,8 @@ async fn serve_connection(
         active.store(true, Ordering::Relaxed);
         Ok::<_, Infallible>(response.map(Full::new))
     });
-    // Without half-close, the end of the input cancels the in-flight request, so the long poll of
-    // a killed consumer leases no message.
+    // Disable half-close, so that a client's disconnect cancels its request. Otherwise the long
+    // poll of a killed consumer could still lease a message.
     let served = http1::Builder::new()
         .half_close(false)
         .timer(TokioTimer::new())
@@ -133,7 +135,7 @@ async fn serve_connection(
     }
 }
 
-/// Resolves after a period in which no request set `active`.
+/// Resolves once a whole `period` passes in which no request sets the `active` flag.
 async fn idle(active: &AtomicBool, period: Option<Duration>) {
     let Some(period) = period else { return future::pending().await };
     tokio::time::sleep(period).await;

@@ -59,7 +59,8 @@ pub struct Client {
     pub(crate) from: Option<IpAddr>,
     /// The authenticator that admitted the client, or `None` if authentication is disabled.
     pub(crate) auth: Option<Authenticator>,
-    /// `None` for an anonymous client. Excludes the rights added by [`Client::with_right`].
+    /// The client's login; `None` if it is anonymous. Excludes the rights added by
+    /// [`Client::with_right`].
     pub(crate) login: Option<Arc<Login>>,
 }
 
@@ -172,7 +173,7 @@ impl Client {
         }
     }
 
-    /// Whether the client is an administrator from the file, whose rights do not depend on the
+    /// Whether the client is an administrator defined in a file, whose rights do not depend on the
     /// catalog.
     fn is_file_administrator(&self) -> bool {
         matches!(self.credential(), Some(Credential::FilePassword(_)))

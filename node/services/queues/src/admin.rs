@@ -134,8 +134,9 @@ impl Queues {
         Ok((id, name))
     }
 
-    /// Changes settings and returns all of them. A setting in both `set` and `reset` is set.
-    /// `permit` gets the old and new settings, so that no concurrent change evades it.
+    /// Changes a queue's settings and returns all of them. A setting in both `set` and `reset` is
+    /// set. `permit` authorizes the change; it gets the old and new settings, so that a concurrent
+    /// change cannot bypass it.
     ///
     /// # Errors
     /// Unknown queue, invalid setting, concurrent change, or catalog unavailable.
@@ -199,7 +200,8 @@ impl Queues {
         let number = known.as_ref().map_or(0, |known| known.breaker);
         let mut breaker = BreakerState::from_number(number);
         if breaker == BreakerState::Off && queue.breaker().is_some() {
-            // The leader has no breaker state until the first receive of its term.
+            // The leader tracks the circuit breaker only from the first receive of its term; until
+            // then, report it as closed.
             breaker = BreakerState::Closed;
         }
         Ok(Description {
@@ -229,8 +231,8 @@ impl Queues {
         })
     }
 
-    /// Deletes a queue and its messages; on return, the name can be reused. Messages already in its
-    /// outbox are still transferred to their targets.
+    /// Deletes a queue and its messages; on return, the name can be reused. Messages that are
+    /// already being moved to another queue still arrive there.
     ///
     /// # Errors
     /// Unknown queue, or catalog unavailable.
@@ -290,15 +292,15 @@ impl Queues {
         let topic = known.map_err(|error| queue_error(name, error))?;
         match topic.queue.clone() {
             Some(queue) => Ok(CatalogQueue { topic, queue }),
-            // The lookup returns the error for a topic that is not a queue.
+            // If the name belongs to a topic, the queue lookup returns the "not a queue" error.
             None => Err(self.queue(name).err().unwrap_or_else(|| unknown_queue(name))),
         }
     }
 }
 
 impl Queues {
-    /// Rejects a topic as a dead-letter queue: its dead letters could never be transferred. A name
-    /// that does not exist is allowed, because the queue may be created later.
+    /// Fails if the dead-letter target is a topic rather than a queue. An unknown name is allowed,
+    /// because the queue may be created later.
     fn check_dead_letter(&self, target: Option<&str>) -> Result<(), Error> {
         match target.map(|target| self.queue(target)) {
             Some(Err(error)) if error.code == Code::NOT_A_QUEUE => {

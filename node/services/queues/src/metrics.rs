@@ -21,8 +21,9 @@ pub(crate) struct Metrics {
     pub(crate) queues_gone: Counter,
 }
 
-/// Message counters over all queues, on the node that handled the request or, for background work,
-/// on the leader. Per-queue values are in `gauges` and in the totals of `DescribeQueue`.
+/// Message counters, summed over all queues. A message is counted on the node that handled the
+/// request or, for background work, on the leader. Per-queue values are in `gauges` and
+/// `DescribeQueue`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QueueMetrics {
     pub(crate) sent: Counter,

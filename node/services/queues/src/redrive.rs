@@ -1,8 +1,9 @@
 //! Redrives: move a queue's available messages to another queue or back to their original queue,
 //! typically out of a dead-letter queue after the cause of the failures is fixed.
 //!
-//! A redrive is a task in its queue's replicated state. The queue's leader advances it
-//! (`redrive_runner`, `redrive_step`); this module starts, describes and cancels it from any node.
+//! A redrive is stored in its queue's replicated state. The queue's leader moves the messages
+//! (`redrive_runner`, `redrive_step`); this module starts, describes and cancels a redrive from any
+//! node.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Background task that advances the redrives of the queues that this node leads, each at its own
-//! rate. A stalled redrive does not block the others.
+//! Background task that runs the redrives (bulk moves of messages to another queue) of the queues
+//! that this node leads, each at its own rate. A stalled redrive does not block the others.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Tracks which queues have background work and when. The state machines of this node's replicas
 //! update it; the background tasks read it for the shards that this node leads.
 //!
-//! Memory: about 60 bytes per queue with a timer or a pending transfer, on each node that has a
-//! replica of the queue.
+//! Memory: about 60 bytes per queue that has a timer or messages to move to another queue, on each
+//! node that has a replica of the queue.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
@@ -15,11 +15,12 @@ use tokio::sync::Notify;
 /// One queue's pending background work.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct PendingWork {
-    /// When the next tick is due, in milliseconds since 1970.
+    /// When the queue's next timer is due, in milliseconds since 1970.
     tick_ms: Option<i64>,
-    /// Whether the outbox has messages to transfer to another queue.
+    /// Whether the queue has messages waiting to be moved to another queue.
     moving: bool,
-    /// Whether messages are parked: set aside until their target accepts them.
+    /// Whether the queue has outgoing messages that are set aside until their target queue accepts
+    /// them.
     parked: bool,
     /// Whether a redrive is in progress.
     redriving: bool,
@@ -47,7 +48,8 @@ struct ShardTimers {
 }
 
 impl ShardTimers {
-    /// Records a queue's pending work. Returns whether its outbox just became non-empty.
+    /// Records a queue's pending work. Returns `true` if the queue now has messages to move to
+    /// another queue and had none before.
     fn update(&mut self, queue: PartitionId, due: PendingWork) -> bool {
         let previous = if due == PendingWork::default() {
             self.known.remove(&queue)
@@ -103,7 +105,7 @@ impl QueueTimers {
         self.redrive_started.notify_one();
     }
 
-    /// Updates the entries of a shard's changed queues.
+    /// Refreshes the pending background work of those queues of a shard that changed.
     pub(crate) fn update(
         &self,
         shard: ShardId,
@@ -139,8 +141,8 @@ impl QueueTimers {
         }
     }
 
-    /// Returns up to `limit` queues of a shard whose tick is due at `now_ms`, and the time of the
-    /// next later tick.
+    /// Returns up to `limit` queues of a shard whose timer is due at `now_ms`, and the time of the
+    /// next timer after that.
     pub(crate) fn due(
         &self,
         shard: ShardId,
@@ -155,8 +157,8 @@ impl QueueTimers {
         (due, later.map(|(at, _)| *at))
     }
 
-    /// Returns up to `limit` queues of a shard that have a non-empty outbox and match `wanted`, in
-    /// round-robin order starting after `last`.
+    /// Returns up to `limit` queues of a shard that match `wanted` and have messages to move to
+    /// another queue, in round-robin order starting after `last`.
     pub(crate) fn moving(
         &self,
         shard: ShardId,
@@ -171,7 +173,8 @@ impl QueueTimers {
         all.filter(|queue| wanted(queue)).take(limit).copied().collect()
     }
 
-    /// Returns up to `limit` queues of a shard that have parked messages and match `wanted`.
+    /// Returns up to `limit` queues of a shard that match `wanted` and have outgoing messages set
+    /// aside because their target queue did not accept them.
     pub(crate) fn parked(
         &self,
         shard: ShardId,
@@ -201,12 +204,12 @@ impl QueueTimers {
         self.redrive_started.notified().await;
     }
 
-    /// Waits until the earliest tick of a shard moves to an earlier time.
+    /// Waits until a shard's next queue timer is moved to an earlier time.
     pub(crate) async fn tick_advanced(&self) {
         self.tick_advanced.notified().await;
     }
 
-    /// Waits until a queue's outbox becomes non-empty.
+    /// Waits until a queue has new messages to move to another queue.
     pub(crate) async fn outbox_filled(&self) {
         self.outbox_filled.notified().await;
     }

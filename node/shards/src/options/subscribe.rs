@@ -16,9 +16,9 @@ pub struct SubscribeOptions {
     /// compressed size, except for the one being delivered from each partition, which counts
     /// decoded. At least 64 KiB; default 4 MiB.
     pub buffer_bytes: u32,
-    /// Maximum bytes of batches that a leader scans for one subscription request (at least one
-    /// batch). Also limits the bytes returned if only some records match (at least one record). 4
-    /// KiB ..= 64 MiB; default 1 MiB.
+    /// Maximum bytes of record batches that a leader scans for one subscription request; it always
+    /// scans one batch. If only some records match, this also limits the bytes returned, but one
+    /// record is always returned. 4 KiB ..= 64 MiB; default 1 MiB.
     pub examined_bytes: u32,
     /// Maximum number of records on which a leader evaluates a filter for one request. At least 1;
     /// default 5,000.
@@ -26,12 +26,12 @@ pub struct SubscribeOptions {
     /// Maximum number of compiled filters that a node caches while they are in use; evicted ones
     /// are recompiled when needed. At least 2; default 1,024.
     pub filters_cached_max: usize,
-    /// Interval at which the positions of an attached durable subscription are committed. 10 ..=
-    /// 60,000; default 500.
+    /// Interval at which a durable subscription's positions are committed while it has a consumer.
+    /// 10 ..= 60,000; default 500.
     pub commit_ms: u64,
-    /// Time for which an unresponsive consumer stays attached to its durable subscription. A new
-    /// catalog leader also waits this long for attached consumers to renew. 100 ..= 60,000; default
-    /// 5,000.
+    /// Time for which an unresponsive consumer keeps its exclusive hold on a durable subscription.
+    /// A new catalog leader also waits this long for consumers to renew their hold. 100 ..= 60,000;
+    /// default 5,000.
     pub attach_ms: u64,
     /// Maximum number of durable subscriptions with their own series in `/metrics`: those with a
     /// consumer come first, then the most recently committed. 0 ..= 10,000; default 100.

@@ -6,7 +6,7 @@ use kontiki_storage::id::{Offset, PartitionId};
 /// An event that the broker may act on once the command's rows are written to the storage engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Records were appended, so long polls below `next_offset` can complete.
+    /// Records were appended, so fetches waiting for an offset below `next_offset` can complete.
     Appended {
         /// The partition that grew.
         partition: PartitionId,

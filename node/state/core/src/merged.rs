@@ -1,4 +1,4 @@
-//! A [`View`] that includes the changes of an unwritten batch, for loading a whole state.
+//! A [`View`] of the stored rows plus the changes of a write batch that is not yet written.
 
 use std::collections::BTreeMap;
 

@@ -29,8 +29,8 @@ pub struct Settings {
     /// The oldest batches are removed while at least this many bytes remain; -1 = never.
     #[n(1)]
     pub retention_bytes: i64,
-    /// Maximum size of an appended record batch, in bytes as stored (compressed). Transfers between
-    /// queues are limited by [`TRANSFER_BYTES_MAX`] instead.
+    /// Maximum size of an appended record batch, in bytes as stored (compressed). Batches moved
+    /// between queues are limited by [`TRANSFER_BYTES_MAX`] instead.
     #[n(2)]
     pub message_bytes_max: u32,
     /// The condition for acknowledging a write. Enforced by the broker; the state machine only

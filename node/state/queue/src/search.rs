@@ -25,29 +25,30 @@ pub(super) struct MessageSearch {
     /// The offset at which the search stops, normally the log end.
     end: Offset,
     fifo: bool,
-    /// Whether groups are served fairly.
+    /// Whether deliveries are shared fairly among message groups (`fair_groups`).
     fair: bool,
     /// Whether priorities are weighted rather than strict.
     weighted: bool,
-    /// Number of messages skipped for fair delivery.
+    /// Number of messages skipped so far to share deliveries fairly among message groups.
     pub(super) lookahead: u32,
     /// Whether messages are taken even if they are not due.
     ignore_delay: bool,
     /// Number of messages that may still be skipped or found undeliverable.
     skip_budget: u32,
-    /// Prefetched message rows from the cursor up to `ahead_to`.
+    /// Prefetched message rows, from the queue's read position up to the offset `ahead_to`.
     ahead: BTreeMap<Offset, MessageRow>,
     ahead_to: Offset,
-    /// Prefetched rows of the ready index, by priority class.
+    /// Prefetched index rows of available messages, by priority class.
     prefetched: BTreeMap<u8, Prefetch>,
     /// Prefetched rows of scheduled messages that are now due.
     overdue: Prefetch,
-    /// Messages leased to the current consumer. They do not block their groups for that consumer.
+    /// Messages leased to the current consumer. They do not block later messages of their FIFO
+    /// groups for that consumer.
     pub(super) granted: BTreeSet<Offset>,
     /// FIFO groups from which the current consumer received a message, and may receive more.
     pub(super) groups: BTreeSet<u64>,
-    /// Messages awaiting redelivery that directly follow the current consumer's messages in their
-    /// FIFO groups.
+    /// Messages awaiting redelivery that are next in their FIFO group after a message leased to the
+    /// current consumer.
     pub(super) following: BTreeSet<Offset>,
 }
 
@@ -89,8 +90,8 @@ impl MessageSearch {
         Self { fair: settings.fair_groups, weighted, ..Self::new(end, settings.fifo, skip_budget) }
     }
 
-    /// Creates a search for removal, which takes every message at the cursor, even if it is blocked
-    /// or not due.
+    /// Creates a search for messages to remove. It takes messages in offset order, even if they are
+    /// delayed or blocked by their FIFO group.
     pub(super) fn for_removal(end: Offset, skip_budget: u32) -> Self {
         Self { ignore_delay: true, ..Self::new(end, false, skip_budget) }
     }
@@ -102,7 +103,7 @@ impl MessageSearch {
         self.following.clear();
     }
 
-    /// Counts an undeliverable message against the skip budget.
+    /// Counts an undeliverable message against the limit on messages that one command may skip.
     pub(super) fn count_skip(&mut self) {
         self.skip_budget = self.skip_budget.saturating_sub(1);
     }
@@ -117,8 +118,8 @@ impl MessageSearch {
         self.skip_budget == 0
     }
 
-    /// Detaches the next deliverable message. Returns `None` if there is none or the skip budget is
-    /// exhausted; the next command then resumes at the cursor.
+    /// Takes the next deliverable message out of the queue's indexes. Returns `None` if there is
+    /// none or too many were skipped; the next command then continues the search.
     pub(super) fn next(
         &mut self,
         queue: &mut Queue,
@@ -129,7 +130,7 @@ impl MessageSearch {
         Ok(next)
     }
 
-    /// Detaches the next message that awaits redelivery.
+    /// Takes the next message that awaits redelivery out of the queue's indexes.
     pub(super) fn next_returned(
         &mut self,
         queue: &mut Queue,
@@ -177,8 +178,8 @@ impl MessageSearch {
         self.next_unprioritized(queue, ctx)
     }
 
-    /// Detaches the next message without a priority: a previously skipped one, or the one at the
-    /// cursor.
+    /// Takes the next message without a priority: one that was skipped earlier, or else the next in
+    /// offset order.
     fn next_unprioritized(
         &mut self,
         queue: &mut Queue,
@@ -197,7 +198,7 @@ impl MessageSearch {
         self.in_order(queue, ctx)
     }
 
-    /// Detaches the next message of the priority class that is next by weight.
+    /// Takes the next message out of the queue's indexes, choosing its priority class by weight.
     fn next_weighted(
         &mut self,
         queue: &mut Queue,
@@ -221,7 +222,7 @@ impl MessageSearch {
                 weights::charge(&mut queue.state.leads, class);
                 return Ok(next);
             }
-            // Only the lowest class can turn out to be empty.
+            // Only the lowest priority class can turn out to be empty; choose again without it.
             last_class = None;
         }
     }
@@ -261,14 +262,14 @@ impl MessageSearch {
         Ok(Some(Detached { offset, message: entry.message, base: None }))
     }
 
-    /// Invalidates the prefetched message rows if the message taken at `offset` may be among them.
+    /// Discards the prefetched message rows if they may include the message just taken at `offset`.
     pub(super) fn invalidate_ahead(&mut self, queue: &Queue, offset: Offset) {
         if offset >= queue.state.cursor {
             self.ahead_to = Offset(0);
         }
     }
 
-    /// Detaches the next message at the cursor, if its offset is below `before`.
+    /// Takes the next deliverable message in offset order, if its offset is below `before`.
     pub(super) fn in_order_before(
         &mut self,
         queue: &mut Queue,
@@ -279,7 +280,7 @@ impl MessageSearch {
         self.in_order(queue, ctx)
     }
 
-    /// Detaches the next message at the cursor.
+    /// Takes the next deliverable message in offset order, starting at the queue's read position.
     pub(super) fn in_order(
         &mut self,
         queue: &mut Queue,
@@ -304,7 +305,8 @@ impl MessageSearch {
                     if ctx.is_legacy() || !queue.state.skips_undue(offset) {
                         return Ok(None);
                     }
-                    // The delay was shortened, so later messages may be due earlier.
+                    // Skip this message: the queue's delay was shortened, so later messages may be
+                    // due before it.
                     queue.state.cursor.0 += 1;
                 }
                 Location::InOrder { .. } => {
@@ -407,8 +409,8 @@ pub(super) fn read_row(
     row.map(|row| MessageRow::decode(ctx.space.shard, &row)).transpose()
 }
 
-/// Decodes the copy of a message row in a ready or due-time index entry. Entries of earlier
-/// releases are empty, so the row itself is read for them.
+/// Decodes the copy of a message's row that an index entry holds. Earlier releases wrote empty
+/// index entries; for those, the row itself is read.
 pub(super) fn row_from_index(
     ctx: &mut QueueContext<'_>,
     offset: Offset,

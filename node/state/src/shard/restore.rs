@@ -80,7 +80,7 @@ pub(super) fn apply(
                     format!("shard {} is not empty: restore into a new cluster", space.shard);
                 return Ok(Err(Rejection::NotRestorable(text)));
             }
-            // The backup contains the feature level; if it does not, level 1 applies.
+            // Clear the shard's feature level: the backup brings its own, or else level 1 applies.
             batch.delete(Family::State, key::level(space));
             *machine = ShardMachine::Restoring(ShardRestore { space, progress });
         }
@@ -173,7 +173,8 @@ fn convert_row(
         }
         state.encode()
     } else if key::group::row_of(&full_key) == Some(key::group::Row::Committed) {
-        // Kafka clients compare this epoch with the epochs of records and leaders, which restart.
+        // Drop the offset's leader epoch: epochs restart in the restored cluster, and Kafka clients
+        // would compare the old one with the new ones.
         let committed = CommittedOffset::decode(space.shard, &value);
         CommittedOffset {
             leader_epoch: None,

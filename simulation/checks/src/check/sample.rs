@@ -1,4 +1,5 @@
-//! A test fixture that builds evidence for the checks: one partition, sequential operations.
+//! A test fixture that builds a client history for the checkers: one partition, sequential
+//! operations.
 
 use super::{Evidence, FinalLog};
 use crate::history::{
@@ -67,7 +68,8 @@ impl Sample {
         self.op(Call::DeleteRecords { at: part(), before }, OpResponse::LogStart(before));
     }
 
-    /// Sets the final log.
+    /// Sets the partition's contents at the end of the run: the records with the given numbers,
+    /// from `log_start` on.
     pub(super) fn log(&mut self, log_start: u64, high_watermark: u64, numbers: &[u64]) {
         let log = FinalLog { log_start, high_watermark, records: fetched_from(log_start, numbers) };
         self.evidence.logs.entry("t".to_owned()).or_default().insert(0, log);

@@ -67,7 +67,7 @@ pub enum Call {
         at: PartitionName,
         /// The producer that sends the record.
         producer: Producer,
-        /// The record's name.
+        /// The record's unique id within the run.
         record: RecordName,
         /// CRC-32C of the record's value.
         checksum: u32,
@@ -129,12 +129,11 @@ pub enum Call {
         /// The new total number of partitions.
         partitions: u32,
     },
-    /// Sends one message to a queue. The message's name is also its deduplication id, so the send
-    /// may be retried.
+    /// Sends one message to a queue. It has a unique deduplication id, so the send may be retried.
     Send {
         /// The queue.
         queue: String,
-        /// The message's name.
+        /// The message's unique id within the run.
         message: RecordName,
         /// The message's FIFO group.
         group: Option<u64>,
@@ -159,14 +158,14 @@ pub enum Call {
         /// The settlement to apply.
         action: Action,
     },
-    /// Publishes one message to an exchange. The message's name is also its deduplication id, so
-    /// the publish may be retried.
+    /// Publishes one message to an exchange. It has a unique deduplication id, so the publish may
+    /// be retried.
     Publish {
         /// The exchange.
         exchange: String,
         /// The routing key.
         key: String,
-        /// The message's name.
+        /// The message's unique id within the run.
         message: RecordName,
         /// The only node that the request is sent to; `None` for any node.
         through: Option<u32>,
@@ -211,7 +210,7 @@ pub enum Call {
     },
     /// An operation on an AMQP channel.
     Amqp(AmqpCall),
-    /// An operation of a client that accounts for each of its messages.
+    /// An operation of a test client that tracks what happens to each message it sends.
     Ledger(LedgerCall),
     /// An operation of a consumer group member.
     Group {
@@ -264,7 +263,7 @@ pub enum Reset {
 pub struct Delivery {
     /// The message's id in its queue.
     pub message_id: String,
-    /// The message's name; `None` if the body is not from this workload.
+    /// The message's unique id within the run; `None` if the test workload did not write the body.
     pub message: Option<RecordName>,
     /// The delivery count, including this delivery.
     pub number: u32,
@@ -274,11 +273,11 @@ pub struct Delivery {
     pub granted_ms: i64,
     /// Expiry of the lease, by the shard's clock.
     pub until_ms: i64,
-    /// The message's origin, if it is a dead letter.
+    /// The source queue and failure details, if the message is a dead letter.
     pub dead: Option<DeadLetter>,
 }
 
-/// The origin of a dead-lettered message.
+/// The source queue and failure details of a dead-lettered message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetter {
     /// The source queue.
@@ -328,7 +327,7 @@ impl Call {
 pub struct FetchedRecord {
     /// The offset in the partition.
     pub offset: u64,
-    /// The record's name; `None` if the value is not from this workload.
+    /// The record's unique id within the run; `None` if the test workload did not write the value.
     pub record: Option<RecordName>,
     /// CRC-32C of the record's value.
     pub checksum: u32,
@@ -402,7 +401,7 @@ pub enum OpResponse {
         under_way: bool,
         /// The number of failed redrives.
         failed: u64,
-        /// The number of messages that could not be moved.
+        /// The number of messages that the redrives could not move.
         stranded: u64,
     },
     /// Response to [`Call::Follow`]: records of one partition; `None` on timeout.

@@ -1,5 +1,5 @@
-//! Overfills queues that have a length or byte limit, with batches and with bursts that the node
-//! coalesces into batches. Each round uses a new queue, because a failure makes its contents
+//! Overfills queues that have a length or byte limit, by sending batches and bursts of single
+//! messages. Each round uses a new queue, because a failed request leaves a queue's contents
 //! unknown.
 
 use std::collections::BTreeSet;
@@ -46,7 +46,8 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     ledger.list(DEAD_LETTERS, &dead_letters).await.map(drop)
 }
 
-/// Runs one round, up to its first failure. Returns the messages that are stored and not settled.
+/// Overfills one queue, stopping at the first failed request. Returns the messages that are stored
+/// and not settled.
 async fn fill(ledger: &mut Ledger, queue: &str) -> BTreeSet<RecordName> {
     let node = ledger.any_node();
     let mut unsettled = BTreeSet::new();
@@ -128,8 +129,8 @@ async fn consume(
     let mut are_leases_known = true;
     let work = async {
         let response = ledger.try_settle(node, queue, &leases, settlement).await?;
-        // After a lost response between nodes, other messages are leased, and limits never drop
-        // those.
+        // Check that nothing is still leased. A response lost between nodes leaves messages leased
+        // without this client's knowledge, and queue limits never drop leased messages.
         let request = v1::DescribeQueueRequest { queue: queue.to_owned() };
         let described = ledger.context.client.admin().describe_queue(request).await;
         are_leases_known = described.is_ok_and(|described| described.leased == 0);
@@ -137,7 +138,8 @@ async fn consume(
     };
     let is_settled = ledger.op(settle_call(queue, &leases, settlement), work).await.is_some();
     if !are_leases_known {
-        // Record the uncertainty as a separate operation, so that the settlement stays certain.
+        // Other messages may be leased. Record that as a separate receive with an unknown outcome,
+        // so that the settlement keeps its own outcome.
         let call = LedgerCall::Receive { queue: queue.to_owned() };
         let op = ledger.context.invoke(Call::Ledger(call));
         let error = failure(v1::ErrorKind::Unknown, "other messages may be leased");

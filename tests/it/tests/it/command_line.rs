@@ -193,7 +193,7 @@ kill -9 "$(awk '$1 == 1 { print $2; exit }' log)" || exit
 
 #[test]
 fn default_bootstrap_works_after_first_dev_node_is_killed() {
-    // A network namespace keeps the default ports private.
+    // Run in a network namespace, so that the default ports cannot clash with other processes.
     let isolated = |script: &str| {
         let mut command = Command::new("unshare");
         command.args(["--user", "--map-root-user", "--net", "sh", "-c", script, "sh"]);

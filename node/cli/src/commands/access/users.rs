@@ -240,7 +240,7 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
     };
     admin.create_user(request).await?;
     if let Err(error) = quota.apply(admin, &name).await {
-        // The user must not exist without the requested limits.
+        // Undo the creation, so that the user does not exist without the requested quotas.
         admin.delete_user(v1::DeleteUserRequest { name }).await?;
         return Err(error);
     }

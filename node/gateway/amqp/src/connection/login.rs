@@ -44,7 +44,8 @@ pub(super) async fn authenticate(
     let identity =
         authenticator.authenticate(credentials, peer.remote_address().map(|from| from.ip())).await;
     let identity = identity.map_err(|error| {
-        // Report an outage as such: clients reconnect after one, but not after a rejected login.
+        // Report an unavailable cluster as its own error: clients reconnect after that, but not
+        // after a rejected login.
         if error.kind == Kind::Unavailable { error.into() } else { login_error(&error.detail) }
     })?;
     let user = match identity.client.principal() {

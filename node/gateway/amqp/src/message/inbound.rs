@@ -83,8 +83,8 @@ fn expiration(text: &str) -> Result<i64, AmqpError> {
     })
 }
 
-/// Adds the entries of a header table to the message. Returns the encoded non-string entries, or
-/// `None` if the text headers are enough to restore the table.
+/// Adds the entries of an AMQP header table to the message. Returns the encoded non-string entries,
+/// or `None` if the table can be rebuilt from the message's text headers alone.
 fn table(
     encoded: &Bytes,
     table: &[u8],

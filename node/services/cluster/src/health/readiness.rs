@@ -121,7 +121,7 @@ impl Readiness {
         let here = own.shards.iter().find(|here| here.shard == id.0 && !here.failed);
         let Some(here) = here else { return false };
         let is_wanted = match placement.replica_on(node) {
-            // A new replica counts only once it is a voter; until then the shard is one voter
+            // A new replica is ready only once it is a voter; until then the shard is one voter
             // short.
             Some(wanted) => here.replica == wanted.0 && placement.voters.contains(&wanted),
             // Every node replicates the catalog, even if it is not a voter.

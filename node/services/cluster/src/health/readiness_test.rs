@@ -103,7 +103,8 @@ fn replicas_must_reach_the_index_of_the_first_check() {
     fixture.applied = [[100, 40], [50, 20]];
     let catalog = Err("this node's copy of the catalog has not caught up yet".to_owned());
     assert_eq!(fixture.check(0), catalog);
-    // The leader advances; reaching its index from the first check is enough.
+    // The leader has advanced, but this node only has to reach the index that the leader had at the
+    // first check.
     fixture.applied = [[200, 100], [50, 20]];
     let data = Err("1 of 2 replicas on this node have not caught up yet: shard 1".to_owned());
     assert_eq!(fixture.check(1), data);

@@ -19,7 +19,8 @@ use crate::Log;
 
 type ResultSender = oneshot::Sender<Result<ProduceAck, Error>>;
 
-/// Pending writes by partition. Their size is bounded by the node's admission limit for writes.
+/// Writes waiting to be batched, by partition. The node's memory limit for writes bounds their
+/// size.
 #[derive(Debug, Default)]
 pub(crate) struct Batcher(Mutex<HashMap<PartitionId, PartitionBuffer>>);
 
@@ -39,8 +40,8 @@ struct PendingWrite {
     set: RecordSet,
     deadline: Instant,
     result: ResultSender,
-    /// Claimed either when the write is proposed or when its caller times out, whichever comes
-    /// first.
+    /// Decides the race between proposing this write and its caller's timeout: only the first to
+    /// take it proceeds.
     claim: Claim,
 }
 
@@ -66,7 +67,7 @@ impl Batcher {
 }
 
 impl Log {
-    /// Whether a write may share a batch with others.
+    /// Whether a write may be merged with other writes into one record batch.
     pub(super) fn can_coalesce(
         &self,
         data: &Data,
@@ -83,8 +84,8 @@ impl Log {
             && self.has_safe_timestamps(set, settings)
     }
 
-    /// Whether all timestamps are well within the topic's limits. `apply` rejects a whole batch for
-    /// one bad timestamp, so a write near a limit is not coalesced.
+    /// Whether all timestamps are well within the topic's limits. One bad timestamp fails a whole
+    /// batch, so a write near a limit is not merged with others.
     fn has_safe_timestamps(&self, set: &RecordSet, settings: &Settings) -> bool {
         let mut now = None;
         let within = |distance: i64, limit: i64| limit == UNLIMITED || distance <= limit / 2;
@@ -157,7 +158,8 @@ impl Log {
         let deadline = pending.iter().map(|pending| pending.deadline).max();
         let deadline = deadline.unwrap_or_else(|| self.node.default_deadline());
         if pending.is_empty() {
-            // Drop the guard in another task: it takes the lock, which the caller may hold.
+            // Drop the guard in another task: dropping it locks the batcher, which the caller may
+            // have locked.
             tokio::spawn(async move { drop(guard) });
             return;
         }
@@ -174,7 +176,8 @@ impl Log {
         let set = RecordSet { records, compression, producer: None };
         let write = self.propose_set(location, name, &settings, set, deadline, None);
         tokio::spawn(async move {
-            // Drop the guard in this task: it takes the lock, which the caller of `send` may hold.
+            // Drop the guard in this task: dropping it locks the batcher, which the caller may have
+            // locked.
             let _guard = guard;
             let outcome = match write {
                 Ok(write) => write.outcome(deadline).await,
@@ -185,7 +188,7 @@ impl Log {
     }
 }
 
-/// A write that is part of a shared batch, whose result a separate task delivers.
+/// A write that was merged with others into one batch. A separate task delivers its result.
 pub(super) struct CoalescedWrite {
     result: oneshot::Receiver<Result<ProduceAck, Error>>,
     claim: Claim,
@@ -200,7 +203,8 @@ impl CoalescedWrite {
             Ok(Ok(outcome)) => outcome,
             // The task was dropped because the process is stopping.
             Ok(Err(_)) => Err(Error::stopping().about(&self.name)),
-            // The write is not in a batch yet, and the claim keeps it out of later ones.
+            // The write timed out before it was proposed. Taking the claim ensures that it never
+            // will be.
             Err(_) if self.claim.take() => Err(self.router.no_leader(self.shard).about(&self.name)),
             Err(_) => Err(self.router.outcome_unknown(self.shard).about(&self.name)),
         }

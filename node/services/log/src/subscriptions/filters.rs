@@ -17,8 +17,8 @@ pub(crate) fn compile(filter: &FilterText) -> Result<Filter, Error> {
     kontiki_shards::filters::compile(filter).map_err(to_error)
 }
 
-/// Cache of compiled filters in two generations. When the newer one reaches half the limit, the
-/// filters that remain in the older one are evicted.
+/// Cache of compiled filters, kept in a newer and an older map. When the newer map reaches half the
+/// limit, it replaces the older one, whose filters are evicted.
 #[derive(Debug)]
 pub(crate) struct FilterCache {
     generations: Mutex<[HashMap<FilterText, Filter>; 2]>,

@@ -1,5 +1,5 @@
-//! Reports to a queue how many messages its consumers can take at once, if its limits exempt these
-//! messages: see [`Demand`]. Nothing is proposed for other queues.
+//! Tells a queue how many messages its consumers can accept immediately (its [`Demand`]). This is
+//! done only for queues whose limits exempt those messages.
 //!
 //! Memory: about 100 bytes per consumer that was served within the last second.
 
@@ -15,21 +15,23 @@ use super::{Dispatcher, IDLE_TIMEOUT, QueueSnapshot};
 use crate::consumers::DeliveryPlan;
 use crate::waiter::ReceiveWaiter;
 
-/// How long a consumer's unused credit counts while it has no pending receive. Equal to the
-/// dispatcher's idle timeout, so a dispatcher that exits leaves no demand behind.
+/// How long a consumer's unused credit is remembered between two receives. Equal to the idle
+/// timeout of the queue's delivery task, so that the credit has expired when that task exits.
 const GRACE: Duration = IDLE_TIMEOUT;
 
 /// The unused credit of consumers that are between two receives.
 #[derive(Debug, Default)]
 pub(super) struct Credits {
-    /// Whether the queue's limits exempt demand.
+    /// Whether credit must be tracked: the queue's limits exempt the messages that consumers can
+    /// accept immediately.
     is_needed: bool,
     /// Unused credit in messages and its expiry time, by consumer.
     unused: BTreeMap<Arc<str>, (u64, Instant)>,
 }
 
 impl Credits {
-    /// Records the credit that remains after a receive is granted `granted` messages.
+    /// Remembers how many more messages a consumer could accept after its receive request got
+    /// `granted` messages.
     pub(super) fn record(&mut self, waiter: &ReceiveWaiter, granted: usize) {
         let unused = u64::from(waiter.wanted.max).saturating_sub(granted as u64);
         let will_receive_again =
@@ -39,14 +41,16 @@ impl Credits {
         }
     }
 
-    /// Drops a consumer's unused credit because it has sent a new receive.
+    /// Forgets the credit left over from a consumer's last receive request, because it has sent a
+    /// new one.
     pub(super) fn remove(&mut self, consumer: &str) {
         self.unused.remove(consumer);
     }
 }
 
 impl Dispatcher {
-    /// Updates the queue's demand, and schedules a recheck for when unused credit expires.
+    /// Tells the queue how many messages its consumers can accept now, and schedules a recheck for
+    /// when their unused credit expires.
     pub(super) async fn report_demand(
         &mut self,
         plan: &mut DeliveryPlan,
@@ -59,12 +63,14 @@ impl Dispatcher {
         let messages = if self.credits.is_needed { self.demand(plan) } else { 0 };
         let ends = self.credits.unused.values().map(|(_, until)| *until);
         plan.recheck_at = ends.filter(|_| self.credits.is_needed).chain(plan.recheck_at).min();
-        // Renew early: a receive waits at most one minute, so this code runs again in time.
+        // Renew the reported demand halfway to its expiry. A receive waits at most one minute, so
+        // this code runs again before it expires.
         let soon_ms = self.replica.time_ms().saturating_add(Demand::VALID_MS / 2);
         let available = snapshot.state.counts().available;
         let is_current = match snapshot.state.demand {
             Some(known) => known.messages == messages && known.is_valid(self.term, soon_ms),
-            // The next lease command would use up this demand, so there is no need to record it.
+            // Enough messages are available to satisfy the consumers at once, so their demand need
+            // not be recorded.
             None => messages <= available,
         };
         if is_current {
@@ -72,8 +78,8 @@ impl Dispatcher {
         }
         let command = shard::Command::from(Command::SetDemand { queue: self.queue, messages });
         let pending = self.replica.submit(command.encode(), Vec::new());
-        // Wait only if no lease command follows that could share the commit. After a failure, the
-        // next iteration sees the same difference and retries.
+        // If a command that leases messages follows, do not wait, so that both can share one
+        // commit. If the update fails, the next iteration retries it.
         if (available == 0 || self.waiting.is_empty())
             && let Err(error) = pending.await
         {
@@ -92,7 +98,8 @@ impl Dispatcher {
         }
     }
 
-    /// Returns how many messages the consumers allowed by the plan can take.
+    /// Returns how many messages the consumers can accept now, counting only those that `plan`
+    /// allows to receive.
     fn demand(&mut self, plan: &DeliveryPlan) -> u64 {
         let (now, registry) = (Instant::now(), self.consumers.lock_term(self.term));
         self.credits.unused.retain(|id, (_, until)| *until > now && registry.contains(id));

@@ -18,9 +18,9 @@ use crate::state::Queues;
 /// exchanges. A message that fails or is rejected leaves a gap.
 pub struct Publisher {
     queues: Arc<Queues>,
-    /// FIFO lock that orders the calls.
+    /// FIFO lock that keeps publish calls in order.
     turn: Arc<Mutex<()>>,
-    /// Number of calls that hold a memory reservation.
+    /// Number of this publisher's calls that currently hold a memory reservation.
     holders: Arc<watch::Sender<usize>>,
 }
 
@@ -43,7 +43,7 @@ impl Publisher {
         let deadline = publish.deadline();
         let holders = Arc::clone(&self.holders);
         let mut turn = Box::pin(Arc::clone(&self.turn).lock_owned());
-        // The first poll fixes the position in the lock's queue, so it must happen now.
+        // Poll the lock now: the first poll fixes this call's position among the waiters.
         let acquired = tokio::task::unconstrained(&mut turn).now_or_never();
         async move {
             let turn = match acquired {
@@ -58,22 +58,22 @@ impl Publisher {
     }
 }
 
-/// A call's position in its publisher's order.
+/// Keeps one publish call in order with the other calls of the same publisher.
 pub(super) struct PublishTicket {
-    /// The lock that later calls wait for.
+    /// Guard of the lock that later publish calls wait for.
     turn: Option<OwnedMutexGuard<()>>,
     holders: Option<Arc<watch::Sender<usize>>>,
-    /// Whether this call is counted in `holders`.
+    /// Whether this publish call holds a memory reservation and is counted in `holders`.
     holds: bool,
 }
 
 impl PublishTicket {
-    /// Returns a ticket for a call that is not ordered with other calls.
+    /// Returns a value for a publish call that need not wait for other calls.
     pub(super) fn unordered() -> Self {
         Self { turn: None, holders: None, holds: false }
     }
 
-    /// Lets the next call begin.
+    /// Lets the publisher's next call begin.
     pub(super) fn release(&mut self) {
         self.turn = None;
     }
@@ -92,7 +92,8 @@ impl PublishTicket {
         let Some(holders) = &self.holders else { return queues.reserve_publish(messages, targets) };
         let mut ends = holders.subscribe();
         loop {
-            // Read the count before the attempt, so that no later release is missed.
+            // Read the number of reservations first, so that a release during the attempt still
+            // wakes this call.
             let others = *ends.borrow_and_update();
             match queues.reserve_publish(messages, targets) {
                 Ok(reserve) => {

@@ -29,7 +29,7 @@ impl Queues {
             return Ok(Destinations { queues, filter_errors: 0 });
         }
         match self.exchanges.route(exchange, keys, content, turn).await {
-            // A built-in exchange is not in the table until its first binding.
+            // A built-in exchange is missing from the routing table until it has a binding.
             Err(error)
                 if error.kind == Kind::NotFound && Exchange::built_in(exchange).is_some() =>
             {
@@ -40,7 +40,8 @@ impl Queues {
     }
 }
 
-/// Routes a key through a default exchange. Only those of virtual hosts route to streams.
+/// Returns the queue named by a routing key on a default exchange. In an AMQP virtual host, the key
+/// may also name a stream.
 fn route_default(catalog: &Catalog, exchange: &str, key: &str) -> Option<TopicId> {
     let Some(host) = host::of_default_exchange(exchange) else {
         return catalog.topic_named(key).filter(|it| it.queue.is_some()).map(|it| it.topic);

@@ -1,4 +1,5 @@
-//! The callers that wait on this node for a reply. In memory only: lost if the node stops.
+//! The clients that wait on this node for a reply to a request. In memory only: lost if the node
+//! stops.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -10,7 +11,7 @@ use kontiki_shards::memory::{Memory, Purpose, Share};
 use kontiki_shards::{Code, Error, Kind};
 use tokio::sync::{mpsc, oneshot};
 
-/// A reply as its caller receives it.
+/// A reply, as the client that sent the request receives it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReplyMessage {
     /// The reply's body.
@@ -25,14 +26,15 @@ pub struct ReplyMessage {
 
 pub(super) type Token = [u8; 16];
 
-/// Header of a probe, which only checks whether a caller is waiting. Clients cannot set it.
+/// Header that marks a reply as only a check of whether the requester is still waiting. Clients
+/// cannot set it.
 pub(super) const PROBE: &str = "kontiki.probe";
-/// Maximum number of unread replies in one mailbox.
+/// Maximum number of unread replies buffered for one reply token.
 const MAILBOX_REPLIES_MAX: usize = 65_536;
-/// Memory overhead of a reply in a mailbox, excluding its body and headers.
+/// Memory overhead of a buffered reply, excluding its body and headers.
 const REPLY_BYTES: usize = 256;
 
-/// The sending side of a mailbox.
+/// The sending side of a channel that delivers any number of replies to one client.
 #[derive(Debug, Clone)]
 struct MailboxSender {
     replies: mpsc::Sender<(ReplyMessage, Share)>,
@@ -54,8 +56,8 @@ impl MailboxSender {
     }
 }
 
-/// Waiting callers and mailboxes, by token. Memory: about 200 bytes per caller, at most
-/// `broker.requests.waiting_max` callers, plus each reply until its caller takes it.
+/// The clients waiting for replies to their requests, by reply token. Memory: about 200 bytes per
+/// client, at most `broker.requests.waiting_max` clients, plus the unread replies.
 #[derive(Debug)]
 pub(crate) struct Callers {
     callers: Mutex<HashMap<Token, oneshot::Sender<ReplyMessage>>>,
@@ -63,7 +65,7 @@ pub(crate) struct Callers {
     limit: usize,
 }
 
-/// A registered caller. Dropping it removes the registration.
+/// A client that waits for the reply to its request. Dropping this value unregisters it.
 pub(super) struct PendingCaller<'a> {
     waiting: &'a Callers,
     token: Token,
@@ -75,7 +77,7 @@ impl Callers {
         Self { callers: Mutex::default(), mailboxes: Mutex::default(), limit }
     }
 
-    /// Opens a mailbox that accepts any number of replies for a token until it is closed.
+    /// Opens a channel that receives all replies addressed to `token`, until it is closed.
     pub(super) fn open(
         &self,
         token: Token,
@@ -108,7 +110,8 @@ impl Callers {
         Ok(PendingCaller { waiting: self, token, reply })
     }
 
-    /// Delivers a reply to its caller. Only the first reply is accepted, except by a mailbox.
+    /// Delivers a reply to the client that waits for it. Only the first reply is accepted, unless
+    /// the token was opened for multiple replies.
     ///
     /// # Errors
     /// No caller is waiting for the reply.

@@ -16,7 +16,7 @@ pub struct QueueFull {
     /// Number of messages in the queue.
     #[n(1)]
     pub messages: u64,
-    /// Number of messages sent.
+    /// Number of messages in the rejected send.
     #[n(2)]
     pub more: u64,
     /// The value of `length_max`.
@@ -37,7 +37,7 @@ pub struct QueueBytesExceeded {
     /// Number of bytes in the queue.
     #[n(1)]
     pub bytes: u64,
-    /// Number of bytes sent.
+    /// Number of bytes in the rejected send.
     #[n(2)]
     pub more: u32,
     /// The value of `bytes_max`.
@@ -60,7 +60,7 @@ pub struct RedriveUnfinished {
     pub redrive: u64,
 }
 
-/// A transfer from another queue includes messages that were already received.
+/// A batch of messages moved from another queue includes some that were already received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 #[error(
     "queue {queue} already received the messages of queue {from} below sequence {next}, but the \
@@ -73,10 +73,10 @@ pub struct TransferOverlap {
     /// The source queue.
     #[cbor(n(1), with = "crate::codec::id")]
     pub from: PartitionId,
-    /// The first sequence number in the transfer.
+    /// Sequence number of the first message in the rejected batch of moved messages.
     #[n(2)]
     pub first: u64,
-    /// The first sequence number that the target has not received.
+    /// The lowest sequence number that the target queue has not yet received from the source queue.
     #[n(3)]
     pub next: u64,
 }

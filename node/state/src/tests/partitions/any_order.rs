@@ -22,7 +22,7 @@ struct Step {
     stored: bool,
     elapsed_ms: i64,
     new_term: bool,
-    /// Whether the batching replica writes its batch after this step.
+    /// Whether the replica that defers its writes flushes them after this step.
     write: bool,
 }
 
@@ -145,7 +145,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     })
 }
 
-/// Returns the payloads of a step. A stored payload gets a replica-specific location.
+/// Returns the payloads of a test step. Those stored in a file get a different location on each
+/// replica.
 fn payloads(step: &Step, index: usize, segment: u64) -> Vec<PayloadRef> {
     let Command::Append(append) = &step.command else { return Vec::new() };
     let length = append.header.bytes;

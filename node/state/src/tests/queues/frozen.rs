@@ -208,7 +208,8 @@ fn priority_and_due_time_index_rows_may_be_empty() {
     }
 }
 
-/// Due messages stay in the due-time index; the queue row records up to which time they are due.
+/// Messages whose delay has passed stay in the index of due times; the queue's row records the time
+/// up to which they are due.
 #[test]
 fn due_row_encoding_is_frozen() {
     let mut fixture = Fixture::legacy(QueueSettings::default());
@@ -226,7 +227,7 @@ fn due_row_encoding_is_frozen() {
     compare("due rows", &text, include_str!("frozen/rows_due.txt"));
 }
 
-/// Covers the message and queue fields that were added after `rows_2.txt` was frozen.
+/// Covers the message and queue fields that are missing from the golden file `rows_2.txt`.
 #[test]
 fn later_row_encoding_is_frozen() {
     let classes = [
@@ -313,7 +314,8 @@ fn row_encoding_is_frozen() {
     compare("rows", &text, include_str!("frozen/rows_2.txt"));
 }
 
-/// Covers one message with the queue's delay and one in backoff after a failure.
+/// Covers one message delayed by the queue's `delay_ms`, and one in backoff after a failed
+/// delivery.
 #[test]
 fn delayed_fifo_row_encoding_is_frozen() {
     let backoff = Backoff { base_ms: 100, ..Backoff::default() };
@@ -344,7 +346,7 @@ fn redrive_row_encoding_is_frozen() {
     fixture.shard.write();
     let mut text = String::new();
     for (key, value) in fixture.shard.rows.all() {
-        // Redrive task rows and outbox rows.
+        // The rows of redrives and of messages being moved to another queue.
         if [0x2b, 0x2e].contains(&key[8]) {
             writeln!(text, "{} {}", hex(&key), hex(&value)).unwrap();
         }

@@ -209,7 +209,7 @@ fn run(settings: &QueueSettings, steps: &[Step], sized: bool, reload: bool) -> (
         let fits = settings.bytes_max == UNLIMITED || bytes <= settings.bytes_max;
         assert!(fits || !sized && state.moving() > 0, "{bytes} bytes exceed bytes_max");
         let length = i64::try_from(state.unsettled - state.moving()).unwrap();
-        // Leased messages that are not counted may be requeued and then exceed the limit.
+        // If leased messages do not count toward `length_max`, requeuing them can exceed it.
         let counts_all = settings.length_counted == LengthCounted::All;
         let beyond = if counts_all { 0 } else { i64::from(settings.in_flight_max) };
         let fits = settings.length_max == UNLIMITED || length <= settings.length_max + beyond;
@@ -420,7 +420,7 @@ fn batches_with_leases(fixture: &mut Fixture) -> i64 {
     i64::try_from(leased.count()).unwrap()
 }
 
-/// Ticks until no due work remains.
+/// Applies timer commands to the queue until no due work remains.
 fn tick(fixture: &mut Fixture) {
     for _ in 0..1_000 {
         if !fixture.tick() {
@@ -434,7 +434,8 @@ fn check(fixture: &mut Fixture, model: &Model) {
     let state = fixture.state();
     let counts = state.counts();
     if fixture.reload {
-        // Counting writes the batch, which a run without reloads must avoid.
+        // Counting flushes the pending writes, so it is done only in runs that reload the state
+        // anyway.
         assert_eq!(counts, count_states(fixture), "the counters differ from the message states");
     }
     assert_eq!(counts.leased, model.leases.len() as u64, "leases are miscounted");
@@ -499,7 +500,7 @@ fn drain(fixture: &mut Fixture, model: &mut Model) {
         let reply = fixture.apply(transferred, &[]).unwrap();
         assert!(matches!(reply, Reply::Transferred { .. }), "{reply:?}");
     }
-    // Moves the cursor past the last settled messages.
+    // An empty receive moves the queue's read position past the last settled messages.
     assert_eq!(fixture.offsets(1), [0; 0]);
     let state = fixture.state();
     assert_eq!((state.unsettled, fixture.batches()), (0, 0), "{state:?}");
