@@ -1,8 +1,8 @@
 //! Group commit for the Raft logs of all shards: the only place where a node waits for its disk.
 //!
-//! The committer takes all queued operations, syncs the payload segments if any entry refers to
-//! them, writes all rows as one batch, syncs the engine, and notifies the callers. The next group
-//! accumulates during the sync. Operations are written in queue order.
+//! The committer takes all queued operations and syncs the payload files that they refer to. It
+//! then writes all rows as one batch in queue order, syncs the key-value store, and notifies the
+//! callers. New operations accumulate during the sync.
 //!
 //! In production, [`Committer::run`] is polled on a dedicated thread, where a sync may block, and
 //! the callers are notified from another thread. The simulation spawns it as a task.
@@ -24,7 +24,7 @@ use crate::mutant::{self, Mutant};
 use crate::syncs::SyncMonitor;
 use crate::types::Types;
 
-/// The action to take when an operation has been committed.
+/// What to do once a Raft log write has finished.
 pub(crate) enum Completion {
     /// Reports to openraft that a shard's entries are flushed up to `index`.
     Appended { log: Arc<ShardLog>, index: u64, flushed: IOFlushed<Types> },
@@ -32,14 +32,14 @@ pub(crate) enum Completion {
     Waiter(oneshot::Sender<Result<(), Arc<Error>>>),
     /// No action.
     Ignore,
-    /// Stops the committer.
+    /// Stops the Raft log writer.
     Stop,
 }
 
 /// One operation on the log store.
 pub(crate) struct CommitOp {
     pub(crate) rows: WriteBatch,
-    /// The size that counts toward the group's byte limit.
+    /// Size of this operation, counted toward the byte limit of one group commit.
     pub(crate) bytes: usize,
     /// Whether the entries refer to payload segments, which must be synced first.
     pub(crate) payloads: bool,
@@ -48,7 +48,7 @@ pub(crate) struct CommitOp {
     pub(crate) completion: Completion,
 }
 
-/// The sending side of the committer's queue.
+/// The sending side of the queue of pending Raft log writes.
 #[derive(Clone)]
 pub(crate) struct CommitQueue(mpsc::Sender<CommitOp>);
 
@@ -75,10 +75,10 @@ impl CommitQueue {
 }
 
 impl CommitQueue {
-    /// Requests a sync only to measure its latency.
+    /// Requests a disk sync with nothing to write, to measure the disk's latency.
     pub(crate) fn probe(&self) {
         let rows = WriteBatch::new();
-        // A full queue leads to a sync anyway.
+        // If the queue is full, the request is dropped: the queued writes cause a sync anyway.
         let _ = self.0.try_send(CommitOp {
             rows,
             bytes: 0,
@@ -88,12 +88,12 @@ impl CommitQueue {
         });
     }
 
-    /// Stops the committer after all previously queued operations.
+    /// Stops the Raft log writer once all previously queued operations are written.
     pub(crate) async fn stop(&self) {
         let rows = WriteBatch::new();
         let op =
             CommitOp { rows, bytes: 0, payloads: false, sync: false, completion: Completion::Stop };
-        // The committer may have stopped already.
+        // The send fails only if the Raft log writer has already stopped.
         let _ = self.0.send(op).await;
     }
 }
@@ -102,18 +102,18 @@ fn stopped() -> std::io::Error {
     std::io::Error::new(std::io::ErrorKind::BrokenPipe, "the node's committer has stopped")
 }
 
-/// Completions that the committer has queued for another thread to deliver.
+/// Notifications of finished Raft log writes, queued for another thread to deliver.
 #[derive(Clone, Default)]
 pub struct CompletionQueue(Arc<Mutex<Vec<Completion>>>);
 
 impl CompletionQueue {
-    /// Delivers all queued completions.
+    /// Notifies the callers of all finished writes that are queued.
     pub fn deliver(&self) {
         let all = std::mem::take(&mut *self.lock());
         complete(all);
     }
 
-    /// Queues completions and returns whether the queue was empty.
+    /// Queues notifications of finished writes. Returns whether the queue was empty before.
     fn enqueue(&self, completions: Vec<Completion>) -> bool {
         let mut all = self.lock();
         let first = all.is_empty();
@@ -157,8 +157,8 @@ impl Committer {
         (committer, CommitQueue(sender))
     }
 
-    /// Queues completions instead of delivering them. `wake` is called when the returned queue
-    /// becomes non-empty, and must not block.
+    /// Queues the notifications of finished writes for another thread to deliver. `wake` is called
+    /// when the returned queue becomes non-empty, and must not block.
     pub fn defer_completions(
         &mut self,
         wake: impl Fn() + Send + Sync + 'static,
@@ -181,7 +181,8 @@ impl Committer {
 
     /// Runs the commit loop.
     pub fn run(self) -> BoxFuture<'static, ()> {
-        // Boxed, so that it is compiled and optimized in this crate instead of the caller's.
+        // Box the future, so that its code is compiled and optimized in this crate, not in the
+        // caller's.
         Box::pin(self.commit_until_stopped())
     }
 
@@ -190,7 +191,8 @@ impl Committer {
             let group = self.collect_group(first);
             let last = group.stop;
             if let Err(error) = self.commit(group).await {
-                // The group's operations are not completed, so none of them was acknowledged.
+                // The callers of the failed writes are never notified, so none of those writes is
+                // acknowledged.
                 (self.fatal)(FatalError::Storage(error));
                 return;
             }

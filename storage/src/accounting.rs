@@ -1,8 +1,7 @@
 //! Tracks live payloads: converts the payload references in a batch to rows in the same write.
 //!
-//! Each referenced payload has a row that names its owner (the row that refers to it). Each pair of
-//! segment and space (one generation of a shard's state rows) has a row with its live bytes.
-//! Compaction reads both.
+//! For each payload in use, one row names the row that refers to it. Other rows count the bytes in
+//! use per segment file and per copy of a shard's state. Compaction reads both kinds.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -17,12 +16,12 @@ use crate::key::{self, Space};
 use crate::payload::{PayloadLocation, PayloadRef};
 use crate::row::BatchRow;
 
-/// Number of rows processed per step when a whole space is deleted.
+/// Number of rows processed per step when all of a shard's state rows are deleted.
 const DELETE_ROWS: usize = 1_024;
 
 type LiveBytes = BTreeMap<(SegmentId, Space), u64>;
 
-/// Returns the space that holds a shard's current state rows.
+/// Returns the key range that holds a shard's current state rows.
 ///
 /// # Errors
 /// Storage errors.
@@ -88,7 +87,7 @@ impl Accounting {
         self.relocation_lock.lock().expect("lock is not poisoned")
     }
 
-    /// Returns the live bytes of a segment, summed over all spaces.
+    /// Returns the bytes of a segment file that are still in use, summed over all shards.
     #[must_use]
     pub fn live_bytes(&self, segment: SegmentId) -> u64 {
         let first = Space { shard: ShardId(0), generation: 0 };
@@ -97,8 +96,9 @@ impl Accounting {
         totals.range(from..).take_while(|((of, _), _)| *of == segment).map(|(_, bytes)| bytes).sum()
     }
 
-    /// Writes a batch whose payload references all belong to `space`. Calls for the same space must
-    /// not run concurrently.
+    /// Writes a batch, and updates the record of which payloads are in use. All its payload
+    /// references must belong to `space` (one copy of a shard's state). Calls for the same `space`
+    /// must not run concurrently.
     ///
     /// # Errors
     /// Same as [`Engine::write`].
@@ -155,10 +155,10 @@ impl Accounting {
         Ok(sequence)
     }
 
-    /// Points rows of `space` at the copies of their payloads and returns the bytes moved. Skips
-    /// rows that changed since they were copied, and does nothing if `space` is no longer the
-    /// shard's current one. Nothing else may write to the space concurrently, except to delete all
-    /// of it.
+    /// Updates the rows of `space` (one copy of a shard's state) to refer to the new locations of
+    /// their payloads. Returns the bytes moved. Skips rows that changed since their payload was
+    /// copied, and does nothing if the shard no longer uses `space`. The only concurrent write
+    /// allowed to `space` is its deletion.
     ///
     /// # Errors
     /// Same as [`Engine::write`].
@@ -198,9 +198,9 @@ impl Accounting {
         Ok(moved)
     }
 
-    /// Removes the `dangling` references (payload offsets without an owner row) of a segment, and
-    /// its live byte totals if no references remain. Deleting an undecodable row leaves such
-    /// references.
+    /// Removes the records that still mark a segment's payloads at the offsets `dangling` as in
+    /// use, although their rows are gone. This happens when a corrupt row is deleted. If no payload
+    /// remains in use, also removes the segment's live byte totals.
     ///
     /// # Errors
     /// Same as [`Engine::write`].
@@ -233,9 +233,9 @@ impl Accounting {
         engine.write(batch).map(|_| ())
     }
 
-    /// Deletes all rows of a space and releases its payloads, in bounded steps. Resumes an
-    /// interrupted deletion. Corrupt rows are deleted without being read: compaction reclaims their
-    /// payloads when it finds that the owner rows no longer exist.
+    /// Deletes one copy of a shard's state rows and releases its payloads, in bounded steps. Also
+    /// resumes an interrupted deletion. The payloads of corrupt rows are left for compaction to
+    /// reclaim.
     ///
     /// # Errors
     /// Same as [`Engine::write`].
@@ -253,8 +253,8 @@ impl Accounting {
             }
             let mut batch = WriteBatch::new();
             for (owner, value) in rows {
-                // The payload of an undecodable row can't be released here. Compaction reclaims it
-                // when it finds that the owner row no longer exists.
+                // A corrupt row does not reveal its payload, so the payload cannot be released
+                // here. Compaction reclaims it once the row is gone.
                 if let Ok(BatchRow { payload: PayloadRef::Stored(at), .. }) =
                     BatchRow::decode(&value)
                     && self.is_owned_by(engine, at, &owner)?

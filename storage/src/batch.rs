@@ -36,7 +36,7 @@ pub enum Op {
 /// A change to the reference from a row to a payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reference {
-    /// The row with this key now refers to the payload.
+    /// The payload at this location is now in use by the row with this key.
     Acquire(PayloadLocation, Bytes),
     /// No row refers to the payload any longer.
     Release(PayloadLocation),

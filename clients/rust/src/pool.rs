@@ -19,7 +19,8 @@ use crate::{Error, Options, Security};
 
 /// HTTP/2 flow-control window of streams and connections, sized so that large batches do not stall.
 const WINDOW_BYTES: u32 = 8 << 20;
-/// Time for which calls to an unresponsive node fail without being sent, unless a probe succeeds.
+/// How long calls to an unresponsive node fail without being sent. Ends early if the node responds
+/// to a background check.
 const QUARANTINE: Duration = Duration::from_secs(10);
 /// Minimum age of a connection before a redial, so that many NOT_LEADER errors cause only one.
 const REDIAL_AGE: Duration = Duration::from_secs(1);
@@ -55,8 +56,8 @@ impl Pool {
         if let Some(channel) = self.channels().get(address) {
             return Ok(channel.clone());
         }
-        // The kernel of a frozen process still accepts connections; a call sent over one would
-        // end with an unknown outcome.
+        // Do not connect to a node that recently stopped responding. Its kernel would still accept
+        // the connection, and the call's outcome would be unknown.
         if self.quarantined().get(address).is_some_and(|end| *end > Instant::now()) {
             let message = format!("{address} is unreachable: the node has stopped responding");
             return Err(Error::new(v1::ErrorKind::Unavailable, message));
@@ -73,7 +74,8 @@ impl Pool {
             let any = channels.keys().next().cloned();
             any.and_then(|any| channels.remove(&any));
         }
-        // Concurrent callers share the first connection, so that `redial` reaches all of them.
+        // If a concurrent caller connected first, use its connection. With one connection per node,
+        // `redial` affects all callers.
         Ok(channels.entry(address.clone()).or_insert(channel).clone())
     }
 

@@ -251,7 +251,8 @@ async fn run(client: Client, queue: Arc<str>, mut jobs: mpsc::Receiver<Job>) {
         let (address, channel) = match connect_any(&client, Some(&*queue)).await {
             Ok(connected) => connected,
             Err(error) => {
-                // Nothing was sent. Also fail the queued jobs, which waited for this connection.
+                // Connecting failed, so nothing was sent. Also fail the queued requests, which were
+                // waiting for this connection.
                 let _ = first.response_tx.send(Err(error.clone()));
                 while let Ok(job) = jobs.try_recv() {
                     let _ = job.response_tx.send(Err(error.clone()));

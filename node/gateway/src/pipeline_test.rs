@@ -12,7 +12,7 @@ use super::*;
 /// A request: its ID and its number of parts. Each part counts as ten bytes.
 type Request = (u64, usize);
 
-/// A pipeline whose requests complete when the test calls `end`.
+/// A request pipeline under test. The test decides when each request completes.
 struct Fixture {
     requests: mpsc::Sender<Result<Request, StreamError>>,
     responses: mpsc::Receiver<Result<u64, StreamError>>,
@@ -129,7 +129,8 @@ async fn reading_stops_at_the_request_limit() {
         fixture.send_request(id, 1).await;
     }
     assert_eq!(fixture.started_when_idle().await, [0, 1, 2]);
-    // Unread responses still count as in flight, except for the one in the channel.
+    // A request counts as in flight until its response enters the output channel, which holds only
+    // one.
     for id in 0..3 {
         fixture.complete(id);
     }

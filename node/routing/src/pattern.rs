@@ -88,9 +88,9 @@ impl Pattern {
     pub fn matches(&self, key: &str) -> bool {
         let mut tokens = &self.tokens[..];
         let mut rest = words(key);
-        // Backtracking point: the tokens after the last `#`, and the key position where that `#`
-        // consumes its next word. Backtracking to an earlier `#` is never needed, because the last
-        // one can consume any words that an earlier one could.
+        // Where to resume after a mismatch: the tokens after the last `#`, and the next key word
+        // for that `#` to consume. Only the last `#` needs a retry, because it can consume any
+        // words that an earlier one could.
         let mut resume = None;
         loop {
             let mut ahead = rest.clone();

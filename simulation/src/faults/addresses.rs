@@ -6,7 +6,7 @@ use rand::seq::IndexedRandom as _;
 use super::{DEFAULTS, Fault, FaultKind, pick_victim};
 use crate::cluster::{Cluster, StopMode};
 
-/// Peers that redial a stopped node reach another one.
+/// A fault in which a stopped node's address leads to a different node.
 pub const STALE_ADDRESS: FaultKind = FaultKind {
     name: "stale-address",
     description: "a node is killed, and its address resolves to another node until it restarts",

@@ -25,7 +25,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 /// Minimum and maximum pause between two operations on the same node.
 const PAUSE_MS: (u64, u64) = (5, 40);
 
-/// Returns the single partition that these clients use, so that every write affects every read.
+/// Returns the one partition that all reads and writes of this workload use, so that every write
+/// affects every read.
 pub(super) fn target_partition(context: &Context) -> PartitionName {
     PartitionName { topic: context.topics.stable[0].0.clone(), partition: 0 }
 }

@@ -4,7 +4,8 @@
 //! file then ends with a complete record, RocksDB replays the next file despite the gap. After a
 //! torn record, however, it continues only with the next sequence number
 //! (`MaybeReviseStopReplayForCorruption` in `db/db_impl/db_impl_open.cc`). So a torn record is
-//! appended to each older file, and the durability mark then shows whether synced writes were lost.
+//! appended to each older file. The file `durable.mark`, which records the last synced write, then
+//! shows whether synced writes were lost.
 //!
 //! Comparing sequence numbers here would be wrong: only RocksDB knows which files are obsolete, and
 //! gaps between obsolete files are legal.
@@ -20,7 +21,8 @@ use crate::error::convert;
 use crate::sync_marker::LOG_BLOCK_BYTES;
 use crate::{journal, wal};
 
-/// Appends a torn header to each WAL file that precedes a non-empty one.
+/// Appends an incomplete record header to each WAL file that precedes a non-empty one. RocksDB then
+/// stops recovery if writes are missing between the files.
 pub fn enforce(dir: &Path, options: &rocksdb::Options) -> Result<(), Error> {
     let op = format!("opening {}", dir.display());
     let failed = |e| Error::io(op.clone(), e);
@@ -50,8 +52,8 @@ fn check_recorded_lengths(dir: &Path, options: &rocksdb::Options) -> Result<(), 
     }
 }
 
-/// Extends the file by one byte in a new block, which RocksDB can't mistake for padding or the rest
-/// of a record. No sync is needed, because every start repeats this step.
+/// Extends a WAL file by one byte in a new block, which RocksDB reads as an incomplete record
+/// header. No sync is needed, because every start repeats this step.
 fn append_torn_header(path: &Path, length: u64) -> io::Result<()> {
     let blocks_end = length.saturating_sub(1).next_multiple_of(LOG_BLOCK_BYTES as u64);
     OpenOptions::new().write(true).open(path)?.set_len(blocks_end + 1)

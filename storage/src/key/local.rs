@@ -14,8 +14,8 @@ pub fn identity() -> Bytes {
     state_key(LOCAL_SPACE, IDENTITY, 0).freeze()
 }
 
-/// Key of the duration for which a local replica votes for no other candidate after responding to a
-/// leader. The value is a `u64` in milliseconds.
+/// Key of the row that stores how long a replica refuses to vote for other candidates after it
+/// responds to a leader. The value is a `u64` in milliseconds.
 #[must_use]
 pub fn promise() -> Bytes {
     state_key(LOCAL_SPACE, PROMISE, 0).freeze()
@@ -67,7 +67,8 @@ pub fn payload_ref_of(key: &[u8]) -> Option<(SegmentId, u32)> {
     Some((SegmentId(segment), offset))
 }
 
-/// Key of the live byte count of one space (shard and generation) in a segment.
+/// Key of the number of bytes in a segment file that one copy of a shard's state (`space`) still
+/// uses.
 #[must_use]
 pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
     let mut key = state_key(LOCAL_SPACE, LIVE, 16);
@@ -83,7 +84,7 @@ pub fn segments_live() -> KeyRange {
     KeyRange::prefix(&state_key(LOCAL_SPACE, LIVE, 0))
 }
 
-/// Returns the segment and space in a [`segment_live`] key.
+/// Parses a [`segment_live`] key into its segment and the copy of a shard's state that it counts.
 #[must_use]
 pub fn segment_live_of(key: &[u8]) -> Option<(SegmentId, Space)> {
     let segment = u64::from_be_bytes(key.get(9..17)?.try_into().ok()?);

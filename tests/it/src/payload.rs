@@ -17,7 +17,7 @@ impl RecordId {
         format!("<w{}#{:010}>", self.writer, self.number)
     }
 
-    /// Returns the record's value: `bytes` long, but at least as long as one marker.
+    /// Returns the record's value: `bytes` long, but at least long enough to identify the record.
     #[must_use]
     pub fn value(self, bytes: usize) -> Vec<u8> {
         let marker = self.marker().into_bytes();

@@ -24,14 +24,14 @@ pub(super) struct AssignedPartition {
     /// The next offset to read; `None` until it is looked up.
     pub(super) next: Option<u64>,
     pub(super) paused: bool,
-    /// Whether the inner consumer is fetching the partition.
+    /// Whether the partition is currently being fetched.
     open: bool,
     /// Whether the partition will be released when the application requests the next event.
     revoked: bool,
 }
 
 impl GroupConsumer {
-    /// Marks the records returned last as processed.
+    /// Marks the records that were last returned to the application as processed.
     pub(super) fn mark_processed(&mut self) {
         if let Some((key, next)) = self.last_returned.take() {
             self.store_offset(key, next);

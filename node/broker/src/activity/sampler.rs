@@ -1,5 +1,5 @@
-//! Takes activity samples while clients request them. To bound the cost, the interval grows with
-//! the time that a sample takes.
+//! Samples a node's activity statistics for as long as clients keep asking for them. The longer a
+//! sample takes, the longer the interval, which bounds the cost.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,17 +11,19 @@ use super::Activity;
 use super::sample::Sample;
 use crate::services::Services;
 
-/// Minimum interval between samples.
+/// Minimum interval between two samples of the activity statistics.
 const INTERVAL_MIN: Duration = Duration::from_secs(2);
-/// Ratio of the interval to the time spent on a sample; limits sampling to 1% of a core.
+/// The interval between samples is this multiple of the time that a sample takes, which limits
+/// sampling to 1% of a core.
 const IDLE_RATIO: u32 = 100;
-/// Maximum interval between samples.
+/// Maximum interval between two samples of the activity statistics.
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
-/// Minimum interval after the first sample, which has no rates.
+/// Minimum delay between the first two samples. Rates are unknown until the second one.
 const FIRST_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the first request waits for a sample before it returns names without statistics.
+/// How long the first request for statistics waits for a sample. After that, it gets only the names
+/// of the objects.
 const FIRST_WAIT: Duration = Duration::from_millis(200);
-/// Sampling stops after this time without a request.
+/// Sampling stops when no client has asked for statistics for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The latest activity statistics, and the state of the task that samples them.
@@ -34,7 +36,7 @@ pub(crate) struct Sampler {
 #[derive(Debug)]
 struct SamplerState {
     running: bool,
-    /// Time of the last request.
+    /// Time at which a client last asked for the activity statistics.
     last_request: Instant,
 }
 
@@ -50,7 +52,8 @@ impl Sampler {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Marks sampling as stopped if there was no recent request. Returns whether it stopped.
+    /// Marks sampling as stopped if no client has asked for statistics recently. Returns whether it
+    /// stopped.
     fn stop_if_idle(&self) -> bool {
         let mut state = self.lock();
         state.running = state.last_request.elapsed() < IDLE_TIMEOUT;
@@ -78,7 +81,8 @@ impl Services {
             return found;
         }
         let names = Arc::new(Activity::from_sample(self, &Sample::empty(), None));
-        // Cache the names, so that the next request does not wait as well.
+        // Cache this result (names without statistics), so that the next request returns
+        // immediately.
         self.sampler.latest.send_if_modified(|latest| {
             let is_first = latest.is_none();
             latest.get_or_insert_with(|| Arc::clone(&names));

@@ -1,5 +1,5 @@
-//! SNS subscriptions that are suspended because their queue was deleted. Once it is recreated, the
-//! SQS gateway evaluates the new queue's policy and resumes them as the system principal.
+//! SNS subscriptions that are suspended because their queue was deleted. When the queue is
+//! recreated, the SQS gateway checks the new queue's policy and resumes them.
 
 use kontiki_queues::exchanges::BindingInfo;
 use kontiki_shards::Error;
@@ -8,7 +8,8 @@ use crate::counters::Verb;
 use crate::session::Session;
 
 impl Session {
-    /// Returns the keys of up to `limit` bindings of an exchange that are not suspended.
+    /// Returns the keys of up to `limit` bindings of an exchange. Skips bindings that are suspended
+    /// because their queue was deleted.
     ///
     /// # Errors
     /// The client has no permission on the exchange, or the catalog is not current.
@@ -17,7 +18,8 @@ impl Session {
         self.services.queues.active_keys(exchange, limit)
     }
 
-    /// Returns the suspended subscriptions of an exchange whose queues exist again.
+    /// Returns the SNS subscriptions of an exchange that were suspended when their queue was
+    /// deleted, and whose queue exists again.
     ///
     /// # Errors
     /// The client has no permission on the exchange.
@@ -26,7 +28,8 @@ impl Session {
         Ok(self.services.queues.resumable_bindings(exchange))
     }
 
-    /// Resumes a suspended binding for the queue with this id, unless either has been deleted.
+    /// Reactivates a binding that was suspended when its queue was deleted, for the recreated queue
+    /// with id `queue`. Does nothing if the binding or that queue has since been deleted.
     ///
     /// # Errors
     /// The client lacks permission to create the binding, or the catalog is unavailable.

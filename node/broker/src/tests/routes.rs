@@ -1,4 +1,4 @@
-//! Indirect routes cannot bypass access rules.
+//! Tests that a client cannot bypass access rules by reaching a queue indirectly.
 
 use std::collections::BTreeMap;
 

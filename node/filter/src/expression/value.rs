@@ -174,7 +174,7 @@ impl<'a> Dictionary<'a> {
         }
     }
 
-    /// Charges for looking up one name.
+    /// Deducts the cost of looking up one key from the evaluation budget.
     pub(crate) fn charge_search(
         &self,
         name: &str,
@@ -188,7 +188,7 @@ impl<'a> Dictionary<'a> {
         }
     }
 
-    /// Charges for listing or counting all keys.
+    /// Deducts the cost of listing or counting all keys from the evaluation budget.
     pub(crate) fn charge_keys(&self, budget: &mut Budget) -> Result<(), EvaluationError> {
         match self {
             Self::Json(_) | Self::Built(_) | Self::Meta(_) => budget.charge(self.len()),

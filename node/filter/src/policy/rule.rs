@@ -72,7 +72,7 @@ impl<'a> FieldValue<'a> {
         }
     }
 
-    /// Charges for parsing an untyped value as a number.
+    /// Deducts the cost of parsing a header value as a number from the evaluation budget.
     fn charge_number(self, budget: &mut Budget) -> Result<(), EvaluationError> {
         match self {
             Self::Untyped(text) => budget.charge_number(text.len()),
@@ -160,7 +160,8 @@ impl Rule {
                 satisfies(&|text| text.chars().flat_map(char::to_lowercase).eq(lower.chars()))
             }
             Self::Wildcard(wildcard) => {
-                // Each pattern segment may be tried at every byte, and has a fixed cost as well.
+                // Charge for the worst case: each part of the wildcard pattern is tried at every
+                // byte, and also has a fixed cost.
                 let bytes = text.map_or(0, str::len);
                 budget.charge(bytes.saturating_add(wildcard.segment_steps(bytes)))?;
                 satisfies(&|text| wildcard.matches(text))

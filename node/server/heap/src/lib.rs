@@ -6,7 +6,8 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// CPU time per interval above which the node counts as busy and would soon reuse freed memory.
+/// The node counts as busy if it uses this much CPU time between two checks. A busy node keeps its
+/// freed memory, because it will soon reuse it.
 const BUSY: Duration = Duration::from_secs(1);
 
 /// Trims the heap whenever the node becomes idle. Never returns.
@@ -22,7 +23,8 @@ pub async fn run() {
     }
 }
 
-/// The CPU time of the process at the last check and at the last trim.
+/// Decides when to return freed memory, from the process's CPU time at the last check and at the
+/// last trim.
 #[derive(Default)]
 struct Schedule {
     checked: Duration,
@@ -32,7 +34,7 @@ struct Schedule {
 impl Schedule {
     fn is_due(&mut self, used: Duration) -> bool {
         let is_quiet = used.saturating_sub(std::mem::replace(&mut self.checked, used)) < BUSY;
-        // The threshold is low because background compactions free memory but use little CPU.
+        // Trim even after little CPU use: background compactions free memory but use little CPU.
         let is_due = is_quiet && used.saturating_sub(self.trimmed) >= BUSY / 10;
         if is_due {
             self.trimmed = used;

@@ -40,7 +40,8 @@ impl PeerDialer {
         let endpoint = self.endpoint(address);
         let tls = self.guard.tls.as_ref().map(|(tls, _)| Arc::clone(tls));
         let secret = self.guard.secret.clone();
-        // Early in a migration to TLS, peers may support neither TLS nor the secret.
+        // Early in a migration to TLS, peers may not support TLS or the peer secret yet, so use
+        // neither.
         let dials_plain_text =
             tls.as_ref().is_some_and(|tls| tls.plain_text() == PlainText::Preferred);
         let (tls, secret) = if dials_plain_text { (None, None) } else { (tls, secret) };
@@ -114,7 +115,8 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// A ping may be queued behind a full stream window: 4 MiB take this long at 140 kB/s.
+/// Keepalive timeout of snapshot connections. A ping may wait behind 4 MiB of snapshot data, which
+/// takes this long at 140 kB/s.
 const SNAPSHOT_KEEPALIVE_TIMEOUT_MS: u64 = 30_000;
 
 impl Dialer for PeerDialer {

@@ -107,8 +107,8 @@ impl Storage {
         let (row_options, segment_options) = (config.storage.clone(), config.segments.clone());
         let opened =
             tokio::task::spawn_blocking(move || -> Result<Self, kontiki_storage::Error> {
-                // The key-value store is created first, so segments without it mean data loss. The
-                // node must not start as if it were new.
+                // The key-value store is created before any payload segment. If only segments
+                // exist, data was lost, and the node must not start as if it were new.
                 let failed =
                     |e| kontiki_storage::Error::io(format!("reading {}", segments.display()), e);
                 if !rows.join(mark::FILE).exists() && has_file(&segments).map_err(failed)? {
@@ -198,10 +198,9 @@ fn spec(config: &Config, kafka_listen: Option<&str>) -> NodeSpec {
     }
 }
 
-/// Runs the committer on a dedicated thread, where it can block on disk I/O. The returned future
-/// delivers its completions. The committer signals them through a socket, which wakes only the
-/// worker that polls for I/O; a cross-thread task wake-up would also wake a second worker each
-/// time.
+/// Runs the Raft log writer on its own thread, where it can block on disk I/O. The returned future
+/// notifies the callers of finished writes. The thread signals that future through a socket,
+/// because an ordinary task wake-up would wake two Tokio workers instead of one.
 ///
 /// # Errors
 /// The thread or the socket pair cannot be created.

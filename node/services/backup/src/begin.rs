@@ -1,6 +1,6 @@
-//! Takes a consistent point-in-time copy of all shards. Each leader holds (pauses) its shards; once
-//! all are held, they are released. The copies contain everything acknowledged before, and for
-//! every write in them also all earlier writes, on any shard.
+//! Takes a consistent point-in-time copy of all shards. Each leader holds (pauses) its shards, and
+//! they resume once all are held. The copies contain every write acknowledged before the backup. If
+//! they contain a write, they also contain all earlier writes on every shard.
 //!
 //! If a leader changes or a node is slow, the shards were not all held at once, and the attempt is
 //! retried.
@@ -22,9 +22,10 @@ use tonic::{Response, Status};
 
 use crate::Backups;
 
-/// Maximum time that a shard is held. It then resumes even if the coordinating node has failed.
+/// Maximum time for which a backup pauses a shard. The shard then resumes even if the node that
+/// runs the backup has failed.
 const HOLD_MAX: Duration = Duration::from_secs(1);
-/// Timeout of peer requests other than the hold request.
+/// Timeout of backup requests to other nodes, except the request that pauses shards.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Initial backoff between attempts; it doubles each time.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
@@ -38,9 +39,9 @@ pub struct BackupInfo {
     pub cluster_id: String,
     /// The point in time of the backup, in Unix milliseconds.
     pub time_ms: i64,
-    /// The cluster's feature level.
+    /// The cluster's feature level: the version number that enables new behavior after an upgrade.
     pub feature_level: FeatureLevel,
-    /// The longest time for which a shard accepted no commands.
+    /// The longest time for which the backup paused writes to a shard.
     pub paused: Duration,
     /// The node that has each shard's copy.
     pub shards: BTreeMap<ShardId, NodeId>,
@@ -85,7 +86,7 @@ impl Backups {
         let held = by_leader.iter().map(|(node, shards)| self.hold_on(*node, backup, shards));
         let held: Result<Vec<()>, Error> = join_all(held).await.into_iter().collect();
         let time_ms = self.node.time_ms();
-        // Release even if a hold failed, so that the other shards resume.
+        // Resume the shards on all nodes, even if pausing failed on one of them.
         let released = by_leader.keys().map(|node| self.release_on(*node, backup));
         let released: Result<Vec<Duration>, Error> = join_all(released).await.into_iter().collect();
         match held.and(released) {
@@ -135,7 +136,8 @@ impl Backups {
         Ok(Duration::from_millis(response.held_ms.into()))
     }
 
-    /// Keeps the backup's copies alive. Must be called at least once a minute.
+    /// Keeps the nodes from discarding the shard copies taken for a backup. Must be called at least
+    /// once a minute.
     ///
     /// # Errors
     /// A node has lost its copies, so the backup cannot be completed.
@@ -148,7 +150,8 @@ impl Backups {
         join_all(kept).await.into_iter().collect()
     }
 
-    /// Drops the backup's copies. A node that misses this request expires them after a minute.
+    /// Discards the shard copies taken for a backup. A node that misses this request discards its
+    /// copies after a minute.
     pub async fn end(&self, backup: BackupId, nodes: impl IntoIterator<Item = NodeId>) {
         let ended = nodes.into_iter().map(|node| self.keep_on(node, backup, true));
         join_all(ended).await;
@@ -166,7 +169,8 @@ impl Backups {
 
 /// Handlers for requests from other nodes.
 impl Backups {
-    /// Holds (pauses) the requested shards, which this node leads.
+    /// Pauses writes to the requested shards, which this node leads, so that a backup can copy
+    /// them.
     pub async fn handle_hold(&self, request: HoldShardsRequest) -> HoldShardsResponse {
         let shards: Vec<ShardId> = request.shards.into_iter().map(ShardId).collect();
         let timeout = Duration::from_millis(request.hold_ms.into()).min(HOLD_MAX);
@@ -177,7 +181,7 @@ impl Backups {
         HoldShardsResponse { failure: held.await.err().map(|error| Failure::from(&error)) }
     }
 
-    /// Releases the shards held for a backup.
+    /// Resumes the shards that were paused for a backup.
     pub async fn handle_release(&self, request: ReleaseShardsRequest) -> ReleaseShardsResponse {
         let released = async { self.copies.release(backup_id(&request.backup)?).await };
         match released.await {
@@ -191,7 +195,7 @@ impl Backups {
         }
     }
 
-    /// Extends the lifetime of a backup's copies, or drops them.
+    /// Extends the lifetime of the shard copies that this node took for a backup, or discards them.
     pub fn handle_keep(&self, request: &KeepCopiesRequest) -> KeepCopiesResponse {
         let kept = |backup| self.copies.keep(backup, request.end);
         let done = backup_id(&request.backup).and_then(kept);

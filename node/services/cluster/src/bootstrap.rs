@@ -48,7 +48,7 @@ impl Cluster {
                         waits_for.expect("nothing panics under this lock").clone_from(&reason);
                         logged = reason;
                     }
-                    // Exits on a disk failure, which lasts until the process restarts.
+                    // Stop retrying if the disk has failed: only a restart clears that error.
                     self.0.engine.sync().await?;
                 }
             }
@@ -119,7 +119,7 @@ impl Cluster {
             }
         }
         if self.identity().membership.is_some() {
-            // Another node has bootstrapped the cluster with this one in the meantime.
+            // Meanwhile, another node has bootstrapped the cluster with this node as a member.
             return Ok(());
         }
         if let Some(reason) = rejection {
@@ -265,8 +265,8 @@ impl Cluster {
         created.map(|_| ()).map_err(|error| internal(&error))
     }
 
-    /// Whether this node may act on its copy of the catalog: the copy lists the node's current
-    /// disk, and is at least as new as the last version that the node acted on.
+    /// Whether this node's copy of the catalog is recent enough to use: it lists the node's current
+    /// disk, and is no older than the last version that the node used.
     pub(super) fn catalog_is_current(&self) -> bool {
         let acted_at = self.identity().membership.map_or(0, |membership| membership.acted_at);
         let disk = self.disk();
@@ -276,7 +276,8 @@ impl Cluster {
         })
     }
 
-    /// Durably records the catalog version that this node is about to act on.
+    /// Durably records the catalog version that this node is about to use, so that it ignores older
+    /// copies of the catalog later.
     pub(super) async fn store_acted_at(&self, version: u64) -> Result<(), kontiki_storage::Error> {
         match self.identity().membership {
             Some(mut membership) if membership.acted_at < version => {
@@ -334,13 +335,15 @@ impl Cluster {
             // The host name may have resolved to a node of another cluster.
             self.0.dialer.evict(address);
             if invited && failure.code == Code::CHANGE_REFUSED.0 {
-                // A member with this id is running: do not replace it at its next restart.
+                // The join was refused because a member with this node's id is running. Forget the
+                // invitation, so that this node does not replace that member when it restarts.
                 *self.0.invited_to.lock().expect("nothing panics under this lock") = None;
             }
             return Err(format!("join request to {address} failed: {}", failure.message));
         }
         if self.identity().membership.is_some() {
-            // This node became a bootstrap member while the request was in flight.
+            // While the join request was in flight, another node bootstrapped the cluster with this
+            // node as a member.
             return Ok(());
         }
         let known = response.members.into_iter();
@@ -411,7 +414,8 @@ impl Cluster {
         }
     }
 
-    /// An empty catalog alone is not enough: it may be unopened, corrupt or being rebuilt.
+    /// Whether this node is creating a new cluster. An empty catalog alone does not prove that: it
+    /// may also be unopened, corrupt or being rebuilt.
     fn is_bootstrapping(&self) -> bool {
         let first = ReplicaId::new(self.0.node, 1);
         let replica = self.0.raft.shard(ShardId::CATALOG);
@@ -535,7 +539,7 @@ fn check_initial_member(
     started_id: Option<&str>,
 ) -> Result<(), String> {
     let (node, id, remote) = (response.node_id, &response.cluster_id, &response.founding);
-    // A member that is still starting may not know yet that its cluster is bootstrapped.
+    // The other node may belong to a cluster already, but not accept joins while it is starting.
     if !id.is_empty() && started_id != Some(id.as_str()) {
         return Err(format!(
             "node {node} at {address} belongs to cluster {id}, which does not accept joins yet; if \

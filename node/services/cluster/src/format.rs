@@ -1,5 +1,5 @@
-//! Records the feature level in the data directory, so that a release that does not support the
-//! level cannot start on it.
+//! Records the cluster's feature level (the version that enables new behavior) in the data
+//! directory, so that a release too old for that level cannot start.
 
 use crate::Cluster;
 

@@ -41,7 +41,8 @@ pub struct Queues {
     pub(crate) traffic: Traffic,
 }
 
-/// Receives queue and exchange events from replicas. Created before the node itself.
+/// Receives queue and exchange events from this node's replicas. It must exist before the node is
+/// created.
 pub struct Events {
     exchanges: Arc<CompiledRoutes>,
     timers: Arc<QueueTimers>,
@@ -119,7 +120,7 @@ impl Queues {
         settings_of(&self.node.catalog, queue)
     }
 
-    /// Returns the number of callers that wait on this node for a reply.
+    /// Returns the number of request/reply clients that are waiting on this node for a reply.
     #[must_use]
     pub fn callers(&self) -> usize {
         self.callers.count()
@@ -131,7 +132,8 @@ impl Queues {
         self.node.catalog.read(|catalog| self.traffic.all(|queue| catalog.topic(queue).is_some()))
     }
 
-    /// Delivers a reply that another node forwarded to a caller on this node.
+    /// Delivers a request/reply response, forwarded by another node, to the client that waits for
+    /// it on this node.
     ///
     /// # Errors
     /// No caller is waiting for the reply.
@@ -139,7 +141,8 @@ impl Queues {
         self.callers.complete_forwarded(reply)
     }
 
-    /// Whether a queue has pending receives with a prepared lease command.
+    /// Whether consumers are waiting on a queue, with the Raft command that leases messages to them
+    /// already prepared.
     #[must_use]
     pub fn has_receivers(&self, queue: PartitionId) -> bool {
         self.prepared.is_prepared(queue)

@@ -40,10 +40,10 @@ pub struct Partitions {
     pub(crate) space: Space,
     pub(crate) rows: BTreeMap<PartitionId, Box<PartitionState>>,
     pub(super) producers: Producers,
-    /// The feature level at which commands are applied; see [`super::Command::RaiseLevel`].
+    /// The feature level (the replicated version that enables new behavior) at which commands are
+    /// applied; see [`super::Command::RaiseLevel`].
     pub(crate) level: FeatureLevel,
-    /// The creation floor: no partition with a lower id can be created. See
-    /// [`super::Command::RemoveMarkers`].
+    /// No partition with a lower id can be created. See [`super::Command::RemoveMarkers`].
     pub(crate) floor: PartitionId,
 }
 
@@ -80,7 +80,8 @@ impl Partitions {
         Ok(loaded)
     }
 
-    /// Checks that a producer or feature level row decodes. Other rows always pass.
+    /// Checks that a row can be decoded, if it holds a producer's state or the shard's feature
+    /// level. Other rows are not checked.
     pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
         if key::is_producer_key(row_key) {
             let short = || Error::corrupt_row(space.shard, "producer", "its key is too short");
@@ -108,7 +109,8 @@ impl Partitions {
         self.rows.iter().map(|(id, state)| (*id, state.as_ref()))
     }
 
-    /// The feature level at which commands are applied.
+    /// Returns the feature level (the replicated version that enables new behavior) at which
+    /// commands are applied.
     pub fn level(&self) -> FeatureLevel {
         self.level
     }
@@ -123,7 +125,8 @@ impl Partitions {
         self.iter().any(|(id, state)| self.has_expired_state(id, state, now_ms))
     }
 
-    /// Whether a partition's deletion marker or least recently active producer has expired.
+    /// Whether a partition has state to expire: the marker left by its deletion, or the state of an
+    /// idle producer.
     pub(super) fn has_expired_state(
         &self,
         id: PartitionId,
@@ -146,14 +149,15 @@ impl Partitions {
         live(&self.rows, partition)
     }
 
-    /// Returns a partition that is live or [draining](Phase::Draining).
+    /// Returns a partition that is live, or a deleted queue that is still [moving
+    /// messages](Phase::Draining) to other queues.
     pub fn live_or_draining(&self, partition: PartitionId) -> Result<&PartitionState, Rejection> {
         let found = self.get(partition);
         let found = found.filter(|state| state.is_live() || state.draining_since_ms().is_some());
         found.ok_or(Rejection::UnknownPartition { partition })
     }
 
-    /// Returns a partition's mutable state. The caller must have checked that it exists.
+    /// Returns a partition's mutable state. The caller must have checked that the partition exists.
     pub fn row_mut(&mut self, partition: PartitionId) -> &mut PartitionState {
         self.rows.get_mut(&partition).expect("the command checked that the partition exists")
     }

@@ -63,25 +63,24 @@ pub enum Command {
         #[n(2)]
         limit: u32,
     },
-    /// Removes messages from the outbox (the messages in transit) after their target stored them.
+    /// Removes messages from their source queue after the target queue has stored them.
     #[n(5)]
     Transferred {
         /// The source queue.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// The last outbox sequence that was transferred.
+        /// Sequence number of the last message that was moved to its target queue.
         #[n(1)]
         through: u64,
         /// Set if the messages had no target and are dropped.
         #[n(2)]
         dropped: Option<DropReason>,
-        /// Set if the messages were parked (set aside for their target). `through` is then the last
-        /// one's parking number.
+        /// Set if the messages had been set aside because their target did not accept them.
+        /// `through` then refers to the numbering of those messages.
         #[n(3)]
         parked: Option<ParkedRange>,
     },
-    /// Moves messages to another queue at an operator's request, by adding them to the outbox,
-    /// oldest first.
+    /// Starts moving messages to another queue at an operator's request, oldest first.
     #[n(6)]
     Divert {
         /// The source queue.
@@ -90,7 +89,7 @@ pub enum Command {
         /// The messages to move. Those that are no longer available or scheduled are skipped.
         #[cbor(n(1), with = "crate::codec::id")]
         offsets: Vec<Offset>,
-        /// The name of the queue to move them to.
+        /// Name of the queue to move the messages to.
         #[n(2)]
         target: String,
     },
@@ -101,34 +100,34 @@ pub enum Command {
         /// The source queue.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// The messages to move and the options of the task.
+        /// The messages to move, and the options for moving them.
         #[n(1)]
         spec: RedriveSpec,
     },
-    /// Advances a redrive task by one step. Idempotent: a step that does not start at the task's
-    /// position has no effect.
+    /// Advances a redrive (a background move of messages to other queues) by one step. Idempotent:
+    /// a step that does not start at the redrive's current position has no effect.
     #[n(8)]
     StepRedrive {
         /// The source queue.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// The step to apply.
+        /// The next step of the redrive (a background move of messages to other queues).
         #[n(1)]
         step: RedriveStep,
     },
-    /// Cancels a running redrive task. Completed moves are not undone.
+    /// Cancels a running redrive (a background move of messages to other queues). Messages already
+    /// moved stay where they are.
     #[n(9)]
     CancelRedrive {
         /// The source queue.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// The task's number.
+        /// Number of the redrive to cancel.
         #[n(1)]
         redrive: u64,
     },
-    /// Sets aside messages whose target queues do not accept them, so that they no longer block
-    /// other transfers. Requires the feature level
-    /// [`PARKING`](crate::level::FeatureLevel::PARKING).
+    /// Sets aside messages whose target queues do not accept them, so that the messages behind them
+    /// can be moved. Requires the feature level [`PARKING`](crate::level::FeatureLevel::PARKING).
     #[n(10)]
     Park(#[n(0)] Park),
     /// Returns the leases of an earlier [`Acquire`] whose response was lost. This and the following
@@ -138,7 +137,7 @@ pub enum Command {
         /// The queue to receive from.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// The original request.
+        /// The receive request whose response was lost.
         #[n(1)]
         request: Acquire,
     },
@@ -152,14 +151,14 @@ pub enum Command {
     /// Dead-letters messages that the queue rejected because it was full.
     #[n(13)]
     Spill(#[n(0)] Enqueue),
-    /// Records how many messages waiting consumers can accept; see [`super::Demand`]. Requires the
-    /// feature level [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
+    /// Records how many messages the waiting consumers can accept; see [`super::Demand`]. Requires
+    /// the feature level [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
     #[n(14)]
     SetDemand {
         /// The queue that the consumers wait on.
         #[cbor(n(0), with = "crate::codec::id")]
         queue: PartitionId,
-        /// The new demand, which replaces the previous one.
+        /// Number of messages that the waiting consumers can accept. Replaces the previous value.
         #[n(1)]
         messages: u64,
     },
@@ -171,31 +170,32 @@ pub struct Park {
     /// The source queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// The target for which the messages are already parked; `None` if they are at the front of the
-    /// outbox.
+    /// The target queue for which the messages were already set aside; `None` if they are the
+    /// source queue's oldest outgoing messages.
     #[cbor(n(1), with = "crate::codec::id")]
     pub from: Option<PartitionId>,
-    /// The first message's outbox sequence, or its parking number if `from` is set.
+    /// Sequence number of the first message: among the source queue's outgoing messages or, if
+    /// `from` is set, among those set aside for that target.
     #[n(2)]
     pub first: u64,
-    /// The last message's sequence or parking number.
+    /// Sequence number of the last message that is moved.
     #[n(3)]
     pub through: u64,
     /// The target queues, at least one; [`PartitionId`] 0 if the target does not exist yet.
     #[cbor(n(4), with = "crate::codec::id")]
     pub targets: Vec<PartitionId>,
-    /// Set if other queues have already received the messages.
+    /// Set if some of the messages' target queues have already received them.
     #[n(5)]
     pub shared: Option<Shared>,
 }
 
-/// Identifies the parked messages that a command applies to.
+/// Identifies messages that were set aside because their target queue did not accept them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct ParkedRange {
     /// The target queue of the messages.
     #[cbor(n(0), with = "crate::codec::id")]
     pub target: PartitionId,
-    /// The first message's parking number.
+    /// Sequence number of the first message, among those set aside for the target queue.
     #[n(1)]
     pub first: u64,
 }
@@ -205,7 +205,7 @@ pub struct ParkedRange {
 pub enum ConsumerWakeup {
     /// The command adds new messages.
     Messages(PartitionId),
-    /// The command settles messages, which may unblock others.
+    /// The command settles messages, which may make other messages deliverable.
     Unblocked(PartitionId),
 }
 
@@ -234,7 +234,8 @@ impl Command {
     }
 }
 
-/// Takes a double reference because the derive already binds a variant's fields by reference.
+/// Whether there are no failure reports. Takes `&&Vec` because that is what the CBOR derive macro
+/// passes.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "the derive passes a reference to it")]
 fn are_none(reasons: &&Vec<FailureReport>) -> bool {
     reasons.is_empty()
@@ -255,11 +256,12 @@ pub struct Enqueue {
     /// Delivery attributes, ordered by message index. Messages without attributes are omitted.
     #[n(3)]
     pub attributes: Vec<Attributes>,
-    /// Set if the messages are transferred from a queue's outbox.
+    /// Set if the messages are being moved here from a queue, for example as dead letters.
     #[n(4)]
     pub origin: Option<Origin>,
-    /// The size of each message as counted toward `bytes_max`; if empty, equal shares of the batch.
-    /// Ignored before [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
+    /// The size of each message as counted toward `bytes_max`. If empty, the batch's size is
+    /// divided equally. Ignored below the feature level
+    /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub sizes: Vec<u32>,
 }
@@ -294,56 +296,58 @@ pub struct Attributes {
     pub time_to_live_ms: Option<i64>,
 }
 
-/// The source of messages that are transferred from a queue.
+/// Identifies where messages come from when they are moved from one queue to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Origin {
     /// The source queue. It equals the target if no other queue can take the messages, which then
     /// return to the end of their own queue.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// The first message's sequence in the source's outbox. The others are consecutive unless
-    /// `gapped` is set.
+    /// Sequence number of the first message among the source queue's outgoing messages. The others
+    /// follow consecutively unless `gapped` is set.
     #[n(1)]
     pub first_sequence: u64,
-    /// Set if other queues receive the same messages. They then stay in the outbox until
+    /// Set if other queues receive the same messages. The source queue then keeps them until
     /// [`Command::Transferred`] confirms that all targets have them.
     #[n(2)]
     pub shared: Option<Shared>,
-    /// Set if the messages' sequences are not consecutive.
+    /// Set if the moved messages do not have consecutive sequence numbers.
     #[n(3)]
     pub gapped: Option<SparseRange>,
 }
 
-/// The end of a transfer whose sequences are not consecutive; see [`Origin::gapped`].
+/// Describes moved messages whose sequence numbers are not consecutive; see [`Origin::gapped`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct SparseRange {
-    /// The last message's sequence or parking number.
+    /// Sequence number of the last message that is moved.
     #[n(0)]
     pub through: u64,
-    /// Whether the numbers are parking numbers ([`ParkedRow::sequence`](super::read::ParkedRow))
-    /// rather than outbox sequences.
+    /// Whether the sequence numbers count messages set aside for a blocked target
+    /// ([`ParkedRow::sequence`](super::read::ParkedRow)), instead of the source queue's outgoing
+    /// messages.
     #[n(1)]
     pub renumbered: bool,
 }
 
 impl Origin {
-    /// Returns the sequence or parking number of the last message in a transfer of `messages`.
+    /// Returns the sequence number of the last message, given how many `messages` are moved.
     pub(super) fn last(&self, messages: u32) -> u64 {
         let following = (self.first_sequence + u64::from(messages)).saturating_sub(1);
         self.gapped.map_or(following, |gapped| gapped.through)
     }
 }
 
-/// Marks messages that are transferred to several targets; see [`Origin::shared`].
+/// Marks messages that are being moved to more than one queue; see [`Origin::shared`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Shared {
-    /// The messages have more than one target.
+    /// The messages are being moved to more than one queue.
     #[n(0)]
     Yes,
 }
 
-/// The reason why messages in transit are dropped; see [`Command::Transferred`].
+/// The reason why messages are dropped instead of moved to another queue; see
+/// [`Command::Transferred`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum DropReason {
@@ -368,7 +372,8 @@ pub struct Acquire {
     /// Hash of the receive attempt id, with which the consumer can request the same leases again.
     #[n(3)]
     pub attempt: Option<u64>,
-    /// Number of later consumers that get an equal share of the available messages.
+    /// Number of consumers served after this one, with which it divides the available messages
+    /// equally.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub peers: u32,
 }
@@ -387,7 +392,7 @@ pub struct Settlement {
     pub action: Action,
 }
 
-/// A consumer's error report for a run of failed deliveries.
+/// A consumer's error report, covering consecutive failed deliveries in one [`Command::Settle`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct FailureReport {
     /// Zero-based index of the first settlement that the report covers.
@@ -413,8 +418,9 @@ pub enum Action {
     /// Releases the message for redelivery.
     #[n(1)]
     Release {
-        /// Redelivery delay in milliseconds. If `None`, a failed delivery uses the backoff of its
-        /// error class or of the queue, and any other has no delay.
+        /// Redelivery delay in milliseconds. If `None`, a failed delivery waits for the configured
+        /// backoff (for its error class, or else the queue's), and other messages are available at
+        /// once.
         #[n(0)]
         delay_ms: Option<i64>,
         /// Whether this attempt failed.
@@ -439,9 +445,8 @@ pub enum Action {
     /// leased again. In a FIFO queue, the same as [`Action::Acknowledge`].
     #[n(5)]
     Delete,
-    /// Drops the message if it is available or scheduled, ignoring the lease number, because it is
-    /// no longer needed. Requires the feature level
-    /// [`PARKING`](crate::level::FeatureLevel::PARKING).
+    /// Drops a message that is no longer needed, if it is available or scheduled. The lease number
+    /// is ignored. Requires the feature level [`PARKING`](crate::level::FeatureLevel::PARKING).
     #[n(6)]
     Withdraw,
 }
@@ -468,13 +473,13 @@ pub enum Transfer {
         #[n(0)]
         target: String,
     },
-    /// A redrive task that edits headers moved the message.
+    /// The message was moved by a redrive (a background move between queues) that edits headers.
     #[n(5)]
     Redriven {
         /// The target queue's name.
         #[n(0)]
         target: String,
-        /// The number of the task, whose row holds the header edits.
+        /// Number of the redrive, used to look up its header edits.
         #[n(1)]
         redrive: u64,
     },

@@ -1,7 +1,7 @@
 //! The possible routes of a publish, given the bindings that may have existed when it was routed.
 //!
-//! A binding is in effect on every node once it is acknowledged. Its deletion is in effect on each
-//! node that has applied it, which the node's probes show.
+//! A new binding is in effect on every node once its creation is acknowledged. A deletion takes
+//! effect on each node when that node applies it, which the simulation records.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +18,10 @@ pub(super) type Queues = Vec<&'static str>;
 /// The binding changes of a run, and each node's progress in applying the catalog's log.
 pub(super) struct Routes<'e> {
     changes: BTreeMap<&'e BindingSpec, BindingChanges<'e>>,
-    /// Per node, in chronological order: time, and index of the next catalog entry to apply.
+    /// For each node, its progress over time: pairs of a time and the index of the next catalog
+    /// entry to apply.
     applied: BTreeMap<u32, Vec<(Ms, u64)>>,
-    /// The maximum of `applied` over all nodes, in chronological order.
+    /// Over time, the highest catalog log index that any node has reached.
     newest: Vec<(Ms, u64)>,
 }
 
@@ -103,8 +104,8 @@ impl<'e> Routes<'e> {
         (may_be_bound, may_be_unbound)
     }
 
-    /// Whether `node` had applied, before time `before`, every catalog entry that any node had
-    /// applied at time `at`.
+    /// Whether `node` had caught up before time `before`: it had applied every catalog entry that
+    /// any node had applied by time `at`.
     fn has_applied(&self, node: Option<u32>, before: Ms, at: Ms) -> bool {
         let newest = self.newest.iter().rev().find(|(when, _)| *when <= at);
         let applied = node.and_then(|node| self.applied.get(&node));

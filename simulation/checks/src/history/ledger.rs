@@ -1,5 +1,5 @@
-//! Operations of the ledger clients, which account for each of their messages. Each has its own
-//! queues and topics, so the order of the operations on them is known.
+//! Operations of the simulated clients that track the fate of every message they send. Each client
+//! has its own queues and topics, so the order of the operations on them is known.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +14,8 @@ pub enum Limit {
     Bytes(u64),
 }
 
-/// An operation of a ledger client. Its response is [`Done`](super::OpResponse::Done) unless stated
-/// otherwise.
+/// An operation of a simulated client that tracks each of its messages. The response is
+/// [`Done`](super::OpResponse::Done) unless stated otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LedgerCall {
     /// Creates a queue. Names are never reused.

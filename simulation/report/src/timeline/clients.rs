@@ -1,5 +1,5 @@
-//! The client lanes of the timeline: one bar per operation, or one stacked bar per time bucket if
-//! there are too many operations.
+//! Draws each client's operations in the timeline: one bar per operation or, if there are too many,
+//! one stacked bar per time bucket.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ const BARS_MAX: usize = 8_000;
 /// Height of a row in pixels, and maximum rows per client for overlapping operations.
 const ROW_HEIGHT: f64 = 7.0;
 const ROWS_MAX: usize = 4;
-/// Height of a lane of aggregated bars, in pixels.
+/// Height of one client's strip in the timeline when its operations are drawn as stacked bars, in
+/// pixels.
 const STACK_HEIGHT: f64 = 22.0;
 /// Maximum characters in an operation's tooltip.
 const TOOLTIP_CHARS_MAX: usize = 130;

@@ -97,8 +97,8 @@ fn to_proto(part: &PartitionName) -> TopicPartition {
 impl Member {
     /// Joins the group. Returns `None` if the request fails or its outcome is unknown.
     pub(super) async fn join(context: &mut Context, config: MemberConfig) -> Option<Self> {
-        // A member that ignores revocations has no session guarantee: its short rebalance timeout
-        // may expire before it receives the revocation.
+        // Record a session timeout of 0 (no guarantee) for a member that ignores revocations: its
+        // short rebalance timeout can get it evicted at any time.
         let session_ms = if config.ignores_revokes { 0 } else { config.session_ms.into() };
         let mut member = Self {
             id: String::new(),

@@ -41,7 +41,7 @@ async fn follower_with_outdated_disk_is_rebuilt() {
     cluster.node(3).kill();
     copy(&data, &snapshot);
     cluster.node(3).start();
-    // In the second round, the cluster has already replaced the replicas in the disk snapshot.
+    // In the second round, the disk copy holds replicas that the cluster has already replaced.
     for topic in ["first", "second"] {
         cluster.transfer_leadership(0, 1).await;
         cluster.transfer_leadership(1, 1).await;
@@ -77,14 +77,14 @@ async fn wiped_bootstrap_node_does_not_keep_running_as_second_cluster() {
     cluster.wait_until_stable(3).await;
     let id = cluster.describe().await.cluster_id;
 
-    // The other nodes contact node 1 too late: it has already bootstrapped a new cluster, and must
-    // exit.
+    // Node 1 loses its disk and bootstraps a new cluster before the other nodes return. It must
+    // exit once they contact it.
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.node(1).wipe();
     cluster.node(1).start();
     cluster.node(1).wait_ready().await;
     cluster.create_topic("kept", 1).await;
-    // A single node of the old cluster is not a quorum, so node 1 only logs it.
+    // One node of the old cluster is not a quorum, so node 1 logs the contact and keeps running.
     cluster.node(2).start();
     let log = cluster.node(1).spec.log.clone();
     wait::until("a report of the other cluster", || async {

@@ -19,7 +19,7 @@ pub const IN_FLIGHT: usize = 64;
 const GAP_MAX: Duration = Duration::from_secs(60);
 /// Delay before a producer retries after an error.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
-/// Time for which acknowledgements must arrive steadily after the gap before the run ends.
+/// The run ends once acknowledgements have arrived steadily for this long after the failover.
 const STABLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Tracks the gaps between acknowledgements.

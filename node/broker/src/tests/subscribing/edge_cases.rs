@@ -18,7 +18,8 @@ use crate::produce::{self, Acks, Data, PartitionRecords, RecordSet};
 use kontiki_shards::wire::{Request, Response, Select, SelectPart, SelectedPart};
 use kontiki_shards::{ProposeOptions, batch};
 
-/// While a corrupt copy of the catalog is rebuilt, it temporarily lacks existing objects.
+/// While a node rebuilds a corrupt copy of the catalog, existing topics and subscriptions are
+/// missing from it. Open subscriptions must survive that.
 #[tokio::test(start_paused = true)]
 async fn a_stale_catalog_does_not_end_subscriptions() {
     let node = node().await;
@@ -41,7 +42,7 @@ async fn a_stale_catalog_does_not_end_subscriptions() {
     let known = catalog.write(|machine| std::mem::replace(machine, empty));
     catalog.publish();
     for one in &mut all {
-        // Longer than the subscription's delay after a catalog change.
+        // Wait longer than a subscription takes to react to a catalog change.
         let step = tokio::time::timeout(Duration::from_millis(600), one.subscribed.next());
         assert!(!matches!(step.await, Ok(Err(_) | Ok(Some(SubscriptionOutput::Records { .. })))));
     }
@@ -53,8 +54,8 @@ async fn a_stale_catalog_does_not_end_subscriptions() {
     }
 }
 
-/// A leader with a stale or lost copy of the catalog has partitions that the copy does not list.
-/// Reads of them must fail, so that readers do not retry in a loop.
+/// A leader whose copy of the catalog is stale or lost may host partitions that the copy does not
+/// list. Reading one must return an error, so that readers do not retry in a loop.
 #[tokio::test(start_paused = true)]
 async fn reading_a_partition_missing_from_the_catalog_fails() {
     let node = node().await;
@@ -113,7 +114,7 @@ async fn a_replaced_consumer_cannot_undo_a_replay() {
     assert_eq!(first.take(3).await, ["t@0=a", "t@1=b", "t@2=c"]);
     let replay = SubscribeParams { takeover: true, reset: true, ..earliest(durable("d")) };
     let mut second = Subscriber::open(&node, replay).await;
-    // The first consumer has not noticed the takeover yet, and commits.
+    // The first consumer commits before it notices that a second consumer has replaced it.
     first.acknowledge("t", 2);
     assert_eq!(next_error(&mut first).await.code, Code::SUBSCRIPTION_ATTACHED);
     assert_eq!(node.lag("d").await["t/0"], (0, 3));

@@ -93,7 +93,8 @@ async fn serve_member(
     let bytes_max = service.options.answer_bytes_max;
     loop {
         let next_event = async {
-            // The client has disconnected; the `closed` branch handles that.
+            // If the client has disconnected, wait forever: the `closed` branch of the `select!`
+            // below handles that.
             let Ok(permit) = responses.reserve().await else { return std::future::pending().await };
             Ok::<_, Error>((permit, member.next().await?))
         };

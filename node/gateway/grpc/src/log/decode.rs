@@ -12,7 +12,8 @@ use kontiki_records::{Batch, Decompressor, Limits, RecordRef};
 
 use crate::size;
 
-/// The widest limits for a batch. The topic's own limits were checked when it was produced.
+/// The most permissive limits for decoding a stored batch. The topic's own limits were checked when
+/// the batch was produced.
 const STORED_LIMITS: Limits = Limits {
     batch_bytes_max: bounds::BATCH_BYTES_MAX,
     decompressed_bytes_max: i32::MAX.cast_unsigned(),

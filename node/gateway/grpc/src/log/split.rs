@@ -11,7 +11,6 @@ pub(super) fn split_partition(
     mut whole: v1::FetchedPartition,
     bytes_max: usize,
 ) -> Vec<v1::FetchedPartition> {
-    // The size checked below includes the enclosing response.
     let items = whole.records.len() + whole.batches.len();
     if items <= 1 || size::with_envelope(&whole) <= bytes_max {
         return vec![whole];

@@ -1,4 +1,4 @@
-//! Tests of the `SubscribeParams` stream, with a fake subscription.
+//! Tests of the gRPC stream that delivers a subscription's records, using a fake subscription.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Redrives: start, stream progress, list, describe and cancel.
+//! gRPC calls for redrives (background moves of a queue's messages to other queues): start, stream
+//! progress, list, describe and cancel.
 
 use std::collections::BTreeMap;
 
@@ -76,7 +77,8 @@ impl Service {
     }
 }
 
-/// Streams a redrive's progress to the client, and cancels the redrive if the client disconnects.
+/// Streams the progress of a redrive (a move of messages between queues) to the client. Cancels the
+/// redrive if the client disconnects.
 async fn stream_progress(
     service: Service,
     mut redriving: RedriveHandle,
@@ -111,7 +113,7 @@ async fn stream_progress(
             Ok((progress, done)) => (Ok(progress_to_wire(number, progress, done)), done),
             Err(error) => (Err(service.status(error)), true),
         };
-        // A disconnect is detected in the next iteration.
+        // If the client has disconnected, the next loop iteration detects it.
         let _ = responses.send(response).await;
         if done {
             return;

@@ -43,7 +43,8 @@ impl Signature {
             None => Self::from_query(head.uri.query().unwrap_or_default())?,
         };
         let names = || signature.headers.split(';');
-        // Duplicate names would make a small request expensive to verify.
+        // Require sorted, lower-case header names. This excludes duplicates, which would make a
+        // small request expensive to verify.
         let has_capitals = signature.headers.bytes().any(|byte| byte.is_ascii_uppercase());
         if has_capitals || !names().is_sorted_by(|one, next| one < next) {
             return Err(incomplete("SignedHeaders in lower case and ascending order"));

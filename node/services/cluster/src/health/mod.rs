@@ -117,7 +117,8 @@ impl Cluster {
 
     /// Polls the other nodes and checks health periodically. Never returns.
     pub(crate) async fn watch_health(&self) {
-        // A separate task, because the caller's task also syncs the disk. Aborted with the set.
+        // Report stalls from a separate task, because this task may itself block on a disk sync.
+        // Dropping the `JoinSet` aborts it.
         let mut tasks = tokio::task::JoinSet::new();
         tasks.spawn(self.clone().report_stalls());
         let polls = async {

@@ -84,7 +84,8 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::Behind
         | ProblemKind::SlowLink
         | ProblemKind::Leaving => (*kind, nodes.clone(), Vec::new()),
-        // The affected shards may change constantly, so they are not part of the key.
+        // The set of affected shards may change constantly, so it is not used to identify the
+        // problem.
         ProblemKind::NoLeader
         | ProblemKind::AtRisk
         | ProblemKind::TooFewReplicas

@@ -7,8 +7,8 @@ use super::ConsumerGroup;
 use crate::context::Context;
 use crate::partitions::Partitions;
 
-/// Time during which a member's heartbeats may omit a newly assigned partition. Two heartbeats can
-/// be in flight, so the second may be sent before the response to the first arrives.
+/// How long a member still counts as owning a newly assigned partition that its heartbeats omit. A
+/// heartbeat may have been sent before the member learned of the assignment.
 const ASSIGNMENT_GRACE_MS: u64 = 5_000;
 
 impl ConsumerGroup {
@@ -27,7 +27,8 @@ impl ConsumerGroup {
             |at: &TopicPartition| reported.is_some_and(|(_, owned)| owned.0.contains(at));
         member.recently_assigned.retain(|at, until| now < *until && !is_reported(at));
         let (row, recent) = (&mut member.row, &member.recently_assigned);
-        // A delayed heartbeat carries no information about partitions assigned in later epochs.
+        // A gRPC member's heartbeat may be delayed. It then says nothing about partitions that were
+        // assigned after the epoch that it reports.
         let may_be_late = row.connection > 0;
         let is_unreported = |since: u32| {
             reported.is_none_or(|(known, _)| may_be_late && known.cast_unsigned() < since)
@@ -72,8 +73,8 @@ impl ConsumerGroup {
         }
         *context.changed = true;
         let member = self.members.get_mut(id).expect("the caller passes an existing member");
-        // Kafka clients need no grace period: they have one heartbeat in flight at a time, and
-        // report their owned partitions only once.
+        // Only gRPC members get time to report new partitions. A Kafka client has one heartbeat in
+        // flight at a time, and reports its partitions only once.
         if member.row.connection > 0 {
             member.recently_assigned.extend(free.iter().map(|at| (*at, now + ASSIGNMENT_GRACE_MS)));
         }

@@ -1,10 +1,10 @@
 //! Evaluates a subscription's filter on the leader, so that only matching records cross the
 //! network.
 //!
-//! One request examines at most `broker.subscribe.examined_bytes` of batches (but at least one
-//! batch) and `broker.subscribe.examined_records` records, and returns a partial result after
-//! [`EXAMINED_MAX`]. The next request continues from there. Selected records are returned
-//! uncompressed, under the same byte limit (but at least one record).
+//! One request examines at most `broker.subscribe.examined_records` records and
+//! `broker.subscribe.examined_bytes` of batches, and stops after [`EXAMINED_MAX`]. The next request
+//! continues from there. Matching records are returned uncompressed, under the same byte limit. A
+//! single batch or record may exceed that limit.
 
 use std::time::Duration;
 
@@ -29,10 +29,10 @@ use crate::Log;
 
 /// Maximum time that one request spends evaluating filters.
 const EXAMINED_MAX: Duration = Duration::from_millis(200);
-/// Cost of examining a record, excluding its filter, in filter steps. The task yields after at most
-/// 64 records.
+/// Fixed cost of examining one record, in the unit of filter cost (steps). Chosen so that the task
+/// yields after at most 64 records.
 const RECORD_STEPS: u64 = YIELD_STEPS / 64;
-/// Number of decompressed bytes that count as much work as examining one record.
+/// Decompressing this many bytes counts as the same work as examining one record.
 const RECORD_WORK_BYTES: usize = 16 << 10;
 
 /// The batches to examine in one partition, or the partition's error.
@@ -43,8 +43,8 @@ enum PartitionPlan {
     Failed(Error),
 }
 
-/// The batches to examine for a request, from one consistent view. Partitions without new records
-/// are omitted.
+/// The batches that one request will filter, all read from the same storage snapshot. Partitions
+/// without new records are omitted.
 struct SelectPlan {
     parts: Vec<(PartitionId, PartitionPlan)>,
     bytes: u64,
@@ -58,7 +58,7 @@ pub(super) async fn select(
     select: &Select,
 ) -> Result<ReadOutput, Error> {
     let filter = select.filter.as_ref().map(|text| log.filters.get_or_compile(text)).transpose()?;
-    // Pin the payloads, which could otherwise be moved, or their segments removed, during the read.
+    // Keep compaction from moving payloads or removing their segment files during the read.
     let _pin = log.node.payloads.pin();
     let until = reading.started + Duration::from_millis(select.wait_ms.into());
     let until = until.min(reading.deadline);
@@ -179,8 +179,8 @@ async fn respond(
             let location = catalog.partition(id)?;
             Some((catalog.topic(location.topic)?.name.clone(), location.index))
         });
-        // This node's catalog copy or the requester's is stale. The requester retries after it has
-        // checked its own copy; an immediate retry would fail the same way.
+        // If the partition is unknown, the catalog is stale here or on the requesting node. Return
+        // an error, so that the requester checks its catalog before it retries.
         let Some((topic, partition)) = name else {
             parts.push(SelectedPart::Failed { partition: id.0, failed: deleted_error().into() });
             continue;
@@ -215,9 +215,9 @@ async fn respond(
 
 /// The work that one request may still do.
 struct Budget {
-    /// Remaining records to examine; 0 means that the budget is spent.
+    /// Number of records that the request may still examine; 0 ends the request.
     records: usize,
-    /// Remaining bytes for records that are copied out of batches.
+    /// Remaining byte budget for the matching records that are copied into the response.
     bytes: usize,
     /// Whether any record has been selected.
     has_selection: bool,
@@ -232,9 +232,9 @@ impl Budget {
         self.records == 0
     }
 
-    /// Returns a batch of the matching records at or after `selected.next_offset`, with their
-    /// offsets (empty if the whole batch is returned). If the budget runs out, `next_offset` is
-    /// left inside the batch.
+    /// Returns a batch of the matching records from `selected.next_offset` on, and their offsets.
+    /// The offset list is empty if the batch is returned unchanged. If the budget runs out,
+    /// `selected.next_offset` is where to continue.
     async fn filter_batch(
         &mut self,
         batch: &kontiki_records::Batch,
@@ -249,7 +249,8 @@ impl Budget {
         }
         if filter.is_none() && base >= selected.next_offset {
             let count = usize::try_from(header.record_count).unwrap_or(usize::MAX);
-            // Keep the budget above 0, so that the caller advances the offset past this batch.
+            // Leave at least 1 in the budget: at 0, the caller would treat this batch as unfinished
+            // and not advance past it.
             self.records = self.records.saturating_sub(count).max(1);
             return Ok(Some((batch.bytes().clone(), Vec::new())));
         }
@@ -297,8 +298,8 @@ impl Budget {
         Ok(Some((chosen.into_bytes(), offsets)))
     }
 
-    /// Reserves bytes for a selected record. If the record does not fit, marks the budget as spent
-    /// and returns false.
+    /// Deducts a matching record's size from the response's byte budget. If the record does not
+    /// fit, marks the budget as spent and returns false.
     fn reserve_bytes(
         &mut self,
         record: &RecordRef<'_>,
@@ -316,8 +317,8 @@ impl Budget {
         true
     }
 
-    /// Accounts for `steps` of work and yields periodically. Marks the budget as spent once the
-    /// time limit has passed.
+    /// Counts `steps` of filter work and periodically yields to other tasks. Ends the request's
+    /// budget once its time limit has passed.
     async fn account_work(&mut self, steps: u64) {
         if self.turn.consume(steps).await && Instant::now() >= self.until {
             self.records = 0;
@@ -363,7 +364,8 @@ pub(super) async fn positions(
     Ok(Response::Positions(found).into())
 }
 
-/// Handles an attach request for a durable subscription, on the catalog's leader.
+/// Handles a request to become the consumer of a durable subscription. Runs on the catalog's
+/// leader.
 pub(super) async fn attach(
     log: &Log,
     reading: &ReadContext<'_>,

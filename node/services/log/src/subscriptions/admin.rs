@@ -22,7 +22,7 @@ use super::cursors::Cursors;
 use super::{OpenSubscription, compile_new_pattern, compile_pattern, filters, start};
 use crate::Log;
 
-/// Timeout for requesting the open subscriptions of another node.
+/// Timeout for asking another node which subscriptions it is serving.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parameters for creating a durable subscription.
@@ -57,7 +57,7 @@ pub struct SubscriptionDescription {
     pub start: Start,
     /// Creation time, in milliseconds since the Unix epoch.
     pub created_ms: i64,
-    /// The attached consumer, if there is one.
+    /// The consumer that is currently reading the subscription, if any.
     pub attached: Option<OpenSubscription>,
     /// Lag per partition; empty unless it was requested.
     pub lag: Vec<Lag>,
@@ -206,14 +206,15 @@ impl Log {
             (rows, matching.next().is_some())
         });
         let (open, unavailable) = self.open_on_all_nodes().await;
-        // Ephemeral subscriptions have no name, so only users who may see all names see them.
+        // Ephemeral subscriptions have no name, so they are listed only for users who may see every
+        // subscription.
         let open = open.into_iter().filter(|open| visible.allows(&open.name));
         let (ephemeral, attached): (Vec<OpenSubscription>, Vec<OpenSubscription>) =
             open.partition(|open| open.name.is_empty());
         let mut durable = Vec::with_capacity(rows.len());
         for row in rows {
             let lag = if with_lag { self.lag(&row, deadline).await } else { Vec::new() };
-            // Just after a takeover, two consumers may be listed: use the newer one.
+            // Just after one consumer has replaced another, both may be listed: use the newer one.
             let consumers = attached.iter().filter(|open| open.name == row.name);
             durable.push(SubscriptionDescription {
                 attached: consumers.max_by_key(|open| open.since_ms).cloned(),
@@ -312,15 +313,16 @@ impl Log {
         let (view, space) = replica.view();
         let limit = partition::POSITIONS_MAX;
         let found = partition::read::positions(view.as_ref(), space, after, limit)?;
-        // A restore creates subscriptions after their positions, so do not delete any yet.
+        // A restore from a backup writes positions before their subscriptions, so delete no
+        // positions while it runs.
         let is_restoring = shard::is_restoring(view.as_ref(), space)?;
         drop(view);
         let last = found.last().copied().filter(|_| found.len() == limit);
         if found.is_empty() || is_restoring {
             return Ok(None);
         }
-        // A subscription is created before its positions. After this barrier, one that is missing
-        // from the catalog copy has therefore been deleted.
+        // Bring the local catalog up to date first. A subscription is created before its positions,
+        // so if the catalog then lacks it, it has been deleted.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let orphaned: Vec<partition::PositionKey> = self.node.catalog.read(|catalog| {
             let is_orphaned =

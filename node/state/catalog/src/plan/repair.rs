@@ -5,8 +5,8 @@ use kontiki_storage::id::{NodeId, ReplicaId};
 use super::{Move, ReplicaDistribution};
 use crate::Catalog;
 
-/// Plans a new replica for each lost one: on the same node if it is active, otherwise on another.
-/// If no node is eligible, the lost replica is dropped, since it is useless.
+/// Plans a replacement for each lost replica: on the same node if that node is active, otherwise on
+/// another. If no node is eligible, the lost replica is only removed.
 ///
 /// Skips shards that have lost all their replicas, because no move can repair them.
 pub fn plan_repair(catalog: &Catalog) -> Vec<Move> {

@@ -1,5 +1,5 @@
-//! The error codes of rejections. They deliberately duplicate the variant numbers, and a test
-//! compares the two, so that neither changes by accident.
+//! The error codes for commands that a state machine rejects. Each code repeats its variant's
+//! number in the encoding; a test compares the two, so that neither changes by accident.
 
 use super::Rejection;
 

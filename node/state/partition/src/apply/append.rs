@@ -52,8 +52,8 @@ pub enum AppendSource {
     Producer,
     /// A producer, with the wall time of the append in milliseconds since 1970.
     ProducerAt(i64),
-    /// A transfer from a queue that already accepted the messages. The original producer cannot
-    /// correct and resend them, so only a fixed size limit replaces the partition's settings.
+    /// Messages moved from another queue, which already accepted them. Their producer can no longer
+    /// correct and resend them, so only a fixed size limit applies, not the partition's settings.
     Queue,
 }
 
@@ -70,8 +70,8 @@ pub struct ValidAppend<'a> {
     payload: &'a PayloadRef,
     next_offset: Offset,
     producer: Option<ProducerState>,
-    /// The append time that clients see. It is never before the command's time, or retention would
-    /// overestimate the batch's age.
+    /// The append time that clients see. It is never earlier than the timestamp of the Raft
+    /// command, so that retention does not remove the batch too early.
     timestamp_ms: i64,
     /// The size of each message. Only queues set it.
     pub sizes: Sizes,

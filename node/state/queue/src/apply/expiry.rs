@@ -1,9 +1,9 @@
 //! Expires messages according to the queue's current settings. A message stores only its own time
 //! to live, never a copy of the queue's.
 //!
-//! Batches are stored oldest first, so a queue tracks up to which offset it has expired messages,
-//! separately for retention and for time to live. A message that is released below that offset is
-//! checked again, so a limit that was raised in the meantime applies to it too.
+//! Batches are stored oldest first, so a queue only tracks the offset up to which it has expired
+//! messages: one for retention, one for time to live. If a leased message below that offset is
+//! released, it is checked again against the current limits.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -18,8 +18,8 @@ use crate::settings::UNLIMITED;
 /// Batches per scan when checking ages.
 const BATCHES_PER_SCAN: usize = 64;
 
-/// How long a message with a time to live of 0 stays available to waiting consumers. A consumer
-/// that was just served needs a moment to send its next receive.
+/// How long a message with a time to live of 0 stays available to waiting consumers. This gives a
+/// consumer that just got a message time to ask for the next one.
 const ZERO_TTL_GRACE_MS: i64 = 100;
 
 /// Returns how long a message with this time to live is kept.
@@ -87,8 +87,8 @@ impl QueueUpdate<'_> {
         Ok(first.filter(|(at, _)| *at <= self.ctx.stamp.time_ms).map(|(_, cause)| cause))
     }
 
-    /// Moves the expiry scan back to a message that returns from a lease, so that the message still
-    /// expires.
+    /// Makes the expiry scan revisit a message whose lease has ended. The scan skips leased
+    /// messages, so this one might otherwise never expire.
     pub(super) fn rewind_expiry_scan(&mut self, next: &Detached) {
         let base = next.base.expect("a leased message has a base offset").0;
         let state = &mut self.queue.state;
@@ -96,13 +96,13 @@ impl QueueUpdate<'_> {
         if passed {
             state.retained_to = state.retained_to.min(base);
             state.expired_to = state.expired_to.min(base);
-            // The tick computes the actual expiry time.
+            // Schedule the queue's timer for now; its handler computes the actual expiry time.
             state.wake_at(self.ctx.stamp.time_ms);
         }
     }
 
-    /// Clears a message's elapsed expiry time if it was only a copy of the queue's former time to
-    /// live. Returns whether the message is kept for that reason.
+    /// Earlier releases copied the queue's time to live into each message. Clears an elapsed expiry
+    /// time that is only such a copy, and returns whether the message is therefore kept.
     pub(super) fn clear_copied_ttl(
         &mut self,
         offset: Offset,
@@ -174,7 +174,7 @@ fn remove(update: &mut QueueUpdate<'_>, left: &mut u32, limit: AgeLimit) -> Resu
     Ok(from.0)
 }
 
-/// Returns the time at which the oldest unchecked batch expires.
+/// Returns when the next stored batch reaches the queue's retention or time to live.
 pub(super) fn next_due(update: &mut QueueUpdate<'_>) -> Result<Option<i64>, Error> {
     let mut due: Option<i64> = None;
     for AgeLimit { span_ms, expired_to, .. } in update.limits() {

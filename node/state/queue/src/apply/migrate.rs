@@ -1,9 +1,9 @@
 //! Migrates queues of earlier releases, so that their current settings apply to stored messages.
 //!
-//! Earlier releases copied the queue's time to live into a message when it was sent or first
-//! delivered, and such a copy looks like the message's own value. The migration therefore records
-//! the queue's current time to live: an expiry exactly that long after the append time is treated
-//! as a copy. Copies of older settings are treated as the message's own.
+//! Earlier releases copied the queue's time to live into each message, where it looks like the
+//! message's own. To recognize such copies, the migration records the queue's current time to live:
+//! a message that expires exactly that long after its append is treated as holding a copy. Copies
+//! of older settings are not recognized.
 
 use kontiki_state_core::apply::Context;
 use kontiki_storage::Error;
@@ -38,7 +38,8 @@ fn migrate_queue(update: &mut QueueUpdate<'_>) -> Result<(), Error> {
         update.queue.state.copied_ttl = Some((end, time_to_live_ms));
     }
     if update.settings.fifo && update.queue.state.scheduled > 0 {
-        // The queue's delay may have been shortened in the past.
+        // If the queue's delay was ever shortened, older messages may be due after newer ones.
+        // Record the latest due time, so that FIFO order can be kept.
         let all = keys::due_range(update.ctx.space, update.ctx.id, (0, Offset(0)), i64::MAX - 1);
         let last = update.ctx.last(&all)?.and_then(|(row_key, _)| keys::time_of(&row_key));
         update.queue.state.unordered = last.map(|(due_ms, _)| (end, due_ms));

@@ -1,4 +1,4 @@
-//! Removes messages from their source queue after a transfer to another queue.
+//! Removes messages from their source queue once they have been moved to another queue.
 
 use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
@@ -29,7 +29,8 @@ pub(super) fn apply(
     Ok(Reply::Transferred { removed })
 }
 
-/// Settles the outbox (the messages in transit) up to and including sequence `through`.
+/// Settles the messages that were being moved to other queues, up to and including sequence number
+/// `through`.
 pub(super) fn complete(
     update: &mut QueueUpdate<'_>,
     through: u64,
@@ -44,13 +45,14 @@ pub(super) fn complete(
     Ok(end.saturating_sub(first))
 }
 
-/// Returns the maximum number of dead letters without a target that one command drops.
+/// Returns how many dead letters one command may drop because their queue no longer has a
+/// dead-letter target.
 pub(super) fn orphans_max() -> u32 {
     u32::try_from(LIST_MAX).expect("LIST_MAX fits in u32")
 }
 
-/// Drops dead letters from the outbox if the queue no longer has a dead-letter queue or exchange,
-/// as it does with new undeliverable messages. Returns whether more remain.
+/// If the queue no longer has a dead-letter queue or exchange, drops the dead letters that were
+/// waiting to be moved there. Returns whether more remain.
 pub(super) fn drop_orphans(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<bool, Error> {
     if update.settings.has_dead_letter() {
         return Ok(false);
@@ -59,7 +61,8 @@ pub(super) fn drop_orphans(update: &mut QueueUpdate<'_>, left: &mut u32) -> Resu
         let sequence = update.queue.state.outbox_first;
         let outgoing = read_outbox(update, sequence)?;
         match outgoing.transfer {
-            // This message has its own target. Later ones are checked after its transfer.
+            // This message is not a dead letter, so stop. The messages behind it are checked once
+            // it has been moved.
             Transfer::Diverted { .. } | Transfer::Redriven { .. } => return Ok(false),
             Transfer::Rejected
             | Transfer::Expired
@@ -80,7 +83,7 @@ fn read_outbox(update: &mut QueueUpdate<'_>, sequence: u64) -> Result<OutboxRow,
     OutboxRow::decode(update.ctx.space.shard, &row)
 }
 
-/// Removes the oldest message from the outbox.
+/// Removes the oldest of the messages that are waiting to be moved to another queue.
 pub(super) fn pop_outbox(update: &mut QueueUpdate<'_>, sequence: u64) -> Result<OutboxRow, Error> {
     let outgoing = read_outbox(update, sequence)?;
     update.ctx.delete(keys::outbox(update.ctx.space, update.ctx.id, sequence));
@@ -88,7 +91,7 @@ pub(super) fn pop_outbox(update: &mut QueueUpdate<'_>, sequence: u64) -> Result<
     Ok(outgoing)
 }
 
-/// Settles a message that was transferred or dropped, after its removal from the outbox.
+/// Settles a message in its source queue after it was moved to another queue or dropped.
 pub(super) fn finish_transfer(
     update: &mut QueueUpdate<'_>,
     offset: Offset,
