@@ -42,7 +42,7 @@ async fn a_panic_of_the_state_machine_is_fatal() {
     assert!(error.contains("panicked: in apply"), "{error}");
 }
 
-/// openraft's core spawns its replication streams this way.
+/// openraft spawns its replication tasks from its core task, as this test does.
 #[tokio::test(start_paused = true)]
 async fn a_panic_of_a_task_that_the_core_starts_is_fatal() {
     let cause = async |shard: &Shard| {

@@ -7,8 +7,8 @@ use kontiki_shards::options::bounds::RESERVED_PREFIX;
 
 use crate::session::Protocol;
 
-/// Returns the header prefix under which a gateway stores types and properties that records have no
-/// field for. The gateway itself rejects client headers with this prefix.
+/// Returns the prefix of the headers in which a protocol's gateway stores message properties that
+/// records have no field for. That gateway rejects client headers with this prefix.
 fn gateway_prefix(protocol: Protocol) -> Option<&'static [u8]> {
     match protocol {
         Protocol::Sqs => Some(b"kontiki.sqs"),

@@ -4,7 +4,7 @@
 //! cannot distinguish that from a hung node. A connection that sends nothing is closed after a
 //! timeout.
 //!
-//! [`Acceptor`] accepts sockets. An [`PendingConnection`] has not completed its handshake yet. A
+//! [`Acceptor`] accepts sockets. A [`PendingConnection`] has not completed its handshake yet. A
 //! [`Connection`](crate::connection::Connection) is ready for its protocol.
 
 use std::io;
@@ -292,8 +292,8 @@ pub(crate) struct ConnectionResources {
     _slot: OwnedSemaphorePermit,
     _descriptor: OwnedSemaphorePermit,
     _memory: Option<Share>,
-    /// `None` once the signal has fired, or the listener was dropped without closing its
-    /// connections.
+    /// Tells the connection to close. `None` once it has fired, or if the listener was dropped
+    /// without firing it.
     pub(crate) close: Option<CloseSignal>,
 }
 

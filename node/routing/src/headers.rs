@@ -47,11 +47,12 @@ impl Headers for () {
 struct Pair {
     name: Box<str>,
     value: Option<Box<[u8]>>,
-    /// Number of bindings that require this pair.
+    /// Number of bindings that list this header name and value.
     ref_count: u32,
-    /// The `x-match: all` bindings that are listed under this pair.
+    /// The destinations of the `x-match: all` bindings that are indexed under this header name and
+    /// value.
     all: Sinks,
-    /// The `x-match: any` bindings that include this pair.
+    /// The destinations of the `x-match: any` bindings that list this header name and value.
     any: Sinks,
 }
 
@@ -64,15 +65,16 @@ impl Pair {
 #[derive(Debug, Clone)]
 struct Matcher {
     match_mode: MatchMode,
-    /// The required pair IDs, sorted, each with this binding's position in that pair's sink list.
-    /// In mode `all`, only the position for the anchor pair is set.
+    /// The sorted IDs of the headers that the binding lists, each with the binding's position in
+    /// that header's list of bindings. With `x-match: all`, only the position for `anchor_pair` is
+    /// set.
     pairs: Box<[(u32, u32)]>,
-    /// The pair under which an `all` binding is listed. `None` for `any` bindings and for bindings
-    /// without pairs.
+    /// The one header (name and value) under which an `x-match: all` binding is indexed. `None` for
+    /// `any` bindings and for bindings that require no header.
     anchor_pair: Option<u32>,
 }
 
-/// Scratch buffer for the pair IDs found in a message, reused between messages.
+/// Scratch buffer for the IDs of a message's interned headers, reused between messages.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HeaderScratch {
     pairs: Vec<u32>,
@@ -83,7 +85,8 @@ pub(crate) struct HeaderIndex {
     pairs: Slab<Pair>,
     ids: HashTable<u32>,
     matchers: Slab<Matcher>,
-    /// The `all` bindings without pairs, which match every message.
+    /// The destinations of the `x-match: all` bindings that require no header, and so match every
+    /// message.
     always: Sinks,
     hasher: FixedState,
 }
@@ -94,8 +97,9 @@ impl HeaderIndex {
         Self { pairs, ids: HashTable::new(), matchers, always: Sinks::Empty, hasher }
     }
 
-    /// Adds a binding. Returns its matcher ID and, if it is stored in `always`, its position there.
-    /// Sinks in `always` are owned by the binding ID; all other sinks by the matcher ID.
+    /// Adds a binding. Returns its matcher ID and, if it matches every message, its position in
+    /// `always`. That list identifies a binding by its binding ID; all other lists use the matcher
+    /// ID.
     pub(crate) fn insert(&mut self, condition: &HeaderCondition<'_>, sink: Sink) -> (u32, u32) {
         let mut pairs: Vec<u32> = condition.pairs.iter().map(|pair| self.acquire(*pair)).collect();
         pairs.sort_unstable();
@@ -128,8 +132,8 @@ impl HeaderIndex {
         (owner, position)
     }
 
-    /// Removes the binding with the given matcher ID. Returns the owner of the sink that was moved
-    /// into its position in `always`, if any.
+    /// Removes the binding with the given matcher ID. If another binding takes over its position in
+    /// the list `always`, returns that binding's ID.
     pub(crate) fn remove(&mut self, matcher_id: u32, position: u32, owner: u32) -> Option<u32> {
         let matcher = self.matchers.remove(matcher_id);
         let mut moved = None;
@@ -152,7 +156,7 @@ impl HeaderIndex {
         moved
     }
 
-    /// Calls `found` with the sinks of every binding that matches `headers`.
+    /// Calls `found` with the destinations of every binding that matches `headers`.
     pub(crate) fn route<H: Headers + ?Sized>(
         &self,
         headers: &H,
@@ -192,7 +196,7 @@ impl HeaderIndex {
         self.ids.find(hash, |id| self.pairs.get(*id).is(pair)).copied()
     }
 
-    /// Interns a pair, increments its reference count and returns its ID.
+    /// Interns a header name and value, increments its reference count and returns its ID.
     fn acquire(&mut self, pair: Argument<'_>) -> u32 {
         if let Some(id) = self.find(pair) {
             self.pairs.get_mut(id).ref_count += 1;
@@ -222,7 +226,7 @@ impl HeaderIndex {
         self.pairs.remove(id);
     }
 
-    /// Returns the numbers of pairs, ID table entries and bindings.
+    /// Returns the numbers of interned headers, of entries in their lookup table, and of bindings.
     #[cfg(test)]
     pub(crate) fn sizes(&self) -> (usize, usize, usize) {
         (self.pairs.len(), self.ids.len(), self.matchers.len())

@@ -1,4 +1,4 @@
-//! Test fixture: the clocks of several nodes, which exchange readings without a network.
+//! Test fixture: several nodes that compare their clocks without a network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ fn id(number: usize) -> NodeId {
 }
 
 impl TestClocks {
-    /// Creates one node per wall clock offset, in milliseconds. No readings are exchanged yet.
+    /// Creates one node for each wall clock offset, in milliseconds. The nodes have not compared
+    /// their clocks yet.
     pub(crate) fn with_offsets(offsets: &[i64]) -> Self {
         let offsets: Vec<_> =
             offsets.iter().map(|offsets| Arc::new(AtomicI64::new(*offsets))).collect();
@@ -57,7 +58,8 @@ impl TestClocks {
         self.offsets[number].fetch_add(ms, Ordering::Relaxed);
     }
 
-    /// Simulates a process restart: the node loses its cluster time and all readings.
+    /// Simulates a process restart: the node forgets the cluster time and the other nodes' clock
+    /// readings.
     pub(crate) fn restart(&mut self, number: usize) {
         self.nodes[number] = self.new_clocks(number);
     }
@@ -71,7 +73,7 @@ impl TestClocks {
         self.nodes.iter().enumerate().map(offsets).collect()
     }
 
-    /// Exchanges readings between all pairs of nodes, with a round trip of 2 ms.
+    /// Lets every node read every other node's clock, with a round trip of 2 ms.
     pub(crate) async fn exchange_readings(&self) {
         self.connected.store(true, Ordering::Relaxed);
         let sent = Instant::now();
@@ -87,8 +89,8 @@ impl TestClocks {
         }
     }
 
-    /// Advances the time. Once [readings were exchanged](Self::exchange_readings), the nodes also
-    /// poll each other and correct the cluster time every second.
+    /// Advances the time. After a call of [`Self::exchange_readings`], the nodes also poll each
+    /// other's clocks and correct the cluster time every second.
     pub(crate) async fn advance(&self, ms: u64) {
         let end = Instant::now() + Duration::from_millis(ms);
         while self.connected.load(Ordering::Relaxed) && Instant::now() + POLL_INTERVAL <= end {

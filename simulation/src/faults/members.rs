@@ -125,7 +125,7 @@ impl Fault for Transfer {
     }
 }
 
-/// Succeeds if the operator has no queued or running command.
+/// Succeeds if the simulated administrator has no queued or running command.
 pub(super) fn require_idle_operator(cluster: &Cluster) -> Result<(), String> {
     if cluster.operator.is_busy() { Err("the operator is busy".to_owned()) } else { Ok(()) }
 }

@@ -64,8 +64,8 @@ pub struct FaultKind {
     pub membership: bool,
     /// Whether the fault targets leader leases.
     pub leases: bool,
-    /// Whether only profiles that name this kind use it, because it cannot be combined with all
-    /// others.
+    /// Whether this fault is injected only by simulation profiles that name it, because it
+    /// conflicts with some other faults.
     pub dedicated: bool,
     /// Minimum and maximum duration in milliseconds.
     pub duration_ms: (u64, u64),
@@ -228,7 +228,7 @@ impl Nemesis {
     }
 }
 
-/// Picks a running node that the fault budget allows impairing.
+/// Picks a running node to impair, without exceeding the limit on nodes impaired at once.
 fn pick_victim(cluster: &Cluster, rng: &mut SmallRng) -> Result<u32, String> {
     let up: Vec<u32> = cluster.running_nodes().collect();
     let node = *up.choose(rng).ok_or("no node is running")?;

@@ -25,7 +25,7 @@ pub(super) struct RowsDevice {
     written: u64,
     /// Sequence number of the last write that is guaranteed to survive a crash.
     durable: u64,
-    /// Writes after `durable`.
+    /// The writes that are not synced yet, and may be lost in a crash.
     unsynced: VecDeque<WrittenKeys>,
     /// Keys whose older versions can be pruned once neither a snapshot nor a crash needs them.
     outdated: VecDeque<(u64, Family, Bytes)>,

@@ -169,7 +169,7 @@ impl PartitionWriter {
         let timer = match self.pipeline.step() {
             PipelineStep::Send => self.next_timer(),
             PipelineStep::Drain => None,
-            // These steps can run immediately.
+            // These pipeline steps need no waiting.
             PipelineStep::Resume | PipelineStep::Stop => return,
             PipelineStep::NewEpoch if self.has_work() => return,
             PipelineStep::NewEpoch => None,
@@ -203,7 +203,8 @@ impl PartitionWriter {
                 self.handle_result(key, Err(Error::new(v1::ErrorKind::Unknown, message)));
             }
         } else {
-            // After a failure, no node may be selected while older batches are still in flight.
+            // There may be no selected node: a failure clears it while older batches are still in
+            // flight.
             if let Some(address) = self.router.selected_address() {
                 client.cache().avoid(address);
             }
@@ -222,7 +223,7 @@ impl PartitionWriter {
         due.into_iter().chain(overdue).min()
     }
 
-    /// Sends batches as far as the window allows: retries first, then new batches.
+    /// Sends batches up to the in-flight limit: retries first, then new batches.
     async fn send_due(&mut self) {
         let in_flight = self.pipeline.in_flight();
         if !self.router.choose(&self.core.client, in_flight) {
@@ -354,7 +355,8 @@ impl PartitionWriter {
             let lookup =
                 tokio::time::timeout(LOOKUP_TIMEOUT, client.refresh(&self.topic.name)).await;
             if lookup.is_err() {
-                // The lookup timed out on the first candidate, so try other nodes first next time.
+                // The first known node did not answer the metadata request, so try other nodes
+                // first next time.
                 client.cache().candidates().first().inspect(|first| client.cache().avoid(first));
             }
         }

@@ -75,7 +75,8 @@ impl Session {
             pattern.reader = Some(Box::new(PatternUser { user, roles }));
             return Ok(());
         }
-        // A coordinator of an older release would assign all matching topics, even unreadable ones.
+        // A coordinator of an older release assigns all topics that match the pattern, so the
+        // client must be allowed to read them all.
         let may_read = |topic: &str| client.allowed(Right::Read, Kind::Topic, topic);
         self.services.groups.check_pattern(pattern, may_read).inspect_err(|error| {
             if error.kind == ErrorKind::Denied {

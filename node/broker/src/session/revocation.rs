@@ -1,4 +1,4 @@
-//! Revocation for waiting calls: they deliver nothing once the client loses its login or access.
+//! Ends long-polling calls without a result when the client loses its login or permissions.
 
 use std::pin::{Pin, pin};
 
@@ -80,8 +80,8 @@ impl Session {
         })
     }
 
-    /// Awaits `work`, unless the client first loses its login, or its permissions change and
-    /// `permits` rejects the new ones. The error is retryable: the client may have a new token.
+    /// Awaits `work`, but fails if the client's login ends or its permissions change so that
+    /// `permits` returns false. The error is retryable, because the client may have a new token.
     pub(super) async fn while_permitted<T>(
         &self,
         permits: impl Fn(&Client) -> bool,
@@ -97,7 +97,8 @@ impl Session {
         }
     }
 
-    /// Whether the gateway handles revocation itself. AMQP can renew a login while consumers wait.
+    /// Whether the gateway itself stops a client that loses access. The AMQP gateway does, because
+    /// a client can renew its login while its consumers wait.
     fn is_watched_by_gateway(&self) -> bool {
         self.caller.protocol == Protocol::Amqp
     }

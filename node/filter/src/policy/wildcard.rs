@@ -44,8 +44,8 @@ impl Wildcard {
         Ok(Self { first, rest: parts.collect() })
     }
 
-    /// Returns the fixed cost of matching an input of `bytes` bytes: two steps for each segment
-    /// that the input can contain.
+    /// Returns the fixed cost of matching an input of `bytes` bytes: two steps for each `*` in the
+    /// pattern, and at most two per byte.
     pub(crate) fn segment_steps(&self, bytes: usize) -> usize {
         self.rest.len().min(bytes).saturating_mul(2)
     }

@@ -122,9 +122,9 @@ fn least_loaded(subscribers: &[usize], assignments: &[Partitions]) -> Option<usi
     subscribers.iter().copied().min_by_key(|subscriber| assignments[*subscriber].0.len())
 }
 
-/// Moves one partition from the most loaded member to a subscriber of its topic that has at least
-/// two fewer. Returns whether a partition moved. Each move reduces the imbalance, so repeated calls
-/// terminate, and no move is unnecessary.
+/// Moves one partition from the most loaded member to a subscriber of its topic with at least two
+/// fewer partitions. Returns whether one moved. Each move reduces the imbalance, so repeated calls
+/// terminate.
 fn move_one_partition(
     candidates: &BTreeMap<TopicId, Vec<usize>>,
     assignments: &mut [Partitions],

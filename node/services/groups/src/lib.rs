@@ -55,7 +55,8 @@ pub struct Groups {
     log: Arc<Log>,
     /// Tasks of the groups that this node coordinates.
     tasks: Mutex<HashMap<(ShardId, String), TaskHandle>>,
-    /// Limits long-polling heartbeats to coordinators on other nodes.
+    /// Limits the number of long-polling heartbeats that this node forwards to coordinators on
+    /// other nodes.
     long_polls: Arc<Semaphore>,
     metrics: Metrics,
     lags: LagCache,

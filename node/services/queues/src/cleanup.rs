@@ -1,8 +1,8 @@
 //! Background task for the queues that this node leads: evicts timed-out consumers and deletes
 //! unused queues (`exclusive`, `auto_delete`, `expires_ms`).
 //!
-//! Only queues with these settings are swept. The catalog is scanned for them after a catalog or
-//! leadership change, at most once per [`SCAN_INTERVAL`]. A queue is swept only when it or one of
+//! Only queues with these settings are checked. The catalog is scanned for them after a catalog or
+//! leadership change, at most once per [`SCAN_INTERVAL`]. A queue is checked only when it or one of
 //! its consumers may have timed out, or on request.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,24 +23,25 @@ use crate::consumers::DeleteReason;
 use crate::limits::PROPOSALS_MAX;
 use crate::state::Queues;
 
-/// Interval between two rounds of the task.
+/// Interval between two rounds of queue cleanup.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
-/// The longest time between two sweeps of a queue. It bounds the entries of deleted queues.
+/// Maximum time between two checks of whether a queue is unused. It also limits how long a deleted
+/// queue stays in the schedule.
 const SWEEP_MAX: Duration = Duration::from_secs(60);
 /// Minimum interval between two catalog scans.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
-/// Timeout of a catalog request; short, because it delays other queues.
+/// Timeout of a catalog request. It is short, because the cleanup of other queues waits meanwhile.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval for pruning unused in-memory state.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of queues that one round labels.
+/// Maximum number of queues that one cleanup round marks as having had a consumer.
 const LABELS_PER_ROUND: usize = 64;
 
-/// Label that records for later leaders whether an `auto_delete` queue has had a consumer. The
-/// queue's creator sets it to `false`. Without the label, any past delivery counts as a consumer.
+/// Key of the queue metadata entry that records whether an `auto_delete` queue has had a consumer;
+/// initially `false`. Without the entry, any past delivery counts as a consumer.
 pub const CONSUMED_LABEL: &str = "kontiki.consumed";
 
-/// The time of each queue's next sweep.
+/// The time at which each queue is next checked for timed-out consumers and for being unused.
 #[derive(Default)]
 struct Sweeps {
     by_queue: BTreeMap<PartitionId, Instant>,
@@ -55,7 +56,8 @@ impl Sweeps {
         self.by_time.insert((at, queue));
     }
 
-    /// Removes and returns the queues that are woken or due.
+    /// Removes and returns the queues to check now: those in `woken` and those whose scheduled time
+    /// has come.
     fn take(&mut self, mut woken: BTreeSet<PartitionId>, now: Instant) -> BTreeSet<PartitionId> {
         let due = self.by_time.iter().take_while(|(at, _)| *at <= now);
         woken.extend(due.map(|(_, queue)| *queue));
@@ -88,7 +90,8 @@ pub(super) async fn run(queues: &Arc<Queues>) {
             found = Some((version, terms));
             scan_at = now + SCAN_INTERVAL;
         }
-        // Collect catalog changes first, so that slow requests do not delay the other sweeps.
+        // Only collect the catalog changes here, so that slow catalog requests do not delay the
+        // checks of other queues.
         let (mut expired, mut labelling) = (Vec::new(), Vec::new());
         for queue in sweeps.take(queues.consumers.take_woken(), now) {
             let Some(known) = queues.consumers.tracker(queue).filter(|known| known.is_watched())
@@ -130,7 +133,8 @@ fn prune_deleted(queues: &Queues) {
     }
 }
 
-/// Applies the settings of the queues changed since a catalog version, and requests their sweep.
+/// Applies the settings of the queues changed since a catalog version, and schedules a check of
+/// whether they are unused.
 fn scan_catalog(
     queues: &Arc<Queues>,
     since: Option<CatalogVersion>,
@@ -155,7 +159,8 @@ fn scan_catalog(
     }
 }
 
-/// Sweeps a queue's consumers. Returns a reason if the queue must be deleted.
+/// Evicts a queue's timed-out consumers. Returns a reason if the queue is unused and must be
+/// deleted.
 pub(crate) fn sweep(
     queues: &Queues,
     shard: &Shard,
@@ -183,7 +188,7 @@ fn consumed_label(queues: &Queues, queue: PartitionId) -> Option<bool> {
     queues.queue_settings(queue)?.labels.get(CONSUMED_LABEL)?.parse().ok()
 }
 
-/// Whether a queue has a consumer although its label is still `false`.
+/// Whether a queue has a consumer although its [`CONSUMED_LABEL`] still says that it never had one.
 fn lacks_label(queues: &Queues, queue: PartitionId, known: &ConsumerTracker) -> bool {
     let mut registry = known.lock();
     if registry.is_labelled || !registry.has_consumer() {
@@ -193,7 +198,8 @@ fn lacks_label(queues: &Queues, queue: PartitionId, known: &ConsumerTracker) -> 
     !registry.is_labelled
 }
 
-/// Sets the [`CONSUMED_LABEL`]. By id: a new queue of the same name may have had no consumer.
+/// Records in the catalog that a queue has had a consumer. Uses the queue's id, because its name
+/// may now belong to a new queue.
 async fn label(queues: &Queues, queue: PartitionId) {
     let found = queues.node.catalog.read(|catalog| {
         let topic = catalog.topic(catalog.partition(queue)?.topic)?;

@@ -1,5 +1,5 @@
-//! The header `kontiki.dlq.routes`: when a message was dead-lettered from each queue of its path,
-//! and how it had been routed there. Together with the path, it forms AMQP's `x-death`.
+//! The header `kontiki.dlq.routes`: for each queue that dead-lettered a message, when it did so and
+//! how the message had been routed there. AMQP's `x-death` is built partly from it.
 //!
 //! Format: `1700000000000 routed orders eu.paid, ...`. Each step has the time, whether the message
 //! was forwarded `direct` or `routed` by an exchange, and its incoming exchange and keys.
@@ -20,7 +20,7 @@ pub struct Death {
     pub reason: String,
     /// How often the message was dead-lettered from this queue for this reason.
     pub count: u64,
-    /// Time of the latest occurrence, in milliseconds since 1970; 0: unknown.
+    /// When the queue last dead-lettered the message, in milliseconds since 1970; 0 if unknown.
     pub time_ms: i64,
     /// Whether the message went directly to the `dead_letter` queue, not through an exchange.
     pub direct: bool,

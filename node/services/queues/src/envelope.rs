@@ -13,16 +13,16 @@ use crate::message::{DELIVER_AT, EXPIRES_AT, SENT_AT};
 use crate::receipt::Ids;
 use crate::requests::caller_deadline;
 
-/// Header with the queue that a message was in before its first move.
+/// Header that names the queue from which a message was first dead-lettered.
 pub(super) const ORIGINAL_QUEUE: &[u8] = b"kontiki.dlq.original-queue";
-/// Headers that the first move sets and later moves preserve.
+/// Headers that are set when a message is first dead-lettered, and kept afterwards.
 const FIRST: [&str; 4] = [
     "kontiki.dlq.original-id",
     "kontiki.dlq.original-queue",
     "kontiki.dlq.first-failed-at",
     "kontiki.dlq.original-sent-at",
 ];
-/// Headers that every move overwrites.
+/// Headers that are overwritten each time a message is dead-lettered.
 const LATEST: [&str; 7] = [
     "kontiki.dlq.source",
     "kontiki.dlq.reason",
@@ -44,11 +44,12 @@ pub(crate) fn unchanged(record: kontiki_records::Record) -> Record {
     Record { key, value, headers, timestamp_ms: timestamp.max(0) }
 }
 
-/// Returns the record to transfer without adding headers, so it is no larger than the original.
+/// Prepares a record for a move to another queue without adding headers, so it is no larger than
+/// the original.
 pub(crate) fn bare(record: kontiki_records::Record) -> Record {
     let mut record = unchanged(record);
-    // Timing headers apply only to the source queue. A request keeps its expiry, because its
-    // caller's deadline does not change.
+    // Timing headers apply only to the source queue. A request/reply message keeps its expiry,
+    // which is its sender's deadline.
     let is_request = caller_deadline(&record.headers).is_some();
     let is_obsolete = |header: &Header| {
         header.name == DELIVER_AT.as_bytes()
@@ -59,7 +60,8 @@ pub(crate) fn bare(record: kontiki_records::Record) -> Record {
     record
 }
 
-/// Returns the record to transfer, with dead-letter headers. `direct`: not through an exchange.
+/// Prepares a record for a move to another queue, with dead-letter headers. `direct` means that it
+/// does not pass through an exchange.
 pub(crate) fn envelope(
     source: &str,
     ids: &Ids,
@@ -106,7 +108,7 @@ pub(crate) fn envelope(
     record
 }
 
-/// Applies a redrive's header changes.
+/// Applies the header changes requested for a redrive (a bulk move to other queues).
 fn edit(edits: &RedriveSpec, headers: &mut Vec<Header>) {
     let RedriveSpec { set_headers, remove_headers, .. } = edits;
     let named = |name: &str, header: &Header| header.name == name.as_bytes();

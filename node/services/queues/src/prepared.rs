@@ -1,9 +1,11 @@
-//! Prepared lease commands, which let one commit both store and lease a message.
+//! Lease commands that are encoded in advance, so that one Raft commit can both store and lease a
+//! message.
 //!
-//! A dispatcher with pending receives and no messages stores its next lease command here. When the
-//! leader submits a command that may make messages available, it submits the prepared command right
-//! after it, saving one commit. If none is prepared because the dispatcher is busy, the miss is
-//! recorded, and the dispatcher submits its next command at once instead of preparing it.
+//! A queue's dispatcher (the task that serves its receive requests) stores its next lease command
+//! here while the queue is empty. When the leader submits a command that may make messages
+//! available, it submits the prepared command right after it, saving one commit. If none is
+//! prepared because the dispatcher is busy, the miss is recorded, and the dispatcher submits its
+//! next command at once instead of preparing it.
 //!
 //! Memory: one command per queue with pending receives, 10 bytes per receive.
 
@@ -17,14 +19,14 @@ use kontiki_state::queue::ConsumerWakeup;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::oneshot;
 
-/// The prepared commands, by queue.
+/// The lease commands that wait to be submitted when messages arrive, by queue.
 #[derive(Debug, Default)]
 pub(crate) struct PreparedLeases {
     queues: Mutex<HashMap<PartitionId, QueueEntry>>,
     dispatchers: AtomicU64,
 }
 
-/// A queue that has a dispatcher.
+/// The next lease command of one queue, and the task that owns it.
 #[derive(Debug)]
 struct QueueEntry {
     /// The dispatcher's id: a new dispatcher may start before the old one has exited.
@@ -36,12 +38,14 @@ struct QueueEntry {
 #[derive(Debug)]
 struct LeaseCommand {
     command: Bytes,
-    /// Whether messages are blocked until others are settled, so a settlement may unblock them.
+    /// Whether settling a message also triggers this command, because that may unblock other
+    /// messages.
     turns: bool,
     submitted: oneshot::Sender<Pending>,
 }
 
-/// Kinds of commands submitted since the last lease attempt with no lease command after them.
+/// Records whether messages arrived or were settled since the last lease attempt, without
+/// triggering a lease command.
 #[derive(Debug, Default)]
 struct MissedTriggers {
     messages: bool,
@@ -53,7 +57,7 @@ impl PreparedLeases {
         self.queues.lock().expect("nothing panics under this lock")
     }
 
-    /// Registers a queue's dispatcher until the returned slot is dropped.
+    /// Registers the task that leases a queue's messages, until the returned slot is dropped.
     pub(crate) fn open(self: &Arc<Self>, queue: PartitionId) -> PreparedSlot {
         let dispatcher = self.dispatchers.fetch_add(1, Ordering::Relaxed);
         self.lock().insert(
@@ -63,12 +67,13 @@ impl PreparedLeases {
         PreparedSlot(SlotKey { prepared: Arc::clone(self), queue, dispatcher })
     }
 
-    /// Whether a queue has a prepared command.
+    /// Whether a queue has a lease command that waits to be submitted when messages arrive.
     pub(crate) fn is_prepared(&self, queue: PartitionId) -> bool {
         self.lock().get(&queue).is_some_and(|entry| entry.order.is_some())
     }
 
-    /// Submits the queue's prepared command after a command that may make messages available.
+    /// Submits the queue's waiting lease command right after a command that may make messages
+    /// available.
     pub(crate) fn submit_after(&self, replica: &Shard, brings: ConsumerWakeup) {
         let Some(order) = self.take(brings) else { return };
         let pending = replica.submit(order.command, Vec::new());
@@ -76,7 +81,8 @@ impl PreparedLeases {
         let _ = order.submitted.send(pending);
     }
 
-    /// Takes the prepared command if this event triggers it; otherwise records a miss.
+    /// Takes the queue's waiting lease command if this event triggers it. Otherwise records the
+    /// event, so that the next lease command is submitted at once.
     fn take(&self, brings: ConsumerWakeup) -> Option<LeaseCommand> {
         let (ConsumerWakeup::Messages(queue) | ConsumerWakeup::Unblocked(queue)) = brings;
         let mut queues = self.lock();
@@ -94,7 +100,7 @@ impl PreparedLeases {
     }
 }
 
-/// Identifies one dispatcher's entry.
+/// Identifies the task that leases a queue's messages (its dispatcher) in [`PreparedLeases`].
 #[derive(Debug, Clone)]
 struct SlotKey {
     prepared: Arc<PreparedLeases>,
@@ -110,18 +116,20 @@ impl SlotKey {
     }
 }
 
-/// A dispatcher's slot for its prepared command.
+/// Holds a queue's next lease command, which is submitted as soon as messages may be available.
 #[derive(Debug)]
 pub(crate) struct PreparedSlot(SlotKey);
 
 impl PreparedSlot {
-    /// Clears recorded misses, because the dispatcher is submitting a lease command now.
+    /// Forgets earlier arrivals and settlements, because the lease command being submitted now
+    /// covers them.
     pub(crate) fn clear_missed(&self) {
         self.0.with(|entry| entry.missed = MissedTriggers::default());
     }
 
-    /// Stores a command; at most one at a time. `turns`: a settlement also triggers it. Returns
-    /// `None` if a trigger was missed, in which case the caller must submit the command itself.
+    /// Stores a lease command, to be submitted when messages arrive or, with `turns`, also when one
+    /// is settled. Returns `None` if that has already happened; the caller must then submit the
+    /// command itself.
     pub(crate) fn prepare(&self, command: Bytes, turns: bool) -> Option<PreparedHandle> {
         let (sender, submitted) = oneshot::channel();
         let stored = self.0.with(|entry| {
@@ -145,7 +153,7 @@ impl Drop for PreparedSlot {
     }
 }
 
-/// A handle to a prepared command. Dropping it cancels the command.
+/// A handle to a lease command that waits for messages to arrive. Dropping it cancels the command.
 #[derive(Debug)]
 pub(crate) struct PreparedHandle {
     at: SlotKey,
@@ -157,7 +165,7 @@ impl PreparedHandle {
     pub(crate) async fn submitted(&mut self) -> Pending {
         match (&mut self.submitted).await {
             Ok(pending) => pending,
-            // The owner canceled the command, or a newer dispatcher replaced the entry.
+            // The lease command was canceled or replaced, so it will never be submitted.
             Err(_) => std::future::pending().await,
         }
     }

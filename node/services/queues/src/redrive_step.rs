@@ -1,4 +1,5 @@
-//! One step of a redrive, on the queue's leader: selects the next messages and their targets.
+//! One step of a redrive (a bulk move to other queues): the source queue's leader selects the next
+//! messages and their destinations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,11 +25,11 @@ use crate::receive::Message;
 use crate::requests::caller_deadline;
 use crate::state::Queues;
 
-/// Maximum number of messages that one step examines.
+/// Maximum number of messages that a redrive (a bulk move to other queues) examines in one step.
 const PAGE_SIZE: u32 = 200;
 
-/// Advances a queue's running redrive by one step. Returns the delay until the next step; `None`:
-/// there is nothing to do.
+/// Runs one step of a queue's redrive (a bulk move to other queues). Returns the delay until the
+/// next step, or `None` if there is nothing to do.
 ///
 /// # Errors
 /// All errors are transient: retry the same step.
@@ -53,7 +54,8 @@ pub(crate) async fn advance(
         return Ok(Some(Duration::from_millis(left_ms.unsigned_abs())));
     }
     let step = match task.status {
-        // After a cancellation, any step ends the task, so propose an empty one.
+        // The state machine ends a canceled redrive at its next step, so propose a step that moves
+        // nothing.
         RedriveStatus::Cancelling => empty_step(number, &task),
         RedriveStatus::Running
         | RedriveStatus::Completed
@@ -120,7 +122,8 @@ async fn next_step(
     let to = selector.select(task, page).await;
     let MessageSelector { mut counted, moves, .. } = selector;
     if !task.spec.dry_run {
-        // The state machine counts the moves, since some messages may be gone by then.
+        // The state machine counts the moved messages itself, because some may be gone when it
+        // applies this command.
         counted.moved = 0;
     }
     let to = Offset(to.max(task.position.0.saturating_add(1)));
@@ -138,14 +141,16 @@ struct MessageSelector<'a> {
     moves: BTreeMap<String, Vec<Offset>>,
 }
 
-/// A redrive's filter and its CPU budget between yields.
+/// The filter that selects the messages to redrive, and how much work it may do before yielding to
+/// other tasks.
 struct RedriveFilter {
     filter: Option<Filter>,
     turn: YieldBudget,
 }
 
 impl MessageSelector<'_> {
-    /// Selects messages from a page, within the task's limit and rate. Returns the next offset.
+    /// Selects the messages to move from a page, within the redrive's message limit and rate.
+    /// Returns the next offset.
     async fn select(&mut self, task: &RedriveTask, page: PeekPage) -> u64 {
         let left = match self.spec.max {
             0 => u64::MAX,
@@ -182,9 +187,10 @@ impl MessageSelector<'_> {
         next.map_or(task.end.0, |next| next.min(task.end.0))
     }
 
-    /// Returns a message's target, if it has one, and counts the message as moved or stranded.
+    /// Returns the queue to move a message to. Counts the message as moved, or as stranded if it
+    /// cannot be moved.
     fn target_of(&mut self, message: &Message) -> Option<String> {
-        // Skip a request whose caller has timed out: its reply would be discarded.
+        // Skip a request/reply message whose sender has timed out: the reply would be discarded.
         if caller_deadline(&message.headers)
             .is_some_and(|until_ms| until_ms <= self.queues.node.wall_ms())
         {
@@ -200,8 +206,8 @@ impl MessageSelector<'_> {
         target
     }
 
-    /// Whether the target exists, is not the source, and accepts the message's size: the original
-    /// message plus the headers that the redrive sets, excluding the broker's headers.
+    /// Whether the queue `target` exists, is not the source, and accepts the message's size. The
+    /// size includes the headers that the redrive sets, but not the broker's own.
     fn accepts(&self, target: &str, message: &Message) -> bool {
         if target == self.name {
             return false;
@@ -220,7 +226,7 @@ impl MessageSelector<'_> {
 }
 
 impl RedriveFilter {
-    /// Returns whether a message matches, or an error if the filter fails to evaluate.
+    /// Returns whether a message matches the filter, or an error if the filter fails to evaluate.
     async fn matches(&mut self, queue: &str, message: &Message) -> Result<bool, ()> {
         let Some(filter) = &self.filter else { return Ok(true) };
         let Evaluation { matches, steps } = evaluate(filter, queue, message);

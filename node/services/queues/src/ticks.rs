@@ -14,11 +14,11 @@ use tokio::time::Instant;
 use crate::limits::{PROPOSALS_MAX, STEP_TIMEOUT};
 use crate::state::Queues;
 
-/// Maximum number of queues per shard that one round ticks.
+/// Maximum number of queues per shard whose due timers are processed in one round.
 const QUEUES_PER_ROUND: usize = 256;
-/// Maximum number of timers that one tick processes.
+/// Maximum number of a queue's timers that one Raft command processes.
 const TICK_MAX: u32 = 4_096;
-/// The longest pause between two rounds.
+/// Maximum pause between two checks for due queue timers.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(queues: &Arc<Queues>) {
@@ -60,7 +60,8 @@ pub(super) async fn run(queues: &Arc<Queues>) {
     }
 }
 
-/// Returns a queue's total of expired leases. Only ticks expire leases.
+/// Returns how many of a queue's leases have expired in total. Only timer commands (ticks) expire
+/// leases.
 fn leases_ended(shard: &Shard, queue: PartitionId) -> u64 {
     let (view, space) = shard.view();
     let state = rows::queue(view.as_ref(), space, queue).ok().flatten();

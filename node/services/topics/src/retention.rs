@@ -21,9 +21,9 @@ use kontiki_shards::{Node, check_corruption, is_ready_leader};
 
 use crate::CONCURRENT_PROPOSALS;
 
-/// Maximum duration of one sweep over all partitions.
+/// Maximum time in which retention is checked once for all partitions that this node leads.
 const SWEEP_DURATION_MAX: Duration = Duration::from_secs(60);
-/// Interval between removals of old partition deletion markers, in a cluster below
+/// Interval between cleanups of old rows that mark partitions as deleted. Used only below
 /// [`FeatureLevel::DELETED_CLEANUP`].
 const MARKER_CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
 
@@ -35,7 +35,8 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     let mut expire_at = Instant::now() + expiry;
     let mut markers_at = Instant::now() + MARKER_CLEANUP_INTERVAL;
     loop {
-        // Sweep at the shorter of the two intervals, because the sweep also tracks producer expiry.
+        // Wake at the shorter of the two intervals, because the retention check also finds idle
+        // producers to expire.
         tokio::time::sleep(tick.min(expiry)).await;
         let shards = node.led_shards();
         sweep.producers.retain(|id, _| shards.iter().any(|shard| shard.id() == *id));
@@ -84,17 +85,20 @@ fn active(
     found.take(limit).collect()
 }
 
-/// Returns how many partitions to check per tick to finish a sweep within [`SWEEP_DURATION_MAX`].
+/// Returns how many partitions to check per tick so that all are checked within
+/// [`SWEEP_DURATION_MAX`].
 fn partitions_per_tick(partitions: usize, batch_size: usize, tick: Duration) -> usize {
     let ticks = SWEEP_DURATION_MAX.as_millis() / tick.as_millis().max(1);
     let ticks = usize::try_from(ticks).unwrap_or(usize::MAX).max(1);
     partitions.div_ceil(ticks).max(batch_size).max(1)
 }
 
-/// A shard whose time is further ahead of the cluster time than this has had a wrong clock.
+/// Maximum time by which a shard's clock may be ahead of the cluster time before retention treats
+/// it as wrong.
 const CLOCK_AHEAD_MS_MAX: i64 = 60_000;
 
-/// The earliest time at which a producer of a partition can expire, under one settings version.
+/// The earliest time at which an idle producer of a partition can expire, and the version of the
+/// topic settings used to compute it.
 #[derive(Debug, Clone, Copy)]
 struct ProducerExpiry {
     settings_version: u64,
@@ -169,20 +173,20 @@ impl Sweep {
         Ok(())
     }
 
-    /// Drops the expiry entries that are due or belong to purged partitions. Returns whether any
-    /// were due.
+    /// Forgets the producer expiry times that have passed or belong to deleted partitions. Returns
+    /// whether any had passed.
     fn take_due(&mut self, node: &Node, shard: &Shard) -> bool {
         let now_ms = shard.time_ms();
         let Some(expiries) = self.producers.get_mut(&shard.id()) else { return false };
         node.catalog.read(|catalog| expiries.retain(|id, _| !catalog.is_purged(*id)));
         let before = expiries.len();
-        // The next sweep recomputes the dropped entries.
+        // The next pass over the partitions recomputes the expiry times removed here.
         expiries.retain(|_, due| due.at_ms > now_ms);
         expiries.len() < before
     }
 }
 
-/// Removes a shard's idle producers and old deletion markers.
+/// Removes a shard's idle producers, and old rows that mark partitions as deleted.
 async fn expire(node: &Node, shard: &Shard) {
     let limit = node.options.timers.expiry_producers;
     while is_ready_leader(shard) {
@@ -232,7 +236,7 @@ async fn apply_retention(
     }
 }
 
-/// Returns the time to use for retention if the shard's own time is ahead and would delete recent
+/// Returns a corrected time for retention if the shard's clock is ahead and would delete recent
 /// records. This happens after the wall clocks step back, or if an earlier release took the time
 /// from a fast clock.
 fn earlier_time_ms(shard_ms: i64, cluster_ms: i64, skew_ms: i64) -> Option<i64> {
@@ -240,8 +244,8 @@ fn earlier_time_ms(shard_ms: i64, cluster_ms: i64, skew_ms: i64) -> Option<i64> 
     is_ahead.then_some(cluster_ms.saturating_add(skew_ms.min(0)))
 }
 
-/// Returns the retention command. `Retain` uses the command's own timestamp; if the shard's time is
-/// ahead, this function finds the expired records itself and deletes them by offset.
+/// Returns the command that deletes a partition's expired records. If the shard's clock is ahead,
+/// the command names an offset, so that it does not depend on that clock.
 fn retention_command(
     node: &Node,
     shard: &Shard,

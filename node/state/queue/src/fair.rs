@@ -1,11 +1,12 @@
 //! Fair delivery among message groups in a non-FIFO queue. Of the groups known to have available
 //! messages, the one with the fewest in flight is served next, so a busy group delays only itself.
 //!
-//! If the message at the cursor belongs to a group with messages in flight, the cursor skips it to
-//! look for an idle group. A skipped message stays before the cursor, indexed by its group, and the
-//! group is tracked by its next message. The cursor passes each message once. One command skips at
-//! most [`LOOKAHEAD_MAX`] messages, and at most [`SKIPPED_GROUPS_MAX`] groups are tracked at a
-//! time (about 150 bytes each). A message without a group is never skipped.
+//! The cursor is the offset up to which the queue has been scanned. If the message there belongs to
+//! a group with messages in flight, the cursor skips it to look for an idle group. A skipped
+//! message stays before the cursor, indexed by its group, and the group is tracked by its next
+//! message. The cursor passes each message once. One command skips at most [`LOOKAHEAD_MAX`]
+//! messages, and at most [`SKIPPED_GROUPS_MAX`] groups are tracked at a time (about 150 bytes
+//! each). A message without a group is never skipped.
 //!
 //! Order within a group is not guaranteed. Groups are ignored for messages that have a priority or
 //! are redelivered without delay.
@@ -17,19 +18,20 @@ use super::fifo;
 use super::machine::{Queue, QueueContext};
 use super::search::{self, Detached, MessageSearch};
 
-/// Maximum number of messages that one command skips to find another group.
+/// Maximum number of messages that one lease command skips to find a message of another message
+/// group.
 pub(super) const LOOKAHEAD_MAX: u32 = 1_024;
-/// Maximum number of skipped groups tracked at a time.
+/// Maximum number of message groups that fair delivery tracks as skipped at a time.
 pub(super) const SKIPPED_GROUPS_MAX: usize = 1_024;
 
-/// The decision for the message at the cursor.
+/// Whether fair delivery among message groups delivers or skips the next message in offset order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FairDecision {
     /// Deliver the message now.
     Deliver,
     /// Skip the message.
     Skip,
-    /// Leave the cursor at the message and deliver a previously skipped one.
+    /// Stop scanning at this message, and deliver a previously skipped one instead.
     Stop,
 }
 
@@ -39,8 +41,8 @@ impl Queue {
         self.groups.get(&group).map_or(0, std::collections::BTreeSet::len)
     }
 
-    /// Reorders a skipped group after its in-flight count changed by one. `before` computes the
-    /// previous count from the current one.
+    /// Re-sorts a skipped message group after its number of in-flight messages changed by one.
+    /// `before` computes the previous number from the current one.
     pub(super) fn update_in_flight(&mut self, group: u64, before: impl Fn(usize) -> usize) {
         if self.skipped_groups.is_empty() {
             return;
@@ -52,14 +54,14 @@ impl Queue {
         }
     }
 
-    /// Tracks a skipped group, which resumes at `offset`.
+    /// Records that fair delivery skipped a message group, whose next message is at `offset`.
     pub(super) fn skip_group(&mut self, ctx: &mut QueueContext<'_>, group: u64, offset: Offset) {
         self.set_resume_point(ctx, group, offset);
         self.skipped_groups.insert((self.in_flight(group), offset));
         self.state.skipped_groups += 1;
     }
 
-    /// Stops tracking the skipped group that resumes at `offset`.
+    /// Stops tracking the skipped message group whose next message is at `offset`.
     pub(super) fn unskip_group(&mut self, ctx: &mut QueueContext<'_>, offset: Offset) {
         let group =
             self.resume_points.get(&offset).expect("the caller checked that a group resumes here");
@@ -68,8 +70,8 @@ impl Queue {
         self.state.skipped_groups -= 1;
     }
 
-    /// Whether a group's message at `offset` can be indexed by its group without exceeding the
-    /// limit on skipped groups.
+    /// Whether fair delivery can skip the message at `offset` without tracking more message groups
+    /// than [`SKIPPED_GROUPS_MAX`].
     pub(super) fn can_skip(&self, group: u64, offset: Offset) -> bool {
         offset >= self.state.cursor
             || self.resume_by_group.contains_key(&group)
@@ -78,7 +80,8 @@ impl Queue {
 }
 
 impl MessageSearch {
-    /// Detaches the next message without a priority, in fair order.
+    /// Takes the next message without a priority, preferring the message group with the fewest
+    /// messages in flight.
     pub(super) fn next_fair(
         &mut self,
         queue: &mut Queue,
@@ -92,7 +95,8 @@ impl MessageSearch {
         take_skipped(queue, ctx, offset).map(Some)
     }
 
-    /// Decides whether to deliver or skip the message of `group` at the cursor.
+    /// Decides whether to deliver or skip the next message in offset order, which belongs to
+    /// `group`.
     pub(super) fn fair_decision(&mut self, queue: &Queue, group: u64) -> FairDecision {
         let is_tracked = queue.resume_by_group.contains_key(&group);
         if !is_tracked && queue.in_flight(group) == 0 {
@@ -107,7 +111,7 @@ impl MessageSearch {
     }
 }
 
-/// Detaches a skipped message. Its group resumes at its next message.
+/// Takes a message that fair delivery skipped earlier. Its group continues with its next message.
 pub(super) fn take_skipped(
     queue: &mut Queue,
     ctx: &mut QueueContext<'_>,
@@ -121,7 +125,8 @@ pub(super) fn take_skipped(
     Ok(Detached { offset, message: row.message, base: None })
 }
 
-/// Advances a skipped group to its next message, after its previous one was removed.
+/// Advances a message group that fair delivery skipped to its next message, after its previous one
+/// was removed.
 pub(super) fn advance_group(
     queue: &mut Queue,
     ctx: &mut QueueContext<'_>,

@@ -1,4 +1,5 @@
-//! Scans of a queue's batches, message rows and expiry rows that skip known [gaps](super::gaps).
+//! Scans of a queue's batches, message rows and expiry rows. They skip [key ranges known to be
+//! empty](super::gaps).
 
 use std::ops::Range;
 

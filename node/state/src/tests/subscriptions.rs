@@ -254,7 +254,8 @@ fn encoding_is_frozen() {
     let subscription = key::subscription(catalog.space, SubscriptionId(2));
     let position = key::position(partitions.space, PARTITION, ONE);
     assert_eq!(key::position_of(&position), Some((PARTITION, ONE)));
-    // The generation field is optional: it is stored only after a consumer has reset the position.
+    // A position row has an extra field, `generation`, only after a consumer has reset the
+    // position.
     let mut reset = shard_with_records();
     changed(&mut reset, Command::CommitPositions(vec![later]));
     reset.write();

@@ -4,7 +4,7 @@ use super::memberships::{Eviction, memberships};
 use super::views::violation;
 use super::{Check, Evidence, Violation};
 
-/// Checks that members are evicted only for a reason.
+/// Checks that a consumer group never evicts a member that follows the protocol.
 pub const GROUP_KEEPS_MEMBERS: Check = Check {
     name: "group_keeps_members",
     guarantee: "a consumer group member that is active within its session timeout and releases \

@@ -1,8 +1,8 @@
 //! Conservation: each acknowledged message is accounted for at the end of the run.
 //!
 //! An operation with an unknown outcome may take effect at any later time, so the messages that it
-//! may have removed are allowed to be missing. After a send with an unknown outcome, only the lower
-//! bound on a queue's contents holds.
+//! may have removed are allowed to be missing. After a send with an unknown outcome, the check only
+//! verifies which messages must be in the queue, not which may be.
 //!
 //! No message may be listed twice: clients never retry a send, nodes retry only writes that they
 //! deduplicate, and the move to a dead-letter queue happens exactly once.
@@ -30,9 +30,11 @@ pub const MESSAGES_CONSERVED: Check = Check {
 struct Account<'e> {
     dead_letter: Option<&'e str>,
     limit: Option<Limit>,
-    /// Lower bound: the messages that must be queued. `None` once a lease is unknown.
+    /// Model of the messages that must be in the queue. `None` once it is unknown which messages
+    /// are leased.
     lower_bound: Option<Model>,
-    /// Upper bound: the messages that may be queued. `None` once an outcome is unknown.
+    /// Model of the messages that may be in the queue. `None` after an operation with an unknown
+    /// outcome.
     upper_bound: Option<Model>,
     acknowledged: Vec<(RecordName, &'e Op)>,
     /// Messages that a consumer definitely acknowledged, with the operation.
@@ -43,7 +45,7 @@ struct Account<'e> {
     rejected: BTreeSet<RecordName>,
     /// Whether the queue may have been deleted.
     deleted: bool,
-    /// The contents at the end of the run.
+    /// The messages found in the queue or topic at the end of the run.
     listed: BTreeSet<RecordName>,
 }
 
@@ -143,7 +145,8 @@ impl<'e> Account<'e> {
         self.lower_bound.iter_mut().chain(&mut self.upper_bound)
     }
 
-    /// A limit does not drop leased messages, so neither bound holds with unknown leases.
+    /// Stops predicting the queue's contents. A length limit never drops leased messages, so a
+    /// prediction requires knowing which are leased.
     fn discard_models(&mut self) {
         self.lower_bound = None;
         self.upper_bound = None;
@@ -227,7 +230,8 @@ impl<'e> Account<'e> {
         if is_queued && is_rejected {
             return Some("was rejected but is still queued".to_owned());
         }
-        // After an unknown outcome, a message may move between the listings of the two queues.
+        // After an unknown outcome, a message may be dead-lettered just after its queue was listed,
+        // and so appear in both listings.
         if is_queued && is_dead && self.upper_bound.is_some() {
             return Some("is both queued and dead-lettered".to_owned());
         }

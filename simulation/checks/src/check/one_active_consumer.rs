@@ -13,7 +13,7 @@ pub const ONE_ACTIVE_CONSUMER: Check = Check {
     run,
 };
 
-/// Maximum time that a leader may serve requests before its probe is recorded.
+/// Maximum time that a new leader may serve requests before the simulation records its election.
 const LEADER_PROBE_DELAY_MS: Ms = 2_000;
 
 /// A lease that a client received.
@@ -21,8 +21,8 @@ struct Lease<'e> {
     client: ClientId,
     id: &'e str,
     op: OpId,
-    /// Client times: the lease was definitely in effect from `returned` to `settled`, unless it
-    /// expired.
+    /// Times by the client's clock. The lease was certainly in effect from `returned` to `settled`,
+    /// unless it expired.
     invoked: Ms,
     returned: Ms,
     settled: Ms,

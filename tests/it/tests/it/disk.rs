@@ -42,7 +42,8 @@ async fn corrupt_payload_is_repaired_from_peers() {
     let corrupted = leader % 3 + 1;
     fixture.cluster.node(corrupted).kill();
 
-    // Writer 2's large batches are stored verbatim, outside the Raft log.
+    // This test writer sends large batches, which are stored verbatim in segment files, outside the
+    // Raft log.
     let id = RecordId { writer: 2, number: 45 };
     let marker = id.marker().into_bytes();
     let mut found = None;

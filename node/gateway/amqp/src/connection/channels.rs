@@ -36,7 +36,8 @@ struct ChannelSlot {
     sender: mpsc::Sender<Vec<Command>>,
     /// Whether the channel may have rejected a message since its last [`ChannelRequest::Flush`].
     has_rejected: bool,
-    /// Open while the last flush may be pending, so that a later queue deletion also waits for it.
+    /// Has receivers until the channel's earlier rejects and nacks are stored, so that a queue
+    /// deletion can wait for them.
     flush: Option<watch::Sender<()>>,
     /// Whether canceling one of the channel's consumers may auto-delete a queue.
     may_auto_delete: bool,
@@ -56,9 +57,9 @@ pub(super) struct Channels {
     conn: Arc<ConnectionContext>,
     channel_max: u16,
     slots: BTreeMap<u16, ChannelSlot>,
-    /// Flushes of closing channels, whose slots are removed before their rejections are stored.
+    /// Signals for closing channels whose rejects and nacks may not be stored yet.
     closing: Vec<watch::Sender<()>>,
-    /// Channels with a nonempty batch.
+    /// Channels with commands that are not yet sent to their task.
     dirty: Vec<u16>,
     /// Total size of the messages whose bodies are incomplete.
     incomplete: Arc<Gauge>,
@@ -131,7 +132,8 @@ impl Channels {
                 &memory.limit_error(CHANNEL_BYTES, Purpose::Open).detail,
             )
         })?;
-        // Sized so that the connection's backlog limit is reached before this queue fills.
+        // Large enough that the connection reaches its limit on unconfirmed bytes before this mpsc
+        // channel fills.
         let batches_max = self.conn.options.unconfirmed_bytes_max / COMMAND_BYTES * 2;
         let (sender, commands) = mpsc::channel(batches_max);
         while self.tasks.try_join_next().is_some() {}
@@ -184,10 +186,10 @@ impl Channels {
         }
     }
 
-    /// Makes `channels` wait until the earlier rejections on other channels are stored. Rejected
-    /// messages cannot be dead-lettered once their queue is deleted.
+    /// Makes `channels` wait until earlier rejects and nacks on other channels are stored.
+    /// Otherwise they could delete a queue before its rejected messages are dead-lettered.
     fn await_rejections(&mut self, channels: &[u16]) {
-        // A single channel already waits for its own rejections.
+        // A channel need not wait for itself, because it runs its commands in order.
         let others = self.slots.iter().filter_map(|(number, slot)| {
             (channels != [*number] && slot.has_pending_rejections()).then_some(*number)
         });
@@ -243,7 +245,8 @@ impl Channels {
         if let Some(share) = self.conn.memory.try_reserve(cost, Purpose::Write) {
             return Ok(share);
         }
-        // Waiting could deadlock: incomplete messages free their memory only if reading continues.
+        // Waiting for memory could deadlock: partly received messages free theirs only if the
+        // connection keeps reading.
         if self.incomplete.used() > 0 {
             let share = self.conn.memory.try_reserve(cost, Purpose::Open);
             return share.ok_or_else(|| self.conn.memory.limit_error(cost, Purpose::Open).detail);

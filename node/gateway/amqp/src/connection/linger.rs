@@ -12,14 +12,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Interval between reads while lingering.
+/// Interval between socket reads while publishes are being buffered.
 pub(super) const STEP: Duration = Duration::from_millis(1);
-/// Maximum average gap between messages for the client to count as streaming.
+/// Maximum average gap between a client's publishes at which the connection buffers them into
+/// batches.
 const GAP_MAX: Duration = Duration::from_micros(250);
 /// A batch of this size is flushed without waiting for more.
 const BYTES_MAX: usize = 1 << 20;
-/// Bounds of the observation period before lingering. The period grows after each unsuccessful
-/// attempt.
+/// Bounds of the period in which a connection measures its publish rate before it tries buffering.
+/// The period grows each time buffering does not help.
 const OBSERVE_MIN: Duration = Duration::from_millis(4);
 const OBSERVE_MAX: Duration = Duration::from_secs(1);
 
@@ -43,12 +44,14 @@ pub(super) enum ReadAction {
     FlushAndStep,
 }
 
-/// Linger state of one connection.
+/// State with which one connection decides whether to buffer publishes into batches.
 pub(super) struct Linger {
     linger_max: Duration,
-    /// Whether the current phase is lingering; otherwise it is observing.
+    /// Whether publishes are being buffered. Otherwise the connection only measures how fast they
+    /// arrive.
     is_lingering: bool,
-    /// Start of the current phase; `seen` counts the arrivals since then.
+    /// When the connection last started or stopped buffering publishes; `seen` counts the commands
+    /// received since then.
     since: Instant,
     seen: Arrivals,
     observe_period: Duration,
@@ -101,8 +104,8 @@ impl Linger {
             return ReadAction::Step;
         }
         let is_effective = is_streaming && !should_stop;
-        // Back off faster than recovering, so that a client that waits every other time is not
-        // delayed.
+        // Lengthen the period without buffering faster than it shrinks, so that a client that often
+        // waits for confirms is rarely delayed.
         let observe_period =
             if is_effective { self.observe_period * 3 / 4 } else { self.observe_period * 2 };
         self.observe_period = observe_period.clamp(OBSERVE_MIN, OBSERVE_MAX);

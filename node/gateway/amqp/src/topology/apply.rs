@@ -1,6 +1,6 @@
-//! Applies policies to the settings of queues and exchanges. Each records the policy last applied
-//! to it, so this is idempotent and preserves unrelated setting changes. Policies do not apply to
-//! queues and exchanges created through other protocols.
+//! Applies RabbitMQ-style policies to the settings of queues and exchanges that were declared
+//! through AMQP. Each queue or exchange records the policy last applied, so repeating this is
+//! harmless and keeps unrelated setting changes.
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::exchanges::AlterExchange;
@@ -81,8 +81,8 @@ impl VirtualHost {
         let limits_ready = queue.declaration.limits_ready || self.supports_ready_limits(queue.kind);
         let declaration = Declaration { policy, limits_ready, ..queue.declaration };
         let mut set = declaration.settings(self.name());
-        // Replace exchange and routing key together: a mix with a natively set value was never
-        // authorized.
+        // Replace the dead-letter exchange and routing key together. Keeping one that was set
+        // through another protocol could form a destination that nobody authorized.
         let is_rerouted = DEAD_LETTER_ROUTE.iter().any(|name| before.get(*name) != set.get(*name));
         let route: &[&str] = if is_rerouted { &DEAD_LETTER_ROUTE } else { &[] };
         let others = before.keys().map(String::as_str).filter(|name| !route.contains(name));

@@ -16,8 +16,8 @@ use super::{Arguments, QueueType};
 const MESSAGE_BYTES_MAX: usize = 17 << 20;
 /// Default delivery limit of a quorum queue.
 const DELIVERY_LIMIT: i64 = 20;
-/// Range of quorum queue priorities that rank above a message without a priority, which RabbitMQ
-/// treats as 4.
+/// Lowest and highest quorum queue priority above 4, which is RabbitMQ's default for a message
+/// without a priority.
 const QUORUM_PRIORITIES: (i64, i64) = (5, 31);
 /// The property that `x-deduplicate-by` may name instead of a header, and the header that stores
 /// it.
@@ -27,8 +27,8 @@ const MESSAGE_ID: (&str, &str) = ("message-id", "kontiki.amqp.message-id");
 pub(super) type SettingsMap = BTreeMap<String, String>;
 
 impl Declaration {
-    /// Returns the effective value of a key: the lower of two limits; otherwise the argument, then
-    /// the policy.
+    /// Returns the value of a queue argument or of the policy key of that name. If both are set,
+    /// the argument wins, except that the lower of two limits applies.
     pub(super) fn value(&self, key: &str) -> Option<&Value> {
         match (self.arguments.get(&format!("x-{key}")), self.policy.get(key)) {
             (Some(argument), Some(policy)) => Some(stricter(argument, policy)),
@@ -61,8 +61,8 @@ impl Declaration {
             texts.insert(format!("label.{DECLARATION_LABEL}"), self.json());
         }
         if self.auto_delete {
-            // Track consumers explicitly: a `basic.get` delivers messages but must not trigger
-            // auto-delete.
+            // Record explicitly whether the queue has had a consumer, because a `basic.get`
+            // delivers messages but must not trigger auto-delete.
             texts.insert(format!("label.{CONSUMED_LABEL}"), false.to_string());
         }
         texts

@@ -27,9 +27,9 @@ use self::request::MeteredRequest;
 pub(crate) use self::request::Reservations;
 use self::response::MeteredResponse;
 
-/// Base reservation of a unary call, for its state and buffers.
+/// Memory reserved for each unary call, for its state and buffers.
 const CALL_BYTES: usize = 8 << 10;
-/// Base reservation of a stream, for its tasks and one in-flight response chunk.
+/// Memory reserved for each streaming call, for its tasks and one in-flight response chunk.
 const STREAM_BYTES: usize = 64 << 10;
 
 /// Methods that write records or messages. These are rejected first when memory is low.

@@ -37,7 +37,8 @@ impl Api for OffsetForLeaderEpoch {
                     partition: requested.partition.cast_unsigned(),
                     at,
                 };
-                // The first query provides the current leader epoch.
+                // Also query the latest offset, because its result includes the current leader
+                // epoch.
                 let requested_epoch = u64::try_from(requested.leader_epoch).unwrap_or(0);
                 queries.extend([of(OffsetSpec::Latest), of(OffsetSpec::EpochEnd(requested_epoch))]);
             }

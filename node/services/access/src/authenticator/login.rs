@@ -18,12 +18,13 @@ use crate::usage::Usage;
 pub(crate) struct Login {
     pub(crate) identity: Arc<Identity>,
     pub(crate) credential: Arc<Credential>,
-    /// The latest epoch in which the credential was valid and the rights were unchanged.
+    /// Version of the access rules at which this login was last found valid, with unchanged
+    /// permissions.
     verified: AtomicU64,
 }
 
-/// The owner of a [`Usage`]. File administrators are separate, so that a user with the same name
-/// cannot use up their quota.
+/// The owner of a quota's [`Usage`]. Administrators defined in a file are separate, so that a user
+/// with the same name cannot use up their quota.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) enum Account {
     User(Arc<str>),
@@ -52,7 +53,8 @@ impl Authenticator {
         token_roles: &[String],
         credential: Arc<Credential>,
     ) -> Result<Arc<Login>, Error> {
-        // Read the epoch first, so that a change during the lookup triggers revalidation.
+        // Read the version of the access rules first, so that a change during the lookup triggers
+        // revalidation.
         let verified = AtomicU64::new(self.epoch());
         if let Some(reason) = credential.revocation(name, &self.secrets(), &self.access()) {
             return Err(not_authenticated(reason));
@@ -82,7 +84,7 @@ impl Authenticator {
         Ok(self.authenticated_client(new, client.from).client)
     }
 
-    /// See [`Client::is_current`].
+    /// Whether the client's credential is still valid and its permissions are unchanged.
     pub(crate) fn is_current(&self, client: &Client) -> bool {
         let Some(login) = &client.login else { return true };
         if self.time_left(&login.credential) == Some(Duration::ZERO) {
@@ -100,7 +102,8 @@ impl Authenticator {
         unchanged
     }
 
-    /// See [`Client::refreshed`].
+    /// Returns the client with its current permissions, or an error if its credential has expired
+    /// or was revoked.
     pub(crate) fn refreshed(&self, client: &Client) -> Result<Client, Error> {
         let left = client.login.as_ref().and_then(|login| self.time_left(&login.credential));
         if left == Some(Duration::ZERO) {
@@ -109,7 +112,7 @@ impl Authenticator {
         self.renew(client)
     }
 
-    /// See [`Client::changed`].
+    /// Waits until the client's credential expires or is revoked, or its permissions change.
     pub(crate) async fn changed(&self, client: &Client) {
         let mut epoch = self.0.epoch.subscribe();
         while self.is_current(client) {
@@ -140,8 +143,8 @@ impl Authenticator {
         Some(end.saturating_sub(Duration::from_millis(now_ms)))
     }
 
-    /// Returns the identity of a file administrator. It does not depend on the catalog, so no user,
-    /// role or rule can restrict it.
+    /// Returns the identity of an administrator defined in a file, not in the catalog. No user,
+    /// role or rule in the catalog can restrict it.
     fn file_administrator(&self, name: &str) -> Arc<Identity> {
         let name: Arc<str> = name.into();
         Arc::new(Identity {
@@ -160,7 +163,8 @@ impl Authenticator {
         let epoch = self.epoch();
         let cached =
             self.0.identities.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
-        // Compare epochs, because a new epoch wakes its watchers before the cache is cleared.
+        // Ignore an entry cached under older access rules: tasks are notified of a change before
+        // the cache is cleared.
         if let Some((_, identity)) = cached.filter(|(cached_in, _)| *cached_in == epoch) {
             return Ok(identity);
         }

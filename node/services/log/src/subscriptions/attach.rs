@@ -1,10 +1,10 @@
 //! Tracks which consumer is attached to each durable subscription, and allows only one at a time.
 //!
-//! The catalog's leader holds this state in memory. A consumer's node renews its attachment
-//! periodically, and the attachment expires `broker.subscribe.attach_ms` after the last renewal. A
-//! new leader accepts renewals, but rejects new consumers for that same period. After a network
-//! partition two consumers may be attached at once, which causes duplicates but no loss, because
-//! positions only increase. Each attachment has a generation, an increasing number, so that a late
+//! The catalog's leader holds this state in memory. A consumer's node renews its claim on the
+//! subscription periodically, and the claim expires `broker.subscribe.attach_ms` after the last
+//! renewal. A new leader accepts renewals, but rejects new consumers for that same period. After a
+//! network partition two consumers may be attached at once, which causes duplicates but no loss,
+//! because positions only increase. Each claim has a fencing token (`generation`), so that a late
 //! commit cannot undo a later consumer's reset.
 //!
 //! Memory: about 100 bytes per attached subscription.
@@ -17,7 +17,7 @@ use kontiki_shards::wire::{Attach, AttachAction, AttachResponse};
 use kontiki_shards::{Code, Error, Kind};
 use tokio::time::Instant;
 
-/// The consumers that are attached to durable subscriptions, as known to the catalog's leader.
+/// The current consumer of each durable subscription, as known to the catalog's leader.
 #[derive(Debug)]
 pub(crate) struct Attachments {
     state: Mutex<AttachState>,
@@ -29,7 +29,8 @@ struct AttachState {
     /// The term in which this node leads, and the time until which new consumers are rejected.
     leadership: Option<(u64, Instant)>,
     holders: HashMap<u64, Holder>,
-    /// Number of consumers that have attached or taken over in this term.
+    /// Number of times that a consumer has opened or taken over a durable subscription in this Raft
+    /// term.
     attach_count: u32,
 }
 
@@ -59,7 +60,7 @@ impl Attachments {
         state
     }
 
-    /// Handles a request to attach, renew, take over or detach.
+    /// Handles a consumer's request to open, keep, take over or leave a durable subscription.
     ///
     /// # Errors
     /// Unavailable: this node has not been the leader long enough to know the attached consumers.
@@ -103,7 +104,8 @@ impl Attachments {
     }
 }
 
-/// Returns a generation that is higher than all earlier ones, of this term and of previous terms.
+/// Returns a fencing token for a subscription's new consumer: higher than all earlier ones, also of
+/// previous Raft terms.
 fn generation(term: u64, attach_count: u32) -> u64 {
     let term = u32::try_from(term).unwrap_or(u32::MAX);
     u64::from(term) << 32 | u64::from(attach_count)
@@ -127,7 +129,8 @@ mod tests {
         Attach { subscription: 7, session: [session; 16], node: session.into(), action: holding }
     }
 
-    /// Returns the state of a leader whose initial waiting period is over, and the current time.
+    /// Returns the state of a catalog leader that has led long enough to accept new consumers, and
+    /// the current time.
     fn established_leader() -> (Attachments, Instant) {
         let attachments = Attachments::new(TTL);
         let begin = Instant::now();

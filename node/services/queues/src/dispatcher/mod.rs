@@ -37,9 +37,9 @@ use crate::prepared::PreparedSlot;
 use crate::state::Queues;
 use crate::waiter::ReceiveWaiter;
 
-/// Capacity of the channel that passes receives to a queue's dispatcher.
+/// Maximum number of receive requests in transit to the task that leases a queue's messages.
 const QUEUED_MAX: usize = 32_768;
-/// Maximum number of receives that one command serves.
+/// Maximum number of receive requests that one lease command serves.
 const RECEIVES_PER_COMMAND: usize = 256;
 /// Maximum number of messages that one command leases.
 const LEASES_PER_COMMAND: u32 = 4_096;
@@ -49,11 +49,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Polling interval while waiting for a queue's creation or for a quorum.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long lower priorities are held back after a receive, so its consumer can send the next.
+/// How long lower-priority consumers wait after a consumer was served, so that it has time to
+/// request more messages.
 const PRIORITY_GRACE: Duration = Duration::from_millis(10);
 
 impl Queues {
-    /// Passes a receive to the dispatcher of a queue that this node leads.
+    /// Passes a receive request to the task that leases messages for a queue that this node leads.
     pub(crate) fn wait_for_messages(
         self: &Arc<Self>,
         replica: &Shard,
@@ -115,14 +116,16 @@ struct Dispatcher {
     waiters: mpsc::Receiver<ReceiveWaiter>,
     waiting: VecDeque<ReceiveWaiter>,
     schedule: SweepSchedule,
-    /// The queue state read before the last attempt that leased nothing. Any later change, also one
-    /// during the attempt, triggers a new attempt.
+    /// The queue's state before the last attempt to lease that found no message. The next attempt
+    /// waits until the state differs.
     empty_at: Option<QueueState>,
-    /// Whether the delivery plan blocks all pending receives.
+    /// Whether all pending receive requests must wait, because none of their consumers may be
+    /// served now.
     blocked: bool,
     /// Whether any receive has had a nonzero consumer priority.
     prioritized: bool,
-    /// The highest priority served last, and until when lower priorities are held back.
+    /// The highest consumer priority in the last delivery, and the time until which lower-priority
+    /// consumers must wait.
     served: Option<(i32, Instant)>,
     credits: Credits,
     consumers: Arc<ConsumerTracker>,
@@ -158,7 +161,8 @@ impl Dispatcher {
             if !role.leads {
                 let leader = role.leader.map(|replica| replica.node());
                 let resource = format!("shard {}", self.replica.id());
-                // Exit: a later replica of this shard on this node needs its own dispatcher.
+                // Exit, because this task is bound to the current replica, which may be replaced
+                // before this node leads again.
                 self.close();
                 self.fail_all(&Error::not_leader(&resource, leader));
                 return;
@@ -179,7 +183,8 @@ impl Dispatcher {
                     }
                     if snapshot.state.counts().available == 0 || same || self.blocked {
                         if !self.blocked {
-                            // An empty queue counts as an attempt that leased nothing.
+                            // Record the empty queue's state, so that no lease is attempted until
+                            // the state changes.
                             self.empty_at = Some(snapshot.state.clone());
                         }
                         self.idle(&watch, &plan, snapshot).await;
@@ -237,7 +242,8 @@ impl Dispatcher {
                     self.report_idle().await;
                     let mut dispatchers =
                         self.queues.dispatchers.0.lock().expect("nothing panics under this lock");
-                    // No receive can be added while the lock is held.
+                    // No receive request can arrive after this check, because senders need the lock
+                    // held here.
                     if self.waiters.is_empty() {
                         dispatchers.remove(&self.queue);
                         return false;
@@ -259,7 +265,7 @@ impl Dispatcher {
         }
     }
 
-    /// Queues a receive behind those of equal or higher priority.
+    /// Queues a receive request behind those of equal or higher consumer priority.
     fn admit(&mut self, waiter: ReceiveWaiter) {
         let mut registry = self.consumers.lock_term(self.term);
         let now = Instant::now();
@@ -292,7 +298,7 @@ impl Dispatcher {
         }
     }
 
-    /// Completes a receive. If its caller has gone, the messages become available again.
+    /// Responds to a receive request. If its caller has gone, the messages become available again.
     fn result(&mut self, waiter: ReceiveWaiter, result: Result<Vec<Grant>, Error>) {
         let mut registry = self.consumers.lock_term(self.term);
         let grants = result.as_deref().unwrap_or(&[]);
@@ -310,7 +316,8 @@ impl Dispatcher {
         drop(waiter.responder.send(leased));
     }
 
-    /// Registers the pending receives again after a term change, which resets consumer state.
+    /// If the Raft term has changed, which resets the consumer state, registers the pending receive
+    /// requests again.
     fn set_term(&mut self, term: u64) {
         if self.term != term {
             self.term = term;
@@ -320,7 +327,8 @@ impl Dispatcher {
         }
     }
 
-    /// Plans the next delivery from the queue's settings and the priority served last.
+    /// Decides which consumers may be served next, from the queue's settings and the consumer
+    /// priority served last.
     fn plan(&mut self, settings: Option<&QueueSettings>, state: &QueueState) -> DeliveryPlan {
         let now = Instant::now();
         let (view, space) = self.replica.view();
@@ -333,7 +341,8 @@ impl Dispatcher {
         if let Some(settings) = settings {
             self.consumers.apply_settings(&mut registry, settings);
             if settings.exclusive {
-                // These receives may have been queued before the queue was known to be exclusive.
+                // These receive requests may have arrived before the queue was known to be
+                // exclusive, so check their consumers now.
                 for waiter in std::mem::take(&mut self.waiting) {
                     match registry.claim_ownership(&waiter.consumer) {
                         Ok(()) => self.waiting.push_back(waiter),
@@ -396,15 +405,16 @@ impl Dispatcher {
         }
     }
 
-    /// Caps a receive at twice the messages that fit in one response, by average size. This avoids
-    /// leasing many messages only to release them.
+    /// Returns the most messages to lease for one receive request: twice the number of
+    /// average-sized messages that fit in a response. This avoids leasing many messages only to
+    /// release them.
     fn lease_limit(&self, snapshot: &QueueSnapshot) -> u32 {
         let average = snapshot.bytes / snapshot.state.unsettled.max(1);
         let most = self.queues.node.options.queues.receive_bytes_max as u64;
         u32::try_from(2 * most / average.max(1)).unwrap_or(u32::MAX).max(1)
     }
 
-    /// Builds the lease command for the receives that the plan allows.
+    /// Builds one command that leases messages for the pending receive requests that `plan` allows.
     fn lease_batch(&self, plan: &DeliveryPlan, snapshot: &QueueSnapshot) -> LeaseBatch {
         let fitting = self.lease_limit(snapshot);
         let mut left = plan.at_most.map_or(LEASES_PER_COMMAND, |most| most.min(LEASES_PER_COMMAND));
@@ -430,10 +440,11 @@ impl Dispatcher {
         order
     }
 
-    /// Removes and returns the receives that a command serves; the others keep their order.
+    /// Removes and returns the receive requests that a lease command serves; the others keep their
+    /// order.
     fn take_batched(&mut self, order: &LeaseBatch) -> Vec<ReceiveWaiter> {
-        // Remove from the back so that the other indexes stay valid. They are usually near the
-        // front, where the cost of a removal does not depend on the length.
+        // Remove the highest index first, so that the other indexes stay valid. Removal is cheap,
+        // because the indexes are usually near the front.
         let indexes = order.indexes.iter().rev();
         let mut batched: Vec<_> = indexes.filter_map(|index| self.waiting.remove(*index)).collect();
         batched.reverse();
@@ -491,8 +502,8 @@ impl Dispatcher {
         }
     }
 
-    /// Hands out the granted leases. `before` is the state read before the command: if nothing was
-    /// granted and the state is unchanged in the next iteration, the dispatcher goes idle.
+    /// Sends the granted leases to the waiting receive requests. If there are none, the dispatcher
+    /// waits until the queue's state differs from `before`.
     fn distribute(
         &mut self,
         batched: Vec<ReceiveWaiter>,

@@ -1,4 +1,5 @@
-//! Plans a transfer: loads the messages' records, adds headers and resolves the targets.
+//! Prepares a move of messages to other queues, as for dead-lettering: loads their records, adds
+//! headers and resolves the destinations.
 
 use std::sync::Arc;
 
@@ -25,45 +26,47 @@ use crate::receive::records_of;
 use crate::send::priority_and_group;
 use crate::state::Queues;
 
-/// Maximum bytes of messages that one command transfers.
+/// Maximum bytes of messages that one command moves to another queue.
 const TRANSFER_BYTES_MAX: usize = 1 << 20;
 /// Upper bound on the size of a record batch without its records.
 const BATCH_BYTES: usize = 128;
-/// Headers with the exchange and routing key of a message before its first move.
+/// Headers with a message's exchange and routing key before it was first dead-lettered.
 const ORIGINAL_EXCHANGE: &str = "kontiki.dlq.original-exchange";
 const ORIGINAL_ROUTING_KEY: &str = "kontiki.dlq.original-routing-key";
-/// Header with a CC key that applied until the message's routing key was replaced.
+/// Header that records a former CC routing key, after dead-lettering replaced the message's routing
+/// key.
 const ORIGINAL_CC: &str = "kontiki.dlq.original-cc";
 
-/// Whether a transfer adds dead-letter headers to its messages.
+/// Whether dead-letter headers are added to messages that move to another queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DeadLetterHeaders {
     Add,
     Omit,
 }
 
-/// A queue or stream that receives transferred messages.
+/// A queue or topic to which messages are moved, for example by dead-lettering.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Target {
     pub(super) name: String,
     pub(super) location: PartitionLocation,
-    /// Whether the target uses message groups (FIFO or fair groups).
+    /// Whether the destination queue uses message groups, for FIFO order or fair delivery.
     pub(super) grouped: bool,
-    /// Whether the target is a topic, which does not deduplicate a retried transfer.
+    /// Whether the destination is a topic, which stores a message twice if its move is retried.
     pub(super) is_stream: bool,
     bytes_max: usize,
 }
 
-/// Consecutive messages that have the same targets.
+/// Consecutive messages that move to the same destination queues.
 pub(super) struct TransferBatch {
     pub(super) messages: Vec<(OutboxMessage, Record)>,
-    /// Empty: the messages are dropped.
+    /// The destination queues. If there are none, the messages are dropped.
     pub(super) targets: Vec<Target>,
-    /// Whether all targets were excluded because the messages would form a dead-letter cycle.
+    /// Whether all destinations were excluded because the messages would form a dead-letter cycle.
     pub(super) is_cycle: bool,
 }
 
-/// Transfers as many of the leading messages as fit in one batch to the same targets.
+/// Moves the first of `messages` to other queues: as many as share the same destinations and fit in
+/// one batch.
 pub(super) async fn transfer_batch(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -82,7 +85,8 @@ pub(super) async fn transfer_batch(
     }
     let targets: Vec<PartitionId> = run.targets.iter().map(|one| one.location.partition).collect();
     match route.parked {
-        // The destination has changed: park the messages for the new targets.
+        // These messages were set aside for a destination that has since changed. Set them aside
+        // for the new destinations instead.
         Some(parked) if !targets.is_empty() && targets != [parked] => {
             let messages: Vec<OutboxMessage> =
                 run.messages.into_iter().map(|(one, _)| one).collect();
@@ -92,7 +96,7 @@ pub(super) async fn transfer_batch(
     }
 }
 
-/// Reads the messages' records and prepares their headers for the transfer.
+/// Reads the records of the messages to move to another queue, and prepares their headers.
 async fn load(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -147,7 +151,7 @@ async fn load(
     Ok(wrapped.collect())
 }
 
-/// Returns the leading messages that have the same targets and fit in one batch.
+/// Returns the first messages that have the same destination queues and fit in one batch.
 async fn plan(
     queues: &Queues,
     source: &Source<'_>,
@@ -206,7 +210,7 @@ fn target(queues: &Queues, topic: TopicId) -> Option<Target> {
     Some(Target { name, location, grouped, is_stream: settings.is_none(), bytes_max })
 }
 
-/// Looks up a target by its partition.
+/// Looks up a destination queue by its partition id.
 fn target_at(queues: &Queues, queue: PartitionId) -> Option<Target> {
     let topic =
         queues.node.catalog.read(|catalog| catalog.partition(queue).map(|found| found.topic));

@@ -7,8 +7,8 @@ use super::{Context, check_limit};
 use crate::rejection::Rejection;
 use crate::{OriginRow, Partitions, Phase, Reply, read};
 
-/// Raises the creation floor and removes the deletion markers below it. No marker remains below the
-/// floor, so the next scan starts there.
+/// Forbids creating partitions with ids less than `below`, and removes the rows that mark such
+/// partitions as deleted. The next scan for those rows starts at this limit.
 pub(super) fn remove_markers(
     machine: &mut Partitions,
     context: Context<'_>,

@@ -10,7 +10,7 @@ type Settings = BTreeMap<String, String>;
 
 /// The sequential model of one topic name.
 pub(super) struct TopicModel<'a> {
-    /// The modeled settings: those that some operation sets.
+    /// Names of the settings that the model tracks: those that some operation sets.
     pub modeled: BTreeSet<&'a str>,
 }
 
@@ -24,7 +24,7 @@ pub(super) struct TopicState {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Topic {
-    /// `None` until a response has revealed the id.
+    /// The topic's id; `None` until a response has revealed it.
     id: Option<u64>,
     partitions: u32,
     /// The known settings: those set explicitly, and defaults seen in responses.
@@ -180,7 +180,8 @@ impl<'a> Model for TopicModel<'a> {
 }
 
 impl TopicModel<'_> {
-    /// Merges a described topic into `topic`; `None` if the two are inconsistent.
+    /// Merges the result of a DescribeTopic call into the modeled `topic`; `None` if the two are
+    /// inconsistent.
     fn merge_view(
         &self,
         topic: Topic,
