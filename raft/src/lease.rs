@@ -28,7 +28,8 @@ use crate::committer::CommitQueue;
 use crate::mutant::{self, Mutant};
 use crate::types::{Vote, VoteRequest};
 
-/// Returns the leader lease for a follower's promise duration: 90% of it, to allow for clock drift.
+/// Returns the leader lease: 90% of the time for which followers promise not to vote, to allow for
+/// clock drift.
 pub(crate) fn lease_for(promised_ms: u64) -> Duration {
     Duration::from_millis(promised_ms * 9 / 10)
 }
@@ -41,8 +42,8 @@ pub(crate) struct VotePromise {
 }
 
 impl VotePromise {
-    /// Derives the promise from a replica's stored vote. `None` if the replica was not a follower:
-    /// a restarted leader can vote and start an election immediately.
+    /// Returns the promise not to vote that a replica may have made to its leader before
+    /// restarting. `None` if its stored vote shows that it was not a follower.
     pub(crate) fn from_vote(vote: Option<&Vote>, own: ReplicaId, until: Instant) -> Option<Self> {
         let vote = vote.filter(|vote| vote.committed && !mutant::is(Mutant::VoteAfterRestart))?;
         let leader = ReplicaId(vote.leader_id.voted_for);
@@ -57,16 +58,18 @@ impl VotePromise {
         tokio::time::sleep_until(self.until).await;
     }
 
-    /// Whether granting the vote would break the promise. A request from the former leader or for a
-    /// leadership transfer never does, because that leader has given up its lease.
+    /// Whether granting this vote would break the promise made to a leader before the restart.
+    /// Requests from that leader, or for a leadership transfer, are allowed: the leader has then
+    /// given up its lease.
     pub(crate) fn forbids(&self, request: &VoteRequest) -> bool {
         let candidate = ReplicaId(request.vote.leader_id.voted_for);
         !request.leadership_transfer && candidate != self.leader && !self.is_expired()
     }
 }
 
-/// Returns the time at which promises made before this process `started` have expired. Persists the
-/// current promise duration `own_ms` before returning, unless a longer one is stored.
+/// Returns the time until which this node must refuse votes, because it may have promised so to a
+/// leader before the process `started`. First persists the current promise duration `own_ms`,
+/// unless a longer one is stored.
 pub(crate) async fn recover_promise_deadline(
     view: &dyn View,
     commits: &CommitQueue,
@@ -84,7 +87,8 @@ pub(crate) async fn recover_promise_deadline(
         let commits = commits.clone();
         tokio::spawn(async move {
             tokio::time::sleep_until(until).await;
-            // If the write fails, the longer duration stays stored and delays the next start.
+            // A failed write is harmless: the longer duration stays stored, which only delays
+            // voting after the next restart.
             let _ = commits.write(rows, false).await;
         });
     }

@@ -1,5 +1,5 @@
-//! Snapshots: a copy of a shard's rows and payloads at one engine view, streamed in bounded parts
-//! into a new generation (a separate key prefix) of the receiver's state.
+//! Raft snapshots: a point-in-time copy of a shard's rows and payloads. It is streamed in bounded
+//! parts, and the receiver stores it under a new key prefix, called a generation.
 //!
 //! The old generation keeps serving while a snapshot is received. Switching generations writes one
 //! row. Each part carries a running checksum.
@@ -27,9 +27,10 @@ pub(crate) type Snapshot =
 
 /// The data of a snapshot, on the sender or the receiver.
 pub(crate) enum SnapshotData {
-    /// On the sender: an engine view, with the segments that it refers to pinned.
+    /// On the sender: a point-in-time view of the rows, whose payload files are protected from
+    /// deletion.
     Live(LiveSnapshot),
-    /// On the receiver: rows in a generation that is not current yet.
+    /// On the receiver: rows that are stored under a separate key prefix and not yet installed.
     Staged(StagedSnapshot),
 }
 
@@ -41,8 +42,8 @@ pub(crate) struct LiveSnapshot {
     _pins: [SegmentPin; 2],
 }
 
-/// A received snapshot. Until it is installed or dropped, no other snapshot of the shard can be
-/// received, because both would use the same generation.
+/// A received snapshot that awaits installation. Until it is installed or dropped, no other
+/// snapshot of the shard can be received, because both would use the same key prefix.
 pub(crate) struct StagedSnapshot {
     space: Space,
     _reservation: Reservation,
@@ -56,7 +57,8 @@ impl StagedSnapshot {
 
 type ReservedShards = Arc<Mutex<BTreeSet<ShardId>>>;
 
-/// Reserves a shard's next generation while a snapshot is received or awaits installation.
+/// Reserves the key prefix for a shard's incoming snapshot while it is received or awaits
+/// installation.
 struct Reservation {
     shard: ShardId,
     all: ReservedShards,
@@ -68,7 +70,7 @@ impl Drop for Reservation {
     }
 }
 
-/// Returns the key space of the shard's current generation.
+/// Returns the key range that holds the shard's current state.
 pub(crate) fn current_space(view: &dyn View, shard: ShardId) -> Result<Space, Error> {
     let row = view.get(Family::State, &key::generation(shard))?;
     let generation = match row {
@@ -78,7 +80,7 @@ pub(crate) fn current_space(view: &dyn View, shard: ShardId) -> Result<Space, Er
     Ok(Space { shard, generation })
 }
 
-/// Reads rows of a live snapshot, part by part.
+/// Reads the rows of an outgoing snapshot, part by part.
 pub(crate) struct RowReader {
     live: LiveSnapshot,
     payloads: Arc<dyn Payloads>,
@@ -94,7 +96,7 @@ impl RowReader {
         Self { live, payloads, ranges, current, part_bytes }
     }
 
-    /// Skips the rows up to and including `last`, a key without its space prefix.
+    /// Skips the rows up to and including `last`, a key without the shard's key prefix.
     pub(crate) fn after(mut self, last: &[u8]) -> Self {
         let last = key::with_space(self.live.space, last);
         self.current = self.current.map(|range| range.after(&last));
@@ -170,8 +172,8 @@ impl Staging {
         Self { engine, payloads, accounting, queue, reserved: ReservedShards::default() }
     }
 
-    /// Takes a view of a shard's current state. Two pins keep the referenced segments: one before
-    /// the view for existing segments, and one after it for those created in between.
+    /// Takes a point-in-time view of a shard's state. Payload files are protected from deletion
+    /// both before and after taking the view, to cover files created in between.
     pub(crate) fn live(&self, shard: ShardId) -> Result<LiveSnapshot, Error> {
         let before = self.payloads.pin();
         let view = self.engine.snapshot();
@@ -180,8 +182,8 @@ impl Staging {
         Ok(LiveSnapshot { view, space, _pins: [before, after] })
     }
 
-    /// Starts receiving a snapshot into the next generation, after clearing any rows left by an
-    /// interrupted transfer. `None` if another snapshot is being received or awaits installation.
+    /// Starts receiving a snapshot under a new key prefix, after clearing any rows left by an
+    /// interrupted attempt. `None` if another snapshot is being received or awaits installation.
     pub(crate) fn begin(&self, shard: ShardId) -> Result<Option<IncomingSnapshot>, Error> {
         let Some(reservation) = self.reserve(shard) else { return Ok(None) };
         let current = current_space(self.engine.as_ref(), shard)?;
@@ -195,8 +197,8 @@ impl Staging {
         is_free.then(|| Reservation { shard, all: Arc::clone(&self.reserved) })
     }
 
-    /// Removes generations left behind by an interrupted transfer or a crash during a switch. The
-    /// replica must not be created or dropped concurrently.
+    /// Removes leftover copies of a shard's state after an interrupted snapshot download or
+    /// installation. The replica must not be created or dropped concurrently.
     pub(crate) fn discard_stale(&self, shard: ShardId) -> Result<(), Error> {
         let Some(_reservation) = self.reserve(shard) else { return Ok(()) };
         let current = current_space(self.engine.as_ref(), shard)?.generation;
@@ -215,13 +217,13 @@ impl Staging {
         self.accounting.delete_space(self.engine.as_ref(), space)
     }
 
-    /// Durably makes a received generation the current one, and removes the old one.
+    /// Durably makes a received snapshot the shard's current state, and removes the old state.
     pub(crate) async fn switch(&self, old: Space, staged: StagedSnapshot) -> io::Result<()> {
         let new = staged.space;
         assert!(new.generation > old.generation, "the new generation is later than the old one");
         let mut rows = WriteBatch::new();
         rows.put(Family::State, key::generation(new.shard), key::encode_generation(new.generation));
-        // Payloads and rows of the new generation become durable no later than the switch.
+        // This synced write activates the snapshot, and also makes its rows and payloads durable.
         self.queue.write(rows, true).await.map_err(io::Error::other)?;
         self.clear(old).map_err(crate::error::io)
     }
@@ -256,8 +258,8 @@ impl IncomingSnapshot {
         }
         self.rows += rows.len() as u64;
         let payloads: Vec<Bytes> = rows.iter().filter_map(|row| row.payload.clone()).collect();
-        // Nothing refers to the payloads until the rows are written. The append may seal the
-        // current segment and then stall, so that segment is pinned first.
+        // Protect the current segment file from deletion before appending: the append may close it
+        // and then stall, and no row refers to the new payloads yet.
         let _before = self.staging.payloads.pin();
         let stored = self.staging.payloads.append(self.space.shard, &payloads)?;
         let _after = self.staging.payloads.pin();
@@ -281,7 +283,7 @@ impl IncomingSnapshot {
         Ok(())
     }
 
-    /// Verifies the row count after the last part and returns the staged snapshot.
+    /// Verifies the row count after the last part, and returns the snapshot, ready to be installed.
     pub(crate) fn finish(self, expected: u64) -> Result<SnapshotData, ReceiveError> {
         if self.rows != expected {
             return Err(ReceiveError::Count { received: self.rows, expected });

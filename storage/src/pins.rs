@@ -1,4 +1,4 @@
-//! Reference counts for segment pins, which prevent the removal of segments.
+//! Reference counts that protect payload segment files from deletion while they are in use.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::id::SegmentId;
 use crate::payload::SegmentPin;
 
-/// The number of live pins, keyed by the newest segment at the time each pin was taken.
+/// Counts the pins that protect segment files from deletion, keyed by the newest segment that each
+/// pin covers.
 #[derive(Debug, Default)]
 pub struct Pins {
     newest: Mutex<BTreeMap<SegmentId, usize>>,
@@ -17,7 +18,8 @@ impl Pins {
         self.newest.lock().expect("lock is not poisoned")
     }
 
-    /// Pins all segments up to the newest one. `newest` is called under the lock.
+    /// Protects all segment files up to the newest one from deletion. `newest` is called under the
+    /// lock.
     pub fn pin(self: &Arc<Self>, newest: impl FnOnce() -> SegmentId) -> SegmentPin {
         let mut pins = self.lock();
         let newest = newest();
@@ -25,7 +27,8 @@ impl Pins {
         SegmentPin::new(Arc::new(Pin { pins: Arc::clone(self), newest }))
     }
 
-    /// Runs `remove` unless the segment is pinned. No new pin can be taken while it runs.
+    /// Runs `remove` unless the segment file is pinned (protected from deletion). New pins wait
+    /// until it returns.
     pub fn unless_pinned<T>(&self, segment: SegmentId, remove: impl FnOnce() -> T) -> Option<T> {
         let pins = self.lock();
         match pins.last_key_value() {

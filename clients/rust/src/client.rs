@@ -191,7 +191,8 @@ impl Client {
             )
             .await?;
         self.cache().update(&response);
-        // A node that is isolated from the cluster still responds, but never learns the new leader.
+        // A missing leader may mean that this node is cut off from the cluster, so ask another node
+        // next time.
         if response.topics.iter().flat_map(|topic| &topic.partitions).any(|info| info.leader == 0) {
             self.cache().prefer_next();
         }
@@ -328,7 +329,8 @@ impl Client {
                 let failure = match response {
                     Ok(response) => {
                         self.shared.availability.on_response();
-                        // A queue's leader does not become the preferred node for other calls.
+                        // Remember this node for later calls, unless it was chosen only because it
+                        // leads a queue.
                         if queue.is_none() {
                             self.cache().prefer(&address);
                         }

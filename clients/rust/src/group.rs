@@ -70,7 +70,7 @@ pub struct GroupConsumer {
     shared: Arc<Shared>,
     assignments: watch::Receiver<MemberAssignment>,
     errors: mpsc::Receiver<Error>,
-    /// The last error from the membership task.
+    /// The last error from the background task that maintains the group membership.
     last_error: Option<Error>,
     incarnation: u64,
     applied_version: u64,
@@ -177,7 +177,8 @@ impl GroupConsumer {
             tokio::select! {
                 biased;
                 error = self.errors.recv() => return Err(self.record_error(error)),
-                // An `Err` is ignored: the task sends its final error before it drops the sender.
+                // A closed channel is ignored here: the background task reports its final error on
+                // `errors` first.
                 Ok(()) = self.assignments.changed() => {}
                 found = join_lookup(&mut self.lookup) => self.apply_start_offsets(found)?,
                 result = self.consumer.next_or_failure() => {
@@ -322,7 +323,8 @@ impl GroupConsumer {
         Err(Error { code: code::GROUP_NOT_ASSIGNED, ..error })
     }
 
-    /// Stores and returns an error of the membership task. `None` means that the task has exited.
+    /// Stores and returns an error of the group's background task. `None` means that the task has
+    /// exited.
     fn record_error(&mut self, error: Option<Error>) -> Error {
         let error = error.or_else(|| self.last_error.take()).unwrap_or_else(membership_ended);
         self.last_error = Some(error.clone());

@@ -33,7 +33,8 @@ impl Default for FailoverArgs {
     }
 }
 
-/// Runs the workload. Each kill adds its longest gap to the report as one latency sample.
+/// Runs the workload. For each leader kill, reports the longest pause between acknowledgements as
+/// one latency sample.
 pub async fn run(args: &BenchArgs, params: &FailoverArgs) -> anyhow::Result<Report> {
     let mut report = Report::new("failover", args.nodes, args.record_bytes);
     report.in_flight = Some(params.in_flight);

@@ -1,8 +1,8 @@
 //! The routing table: exchanges by name, bindings by ID, and the indexes over them.
 //!
 //! Each binding is referenced from four structures: its source's index, its source's outgoing list,
-//! its destination's incoming list, and the identity table. A binding stores its positions in them,
-//! so it can be removed in constant time.
+//! its destination's incoming list, and a hash table that detects duplicates. A binding stores its
+//! positions in them, so it can be removed in constant time.
 
 mod bind;
 mod route;
@@ -18,11 +18,11 @@ use crate::exchange::{Declaration, Exchange, Index, check_alternate};
 use crate::limits::{EXCHANGES_MAX, NAME_BYTES_MAX};
 use crate::slab::Slab;
 
-/// A queue, exchange or gate that is the destination of bindings.
+/// A destination of bindings: a queue, an exchange, or an exchange guarded by a condition.
 #[derive(Debug, Clone)]
 struct Target {
     node: Node,
-    /// IDs of the bindings that point to this target.
+    /// IDs of the bindings that route to this destination.
     incoming: Vec<u32>,
 }
 
@@ -69,9 +69,10 @@ pub struct Table {
     /// Binding IDs, hashed by source, target, syntax, key and arguments.
     identities: HashTable<u32>,
     targets: Slab<Target>,
-    /// Target ID of each bound queue.
+    /// Destination ID of each bound queue.
     queues: HashMap<QueueId, u32, FixedState>,
-    /// Target ID of each gate, keyed by the gate and the ID of the exchange it guards.
+    /// Destination ID of each gate (a condition on a binding to an exchange), keyed by gate ID and
+    /// exchange ID.
     gates: HashMap<(GateId, u32), u32, FixedState>,
     hasher: FixedState,
 }
@@ -217,7 +218,8 @@ impl Table {
         self.names.values().map(|id| &self.exchanges.get(*id).index)
     }
 
-    /// Returns the numbers of binding identities, of queues plus gates, and of targets.
+    /// Returns the sizes of the internal tables: bindings, queues plus conditional destinations,
+    /// and all destinations.
     #[cfg(test)]
     pub(crate) fn sizes(&self) -> (usize, usize, usize) {
         let queues_and_gates = self.queues.len() + self.gates.len();

@@ -174,8 +174,9 @@ fn submit(node: &Node, request: ProposeRequest) -> BoxFuture<'static, ProposeRes
     })
 }
 
-/// Rejects a transfer from a purged queue: the target may have dropped its deduplication state.
-/// Nothing is lost, since a queue is purged only after its messages have arrived or were discarded.
+/// Rejects messages moved from a queue that has since been deleted and purged, because the target
+/// may no longer detect duplicates. Nothing is lost: a queue is purged only after its messages have
+/// arrived or were discarded.
 fn check_source(command: &[u8], is_purged: impl Fn(PartitionId) -> bool) -> Result<(), Error> {
     let Ok(shard::Command::Queue(queue::Command::Enqueue(enqueue))) =
         shard::Command::decode(command)
@@ -186,7 +187,8 @@ fn check_source(command: &[u8], is_purged: impl Fn(PartitionId) -> bool) -> Resu
         return Ok(());
     };
     let detail = format!("source queue {} was deleted: do not retry the transfer", origin.queue);
-    // Not `Invalid` or `NotFound`, for which an outbox may drop messages.
+    // Use `Conflict`: on `Invalid` or `NotFound`, the sender may discard the messages that it is
+    // moving.
     Err(Error::new(Kind::Conflict, Code::UNKNOWN_PARTITION, detail))
 }
 

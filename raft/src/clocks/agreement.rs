@@ -19,7 +19,7 @@ pub(crate) struct ClockSamples {
     pub(crate) quorum: usize,
     /// Recent wall clock readings, including this node's own.
     pub(crate) walls: Vec<Reading>,
-    /// The cluster time as reported by the peers that have established it.
+    /// The cluster time as reported by each peer that already knows it.
     pub(crate) times: Vec<Reading>,
     /// The maximum difference between two clocks that count as agreeing.
     pub(crate) apart_ms_max: i64,
@@ -44,7 +44,8 @@ impl Reading {
         Self { at_ms: self.at_ms.saturating_add(ms), ..self }
     }
 
-    /// Returns `ms` if it is within the reading's uncertainty, otherwise the reading's lower bound.
+    /// Returns `ms` if it is within the reading's uncertainty interval, otherwise the start of that
+    /// interval.
     fn or_earliest(self, ms: i64) -> i64 {
         let possible = self.earliest_ms()..=self.latest_ms();
         if possible.contains(&ms) { ms } else { self.earliest_ms() }
@@ -67,7 +68,8 @@ pub(crate) fn quorum_reading(
         // Negative if the uncertainty intervals of all readings overlap.
         let apart = latest.saturating_sub(earliest);
         let at_ms = earliest.saturating_add(apart / 2);
-        // If the intervals do not overlap, the midpoint is exact, so all nodes converge on it.
+        // If the clocks' uncertainty intervals do not overlap, report the midpoint with no
+        // uncertainty, so that all nodes converge on it.
         let uncertainty_ms = (-apart / 2).max(0);
         (apart <= apart_ms_max).then_some(Reading { at_ms, uncertainty_ms })
     })
@@ -117,7 +119,7 @@ mod tests {
 
     const HOUR: i64 = 3_600_000;
     const DAY: i64 = 24 * HOUR;
-    /// The true current time.
+    /// The correct current time in these tests, against which clock errors are measured.
     const NOW: i64 = 20_000 * DAY;
 
     fn samples(members: usize, off: &[i64], running: &[i64]) -> ClockSamples {
@@ -174,7 +176,8 @@ mod tests {
     fn starting_node_adopts_the_time_of_running_nodes() {
         assert_eq!(error_at_start(3, &[8 * DAY, 8 * DAY], &[0]), Some(-3));
         assert_eq!(error_at_start(3, &[8 * DAY, 8 * DAY, 8 * DAY], &[0, 0]), Some(-3));
-        // One peer was suspended: its earlier time is adopted until a quorum has the later one.
+        // One peer's time is a day behind. The starting node adopts it, because no quorum has
+        // reached the later time.
         assert_eq!(error_at_start(3, &[0, 0, 0], &[-DAY, 0]), Some(-DAY - 3));
         assert_eq!(error_at_start(3, &[1, 0, 0], &[0, 0]), Some(1));
     }

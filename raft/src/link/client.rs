@@ -20,11 +20,11 @@ use crate::supervisor::Supervisor;
 
 /// The initial reconnect backoff.
 const RETRY_MIN: Duration = Duration::from_millis(50);
-/// The maximum reconnect backoff. An empty node waits longer than this for peers to connect before
-/// it bootstraps a cluster.
+/// The maximum reconnect backoff. A node without data waits longer than this for peers to connect
+/// before it bootstraps a cluster.
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// The vote promise duration assumed for a peer that sends none: the default of the releases that
-/// predate the field. Too low a value costs leaders a quorum round trip; too high allows stale
+/// The time for which an older peer that reports no value is assumed to refuse votes after
+/// responding to a leader. Too low a value costs reads a quorum round trip; too high allows stale
 /// reads.
 const LEGACY_PROMISE_MS: u32 = 300;
 /// The time that a peer may take to accept a link.
@@ -52,9 +52,11 @@ pub(crate) struct Links {
     message_bytes_max: usize,
     heartbeat_linger: Duration,
     connect_timeout: Duration,
-    /// This node's vote promise duration; see [`crate::lease`].
+    /// The time for which this node refuses to vote after responding to a leader; see
+    /// [`crate::lease`].
     promise_ms: u32,
-    /// The shortest vote promise duration of this node and its peers.
+    /// The shortest time for which this node or any peer refuses to vote after responding to a
+    /// leader.
     shortest_promise_ms: AtomicU64,
     links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
     /// Publishes the peer whose link was lost most recently.
@@ -69,7 +71,8 @@ pub(crate) struct Link {
     advertised: Mutex<Option<String>>,
     connection: Mutex<Option<Connection>>,
     sessions: AtomicU64,
-    /// The peer's vote promise duration; `u32::MAX` until the peer has sent it.
+    /// The time for which the peer refuses to vote after responding to a leader; `u32::MAX` until
+    /// the peer has reported it.
     promise_ms: AtomicU32,
     frames_max: usize,
     pub(crate) message_bytes_max: usize,
@@ -120,13 +123,13 @@ impl Links {
         })
     }
 
-    /// Subscribes to lost links. A slow receiver may miss a peer; the shards led by that peer then
-    /// fail over after the normal election timeout.
+    /// Subscribes to notifications of lost peer connections. A slow receiver may miss one; the
+    /// shards led by that peer then fail over after the normal election timeout.
     pub(crate) fn watch_lost(&self) -> watch::Receiver<Option<NodeId>> {
         self.lost.subscribe()
     }
 
-    /// Sets this node's cluster id. Links connect only after it is set.
+    /// Sets this node's cluster id. Connections to peers are opened only after it is set.
     pub(crate) fn set_cluster(&self, id: &str) {
         id.clone_into(&mut self.cluster.write().expect("nothing panics under this lock"));
     }
@@ -135,20 +138,23 @@ impl Links {
         self.cluster.read().expect("nothing panics under this lock").clone()
     }
 
-    /// Returns this node's vote promise duration.
+    /// Returns the time for which this node refuses to vote after responding to a leader.
     pub(crate) fn promise_ms(&self) -> u32 {
         self.promise_ms
     }
 
-    /// Returns the leader lease duration that is safe with any quorum of peers.
+    /// Returns the leader lease duration, based on the shortest time for which any node promises
+    /// not to vote.
     pub(crate) fn lease(&self) -> Duration {
         lease::lease_for(self.shortest_promise_ms.load(Ordering::SeqCst))
     }
 
-    /// Records a peer's vote promise duration. Called before any response arrives on the link.
+    /// Records how long a peer refuses to vote after responding to a leader. Called before any
+    /// response from that peer arrives.
     pub(crate) fn set_peer_promise(&self, link: &Link, promise_ms: u32) {
         let promise_ms = if promise_ms == 0 { LEGACY_PROMISE_MS } else { promise_ms };
-        // The write lock keeps a concurrent update from storing a stale minimum.
+        // Hold the write lock, so that a concurrent call cannot overwrite the minimum with a stale
+        // value.
         let links = self.links.write().expect("nothing panics under this lock");
         link.promise_ms.store(promise_ms, Ordering::SeqCst);
         let peers = links.values().map(|link| link.promise_ms.load(Ordering::SeqCst));
@@ -156,7 +162,8 @@ impl Links {
         self.shortest_promise_ms.store(u64::from(shortest), Ordering::SeqCst);
     }
 
-    /// Returns the longest vote promise duration of any connected peer.
+    /// Returns the longest time for which any connected peer refuses to vote after responding to a
+    /// leader.
     pub(super) fn longest_promise(&self) -> Duration {
         let connected = self.all().into_iter().filter(|link| link.is_up());
         let longest = connected.map(|link| link.promise_ms.load(Ordering::SeqCst)).max();
@@ -261,7 +268,8 @@ async fn maintain_link(
                     }
                     Err(reason) => {
                         tracing::debug!(peer = %link.node, %target, %reason, "connect failed");
-                        // A cached channel would stay connected to the node that rejected the link.
+                        // Drop the cached gRPC channel, which would stay connected to the node that
+                        // just rejected the handshake.
                         links.redial(&target);
                     }
                 }
@@ -307,7 +315,8 @@ async fn connect(
         .map_err(|status| status.message().to_owned())?;
     let peer_hello = handshake.and_then(|frames| frames.hello).ok_or("peer sent no handshake")?;
     links.set_peer_promise(link, peer_hello.promise_ms);
-    // Recorded before the link carries votes, so a leader has clock readings from a quorum.
+    // Record the peer's clock before any vote uses this connection, so that an elected leader has
+    // clock readings from a quorum.
     if let Some(clock) = peer_hello.clock {
         links.clocks.record_reading(link.node, sent_at, clock);
     }
@@ -402,7 +411,8 @@ impl Link {
         let Some(connection) = guard.as_mut() else { return };
         for frame in frames {
             if let Some(stream) = connection.streams.get(&frame.session) {
-                // Never full: the in-flight window is smaller than the channel's capacity.
+                // The channel is never full: its capacity exceeds the number of requests that may
+                // be in flight.
                 let _ = stream.try_send(frame);
             } else if let Some(call) = connection.calls.remove(&frame.session) {
                 let _ = call.send(frame);
@@ -445,7 +455,8 @@ impl Link {
                     &mut *link.heartbeats.lock().expect("nothing panics under this lock"),
                 );
                 for frame in heartbeats {
-                    // On failure, the closed connection fails the pending call.
+                    // A send error is ignored: it means that the connection closed, which already
+                    // fails the waiting caller.
                     let _ = frames.send(frame).await;
                 }
             });
@@ -520,7 +531,8 @@ impl Drop for AppendSession {
         if let Some(connection) = self.link.lock().as_mut() {
             connection.streams.remove(&self.id);
         }
-        // If the queue is full, the peer's side of the session ends with the connection.
+        // If the send buffer is full, the close frame is dropped; the peer then closes this stream
+        // when the connection ends.
         let _ = self.frames.try_send(std::mem::take(&mut self.close));
     }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::trace::{TimedEvent, Trace};
 
-/// The retained events of a run.
+/// The events of a simulation run that are kept for its report.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Details {
     /// The most recent events, of all kinds.

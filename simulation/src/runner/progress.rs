@@ -1,4 +1,5 @@
-//! Batch progress: a line that is updated in place on a terminal, or periodic lines otherwise.
+//! Shows the progress of a batch of simulation runs: a line that is updated in place on a terminal,
+//! or periodic lines otherwise.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ const TERMINAL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between progress lines when stderr is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The limit on the size of a batch.
+/// The limit on a batch of simulation runs: a number of seeds or a duration.
 #[derive(Debug, Clone, Copy)]
 pub enum BatchLimit {
     /// A fixed number of seeds.
@@ -20,7 +21,7 @@ pub enum BatchLimit {
     Time(Duration),
 }
 
-/// Prints the progress of a batch.
+/// Prints the progress of a batch of simulation runs.
 #[derive(Debug)]
 pub struct Progress {
     batch_limit: BatchLimit,
@@ -30,14 +31,14 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Starts tracking a batch.
+    /// Starts tracking the progress of a batch of simulation runs.
     #[must_use]
     pub fn new(batch_limit: BatchLimit) -> Self {
         let in_place = terminal::is_terminal();
         Self { batch_limit, stopwatch: Stopwatch::start(), last_shown: Duration::ZERO, in_place }
     }
 
-    /// Returns the time since the batch started.
+    /// Returns the time since this batch of simulation runs started.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.stopwatch.elapsed()

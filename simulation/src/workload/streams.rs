@@ -24,7 +24,7 @@ use crate::history::{Action, Call, Delivery, OpId, OpResponse, Outcome, RecordNa
 
 /// Timeout for the next response on a stream.
 const WAIT: Duration = Duration::from_millis(500);
-/// Outstanding credit at which no more is granted.
+/// The client stops granting credit once this much is outstanding.
 const CREDIT_MAX: u32 = 40;
 /// Maximum number of requests buffered for the stream.
 const REQUESTS_MAX: usize = 64;
@@ -93,7 +93,8 @@ pub(super) async fn run(mut context: Context) -> Result<(), String> {
     Ok(())
 }
 
-/// Picks a random settlement for a message; `None` leaves it unsettled for now.
+/// Randomly chooses how to settle a message (such as ack or reject); `None` leaves it unsettled for
+/// now.
 fn random_action(context: &mut Context) -> Option<Action> {
     match context.rng.random_range(0..100) {
         0..8 => None,
@@ -171,7 +172,7 @@ struct Session {
     credit: u32,
     /// Unsettled messages with their receipts.
     unsettled: Vec<(Delivery, String)>,
-    /// In-flight settlements, oldest first.
+    /// Acks, releases and rejects that await a result, oldest first.
     pending: VecDeque<PendingSettlement>,
     /// Whether the stream ended with an error.
     has_failed: bool,
@@ -243,7 +244,8 @@ impl Session {
             }
             Ok(Err(status)) => {
                 self.has_failed = true;
-                // Without credit, no message can have been delivered unseen.
+                // The broker delivers only against credit, so messages can be lost in transit only
+                // if credit was outstanding.
                 let unseen = Outcome::Unknown(direct::error(&status).to_string());
                 context.complete(op, if self.credit > 0 { unseen } else { nothing() });
                 return Ok(false);
@@ -262,7 +264,7 @@ impl Session {
         Ok(true)
     }
 
-    /// Records a settlement result, which must belong to the oldest in-flight settlement.
+    /// Records the result of an ack, release or reject. It must belong to the oldest one in flight.
     fn handle_result(
         &mut self,
         context: &Context,
@@ -361,8 +363,9 @@ impl Session {
         self.record_end(context);
     }
 
-    /// Records that the node may release the unsettled messages: as failed attempts, unless the
-    /// node itself ended the stream. The client cannot distinguish that from a broken connection.
+    /// Records that the node may release the unsettled messages when the stream ends. This counts
+    /// as a failed delivery unless the node ended the stream, which the client cannot tell from a
+    /// broken connection.
     fn record_end(self, context: &Context) {
         let mut unsettled = self.unsettled;
         let unknown = || Outcome::Unknown("the stream ended".to_owned());

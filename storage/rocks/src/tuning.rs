@@ -44,8 +44,8 @@ pub fn database(options: &Options) -> rocksdb::Options {
     db
 }
 
-/// Creates the block cache shared by both families. It has few shards, each with its own lock,
-/// because a cache shard can't hold a block larger than itself.
+/// Creates the block cache shared by both column families. The cache is split into only a few
+/// shards, because each must be large enough for the largest block.
 pub fn cache(options: &Options) -> Cache {
     let mut cache = LruCacheOptions::default();
     cache.set_capacity(options.block_cache_bytes);
@@ -67,8 +67,8 @@ fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options 
     table.set_block_cache(cache);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    // Partition the filters. The whole filter of a million-row file is larger than a cache shard,
-    // so every lookup would read and checksum it again.
+    // Use partitioned filters. The whole filter of a million-row file does not fit in a block cache
+    // shard, so every lookup would read it from disk again.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_metadata_block_size(4 << 10);

@@ -46,7 +46,8 @@ fn assert_read(payloads: &dyn Payloads, at: PayloadLocation, payload: &Bytes) {
     assert_eq!(&payloads.read(at).expect("read failed"), payload);
 }
 
-/// Appends until one more segment is sealed, and returns the location of the first payload.
+/// Appends payloads until one more segment file is full and closed. Returns the location of the
+/// first payload.
 fn fill(payloads: &dyn Payloads) -> PayloadLocation {
     let sealed = || payloads.segments().iter().filter(|segment| segment.sealed).count();
     let before = sealed();

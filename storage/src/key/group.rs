@@ -69,11 +69,11 @@ pub fn partition_of(key: &[u8]) -> Option<(TopicId, u32)> {
 /// The type of a group row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Row {
-    /// See [`group`].
+    /// The row with a group's summary; see [`group`].
     Group,
-    /// See [`state`].
+    /// The row with a group's members and assignments; see [`state`].
     State,
-    /// See [`committed`].
+    /// The row with a committed offset; see [`committed`].
     Committed,
 }
 

@@ -19,7 +19,7 @@ pub struct TextFile {
     pub text: String,
 }
 
-/// The input of all checks.
+/// The files of the repository, which all lint checks take as input.
 #[derive(Debug, Default)]
 pub struct Repository {
     /// Every text file, Rust or not.

@@ -1,5 +1,5 @@
-//! State shared by the application and the membership task. The lock is taken briefly once per
-//! fetch, never per record.
+//! State shared by the application and the background task that maintains its group membership. The
+//! lock is taken briefly once per fetch, never per record.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use crate::Error;
 use crate::consumer::PartitionKey;
 
-/// The member's assignment, as the membership task publishes it to the application.
+/// The partitions assigned to this group member, as the background task reports them to the
+/// application.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MemberAssignment {
     /// Incremented on every change.
@@ -39,7 +40,8 @@ impl From<u64> for CommitOffset {
 /// Notifies a caller that is waiting for a commit.
 pub(crate) type CommitWaiter = oneshot::Sender<Result<(), Error>>;
 
-/// Offsets and requests from the application to the membership task.
+/// Offsets and requests that the application passes to the background task that maintains the group
+/// membership.
 #[derive(Debug, Default)]
 pub(crate) struct ApplicationState {
     /// Offsets to commit.
@@ -55,7 +57,7 @@ pub(crate) struct ApplicationState {
     pub(crate) leaving: bool,
 }
 
-/// The application's state, and the means to wake the membership task when it changes.
+/// The application's state, and the means to wake the group's background task when it changes.
 #[derive(Debug)]
 pub(crate) struct Shared {
     state: Mutex<ApplicationState>,
@@ -82,8 +84,8 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    /// Stores a processed offset. Only the first pending offset wakes the task, which commits them
-    /// together.
+    /// Stores a processed offset for the next commit. Wakes the background task only if no other
+    /// offset is pending.
     pub(crate) fn store_offset(&self, key: PartitionKey, offset: u64) {
         let mut state = self.state();
         let is_first = state.pending.is_empty();
@@ -110,7 +112,7 @@ impl Shared {
         PollGuard(Arc::clone(self))
     }
 
-    /// Restarts the processing timer that is checked against `busy_ms`.
+    /// Restarts the timer that measures how long the application processes records without polling.
     pub(crate) fn touch(&self) {
         let ms = u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.busy_since.store(ms.max(1), Ordering::Release);
@@ -125,7 +127,7 @@ impl Shared {
     }
 }
 
-/// Starts the processing timer when dropped; see [`Shared::begin_poll`].
+/// When dropped, marks the application as processing records; see [`Shared::begin_poll`].
 pub(crate) struct PollGuard(Arc<Shared>);
 
 impl Drop for PollGuard {

@@ -92,7 +92,7 @@ impl Future for Delivery {
     }
 }
 
-/// State shared by the deliveries of one batch.
+/// State shared by the [`Delivery`] futures of all records in one batch.
 #[derive(Debug)]
 pub(crate) struct BatchState {
     partition: u32,
@@ -118,8 +118,8 @@ impl BatchState {
     }
 }
 
-/// The sending half of a batch's deliveries. Dropping it without an outcome fails them with
-/// UNKNOWN. It also owns the batch's space in the producer's buffer.
+/// Completes the [`Delivery`] futures of a batch, and owns the batch's space in the producer's
+/// buffer. Dropping it without an outcome fails them with UNKNOWN.
 #[derive(Debug)]
 pub(crate) struct BatchPromise {
     state: Arc<BatchState>,
@@ -138,7 +138,7 @@ impl BatchPromise {
         &self.state
     }
 
-    /// Takes ownership of the buffer space that was reserved for one more record.
+    /// Adds one record's reserved bytes to this batch's total in the producer's buffer.
     pub(crate) fn add_reserved(&mut self, bytes: usize) {
         self.reserved_bytes += bytes;
     }

@@ -140,7 +140,7 @@ impl Group {
         self.sum(|counts| &counts.revoked)
     }
 
-    /// Waits until every partition is assigned and every member has its share.
+    /// Waits until all partitions are assigned and spread over all group members.
     async fn wait_until_stable(&mut self) -> anyhow::Result<()> {
         let share = self.partitions / self.members.len();
         let has_share = |member: &Member| member.state.partitions.load(Relaxed) >= share;

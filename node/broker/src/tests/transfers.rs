@@ -1,4 +1,5 @@
-//! Transfers between queues: a blocked message does not block others, and properties are kept.
+//! Tests of moving messages between queues: a blocked message does not block others, and properties
+//! are kept.
 
 use bytes::Bytes;
 use kontiki_records::Header;
@@ -77,7 +78,7 @@ async fn undeliverable_redriven_messages_return_to_the_source_and_block_nothing(
     node.send("dead", three.to_vec()).await;
     let task = node.run_redrive(redrive("other")).await;
     assert_eq!((task.status, task.progress.moved), (Status::Completed, 3));
-    // The target has capacity for only one of the messages.
+    // The target queue has room for only one of the messages being moved.
     node.until("dead", |dead| dead.moving == 2).await;
     node.until("other", |other| other.available == 1).await;
     node.send("dead", vec![message("4", "", 0)]).await;
@@ -107,7 +108,8 @@ async fn groups_keep_their_order_through_a_queue_without_groups() {
     node.until("dead", |dead| dead.available == 3).await;
     assert_eq!(node.run_redrive(redrive("")).await.progress.moved, 3);
     node.until("orders", |orders| orders.available == 3).await;
-    // A new message is ordered after the redriven messages of its group.
+    // A new message is ordered after the messages of its group that were moved back from the
+    // dead-letter queue.
     node.send("orders", vec![message("a3", "A", 0)]).await;
     let first = node.receive("orders", 1, 10_000).await;
     assert_eq!(bodies(&first), ["a1"]);

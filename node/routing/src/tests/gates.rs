@@ -1,4 +1,4 @@
-//! Tests of gates: conditions on exchange-to-exchange bindings.
+//! Tests of conditions on exchange-to-exchange bindings, which are called gates.
 
 use super::{bind, table};
 use crate::{
@@ -17,8 +17,8 @@ fn gate(table: &mut Table, source: &str, gate: u64, destination: &str, key: &str
     assert!(table.bind(&Binding::to_gate(source, GateId(gate), destination, key)).unwrap());
 }
 
-/// Routes a message with only the gates in `open` accepting it. Returns the sorted IDs of the
-/// queues reached and of the gates evaluated.
+/// Routes a message that passes only the gates (binding conditions) in `open`. Returns the sorted
+/// IDs of the queues reached and of the gates evaluated.
 fn route(table: &Table, exchange: &str, keys: &[&str], open: &[u64]) -> (Vec<u64>, Vec<u64>) {
     let mut output = RouteOutput::new();
     let mut evaluated = Vec::new();
@@ -47,10 +47,11 @@ fn gate_forwards_only_accepted_messages() {
     bind(&mut table, "d", 3, "a.b");
     assert_eq!(route(&table, "f", &["a.b"], &[10, 11]), (vec![1, 2, 3], vec![10, 11]));
     assert_eq!(route(&table, "f", &["a.b"], &[10]), (vec![1, 2], vec![10, 11]));
-    // Gates behind a closed gate are not evaluated.
+    // If a binding condition fails, the conditions further along that route are not evaluated.
     assert_eq!(route(&table, "f", &["a.b"], &[11]), (vec![1], vec![10]));
     assert_eq!(route(&table, "f", &["a.c"], &[10, 11]), (vec![1, 2], vec![10]));
-    // One key matches the binding to the gate, and another key matches the binding behind it.
+    // One routing key matches the conditional binding between the exchanges, and another matches a
+    // binding of the second exchange.
     assert_eq!(route(&table, "t", &["x.b", "a.b", "y"], &[11]), (vec![2, 3], vec![11]));
 }
 
@@ -64,7 +65,8 @@ fn closed_gate_falls_back_to_the_alternate_exchange() {
     assert_eq!(route(&table, "a", &["k"], &[1]), (vec![], vec![1]), "the binding to b matched");
     bind(&mut table, "b", 2, "");
     assert_eq!(route(&table, "a", &["k"], &[1]), (vec![2], vec![1]));
-    // A second binding to the same exchange bypasses the gate.
+    // A second, unconditional binding to the same exchange routes the message regardless of the
+    // condition.
     assert!(table.bind(&Binding::to_exchange("a", "b", "x")).unwrap());
     assert_eq!(route(&table, "a", &["k", "x"], &[]), (vec![2], vec![1]));
 }
@@ -102,7 +104,8 @@ fn consistent_hash_does_not_fall_back_from_a_closed_gate() {
         assert_eq!(queues, if evaluated == [1] { vec![1] } else { vec![] });
         owners.extend(evaluated);
     }
-    // Pinned values: if this fails, an upgrade would route keys to different destinations.
+    // The expected values are fixed: if they change, an upgrade would route keys to different
+    // destinations.
     assert_eq!(owners, FROZEN);
 }
 

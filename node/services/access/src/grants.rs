@@ -13,7 +13,7 @@ use crate::{Permission, Scope};
 /// The kinds of resources that belong to a virtual host.
 const VHOST_KINDS: [Kind; 3] = [Kind::Queue, Kind::Exchange, Kind::Topic];
 
-/// Allowed and denied rights, by resource kind.
+/// Bit masks of allowed and denied rights, by resource kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Masks {
     allowed: [Rights; Kind::ALL.len()],
@@ -165,7 +165,7 @@ impl Grants {
         }
     }
 
-    /// Returns the masks of all exact names and prefixes.
+    /// Returns the allowed and denied rights of each name and prefix that a rule mentions.
     fn masks(&self) -> impl Iterator<Item = (&String, &Masks)> {
         self.names.iter().chain(self.prefixes.iter().map(|(prefix, masks)| (prefix, masks)))
     }
@@ -183,8 +183,9 @@ impl Grants {
             })
     }
 
-    /// Whether publishing through the default exchange is allowed. It requires a RabbitMQ-style
-    /// permission, and no write deny rule in the virtual host, which it could bypass.
+    /// Whether publishing through the default exchange is allowed. This requires a RabbitMQ-style
+    /// write permission. Any rule that denies writes in the virtual host forbids it, because the
+    /// default exchange could bypass that rule.
     pub(crate) fn may_use_default_exchange(&self, host: &str) -> bool {
         let is_denied = |kind: &Kind| self.is_denied_any(Right::Write, *kind, Some(host));
         let permits = |permission: &Permission| permission.rights("amq.default").has(Right::Write);

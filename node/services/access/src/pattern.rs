@@ -51,7 +51,7 @@ fn compile(text: &str) -> Option<Regex> {
 
 fn with_exclusion(text: &str) -> Option<(Option<Regex>, Regex)> {
     let rest = text.strip_prefix("^(?!")?;
-    // The group ends at the first parenthesis that follows a complete expression.
+    // The lookahead ends at the first `)` that is preceded by a valid regular expression.
     let mut ends = rest.match_indices(')').map(|(at, _)| at).take(32);
     let end = ends.find(|end| compile(&rest[..*end]).is_some())?;
     let (excluded, included) = (&rest[..end], &rest[end + 1..]);

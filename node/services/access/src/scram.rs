@@ -131,7 +131,8 @@ impl Scram {
 fn keys(auth: &Authenticator, hash: ScramHash, name: &str) -> (ScramKeys, Option<Credential>) {
     let (secrets, access) = (auth.secrets(), auth.access());
     let of_user = access.user(name).and_then(|user| user.password.as_ref());
-    // Exclude imported passwords: with their keys, the RabbitMQ hash would work as the password.
+    // Exclude passwords imported from RabbitMQ: their SCRAM keys derive from the password hash, so
+    // the hash itself would work as a password.
     let stored = secrets.keys(name).or(of_user.filter(|known| known.imported.is_none()));
     let keys = stored.map(|known| match hash {
         ScramHash::Sha256 => known.sha256.clone(),

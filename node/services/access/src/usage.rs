@@ -8,10 +8,10 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::access::Quota;
 use tokio::time::Instant;
 
-/// A connection transfers at most this fraction (1/N) of the per-second byte quota at a time, so
-/// that a user's connections interleave instead of waiting behind large responses.
+/// One read or write uses at most 1/N of the user's per-second byte quota, so that a large response
+/// does not hold up the user's other connections.
 const CHUNKS_PER_SECOND: u64 = 256;
-/// Minimum chunk size. Smaller chunks are not worth a system call.
+/// Minimum size of one rate-limited read or write. Smaller ones are not worth a system call.
 const CHUNK_BYTES_MIN: u64 = 4 << 10;
 
 /// The quota of one user, and its current usage of connections, requests and bytes.

@@ -15,7 +15,7 @@ use crate::state::Queues;
 
 /// Maximum number of queues in one counts request to a leader.
 const QUEUES_PER_REQUEST: usize = 1_000;
-/// Maximum concurrent counts requests for one page.
+/// Maximum number of concurrent requests for message counts while listing one page of queues.
 const REQUESTS_MAX: usize = 8;
 /// Timeout for counts. After it, the list is returned without the missing counts.
 const COUNTS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,7 +53,7 @@ pub struct Counts {
     pub leased: u64,
     /// Messages scheduled for later delivery.
     pub scheduled: u64,
-    /// Messages being transferred to another queue.
+    /// Messages being moved to another queue, for example by dead-lettering.
     pub moving: u64,
     /// Consumers known to the leader.
     pub consumers: u32,
@@ -123,7 +123,7 @@ impl Queues {
     }
 }
 
-/// Returns a queue's list entry, without counts, and its placement.
+/// Returns a queue's list entry, without message counts, and the location of its partition.
 fn listed(topic: &Topic) -> Option<(QueueListing, Option<PartitionPlacement>)> {
     topic.queue.as_ref()?;
     let listed = QueueListing { queue: topic.name.clone(), queue_id: topic.topic.0, counts: None };

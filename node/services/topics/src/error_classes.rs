@@ -7,7 +7,7 @@ use kontiki_state::settings::Unit;
 
 use crate::queue_settings::{invalid_value, milli, number, quantity, show_milli};
 
-/// Prefix of these settings' names, followed by the error class.
+/// Prefix of the settings that define a retry policy per error class. The class name follows.
 pub(crate) const PREFIX: &str = "backoff.class.";
 
 const EXPECTED: &str = "reject, no-retry, or base=MS with any of factor, first_exponent, max=MS \

@@ -180,7 +180,8 @@ fn topics(
             let one = |name: String| match catalog.topic_named(&name) {
                 Some(topic) if visibility.allows(topic) => topic_info(topic, shards),
                 None if visibility.allows_name(&name) => failed(unknown(&name), name),
-                // Also returned for topics that do not exist, so that existence is not revealed.
+                // A topic that does not exist gets the same denial, so that the error does not
+                // reveal which topics exist.
                 Some(_) | None if is_current => failed(describe_denied(&name), name),
                 Some(_) | None => failed(Error::not_caught_up(), name),
             };

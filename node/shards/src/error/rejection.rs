@@ -12,8 +12,8 @@ impl From<Rejection> for Error {
     }
 }
 
-/// Returns the text of a rejection. The state machines call every queue a topic, so rejections that
-/// apply to both get a text that fits both.
+/// Returns the error message for a rejection. State machines treat queues as topics, so messages
+/// that can concern either are reworded to mention both.
 fn detail(rejection: &Rejection) -> String {
     if let Rejection::TopicsLimit { topics, topics_max } = rejection {
         format!(

@@ -25,11 +25,11 @@ pub struct ProposalFuture {
 enum State {
     Failed(Option<Error>),
     InFlight(InFlight),
-    /// Queued in the pipeline until there is a leader.
+    /// Waiting on this node until the shard has a leader.
     Queued(Queued),
 }
 
-/// A proposal that was queued in its pipeline; it may have been sent since.
+/// A proposal that was queued on this node to await a leader; it may have been sent since.
 pub(super) struct Queued {
     pub(super) router: Router,
     pub(super) pipeline: Arc<Pipeline>,
@@ -47,7 +47,7 @@ pub(super) struct InFlight {
     pub(super) receiver: Option<ResponseReceiver>,
 }
 
-/// The position of a proposal in its pipeline.
+/// The position of a proposal among the ordered proposals that this node sends to one shard.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PipelinePosition {
     pub(super) number: u64,
@@ -84,7 +84,7 @@ impl ResponseReceiver {
     }
 }
 
-/// Whether the leader has definitely not accepted the proposal, and another leader might.
+/// Whether the proposal was certainly not accepted, so that it can be sent to another leader.
 pub(super) fn is_reroutable(error: &Error) -> bool {
     // `NO_LEADER` means that the wait for a leader has already timed out.
     error.is_failover() && error.code != Code::NO_LEADER

@@ -6,7 +6,9 @@ pub const EXCHANGE_PREFIX: &str = "sns.";
 pub const RAW: &str = "raw";
 /// Binding key of a subscription without raw message delivery.
 pub const NOTIFICATION: &str = "notification";
-/// The label that holds a queue's policy. Only the SQS gateway can evaluate it.
+/// The key under which a queue's SQS policy is stored in its metadata. Only the SQS gateway can
+/// evaluate the policy.
 pub const POLICY_LABEL: &str = "sqs.Policy";
-/// The label that marks a subscription that only its queue's policy permitted.
+/// The metadata key that marks an SNS subscription as authorized only by the queue's SQS policy,
+/// not by the cluster's access rules.
 pub const NEEDS_POLICY_LABEL: &str = "sns.needs-policy";

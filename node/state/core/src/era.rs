@@ -9,26 +9,29 @@ use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
 
 const DAY_MS: u64 = 86_400_000;
-/// Keeps ids below 2^53, the limit of exact JSON numbers. Reached in the year 2248.
+/// Upper limit of the restore timestamp, so that ids derived from it stay below 2^53 and are exact
+/// in JSON. Reached in the year 2248.
 const ERA_MAX: u64 = (1 << 43) - DAY_MS;
 
-/// The period from one restore to the next; 0 before the first restore.
+/// Identifies the period between two restores of a cluster from a backup; 0 before the first
+/// restore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Era(#[n(0)] pub u64);
 
 impl Era {
-    /// The era of a cluster that was never restored.
+    /// The initial period, before any restore from a backup.
     pub const FIRST: Self = Self(0);
 
-    /// Returns the era of a restore at the given time.
+    /// Returns the era (period between restores) that a restore at the given time starts.
     #[must_use]
     pub fn at(time_ms: i64) -> Self {
         Self(u64::try_from(time_ms).unwrap_or(0).min(ERA_MAX))
     }
 
-    /// Returns this era, or a later one if the clock is behind the backup's era `previous`. The
-    /// result still depends on the time, so that two restores of the same backup differ.
+    /// Returns this era (a restore's timestamp) if it is after the backup's era `previous`.
+    /// Otherwise returns a later one that still depends on the clock, so that two restores of the
+    /// same backup differ.
     #[must_use]
     pub fn after(self, previous: Self) -> Self {
         if self > previous {
@@ -37,46 +40,49 @@ impl Era {
         Self(previous.0.saturating_add(DAY_MS + self.0 % DAY_MS).min(ERA_MAX))
     }
 
-    /// Returns the lowest id that the catalog issues in this era. This leaves earlier eras 1,024
-    /// ids per millisecond.
+    /// Returns the first id that the catalog issues after this restore. The previous period can use
+    /// 1,024 ids per millisecond without reaching it.
     #[must_use]
     pub fn first_id(self) -> u64 {
         self.0 << 10
     }
 
-    /// Returns the lowest lease or sequence number in this era. This leaves earlier eras about a
-    /// million numbers per millisecond.
+    /// Returns the first lease or sequence number to use after this restore. The previous period
+    /// can use about a million numbers per millisecond without reaching it.
     #[must_use]
     pub fn first_sequence(self) -> u64 {
         self.0 << 20
     }
 }
 
-/// The ancestry of a restored cluster.
+/// Identifies the original cluster and the latest restore of a cluster that was restored from a
+/// backup.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Lineage {
     /// The id of the first cluster in the chain of backups and restores.
     #[n(0)]
     pub origin_id: String,
-    /// The current era.
+    /// The period that began with the latest restore.
     #[n(1)]
     pub era: Era,
 }
 
-/// The first offset of each era of a queue, ascending. It grows by at most one entry per restore.
+/// The first offset that a queue stored in each era (period between restores), ascending. It grows
+/// by at most one entry per restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(transparent)]
 pub struct EraStarts(#[n(0)] Vec<(u64, Era)>);
 
 impl EraStarts {
-    /// Returns the era in which the message at this offset was stored.
+    /// Returns the era (period between restores) in which the message at this offset was stored.
     #[must_use]
     pub fn era_of(&self, offset: Offset) -> Era {
         let found = self.0.iter().rfind(|(start, _)| *start <= offset.0);
         found.map_or(Era::FIRST, |(_, era)| *era)
     }
 
-    /// Records that messages from offset `start` on belong to `era`.
+    /// Records that messages from offset `start` on were stored in `era` (a period between two
+    /// restores).
     pub fn begin(&mut self, era: Era, start: Offset) {
         self.0.retain(|(earlier, _)| *earlier < start.0);
         self.0.push((start.0, era));

@@ -8,7 +8,7 @@ use kontiki_storage::{Error, Family, View};
 
 use super::{CommittedOffset, GroupSummary, TopicPartition};
 
-/// Size limit of one scan.
+/// Maximum number of rows and bytes that one storage scan returns.
 const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
 /// Returns a group's summary and encoded membership, or `None` if it does not exist.

@@ -1,13 +1,14 @@
 //! Delivery order within FIFO groups: which message is next, and where a group resumes.
 //!
 //! While a group has a message that is leased or awaiting redelivery, its later messages are
-//! delivered only to the consumer that holds all such messages. The cursor skips blocked messages.
-//! Once the group is unblocked, it finds them through its own index rows.
+//! delivered only to the consumer that holds all such messages. The cursor (the queue's scan
+//! position) skips blocked messages. Once the group is unblocked, they are found through the
+//! group's index rows.
 //!
-//! The cursor stops at a message that is not due yet, because later messages are due later. The
-//! exception is a queue whose delay was shortened: the cursor then skips such messages, and a group
-//! that starts with one resumes when it is due, as a group head ([`Location::GroupHead`]). The
-//! number of heads is unbounded, so they are not held in memory.
+//! The cursor stops at a message that is not due yet, because later messages are due later. If the
+//! queue's delay was shortened, that no longer holds, and the cursor skips such messages. A skipped
+//! message that is first in its group becomes a [`Location::GroupHead`] when it is due. Their
+//! number is unbounded, so they are not held in memory.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -19,7 +20,8 @@ use super::message::{Location, MessageRow};
 use super::search::{self, Detached, MessageSearch};
 use crate::mutant::{self, Mutant};
 
-/// Number of released messages that earlier releases examined to find a deliverable one.
+/// Number of messages awaiting redelivery that older Kontiki versions examined to find a
+/// deliverable one.
 const LEGACY_SCAN_MAX: usize = 1_024;
 
 impl Queue {
@@ -76,7 +78,7 @@ impl MessageSearch {
         Some((held.message.class, *first))
     }
 
-    /// Records that a detached message is leased to the current consumer.
+    /// Records that `next` is leased to the consumer that is being served.
     pub(super) fn record_lease(&mut self, queue: &Queue, next: &Detached) {
         self.granted.insert(next.offset);
         self.following.remove(&next.offset);
@@ -94,19 +96,20 @@ impl MessageSearch {
         offsets.range(..offset).all(|earlier| self.granted.contains(earlier))
     }
 
-    /// Whether a group has in-flight messages that the current consumer did not receive.
+    /// Whether a FIFO group has in-flight messages that are not leased to the consumer being
+    /// served.
     fn is_blocked(&self, queue: &Queue, ctx: &QueueContext<'_>, group: u64) -> bool {
         let Some(held) = queue.groups.get(&group) else { return false };
         let is_granted = |offset: &Offset| self.granted.contains(offset);
         if ctx.is_legacy() {
             return !held.iter().all(is_granted);
         }
-        // Checking both ends suffices: other consumers' messages precede this consumer's, and
-        // messages awaiting redelivery follow them.
+        // It suffices to check the first and last message: in offset order, other consumers'
+        // messages come first, then this consumer's, then those awaiting redelivery.
         !held.first().is_some_and(is_granted) || !held.last().is_some_and(is_granted)
     }
 
-    /// Whether the message at the cursor must wait for an earlier message of its group.
+    /// Whether the next message in offset order must wait for an earlier message of its FIFO group.
     pub(super) fn must_wait(
         &self,
         queue: &mut Queue,
@@ -119,14 +122,14 @@ impl MessageSearch {
         if self.is_blocked(queue, ctx, group) || queue.resume_by_group.contains_key(&group) {
             return Ok(true);
         }
-        // The current consumer's messages do not block the group, but earlier ones may have been
-        // skipped while another consumer held the group or before they were due.
+        // The group may have older messages that were skipped, because another consumer held the
+        // group or they were not due yet. Those must be delivered first.
         let skipped = queue.groups.contains_key(&group) || queue.state.is_unordered();
         Ok(skipped && first_of_group(queue, ctx, group)?.is_some())
     }
 
-    /// Detaches the next message of a group that the current consumer holds, or of an unblocked
-    /// group.
+    /// Takes the next message for delivery from a FIFO group that the current consumer holds, or
+    /// that was unblocked.
     pub(super) fn next_unblocked(
         &mut self,
         queue: &mut Queue,
@@ -151,7 +154,7 @@ impl MessageSearch {
     }
 }
 
-/// Detaches a FIFO group's message before the cursor, if it is due.
+/// Takes a previously skipped message of a FIFO group out of the queue for delivery, if it is due.
 fn take_in_group(
     queue: &mut Queue,
     ctx: &mut QueueContext<'_>,
@@ -171,13 +174,15 @@ fn take_in_group(
     Ok(Some(Detached { offset, message: row.message, base: None }))
 }
 
-/// Returns a group's oldest queued message before the cursor.
+/// Returns a FIFO group's oldest waiting message among those that the queue's delivery scan has
+/// skipped.
 pub(super) fn first_of_group(
     queue: &mut Queue,
     ctx: &mut QueueContext<'_>,
     group: u64,
 ) -> Result<Option<Offset>, Error> {
-    // Every group entry has a message row, so there are no entries.
+    // Every message in a group's index also has a message row, so without message rows the index is
+    // empty.
     if queue.state.message_rows == 0 {
         return Ok(None);
     }
@@ -215,7 +220,7 @@ pub(super) fn unblock(
     Ok(())
 }
 
-/// Makes a group's first message, which the cursor has passed, the group head if it is due.
+/// Makes a previously skipped message deliverable as the first of its FIFO group, if it is due.
 fn promote_to_head(queue: &mut Queue, ctx: &mut QueueContext<'_>, offset: Offset, row: MessageRow) {
     match row.location {
         Location::InOrder { due_ms } if due_ms.is_none_or(|due| due <= ctx.stamp.time_ms) => {
@@ -227,7 +232,7 @@ fn promote_to_head(queue: &mut Queue, ctx: &mut QueueContext<'_>, offset: Offset
                 &MessageRow { location: Location::GroupHead, ..row },
             );
         }
-        // The message is not due yet, or is already the head.
+        // Nothing to do: the message is not due yet, or is already marked as first in its group.
         Location::InOrder { .. }
         | Location::GroupHead
         | Location::Due { .. }
@@ -237,7 +242,8 @@ fn promote_to_head(queue: &mut Queue, ctx: &mut QueueContext<'_>, offset: Offset
     }
 }
 
-/// Marks a message of a FIFO queue as due. It keeps its position, and its group may resume there.
+/// Marks a delayed message of a FIFO queue as deliverable. It keeps its position in its group,
+/// which may now be unblocked.
 pub(super) fn make_due(
     queue: &mut Queue,
     ctx: &mut QueueContext<'_>,

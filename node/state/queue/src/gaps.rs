@@ -1,26 +1,29 @@
 //! Ranges of keys that a scan has found empty, so that later scans skip their tombstones.
 //!
-//! A lower bound ([`super::bounds`]) is not enough if one old row remains in front of many deleted
-//! ones. Gaps are in-memory hints: a scan returns the same rows without them.
+//! A lower bound for scans ([`super::bounds`]) is not enough if one old row remains in front of
+//! many deleted ones. The empty ranges, called gaps, are in-memory hints: a scan returns the same
+//! rows without them.
 
 use std::ops::Range;
 
-/// Maximum number of gaps per queue and row kind, 32 bytes each. The widest ones are kept.
+/// Maximum number of empty key ranges (32 bytes each) remembered per queue and row kind. The widest
+/// ones are kept.
 const GAPS_MAX: usize = 32;
-/// A narrower gap is cheaper to scan than to skip.
+/// Minimum width of an empty key range worth remembering. A narrower one is cheaper to scan than to
+/// skip.
 const WIDTH_MIN: u128 = 32;
 
-/// A range of keys, each as a number that sorts like the key.
+/// A range of row keys, each represented by a number that sorts like the key.
 pub(super) type Span = Range<u128>;
 
-/// Ranges without rows: ascending, and not adjacent.
+/// Key ranges that are known to contain no rows: ascending, and not adjacent.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Gaps(Vec<Span>);
 
 impl Gaps {
-    /// Returns the first `limit` rows of a range. `read` returns the first rows of a subrange, each
-    /// with the keys that it occupies; it may return fewer than requested only at the subrange's
-    /// end.
+    /// Returns the first `limit` rows of `range`, skipping parts known to be empty. `read` returns
+    /// the first rows of a subrange, each with its key range, and may return fewer than requested
+    /// only if no more exist.
     pub(super) fn scan<T, E>(
         &mut self,
         range: Span,
@@ -50,7 +53,8 @@ impl Gaps {
         Ok(found)
     }
 
-    /// Must be called for each new row that may lie in a range that was scanned before.
+    /// Removes `key` from the ranges known to be empty. Must be called for each new row that may
+    /// lie in a previously scanned range.
     pub(super) fn put(&mut self, key: u128) {
         if let Some(index) = self.0.iter().position(|gap| gap.contains(&key)) {
             let gap = self.0.remove(index);
@@ -59,7 +63,8 @@ impl Gaps {
         }
     }
 
-    /// Drops the gaps that end at or before `key`, below which no more scans are expected.
+    /// Forgets the known empty key ranges that end at or before `key`. No more scans are expected
+    /// there.
     pub(super) fn drop_before(&mut self, key: u128) {
         self.0.retain(|gap| gap.end > key);
     }

@@ -1,4 +1,5 @@
-//! The stored state of individual messages: message rows, outbox rows and parked rows.
+//! The stored state of individual queue messages, including those that are being moved to another
+//! queue.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -40,7 +41,8 @@ pub struct Message {
     pub immediate: bool,
 }
 
-/// The class of messages without priority.
+/// The priority class (255 minus the priority) of messages without a priority. They are delivered
+/// last.
 pub(super) const LAST_CLASS: u8 = 255;
 
 impl Message {
@@ -59,48 +61,50 @@ impl Message {
     }
 }
 
-/// The location of a message that has a message row.
+/// The position in the queue of a message whose state is stored in a row of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(super) enum Location {
-    /// In offset order: the message is found by the cursor or through its group.
+    /// The message is delivered in offset order, within the queue or its FIFO group.
     #[n(0)]
     InOrder {
-        /// Earliest delivery time, in a FIFO queue with a delay. If set, the message is also in the
-        /// due-time index.
+        /// Earliest delivery time, in a FIFO queue with a delay. If set, the message is also
+        /// indexed by this time.
         #[n(0)]
         due_ms: Option<i64>,
     },
-    /// In the due-time index.
+    /// The message is delayed, and indexed by the time at which it becomes deliverable.
     #[n(1)]
     Due {
         /// Due time, in milliseconds since 1970.
         #[n(0)]
         due_ms: i64,
     },
-    /// In the ready index of its priority class.
+    /// The message is deliverable now, and indexed by its priority.
     #[n(2)]
     Ready,
-    /// Settled, but the cursor has not passed it yet.
+    /// The message is finished, but its row is kept until the queue's delivery scan has passed its
+    /// offset.
     #[n(3)]
     Settled,
-    /// In transit to another queue.
+    /// The message is being moved to another queue, for example by dead-lettering.
     #[n(4)]
     Outbox {
-        /// The message's outbox sequence, valid until it is parked (set aside for its target).
+        /// The message's sequence number among those leaving this queue. Valid until the message is
+        /// set aside because its target does not accept it.
         #[n(0)]
         sequence: u64,
-        /// For a message parked for several queues, the number of pending targets beyond the first.
-        /// The message is removed after the last transfer.
+        /// If the message waits to be moved to several queues, the number of those queues minus
+        /// one. The message is removed after the last move.
         #[n(1)]
         extra_targets: Option<u32>,
     },
-    /// The first message of a FIFO group, skipped by the cursor before it was due. It is also in
-    /// the ready index of its priority class.
+    /// The first message of a FIFO group, which was skipped while delayed and is now due. It is
+    /// also indexed by priority, like other deliverable messages.
     #[n(5)]
     GroupHead,
 }
 
-/// The row of an unleased message that has attributes or is out of offset order.
+/// The stored state of an unleased message that has attributes or is delivered out of offset order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(super) struct MessageRow {
     #[n(0)]
@@ -120,34 +124,35 @@ impl MessageRow {
     }
 }
 
-/// The row of a message in the outbox, in transit to another queue.
+/// The row of a message that is being moved to another queue, for example by dead-lettering.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct OutboxRow {
     /// The message's offset.
     #[cbor(n(0), with = "crate::codec::id")]
     pub offset: kontiki_storage::id::Offset,
-    /// The reason for the transfer.
+    /// The reason why the message is being moved to another queue.
     #[n(1)]
     pub transfer: Transfer,
     /// The message's metadata.
     #[n(2)]
     pub message: Message,
-    /// Time at which the message entered the outbox, in milliseconds since 1970.
+    /// Time at which the move to another queue began, in milliseconds since 1970.
     #[n(3)]
     pub since_ms: i64,
 }
 
-/// The row of a parked message: one set aside because its target queue does not accept it.
+/// The row of a message that is being moved, but was set aside because its target queue does not
+/// accept it.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ParkedRow {
-    /// The message's former outbox row.
+    /// The row that described the move before the message was set aside.
     #[n(0)]
     pub outgoing: OutboxRow,
-    /// The message's outbox sequence, by which the target detects a duplicate. `None` if it was
-    /// first parked for another queue; its parking number is used instead.
+    /// The sequence number by which the target queue detects a duplicate. `None` if the message was
+    /// first set aside for another target; the number assigned when it was set aside is then used.
     #[n(1)]
     pub sequence: Option<u64>,
-    /// Set if other queues also receive the message.
+    /// Set if the message is also being moved to other queues.
     #[n(2)]
     pub shared: Option<Shared>,
 }

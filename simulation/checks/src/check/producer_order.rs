@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::views::{logs, name, record, running_maxima, sent, violation};
 use super::{Check, Evidence, Violation};
 
-/// Checks the order of records per producer session and across acknowledgements.
+/// Checks that records are stored in send order: per idempotent producer, and whenever one was
+/// acknowledged before the other was sent.
 pub const PRODUCER_ORDER: Check = Check {
     name: "producer_order",
     guarantee: "the records of an idempotent producer are stored in send order; a record that was \

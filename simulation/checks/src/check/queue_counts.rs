@@ -42,7 +42,8 @@ fn check_length(evidence: &Evidence) -> Result<(), Violation> {
     for (op, queue, counts) in count_responses(evidence) {
         let messages = match queue {
             NARROW => counts.waiting + counts.leased,
-            // Leased messages cannot be dead-lettered on overflow, so they do not count.
+            // This queue dead-letters on overflow. That cannot remove leased messages, so they do
+            // not count toward its limit.
             SPILLING => counts.waiting,
             _ => continue,
         };
@@ -75,10 +76,9 @@ struct QueueActivity<'e> {
 }
 
 impl QueueActivity<'_> {
-    /// Returns a lower bound on the number of deliveries, and the exact number if it is known. An
-    /// acknowledged message is not redelivered, so its last observed delivery is its last one; a
-    /// dead letter reports its own count. The exact number is `None` if some messages are not
-    /// accounted for.
+    /// Returns a lower bound on the queue's total number of deliveries, and the exact total if
+    /// every message is accounted for. A message's count comes from its last observed delivery, or
+    /// from its dead letter.
     fn delivered(&self, counts: &Counts) -> (u64, Option<u64>) {
         let known: u64 = self.deliveries.values().map(|number| u64::from(*number)).sum();
         if counts.moved == 0 {
@@ -102,8 +102,8 @@ fn queue_activity(evidence: &Evidence) -> BTreeMap<&str, QueueActivity<'_>> {
         let response = op.response().map(|(_, response)| response);
         if let Call::Send { queue, message, .. } = &op.call {
             let known = all.entry(queue).or_default();
-            // A node that lost the first leader's response retries the send on the next leader,
-            // which then reports a duplicate of this same call.
+            // A first send can be reported as a duplicate if a node retried it internally after a
+            // leader change. So it is a resend only if the client sent the message before.
             let is_duplicate = matches!(response, Some(OpResponse::Sent { duplicate: true, .. }));
             let is_resend = is_duplicate && known.direct_sends.contains(message);
             if op.may_take_effect() && !is_resend {

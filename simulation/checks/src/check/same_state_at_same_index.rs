@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Check, Evidence, Replica, Violation};
 
-/// Compares the state digests of replicas with the same applied index.
+/// Checks that replicas with the same applied index have the same state digest.
 pub const SAME_STATE_AT_SAME_INDEX: Check = Check {
     name: "same_state_at_same_index",
     guarantee: "replicas of a shard that have applied the same entries have the same state",

@@ -1,4 +1,4 @@
-//! The node lanes of the timeline: uptime, shard leaderships and snapshot installations.
+//! The timeline's row for each node: uptime, shard leaderships and snapshot installations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use kontiki_checks::history::Ms;
 /// Height of a row and of a bar, in pixels.
 const ROW_HEIGHT: f64 = 12.0;
 const BAR_HEIGHT: f64 = 10.0;
-/// Minimum bar width in pixels for a shard and term label.
+/// Minimum width in pixels of a bar that is labeled with its shard and term.
 const LABEL_WIDTH_MIN: f64 = 34.0;
 
 /// Fault events that stop a node's process.

@@ -86,13 +86,14 @@ pub fn run_on_small_disk(mount_point: &Path) {
                 std::thread::park_timeout(Duration::from_millis(50));
             }
         });
-        // More than a write buffer, so that a flush and a new log file need space.
+        // Write more than one RocksDB write buffer, so that a flush and a new WAL file need disk
+        // space.
         put(&engine, 1_000..3_500);
         done.store(true, Ordering::Relaxed);
     });
     assert!(reserved() > 0, "the writes must not use up the whole reserve");
-    // The remaining reserve depends on the timing of flushes, so restore it fully before the next
-    // step.
+    // How much reserved disk space is left depends on the timing of flushes, so refill it before
+    // the next step.
     fs::remove_file(first).unwrap();
     engine.maintain_reserve();
     assert_eq!(reserved(), RESERVE);
@@ -103,7 +104,8 @@ pub fn run_on_small_disk(mount_point: &Path) {
     assert_eq!((count(&engine, Family::Log), count(&engine, Family::State)), (3_500, 3_500));
     put(&engine, 3_500..3_600);
 
-    // With the reserve used up and the disk full, opening fails. It succeeds once space is freed.
+    // With the disk full and the engine's reserved space used up, opening fails. It succeeds once
+    // space is freed.
     drop(engine);
     let third = fill(mount_point, "third");
     let error = RocksEngine::open(&dir, options()).err();
@@ -111,7 +113,8 @@ pub fn run_on_small_disk(mount_point: &Path) {
     fs::remove_file(third).unwrap();
     let engine = RocksEngine::open(&dir, options()).unwrap();
 
-    // On a full disk without a reserve, writes block and reads still work.
+    // With the disk full and the engine's reserved space used up, writes block but reads still
+    // work.
     let third = fill(mount_point, "third");
     assert_eq!((reserved(), engine.maintain_reserve()), (0, 0));
     std::thread::scope(|scope| {

@@ -25,8 +25,8 @@ use crate::frame::Frame;
 /// Versions 0 to 2 use the record formats from before Kafka 0.11. As in Kafka 4, they are
 /// advertised, because some clients otherwise disable compression, but rejected when used.
 const VERSIONS: (i16, i16) = (0, 13);
-/// The first version with leader hints. Older requests are forwarded, because those clients need a
-/// metadata refresh to find the leader, and some give up instead.
+/// The first Produce version whose response can name the new leader. Older requests are forwarded
+/// to the leader instead, because some old clients give up rather than refresh their metadata.
 const LEADERS_SINCE: i16 = 10;
 /// The first version with an error message.
 const ERROR_MESSAGE_SINCE: i16 = 8;
@@ -117,7 +117,8 @@ impl PartitionError {
 
 impl From<Error> for PartitionError {
     fn from(error: Error) -> Self {
-        // Nothing was written, and every client treats this code as safe to retry.
+        // Report throttling as `NotEnoughReplicas`: nothing was written, and every client retries
+        // that code.
         let throttled = error.kind == Kind::Throttled;
         let code = if throttled {
             ResponseError::NotEnoughReplicas

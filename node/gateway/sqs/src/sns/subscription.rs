@@ -15,8 +15,8 @@ use crate::wire::json::parse_document;
 
 /// The binding argument that records `FilterPolicyScope=MessageBody`, even without a filter policy.
 const ON_BODY: &str = "sns.filter-on-body";
-/// The binding argument that holds a digest of the filter policy. It lets the old and new bindings
-/// coexist during a policy change, which they could not if only their filters differed.
+/// The binding argument that holds a digest of the filter policy. It makes the old and new bindings
+/// distinct, so that both can exist while the policy is being changed.
 const DIGEST: &str = "sns.filter";
 
 /// A queue's subscription to a topic.

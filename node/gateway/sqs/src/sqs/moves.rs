@@ -21,11 +21,12 @@ const RATE: &str = "MaxNumberOfMessagesPerSecond";
 const RATE_MAX: u32 = 500;
 /// The header that names a message's original queue: the default destination of a move task.
 const ORIGIN: &str = "kontiki.dlq.original-queue";
-/// Maximum number of messages whose original queue is checked before a task starts.
+/// Maximum number of messages whose original queue is checked for permission before a message move
+/// task starts.
 const ORIGINS_MESSAGES_MAX: usize = 100_000;
 /// Number of queues or messages to read per call.
 const PAGE: u32 = 200;
-/// Headers removed on a move. A moved message counts as new, so they must be set afresh if it is
+/// Dead-letter headers that a redrive removes, so that they are set afresh if the message is
 /// dead-lettered again.
 const REMOVED_HEADERS: [&str; 3] =
     ["kontiki.dlq.original-id", ORIGIN, "kontiki.dlq.original-sent-at"];
@@ -97,7 +98,7 @@ pub(super) async fn cancel(call: &RequestContext<'_>, out: &mut Writer) -> Resul
 /// broker checks the cluster's access rules, but does not evaluate policies.
 async fn check_origins(call: &RequestContext<'_>, source: &str) -> Result<(), Fault> {
     let denying = denying_queues(call)?;
-    // Reading every message is expensive, and most callers are not denied by any policy.
+    // Skip the expensive scan of all messages if no queue policy denies the caller.
     if denying.is_empty() {
         return Ok(());
     }
@@ -108,7 +109,8 @@ async fn check_origins(call: &RequestContext<'_>, source: &str) -> Result<(), Fa
             if let Some(origin) = header(&message.headers, ORIGIN)
                 && denying.contains(origin)
             {
-                // Denies and audits the request as for an explicit destination.
+                // Fails with the same error and audit entry as if the caller had named this queue
+                // as the destination.
                 call.queue_named(origin, Sqs::SendMessage, None)?;
             }
         }

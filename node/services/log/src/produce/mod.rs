@@ -192,7 +192,8 @@ impl Log {
         let batch = self.checked_batch(data, &settings).map_err(with_partition)?;
         let ack = match acks {
             Acks::None => Ack::Accepted,
-            // Wait for `apply` regardless of the topic's `durability`: it can reject any batch.
+            // Wait until the batch is applied, regardless of the topic's `durability`, because the
+            // state machine can still reject it.
             Acks::Leader | Acks::Quorum => Ack::Applied,
         };
         let proposed = self.propose_batch(

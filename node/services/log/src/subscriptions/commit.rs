@@ -23,14 +23,15 @@ pub(super) type ByShard<T> = BTreeMap<ShardId, Vec<(PartitionId, T)>>;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Committer {
     pub(super) subscription: SubscriptionId,
-    /// The consumer's attachment generation; see [`CommitPosition::generation`].
+    /// Orders the subscription's consumers: a newer one has a higher number. See
+    /// [`CommitPosition::generation`].
     pub(super) generation: u64,
     /// Whether the commit may move positions backward.
     pub(super) reset: bool,
 }
 
-/// Commits positions. A commit is ignored, without an error, if a consumer that attached later has
-/// reset the positions.
+/// Commits a subscription's positions. The commit is silently ignored if a newer consumer has reset
+/// the positions.
 ///
 /// # Errors
 /// The error of the first shard that failed. Commits on other shards stay in effect.

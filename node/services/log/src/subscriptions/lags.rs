@@ -38,7 +38,7 @@ pub struct SubscriptionLag {
     pub records: u64,
     /// Append time of the oldest unacknowledged record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
-    /// Time of the subscription's last commit.
+    /// Time of the subscription's last commit, in milliseconds since the Unix epoch.
     committed_ms: i64,
 }
 

@@ -40,7 +40,7 @@ pub enum AccessRejection {
         /// The resource type, in the plural.
         #[n(0)]
         resource: String,
-        /// The limit.
+        /// The maximum number of resources of this type.
         #[n(1)]
         max: u32,
     },
@@ -48,7 +48,7 @@ pub enum AccessRejection {
     #[error("cannot delete role {role:?} because it is used by {used_by}")]
     #[n(283)]
     InUse {
-        /// The role.
+        /// The name of the role that is still in use.
         #[n(0)]
         role: String,
         /// The user or rule that refers to the role, and the remedy.
@@ -62,10 +62,10 @@ pub enum AccessRejection {
     )]
     #[n(284)]
     FeatureLevelTooLow {
-        /// The current level.
+        /// The cluster's current feature level.
         #[n(0)]
         current: FeatureLevel,
-        /// The required level.
+        /// The required feature level.
         #[n(1)]
         needed: FeatureLevel,
     },

@@ -1,6 +1,7 @@
 //! The number and fields of each rejection. The error messages are in `messages`.
 //!
-//! Rejections for a new subject get one variant here and their own type, like [`AccessRejection`].
+//! To add rejections for a new kind of resource, add one variant here that wraps a separate enum,
+//! like [`AccessRejection`].
 
 use kontiki_storage::id::{NodeId, Offset, PartitionId, ProducerId, ReplicaId, ShardId, TopicId};
 use minicbor::{Decode, Encode};
@@ -43,7 +44,7 @@ pub enum Rejection {
     #[error(fmt = command::invalid_argument)]
     #[n(3)]
     InvalidArgument {
-        /// The field.
+        /// The name of the invalid field.
         #[n(0)]
         field: String,
         /// The invalid value, truncated if it is long.
@@ -57,7 +58,7 @@ pub enum Rejection {
     #[error(fmt = command::invalid_setting)]
     #[n(4)]
     InvalidSetting {
-        /// The setting.
+        /// The name of the setting that is out of range.
         #[n(0)]
         name: SettingName,
         /// The invalid value.
@@ -74,7 +75,7 @@ pub enum Rejection {
     #[error(fmt = command::unsupported_setting)]
     #[n(5)]
     UnsupportedSetting {
-        /// The setting.
+        /// The name of the setting with the unsupported value.
         #[n(0)]
         name: SettingName,
         /// The unsupported value.
@@ -88,7 +89,7 @@ pub enum Rejection {
     #[error(fmt = partition::unknown_partition)]
     #[n(100)]
     UnknownPartition {
-        /// The partition.
+        /// The partition that the command named.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
     },
@@ -96,7 +97,7 @@ pub enum Rejection {
     #[error(fmt = partition::partition_exists)]
     #[n(101)]
     PartitionExists {
-        /// The partition.
+        /// The partition id that is already in use.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
         /// The topic that the partition belongs to.
@@ -110,7 +111,7 @@ pub enum Rejection {
     #[error(fmt = partition::partition_deleted)]
     #[n(102)]
     PartitionDeleted {
-        /// The partition.
+        /// The deleted partition.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
     },
@@ -118,7 +119,7 @@ pub enum Rejection {
     #[error(fmt = partition::record_too_large)]
     #[n(103)]
     RecordTooLarge {
-        /// The partition.
+        /// The partition that the batch was sent to.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
         /// The batch size, in bytes.
@@ -132,10 +133,10 @@ pub enum Rejection {
     #[error(fmt = partition::invalid_record)]
     #[n(104)]
     InvalidRecord {
-        /// The partition.
+        /// The partition that the batch was sent to.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The reason.
+        /// The reason why the batch is malformed.
         #[n(1)]
         fault: BatchFault,
     },
@@ -143,10 +144,10 @@ pub enum Rejection {
     #[error(fmt = partition::producer_fenced)]
     #[n(105)]
     ProducerFenced {
-        /// The partition.
+        /// The partition that the batch was sent to.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The producer.
+        /// The fenced producer.
         #[cbor(n(1), with = "crate::codec::id")]
         producer: ProducerId,
         /// The epoch in the request.
@@ -160,10 +161,10 @@ pub enum Rejection {
     #[error(fmt = partition::out_of_order_sequence)]
     #[n(106)]
     OutOfOrderSequence {
-        /// The partition.
+        /// The partition that the batch was sent to.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The producer.
+        /// The producer that sent the batch.
         #[cbor(n(1), with = "crate::codec::id")]
         producer: ProducerId,
         /// The producer epoch.
@@ -180,10 +181,10 @@ pub enum Rejection {
     #[error(fmt = partition::unknown_producer_id)]
     #[n(107)]
     UnknownProducerId {
-        /// The partition.
+        /// The partition that the batch was sent to.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The producer.
+        /// The producer id that the partition does not know.
         #[cbor(n(1), with = "crate::codec::id")]
         producer: ProducerId,
         /// The received sequence number.
@@ -194,13 +195,13 @@ pub enum Rejection {
     #[error(fmt = partition::leader_epoch_changed)]
     #[n(108)]
     LeaderEpochChanged {
-        /// The partition.
+        /// The partition that the command named.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The term that the command expected.
+        /// The Raft term that the command expected.
         #[n(1)]
         expected: u64,
-        /// The term of the command's log entry.
+        /// The Raft term of the command's log entry.
         #[n(2)]
         current: u64,
     },
@@ -208,7 +209,7 @@ pub enum Rejection {
     #[error(fmt = partition::policy_violation)]
     #[n(109)]
     PolicyViolation {
-        /// The partition.
+        /// The partition that the batch was sent to.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
         /// The violated setting, with details.
@@ -219,7 +220,7 @@ pub enum Rejection {
     #[error(fmt = partition::offset_out_of_range)]
     #[n(110)]
     OffsetOutOfRange {
-        /// The partition.
+        /// The partition that the command named.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
         /// The requested offset.
@@ -253,7 +254,7 @@ pub enum Rejection {
     #[error("{0}")]
     #[n(153)]
     QueueBytesExceeded(#[n(0)] QueueBytesExceeded),
-    /// A transfer from another queue includes messages that were already received.
+    /// Some of the messages being moved from another queue were already received.
     #[error("{0}")]
     #[n(154)]
     TransferOverlaps(#[n(0)] TransferOverlap),
@@ -277,13 +278,13 @@ pub enum Rejection {
     #[error(fmt = catalog::node_not_ready)]
     #[n(203)]
     NodeNotReady {
-        /// The node.
+        /// The node that the command named.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
         /// The node's state.
         #[n(1)]
         state: NodeState,
-        /// The remedy, for the error message.
+        /// Advice on how to resolve the error, included in its message.
         #[n(2)]
         advice: String,
     },
@@ -291,7 +292,7 @@ pub enum Rejection {
     #[error(fmt = catalog::node_has_replicas)]
     #[n(204)]
     NodeHasReplicas {
-        /// The node.
+        /// The node that still has replicas.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
         /// Number of replicas on the node.
@@ -305,7 +306,7 @@ pub enum Rejection {
     #[error(fmt = catalog::address_in_use)]
     #[n(205)]
     AddressInUse {
-        /// The address.
+        /// The address that is already in use.
         #[n(0)]
         address: String,
         /// The node that uses the address.
@@ -319,7 +320,7 @@ pub enum Rejection {
         /// The current number of nodes.
         #[n(0)]
         nodes: u32,
-        /// The limit.
+        /// The maximum number of nodes in the cluster.
         #[n(1)]
         nodes_max: u32,
     },
@@ -327,10 +328,10 @@ pub enum Rejection {
     #[error(fmt = catalog::feature_level_unsupported)]
     #[n(207)]
     FeatureLevelUnsupported {
-        /// The node.
+        /// The node that lacks support for the feature level.
         #[cbor(n(0), with = "crate::codec::id")]
         node: NodeId,
-        /// The required level.
+        /// The required feature level.
         #[n(1)]
         level: FeatureLevel,
         /// The levels that the node supports.
@@ -341,10 +342,10 @@ pub enum Rejection {
     #[error(fmt = catalog::feature_level_falls)]
     #[n(208)]
     FeatureLevelDowngrade {
-        /// The current level.
+        /// The cluster's current feature level.
         #[n(0)]
         current: FeatureLevel,
-        /// The requested level.
+        /// The requested feature level.
         #[n(1)]
         requested: FeatureLevel,
     },
@@ -352,7 +353,7 @@ pub enum Rejection {
     #[error(fmt = catalog::topic_exists)]
     #[n(220)]
     TopicExists {
-        /// The name.
+        /// The requested topic name.
         #[n(0)]
         name: String,
         /// The existing topic.
@@ -363,7 +364,7 @@ pub enum Rejection {
     #[error(fmt = catalog::unknown_topic)]
     #[n(221)]
     UnknownTopic {
-        /// The topic.
+        /// The topic that the command named.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
     },
@@ -374,7 +375,7 @@ pub enum Rejection {
         /// The name, truncated if it is too long.
         #[n(0)]
         name: String,
-        /// The reason.
+        /// The reason why the name is invalid.
         #[n(1)]
         fault: TopicNameFault,
     },
@@ -396,7 +397,7 @@ pub enum Rejection {
         /// The current number of topics.
         #[n(0)]
         topics: u32,
-        /// The limit.
+        /// The maximum number of topics in the cluster.
         #[n(1)]
         topics_max: u32,
     },
@@ -407,7 +408,7 @@ pub enum Rejection {
         /// The requested partition count.
         #[n(0)]
         requested: u32,
-        /// The limit.
+        /// The maximum number of partitions per topic.
         #[n(1)]
         partitions_max: u32,
     },
@@ -421,7 +422,7 @@ pub enum Rejection {
         /// The current number of partitions in the cluster.
         #[n(1)]
         partitions: u32,
-        /// The limit.
+        /// The maximum number of partitions in the cluster.
         #[n(2)]
         partitions_max: u32,
     },
@@ -429,7 +430,7 @@ pub enum Rejection {
     #[error(fmt = catalog::partitions_fall)]
     #[n(227)]
     PartitionCountDecrease {
-        /// The topic.
+        /// The topic that the command named.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
         /// The current partition count.
@@ -443,17 +444,17 @@ pub enum Rejection {
     #[error(fmt = catalog::settings_changed)]
     #[n(228)]
     SettingsChanged {
-        /// The topic.
+        /// The topic whose settings changed.
         #[cbor(n(0), with = "crate::codec::id")]
         topic: TopicId,
-        /// The version that the command is based on.
+        /// The version of the topic's settings that the command is based on.
         #[n(1)]
         expected: u64,
-        /// The current version.
+        /// The current version of the topic's settings.
         #[n(2)]
         current: u64,
     },
-    /// Purged partitions were reported for a topic that is not deleted.
+    /// A command reported the partitions of a topic as purged, but the topic is not being deleted.
     #[error(fmt = catalog::topic_not_deleting)]
     #[n(229)]
     TopicNotDeleting(#[cbor(n(0), with = "crate::codec::id")] TopicId),
@@ -465,24 +466,24 @@ pub enum Rejection {
     #[error(fmt = catalog::unknown_shard)]
     #[n(240)]
     UnknownShard {
-        /// The shard.
+        /// The shard that the command named.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
         /// Number of data shards.
         #[n(1)]
         shard_count: u32,
     },
-    /// The placement was changed concurrently.
+    /// The shard's replica placement was changed concurrently.
     #[error(fmt = catalog::placement_changed)]
     #[n(241)]
     PlacementChanged {
-        /// The shard.
+        /// The shard whose replica placement changed.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// The version that the command is based on.
+        /// The version of the replica placement that the command is based on.
         #[n(1)]
         expected: PlacementVersion,
-        /// The current version.
+        /// The current version of the shard's replica placement.
         #[n(2)]
         current: PlacementVersion,
     },
@@ -494,10 +495,10 @@ pub enum Rejection {
     #[error(fmt = catalog::unknown_replica)]
     #[n(243)]
     UnknownReplica {
-        /// The shard.
+        /// The shard that the command named.
         #[cbor(n(0), with = "crate::codec::id")]
         shard: ShardId,
-        /// The replica.
+        /// The replica that the command named.
         #[cbor(n(1), with = "crate::codec::id")]
         replica: ReplicaId,
     },

@@ -60,7 +60,7 @@ pub enum TimestampType {
     /// The timestamp set by the producer.
     #[n(0)]
     Create,
-    /// The shard's time at the append.
+    /// The time at which the broker appended the record.
     #[n(1)]
     Append,
 }

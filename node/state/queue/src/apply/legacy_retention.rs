@@ -34,7 +34,7 @@ pub(super) fn apply(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), 
     Ok(())
 }
 
-/// Returns the time at which the oldest unchecked batch exceeds the retention.
+/// Returns the time at which the oldest batch not yet handled by retention expires.
 pub(super) fn next_due(update: &mut QueueUpdate<'_>) -> Result<Option<i64>, Error> {
     let retention_ms = update.settings.retention_ms;
     let from = Offset(update.queue.state.retained_to);

@@ -56,12 +56,12 @@ pub(super) fn apply(
 pub(super) enum RemovalCause {
     Purge,
     Expiry,
-    /// Overflow: new messages need the space.
+    /// The queue is over its limit, and old messages are removed to make room for new ones.
     Overflow,
 }
 
-/// Removes the unleased messages in a range that starts at or before the cursor. `left` is the
-/// remaining work budget; it stays above 0 if the sweep finished.
+/// Removes the unleased messages in `range`, which must start at or before the queue's delivery
+/// cursor. `left` is the remaining work budget; it stays above 0 if the whole range was processed.
 pub(super) fn sweep(
     update: &mut QueueUpdate<'_>,
     range: Range<Offset>,
@@ -135,7 +135,7 @@ fn sweep_from_cursor(
         removed += 1;
         *left -= 1;
     }
-    // Skipped messages also count against the budget.
+    // Messages that were examined but not removed also count against the work limit `left`.
     let skipped = update.queue.state.cursor.0 - from.0 - removed;
     *left = left.saturating_sub(u32::try_from(skipped).unwrap_or(u32::MAX));
     if update.queue.state.cursor < end {
@@ -144,7 +144,7 @@ fn sweep_from_cursor(
     Ok(removed)
 }
 
-/// Removes unleased messages that the cursor has already passed.
+/// Removes unleased messages below the queue's cursor (the next offset to examine for delivery).
 fn sweep_before_cursor(
     update: &mut QueueUpdate<'_>,
     range: Range<Offset>,
@@ -164,7 +164,8 @@ fn sweep_before_cursor(
             from = Offset(offset.0 + 1);
             let mut row = MessageRow::decode(update.ctx.space.shard, &value)?;
             if update.settings.fifo {
-                // Reread the row: removing a message may have made this one the head of its group.
+                // Reread the row: removing an earlier message may have made this one the first of
+                // its FIFO group.
                 let Some(now) = search::read_row(&mut update.ctx, offset)? else { continue };
                 row = now;
             }

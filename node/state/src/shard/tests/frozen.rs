@@ -1,5 +1,5 @@
-//! Frozen encodings of version 1. Changing a line breaks every existing log: add lines, never edit
-//! them.
+//! Byte-exact tests of encoding version 1. Existing Raft logs contain these bytes, so add cases but
+//! never edit them.
 
 use std::fmt::Write as _;
 
@@ -21,7 +21,8 @@ use crate::shard::{Command, Outcome, Reply, decode_outcome, encode_outcome};
 use crate::tests::frozen::{compare, hex};
 use crate::tests::{Shard, spec};
 
-/// The limits at the time the bytes were frozen; the defaults may change.
+/// The limits in effect when the expected encodings were recorded. Fixed here because the defaults
+/// may change.
 fn limits() -> Limits {
     Limits { partitions_per_topic_max: 4_096, ..Limits::default() }
 }

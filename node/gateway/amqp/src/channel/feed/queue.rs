@@ -1,4 +1,5 @@
-//! The feed of a queue consumer: receives messages, and reattaches after leader changes.
+//! Receives a queue's messages for an AMQP consumer, and registers the consumer again after leader
+//! changes.
 
 use std::time::Duration;
 
@@ -14,23 +15,25 @@ use crate::channel::settler::RETRY_BACKOFF;
 use crate::channel::unacked::DeliveryOrigin;
 use crate::message::outbound::OutboundMessage;
 
-/// How long to wait for a pending receive to finish after each detach attempt.
+/// How long to wait for an in-flight receive to finish after each attempt to unregister the
+/// consumer.
 const FINAL_RECEIVE_TIMEOUT: Duration = Duration::from_millis(100);
 const DETACH_ATTEMPTS_MAX: usize = 20;
 
 type ReceiveFuture = BoxFuture<'static, Result<Vec<Message>, Error>>;
 
-/// A consumer that is attached to the queue's leader.
+/// An AMQP consumer that is registered with the queue's leader.
 pub(in crate::channel) struct QueueConsumer {
     /// Detects that the queue was deleted and recreated under the same name.
     queue_id: u64,
     consumer: String,
     priority: i32,
     exclusive: bool,
-    /// The pending receive. It outlives the consumer, because it may still return leased messages.
+    /// The receive request in flight. It is still awaited after the consumer is canceled, because
+    /// it may return leased messages.
     pending_receive: Option<ReceiveFuture>,
-    /// Messages leased by [`Self::report_credit`]. The channel must take them immediately, because
-    /// their leases are not renewed here.
+    /// Messages leased by the first receive, in [`Self::report_credit`]. The AMQP channel must take
+    /// them immediately, because their leases are not renewed here.
     pub(in crate::channel) initial_messages: Vec<Message>,
 }
 
@@ -64,8 +67,9 @@ impl QueueConsumer {
         })
     }
 
-    /// Reports the consumer's credit with a short first receive, if the queue's limits depend on
-    /// demand. The credit then applies to messages published right after `consume-ok`.
+    /// Reports the consumer's credit to the leader with a short first receive, if the queue's
+    /// limits exempt messages that a waiting consumer can take. This covers messages published
+    /// right after `consume-ok`.
     pub(in crate::channel) async fn report_credit(
         &mut self,
         session: &Session,
@@ -75,7 +79,8 @@ impl QueueConsumer {
     ) {
         if credit > 0 && session.queue_info(queue).is_ok_and(|it| it.settings.exempts_demand()) {
             let receive = self.request(queue, credit.min(MESSAGES_MAX), lease_ms, 1);
-            // Errors are ignored here: the feed's next receive reports a permanent one.
+            // Errors are ignored here: a permanent error recurs on the consumer's next receive and
+            // is reported then.
             self.initial_messages = session.receive(receive).await.unwrap_or_default();
         }
     }
@@ -120,7 +125,8 @@ impl QueueConsumer {
                     Err(error) => return Some(error),
                 }
             }
-            // Reattach: the leader expires idle consumers, and a new leader starts with none.
+            // Register the consumer again: the leader forgets idle consumers, and a new leader
+            // starts with none.
             let attach = Box::pin(session.attach(&queue, &self.consumer, self.exclusive));
             if let Err(error) = sink.unless_stopped(attach).await?
                 && !error.is_retryable()
@@ -148,7 +154,7 @@ impl QueueConsumer {
         let wait_ms = staggered_wait_ms(&self.consumer, WAIT_MS_MAX);
         let receive = self.request(&sink.origin.native, max, sink.conn.options.lease_ms, wait_ms);
         async move {
-            // Do not start a receive after the consumer has detached.
+            // Do not start another receive after the consumer was canceled.
             match demand.has_changed() {
                 Ok(_) => host.session().receive(receive).await,
                 Err(_) => Ok(Vec::new()),
@@ -157,8 +163,8 @@ impl QueueConsumer {
         .boxed()
     }
 
-    /// Detaches from the queue, which completes the pending receive. Dropping the receive instead
-    /// could leave messages leased but undelivered.
+    /// Unregisters the consumer from the queue, which completes its in-flight receive. Dropping the
+    /// receive instead could leave messages leased but undelivered.
     async fn detach(&mut self, sink: &FeedSink) {
         let host = sink.conn.host();
         for _ in 0..DETACH_ATTEMPTS_MAX {
@@ -169,7 +175,8 @@ impl QueueConsumer {
                     self.pending_receive = None;
                     send_messages(sink, messages).await;
                 }
-                // Detach again: the receive may have reached the leader after the detach.
+                // Unregister the consumer again: its receive request may have reached the leader
+                // after the first attempt.
                 Err(_) if detached.is_ok() => {}
                 Ok(_) | Err(_) => return,
             }
