@@ -1,5 +1,5 @@
-//! Segments are reclaimed without further writes, but never while a stored log entry refers to
-//! them.
+//! Tests that payload segment files are reclaimed even on an idle node, but never while a stored
+//! log entry refers to them.
 
 use bytes::Bytes;
 use kontiki_storage::id::NodeId;
@@ -22,7 +22,7 @@ async fn start(disk: &Disk, options: Options) -> RaftNode {
     let mut config = testing::config(NodeId(1), disk);
     config.payloads = MemoryPayloads::open(disk, memory::Options { segment_bytes: 8 << 10 });
     config.machines = Arc::new(DISCARD);
-    // A simulated crash raises a fatal error on the node that is still running.
+    // Ignore fatal errors: a simulated disk crash raises one on the node, which is still running.
     config.fatal = Arc::new(|_| {});
     config.options = options;
     let node = testing::start(config);
@@ -78,7 +78,7 @@ async fn corrupt_applied_entry_is_purged_without_suspending_its_replica() {
     drop(node);
     disk.faults().crash(CrashRetention::SYNCED);
     let node = start(&disk, Options::default()).await;
-    // The log is not searched until a segment is sealed.
+    // The Raft log is scanned for payload references only after a segment file fills up.
     assert_eq!(sealed_after(&node, 1).await, 0);
     let mut batch = WriteBatch::new();
     batch.put(Family::Log, key::raft_entries(IDLE, 10, 11).start, "damaged");

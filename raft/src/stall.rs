@@ -1,10 +1,11 @@
 //! Protects one replica, and its shard, while the node's disk is slow or hangs.
 //!
-//! - openraft's core waits for votes and truncations to be synced, and then sends a notification to
-//!   itself. If ticks have filled that channel meanwhile, it deadlocks. A replica whose core is
-//!   blocked therefore gets no ticks, and rejects requests, which would only accumulate.
-//! - A stalled replica *withdraws* if the other voters are a quorum of responsive nodes: it steps
-//!   down as leader, starts no election, and rejects requests. None of this needs the core.
+//! - openraft's core task blocks until a vote or truncation is synced, and then notifies itself
+//!   through a bounded channel. It deadlocks if timer ticks have filled that channel. So while the
+//!   core is blocked, ticks are paused and requests are rejected.
+//! - If the other voters are responsive and form a quorum, a stalled replica *withdraws*: it steps
+//!   down as leader, starts no election, and rejects requests. This works even while the core is
+//!   blocked.
 //! - Otherwise the quorum depends on the replica, which participates as fast as its disk allows.
 
 use std::collections::BTreeSet;
@@ -21,18 +22,18 @@ use crate::options::Options;
 use crate::shard::Shard;
 use crate::syncs::{CHECK_INTERVAL, SyncMonitor};
 
-/// During a sync longer than this, even a replica that the quorum needs rejects requests, because
-/// openraft buffers every response until the sync ends.
+/// If a disk sync takes longer than this, a replica rejects requests even if the quorum needs it.
+/// openraft would otherwise buffer a response for each until the sync ends.
 const PENDING_MAX: Duration = Duration::from_secs(30);
 
 /// The task that handles disk stalls for one replica.
 pub(crate) struct StallGuard {
     shard: Shard,
     syncs: Arc<SyncMonitor>,
-    /// The time to wait for the leader's heartbeats to resume before this replica may start an
-    /// election. Longer than the heartbeat pause of a leader without a quorum.
+    /// How long a replica waits after a disk stall before it may start an election. The leader may
+    /// have paused its heartbeats, and needs this time to resume them.
     grace: Duration,
-    /// The time that the other replicas get to elect a leader before this one rejoins.
+    /// How long a replica with a stalled disk stays out of Raft while no other leader is elected.
     election_wait: Duration,
 }
 
@@ -68,7 +69,8 @@ impl StallGuard {
         let mut ticks_from = Instant::now();
         loop {
             let next = Instant::now() + CHECK_INTERVAL;
-            // One ping at a time, however long the core is blocked.
+            // Check that openraft's core task responds. An unanswered check is reused, so that
+            // checks do not pile up while the task is blocked.
             let response = ping.get_or_insert_with(|| raft.with_raft_state(|_| ()).boxed());
             let is_blocked = timeout_at(next, response).await.is_err();
             if !is_blocked {
@@ -77,7 +79,8 @@ impl StallGuard {
             let is_withdrawn = self.update_withdrawal(&mut replaceable_since);
             let rejects = is_blocked || is_withdrawn || self.syncs.pending() > PENDING_MAX;
             progress.set_rejecting(rejects && is_enabled);
-            // A leader without responses may pause its heartbeats; do not replace it for that.
+            // The leader may pause its heartbeats while this replica does not respond. Delay the
+            // election timer, so that this pause does not trigger an election.
             if rejects || self.is_late_to_acknowledge() {
                 ticks_from = Instant::now() + self.grace;
             }
@@ -91,7 +94,7 @@ impl StallGuard {
         }
     }
 
-    /// Whether entries of this replica wait for a delayed sync.
+    /// Whether this replica has appended log entries that are waiting for a slow disk sync.
     fn is_late_to_acknowledge(&self) -> bool {
         let log = &self.shard.0.log;
         let appended = *log.appended().borrow();
@@ -99,18 +102,20 @@ impl StallGuard {
             && log.wait_flushed(appended).now_or_never().is_none()
     }
 
-    /// Withdraws or rejoins; returns whether the replica is withdrawn.
+    /// Decides whether this replica stays out of Raft because its disk is stalled, and returns true
+    /// if so. A leader that drops out transfers its leadership.
     fn update_withdrawal(&self, replaceable_since: &mut Option<Instant>) -> bool {
         let progress = &self.shard.0.progress;
         let peers = self.syncs.responsive_peers();
         let successor = self.successor(&peers);
-        // This replica was elected after it rejoined. It steps down again only if the others have
-        // acknowledged entries; otherwise a shard that needs it would never keep a leader.
+        // A stalled replica that was elected again steps down only if a quorum of other voters has
+        // acknowledged its entries. Otherwise the shard might never keep a leader.
         if self.shard.role().leads && self.successor(&self.followers_among(&peers)).is_some() {
             *replaceable_since = None;
         }
         *replaceable_since = successor.map(|_| replaceable_since.unwrap_or_else(Instant::now));
-        // A responsive node may still be unable to vote, because its replica may be corrupt.
+        // Take part in Raft again if no leader is heard from within `election_wait`. The other
+        // nodes may respond but be unable to vote, for example because their replicas are corrupt.
         let is_withdrawn = replaceable_since.is_some_and(|since| {
             let last_contact =
                 progress.last_heartbeat_at().map_or(since, |last_contact| last_contact.max(since));
@@ -123,7 +128,8 @@ impl StallGuard {
         if let Some(to) = successor.filter(|_| has_resigned) {
             tracing::warn!(shard = %self.shard.id(), to = %to.node(),
                 "transferring leadership because the disk is stalled");
-            // A blocked core sends no heartbeats, so the others elect a leader even if this hangs.
+            // Do not wait for the transfer. If openraft is blocked, it sends no heartbeats either,
+            // so the other replicas elect a new leader anyway.
             let raft = self.shard.0.raft.clone();
             tokio::spawn(async move { raft.trigger().transfer_leader(to.0).await.is_ok() });
         }
@@ -139,7 +145,8 @@ impl StallGuard {
         nodes.filter(|node| peers.contains(node)).collect()
     }
 
-    /// Returns the best voter to take over, if the voters on `peers` are a quorum.
+    /// Returns the voter with the most replicated log among those on the nodes `peers`, or `None`
+    /// if those voters are not a quorum.
     fn successor(&self, peers: &BTreeSet<NodeId>) -> Option<ReplicaId> {
         if peers.is_empty() || mutant::is(Mutant::LeadWhileStalled) {
             return None;
@@ -155,7 +162,8 @@ impl StallGuard {
         }
         let matched = |id: &u64| Some(metrics.replication.as_ref()?.get(id)?.as_ref()?.index);
         let mut candidates: Vec<u64> = membership.voter_ids().filter(is_responsive).collect();
-        // On a tie, consecutive shards go to different nodes.
+        // Rotate the candidates by shard id, so that ties do not send every shard's leadership to
+        // the same node.
         let first =
             usize::try_from(self.shard.id().0).unwrap_or(0).checked_rem(candidates.len())?;
         candidates.rotate_left(first);

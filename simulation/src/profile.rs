@@ -105,8 +105,8 @@ impl Profile {
         Self::Liveness,
     ];
 
-    /// Returns the profile that a seed runs. About a third of the `swarm` seeds run one of the
-    /// profiles that cannot be mixed with the others.
+    /// Returns the profile to run for a seed. `swarm` gives about a third of its seeds to profiles
+    /// whose faults cannot be combined with other faults.
     fn for_seed(self, seed: u64) -> Self {
         match (self, seed % 20) {
             (Self::Swarm, 3 | 13) => Self::Conservation,
@@ -129,7 +129,7 @@ pub struct SeedParams {
     pub nodes: u32,
     /// Number of nodes that bootstrap the cluster; the others join it.
     pub bootstrap_nodes: u32,
-    /// Whether removed nodes keep running until the repair phase.
+    /// Whether nodes that were removed from the cluster keep running until fault injection ends.
     pub keeps_removed_nodes: bool,
     /// The workload of each client.
     pub clients: Vec<Workload>,
@@ -139,7 +139,7 @@ pub struct SeedParams {
     pub scenario: Option<Scenario>,
     /// Mean time between faults.
     pub fault_interval_ms: u64,
-    /// Duration of the work phase, in which clients run and faults are injected.
+    /// Duration of the part of a run in which clients send requests and faults are injected.
     pub work_ms: u64,
     /// Minimum message latency.
     pub latency_min: Duration,
@@ -246,8 +246,8 @@ impl SeedParams {
         }
     }
 
-    /// Selects a random subset of the clients that account for their messages. One seed in five
-    /// runs without faults.
+    /// Selects a random subset of the clients that track the fate of every message they send. One
+    /// seed in five runs without faults.
     fn with_ledgers(mut self) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "conservation"));
         let all = [
@@ -289,8 +289,8 @@ impl SeedParams {
         self
     }
 
-    /// Configures a scenario: few clients, one data shard with a replica on every node, and the
-    /// settings that it needs. Also overrides the node count and the duration.
+    /// Configures a run with one scripted fault: few clients, and one data shard with a replica on
+    /// every node. Also sets the node count, the duration and the settings that the fault needs.
     fn with_scenario(mut self, scenario: Scenario) -> Self {
         self.scenario = Some(scenario);
         self.nodes = if scenario == Scenario::MinorityLeader { 5 } else { 3 };
@@ -308,9 +308,8 @@ impl SeedParams {
                 self.broker.route = kontiki_broker::Options::default().route;
             }
             Scenario::LongStall => {
-                // A tick every 4 ms fills openraft's 4,096 channel slots in 16.4 s. A longer
-                // election timeout would raise the heartbeat interval, and with it the tick
-                // interval.
+                // With these timeouts, openraft ticks every 4 ms and fills its 4,096-slot channel
+                // in 16.4 s of a disk stall. A longer election timeout would slow the ticks.
                 self.raft = kontiki_raft::Options {
                     heartbeat_ms: 24,
                     heartbeat_gather_ms: 4,
@@ -327,19 +326,21 @@ impl SeedParams {
                     Workload::BallastWriter,
                     Workload::RewindingConsumer,
                 ];
-                // Only the leader's replica serves reads, so disable automatic leader balancing.
+                // Disable automatic leader balancing, so that the same replica keeps serving the
+                // reads.
                 self.cluster.leader_keep_ms = 600_000;
             }
             Scenario::SlowRebuild => {
-                // Sending 5 MB at 64 KiB per 100 ms takes 8 s, during which about 800 entries are
-                // written.
+                // The 5 MB snapshot takes 8 s to send at 64 KiB per 100 ms. About 800 log entries
+                // are written in that time.
                 self.clients = vec![Workload::BusyWriter, Workload::BallastWriter];
                 self.peer_window_bytes = 64 << 10;
                 let (round_trip_ms_max, log_entries_keep) = (150, 200);
                 self.raft =
                     kontiki_raft::Options { round_trip_ms_max, log_entries_keep, ..defaults };
                 (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
-                // A new leader would restart the snapshot transfer.
+                // Disable automatic leader balancing: a new leader would restart the snapshot
+                // transfer.
                 self.cluster.leader_keep_ms = 600_000;
             }
             Scenario::LeaderStall
@@ -351,10 +352,12 @@ impl SeedParams {
         self
     }
 
-    /// Configures long leader leases, clients that detect stale reads, and few other clients.
+    /// Configures long leader leases, and a small set of clients that includes ones that detect
+    /// stale reads.
     fn with_long_leases(mut self, node_count: Option<u32>) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(self.seed, "leases"));
-        // With only three nodes, a shard cannot be moved off its leader's node.
+        // Use five nodes in half of the runs: with only three, no spare node exists to which the
+        // leader's replica could move.
         self.nodes = node_count.unwrap_or(if rng.random_bool(0.5) { 3 } else { 5 });
         self.bootstrap_nodes = self.nodes;
         self.clients = vec![
@@ -463,8 +466,8 @@ fn clients(seed: u64, rng: &mut SmallRng) -> Vec<Workload> {
         Workload::RecordDeleter,
     ];
     clients.extend(others.into_iter().filter(|_| rng.random_bool(0.6)));
-    // Optional workloads use their own random stream and come last, so they do not affect the
-    // others.
+    // The optional clients are chosen last and with a separate random generator, so that they do
+    // not affect the choice of the others.
     let mut rng = SmallRng::seed_from_u64(derive_seed(seed, "sides"));
     let suites = Suite::ALL.into_iter().filter(|_| rng.random_bool(0.25));
     clients.extend(suites.flat_map(|suite| suite.clients().iter().copied()));

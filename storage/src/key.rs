@@ -80,7 +80,7 @@ use crate::id::ShardId;
 /// The version of the key layout; stored in the node's identity row.
 pub const VERSION: u8 = 1;
 
-/// The generation of a shard's first state.
+/// The number of a shard's initial copy of its state. Each installed snapshot gets the next number.
 pub const FIRST_GENERATION: u32 = 1;
 
 const GENERATION: u8 = 0;
@@ -118,18 +118,18 @@ const PROMISE: u8 = 68;
 /// Length of the [`Space`] prefix of a key, in bytes.
 const SPACE_BYTES: usize = 8;
 
-/// The key prefix of one generation of a shard's state. A snapshot is installed into the next
-/// generation, and the shard then switches to it atomically.
+/// The key prefix of one copy of a shard's state. A snapshot is installed as a new copy, and the
+/// shard then switches to it atomically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Space {
     /// The shard.
     pub shard: ShardId,
-    /// The generation of the shard's state.
+    /// Distinguishes copies of the shard's state: each installed snapshot gets the next number.
     pub generation: u32,
 }
 
 impl Space {
-    /// Returns the space of a shard's first generation.
+    /// Returns the key prefix that a shard's state has until its first snapshot is installed.
     #[must_use]
     pub fn first(shard: ShardId) -> Self {
         Self { shard, generation: FIRST_GENERATION }
@@ -144,7 +144,7 @@ fn state_key(space: Space, kind: u8, suffix_bytes: usize) -> BytesMut {
     key
 }
 
-/// Key of a shard's current generation number.
+/// Key of the row that stores which copy of a shard's state is current.
 #[must_use]
 pub fn generation(shard: ShardId) -> Bytes {
     state_key(Space { shard, generation: 0 }, GENERATION, 0).freeze()
@@ -172,7 +172,7 @@ pub fn decode_generation(value: &[u8]) -> Result<u32, Error> {
     }
 }
 
-/// Key of the last applied log id, membership and time.
+/// Key of the row that stores a shard's last applied log id, Raft membership and time.
 #[must_use]
 pub fn applied(space: Space) -> Bytes {
     state_key(space, APPLIED, 0).freeze()
@@ -190,7 +190,8 @@ pub fn restore(space: Space) -> Bytes {
     state_key(space, RESTORE, 0).freeze()
 }
 
-/// Key of one part of a backup's rows, staged in the catalog until all parts have arrived.
+/// Key of one part of a backup that is being restored. The catalog stores the parts until all have
+/// arrived.
 #[must_use]
 pub fn restored(space: Space, part: u64) -> Bytes {
     let mut key = state_key(space, RESTORED, 8);
@@ -198,26 +199,26 @@ pub fn restored(space: Space, part: u64) -> Bytes {
     key.freeze()
 }
 
-/// Key range of all staged backup parts.
+/// Key range of all backup parts that are stored temporarily during a restore.
 #[must_use]
 pub fn all_restored(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, RESTORED, 0))
 }
 
-/// Whether backups include the row with this key, given without its space prefix. Rows specific to
+/// Whether backups include the row with this key, given without its shard prefix. Rows specific to
 /// one cluster's nodes are excluded. User rows are included without their secrets.
 #[must_use]
 pub fn is_backed_up(key: &[u8]) -> bool {
     !matches!(key.first(), None | Some(&(APPLIED | NODE | PLACEMENT | RESTORE | RESTORED | FLOOR)))
 }
 
-/// Key ranges that a snapshot of a space copies.
+/// Key ranges that a snapshot of a shard's state includes.
 #[must_use]
 pub fn snapshot_ranges(space: Space) -> Vec<KeyRange> {
     vec![space_rows(space)]
 }
 
-/// Key range of all rows in a space.
+/// Key range of all rows in one copy of a shard's state.
 #[must_use]
 pub fn space_rows(space: Space) -> KeyRange {
     let mut prefix = BytesMut::with_capacity(SPACE_BYTES);
@@ -226,13 +227,13 @@ pub fn space_rows(space: Space) -> KeyRange {
     KeyRange::prefix(&prefix)
 }
 
-/// Key range of the rows in a space that may refer to payloads.
+/// Key range of a shard's state rows that may refer to payloads.
 #[must_use]
 pub fn payload_owners(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, BATCH, 0))
 }
 
-/// Key range of a shard's applied state, across all generations.
+/// Key range of a shard's state machine rows, including old copies and snapshots being installed.
 #[must_use]
 pub fn shard_state(shard: ShardId) -> KeyRange {
     KeyRange::prefix(&shard.0.to_be_bytes())
@@ -244,7 +245,7 @@ pub fn owns_payload(key: &[u8]) -> bool {
     key.get(SPACE_BYTES) == Some(&BATCH)
 }
 
-/// Returns a state key without its space prefix.
+/// Returns the key of a state machine row without its [`Space`] prefix.
 ///
 /// # Panics
 /// If the key is shorter than the prefix.
@@ -253,7 +254,7 @@ pub fn strip_space(key: &[u8]) -> &[u8] {
     &key[SPACE_BYTES..]
 }
 
-/// Prefixes a key from [`strip_space`] with another space.
+/// Adds the prefix `space` to a key whose prefix was removed by [`strip_space`].
 #[must_use]
 pub fn with_space(space: Space, key: &[u8]) -> Bytes {
     let mut full = BytesMut::with_capacity(SPACE_BYTES + key.len());
@@ -263,7 +264,8 @@ pub fn with_space(space: Space, key: &[u8]) -> Bytes {
     full.freeze()
 }
 
-/// Returns the space of a state key.
+/// Returns the prefix of a state machine row's key, which identifies the shard and the copy of its
+/// state.
 #[must_use]
 pub fn space_of(key: &[u8]) -> Option<Space> {
     let shard = u32::from_be_bytes(key.get(..4)?.try_into().ok()?);

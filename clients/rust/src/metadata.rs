@@ -59,8 +59,8 @@ impl MetadataCache {
         }
     }
 
-    /// Returns the addresses to try, without duplicates: the preferred node, the known nodes, then
-    /// the bootstrap addresses. Avoided nodes come last.
+    /// Returns the addresses to try, without duplicates: the node that last responded, the known
+    /// nodes, then the bootstrap addresses. Nodes that recently failed to respond come last.
     pub(crate) fn candidates(&self) -> Vec<Arc<str>> {
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         let mut all: Vec<Arc<str>> = state.preferred.iter().cloned().collect();
@@ -79,7 +79,7 @@ impl MetadataCache {
     }
 
     /// Like [`Self::candidates`], but puts the leader of a single-partition topic first, unless it
-    /// is unknown or avoided.
+    /// is unknown or recently failed to respond.
     pub(crate) fn candidates_near(&self, topic: Option<&str>) -> Vec<Arc<str>> {
         let mut all = self.candidates();
         if let Some(leader) = topic.and_then(|topic| self.usable_leader(topic)) {
@@ -89,7 +89,8 @@ impl MetadataCache {
         all
     }
 
-    /// Returns the leader of a single-partition topic, unless it is unknown or avoided.
+    /// Returns the leader of a single-partition topic, unless it is unknown or recently failed to
+    /// respond.
     pub(crate) fn usable_leader(&self, topic: &str) -> Option<Arc<str>> {
         let leader = self.leader(topic, 0)?;
         let now = Instant::now();
@@ -98,7 +99,7 @@ impl MetadataCache {
         (!avoided).then_some(leader)
     }
 
-    /// Makes a node that has responded the first candidate.
+    /// Records that a node has responded, so that it is tried first from now on.
     pub(crate) fn prefer(&self, address: &Arc<str>) {
         let known = self.read(|state| {
             state.preferred.as_ref() == Some(address) && !state.avoided.contains_key(address)
@@ -111,7 +112,8 @@ impl MetadataCache {
         }
     }
 
-    /// Makes the next node by id the preferred one, skipping avoided nodes.
+    /// Makes the node with the next id the first one to try, skipping nodes that recently failed to
+    /// respond.
     pub(crate) fn prefer_next(&self) {
         self.write(|state| {
             let now = Instant::now();
@@ -128,7 +130,7 @@ impl MetadataCache {
         });
     }
 
-    /// Temporarily makes a node that failed to respond the last candidate.
+    /// Records that a node failed to respond, so that it is tried last for a while.
     pub(crate) fn avoid(&self, address: &Arc<str>) {
         self.write(|state| {
             let now = Instant::now();

@@ -1,4 +1,4 @@
-//! Counters of client requests, by protocol, verb and outcome.
+//! Counters of client requests, by protocol, request type (verb) and outcome.
 //!
 //! A request is counted once, when it completes. A request with several items (partitions,
 //! receipts) has the outcome of its first failed item.
@@ -26,16 +26,16 @@ macro_rules! verbs {
             pub(crate) const ALL: &[Self] = &[$(Self::$verb,)*];
         }
 
-        /// Verb names for metrics and logs, indexed by verb.
+        /// The name of each request type in metrics and logs, indexed by [`Verb`].
         const VERBS: &[&str] = &[$($name,)*];
 
-        /// Required permissions, indexed by verb.
+        /// The permissions that each request type requires, indexed by [`Verb`].
         const RIGHTS: &[&[(Right, Kind)]] = &[$(&[$((Right::$right, Kind::$kind))?],)*];
     };
 }
 
-// Each verb lists the permission that it requires on the object that it names. List requests
-// require none: their results are filtered to what the client may see.
+// Each request type lists the permission that it requires on the object that it names. List
+// requests require none: their results are filtered to what the client may see.
 verbs! {
     CreateTopic "create_topic" [Create Topic],
     AddPartitions "add_partitions" [Alter Topic],
@@ -134,7 +134,8 @@ impl Verb {
 /// Number of outcomes: success, and each error kind.
 const OUTCOMES: usize = 1 + ErrorKind::ALL.len();
 
-/// One protocol's counters, by verb and outcome. Preallocated, so counting is one atomic add.
+/// One protocol's request counters, by request type and outcome. Preallocated, so counting is one
+/// atomic add.
 #[derive(Debug)]
 struct ProtocolCounters([[AtomicU64; OUTCOMES]; VERBS.len()]);
 

@@ -3,21 +3,21 @@
 use crate::error::EvaluationError;
 use crate::limits::COST_MAX;
 
-/// Bytes compared, searched or copied per step.
+/// Number of bytes that can be compared, searched or copied for one unit of evaluation cost.
 const BYTES_PER_STEP: usize = 32;
-/// Entries scanned per step in a linear search by name.
+/// Number of entries that a linear search by name may scan for one unit of evaluation cost.
 const ENTRIES_PER_STEP: usize = 4;
-/// Bytes processed per step when a string is handled character by character (lowercased, or parsed
-/// as JSON).
+/// Bytes per unit of evaluation cost when a string is processed character by character (lowercased,
+/// or parsed as JSON).
 const CHARS_PER_STEP: usize = 4;
-/// Digits parsed per step.
+/// Number of digits that can be parsed for one unit of evaluation cost.
 const DIGITS_PER_STEP: usize = 8;
 /// Numbers with more digits than this may need a second, slow parsing pass.
 const FAST_PATH_DIGITS_MAX: usize = 19;
-/// Extra steps charged for the slow parsing pass of a long number.
+/// Extra evaluation cost of a number that is long enough to need a second, slow parsing pass.
 const SLOW_PARSE_STEPS: usize = 64;
 
-/// The remaining steps of one evaluation.
+/// The cost, in steps (units of CPU work), that one filter evaluation may still spend.
 #[derive(Debug)]
 pub(crate) struct Budget {
     remaining: u64,
@@ -37,7 +37,8 @@ impl Budget {
     /// Deducts `steps`, or fails if fewer remain.
     pub(crate) fn charge(&mut self, steps: usize) -> Result<(), EvaluationError> {
         let steps = u64::try_from(steps).unwrap_or(u64::MAX);
-        // An exceeded budget stays at zero, even if an operator ignores the error.
+        // Once exceeded, the budget stays at zero, so that evaluation stops even if an operator
+        // ignores this error.
         match self.remaining.checked_sub(steps) {
             Some(remaining) => {
                 self.remaining = remaining;

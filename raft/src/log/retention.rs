@@ -1,7 +1,7 @@
 //! Decides how far one shard's log is purged. It does no I/O.
 //!
-//! A log retains a window of entries and bytes. It retains more for a follower that is catching up,
-//! and less once all members have had its entries for `log_keep_ms`.
+//! A log normally keeps a configured number of entries and bytes. It keeps more for a follower that
+//! is catching up, and drops entries that all members have had for `log_keep_ms`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,11 +13,12 @@ use super::transfers::Transfers;
 use crate::mutant::{self, Mutant};
 use crate::options::Options;
 
-/// After a snapshot, the entries that the follower needs are retained for this long without
-/// progress, even if it is unreachable: another snapshot would cost far more than the wait.
+/// How long the leader keeps the entries that a follower needs after a snapshot, even if the
+/// follower is unreachable or makes no progress. Waiting is cheaper than sending another snapshot.
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The minimum interval between purges by age, since each leaves a range tombstone.
+/// Minimum interval between age-based log purges. Each purge leaves a RocksDB range tombstone,
+/// which slows reads.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Another replica of the shard, voter or learner.
@@ -29,15 +30,15 @@ pub(crate) struct Member {
     pub(crate) reachable: bool,
 }
 
-/// The current state of a log. Purge indexes are inclusive, and 0 means none.
+/// The current state of a Raft log. A purge index is the last entry to remove; 0 means none.
 pub(crate) struct LogStatus {
     pub(crate) leads: bool,
     /// The last index that is purged or requested for purging.
     pub(crate) purged: u64,
     pub(crate) applied: u64,
-    /// The purge index that retains exactly the normal window.
+    /// The index up to which the log is purged if no follower lags.
     pub(crate) window: u64,
-    /// The purge index that retains the maximum allowed for a follower that is catching up.
+    /// The index up to which the log is purged even if a lagging follower still needs the entries.
     pub(crate) bound: u64,
     pub(crate) is_disk_low: bool,
     pub(crate) members: Vec<Member>,
@@ -46,9 +47,11 @@ pub(crate) struct LogStatus {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct PurgeDecision {
     pub(crate) purge: u64,
-    /// The number of entries retained beyond the window for lagging followers.
+    /// Number of entries kept for lagging followers, in addition to those that the log normally
+    /// keeps.
     pub(crate) retained: u64,
-    /// Followers that make progress, but lag by more than the catch-up limit.
+    /// Followers that make progress, but lag too far behind for the log to keep the entries that
+    /// they need.
     pub(crate) overrun: Vec<ReplicaId>,
 }
 
@@ -90,7 +93,8 @@ impl Retention {
             } else if member.reachable {
                 log.applied
             } else {
-                // This replica may be the leader when the member returns.
+                // Keep all entries for an unreachable member: this replica may be the leader when
+                // it returns.
                 log.purged
             };
             let mut is_active = member.reachable && idle <= timeout;
@@ -100,7 +104,8 @@ impl Retention {
                 is_active = idle <= REBUILD_TIMEOUT;
             }
             if member_index < log.purged {
-                // The member needs a new snapshot regardless of what is retained.
+                // The entries that this member needs are already purged, so it needs a snapshot
+                // anyway.
                 continue;
             }
             if is_active || idle < Duration::from_millis(absent_keep) {
@@ -135,7 +140,7 @@ impl Retention {
         now - seen.at
     }
 
-    /// Returns the last index that all members have had for `keep`, and still have.
+    /// Returns the last log index that all members have stored for at least the duration `keep`.
     fn expire(&mut self, shared: u64, keep: Duration) -> u64 {
         let is_due = self
             .checkpoints

@@ -34,8 +34,8 @@ impl LogStore {
         }
         let locations = match self.0.context.payloads.append(self.0.shard, &large) {
             Ok(locations) => locations,
-            // The entries were accepted before the disk filled up. Their payloads are stored in the
-            // log rows instead, for which the engine has reserved space.
+            // The disk filled up after these entries were accepted. Keep their payloads in the log
+            // rows instead, since the key-value store has disk space reserved.
             Err(error) if error.is_full() => return Ok(false),
             Err(error) => return Err(crate::error::io(error)),
         };
@@ -51,8 +51,8 @@ impl LogStore {
         Ok(true)
     }
 
-    /// Adds entries to the tail and writes their payloads to segments. Returns the log rows, their
-    /// size, and whether payloads must be synced.
+    /// Adds entries to the in-memory end of the log and writes their large payloads to segment
+    /// files. Returns the log rows, their size, and whether the segment files need a sync.
     fn store(&self, mut entries: Vec<Entry>, last: LogId) -> io::Result<(WriteBatch, usize, bool)> {
         let _storing = self.0.storing.lock().expect("no code panics while it stores payloads");
         let payloads = self.store_payloads(&mut entries)?;

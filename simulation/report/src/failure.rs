@@ -31,7 +31,7 @@ pub struct Failure {
     pub is_repetition: bool,
     /// The files that contain further details.
     pub written: Vec<PathBuf>,
-    /// The retained events of the run.
+    /// The events that were recorded during the failed run.
     #[serde(skip)]
     pub details: Option<Details>,
 }

@@ -32,7 +32,8 @@ fn few_needed_faults_need_few_trials() {
 fn a_good_guess_saves_trials() {
     let guesses = vec![Vec::new(), vec![3]];
     let shrunk = shrink(&all(), guesses, 1, 60, needs(&[3]));
-    // Only the two guesses are run: the empty list is then known not to fail.
+    // Two trials suffice: the empty list passes and `[3]` fails, which proves that `[3]` is
+    // minimal.
     assert_eq!(shrunk, ShrinkResult { kept: vec![3], trials: 2, is_minimal: true });
     let shrunk = shrink(&all(), vec![Vec::new()], 4, 60, needs(&[]));
     assert_eq!(shrunk, ShrinkResult { kept: Vec::new(), trials: 1, is_minimal: true });

@@ -1,18 +1,19 @@
-//! Optional workload suites. Each has its own queues and clients, so that enabling it does not
-//! change the base workload of a run.
+//! Optional sets of simulated clients. Each set has its own queues, so that enabling it does not
+//! change what the other clients of a run do.
 
 use kontiki_checks::names::*;
 
 use super::{Queue, Workload};
 
-/// An optional workload suite: clients and queues that exercise one broker feature.
+/// An optional set of simulated clients and queues that exercises one broker feature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Suite {
     /// Exchanges, and the queues that they route to.
     Exchanges,
     /// A queue whose dead letters are redriven.
     Redrives,
-    /// A queue with a single active consumer, and one with fair groups.
+    /// A queue with a single active consumer, and a queue that delivers fairly across message
+    /// groups.
     Consumers,
     /// A durable subscription.
     Subscription,

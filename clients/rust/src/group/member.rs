@@ -186,7 +186,8 @@ impl Member {
             };
         });
         loop {
-            // Fail commits requested during the wait, since nothing else would complete them.
+            // Fail any offset commits that the application requests meanwhile; they would otherwise
+            // never complete.
             self.committer.fail(&self.shared, cause);
             if self.shared.has_applied(version) {
                 return;
@@ -259,7 +260,8 @@ impl Member {
                 () = self.assignments.closed(), if !leaving => self.shared.state().leaving = true,
                 () = tokio::time::sleep_until(heartbeat_at) => {
                     heartbeat_at = Instant::now() + interval;
-                    // If the channel is full, the queued requests serve as heartbeats.
+                    // If the send buffer is full, skip this heartbeat: the requests in the buffer
+                    // also count as heartbeats.
                     let _ = requests.try_send(v1::JoinGroupRequest::default());
                 }
                 () = tokio::time::sleep_until(deadline) => return Err(timed_out()),
@@ -298,7 +300,8 @@ impl Member {
                 while let Ok(Some(_)) = responses.message().await {}
             }
         };
-        // On timeout, the partitions are reassigned when the session expires.
+        // If the wait times out, the coordinator reassigns the partitions when this member's
+        // session expires.
         let _ = tokio::time::timeout(LEAVE_TIMEOUT, ended).await;
     }
 

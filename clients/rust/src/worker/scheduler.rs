@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use kontiki_proto::v1::IncomingMessage;
 use tokio::task::Id;
 
-/// Maximum number of messages blocked behind their group, as a multiple of the concurrency.
+/// Maximum number of messages that wait for an earlier message of their FIFO group, as a multiple
+/// of the worker's concurrency.
 const BLOCKED_RATIO: usize = 4;
 
 /// The received messages of a worker that have not finished yet.
@@ -18,7 +19,8 @@ pub(super) struct Scheduler {
     ready: VecDeque<IncomingMessage>,
     /// The message group of each running task.
     running: HashMap<Id, String>,
-    /// For each group with a ready or running message, the messages queued behind it.
+    /// For each FIFO message group with a ready or running message, the messages that wait behind
+    /// it.
     blocked: BTreeMap<String, VecDeque<IncomingMessage>>,
     /// Receipts of messages to release without processing.
     to_release: Vec<String>,
@@ -44,8 +46,8 @@ impl Scheduler {
 
     /// Adds received messages, in order.
     pub(super) fn enqueue(&mut self, messages: Vec<IncomingMessage>) {
-        // A single message needs no ordering: a node delivers it only after its group's earlier
-        // messages are settled.
+        // A message received alone can start at once: the broker delivers it only after the earlier
+        // messages of its FIFO group are settled.
         let alone = messages.len() == 1 && self.ordered.is_none();
         for message in messages {
             if alone || self.ordered == Some(false) {

@@ -1,4 +1,5 @@
-//! Clients that outlive a restore, holding ids that the old cluster issued after the backup.
+//! Tests of clients that keep running while a backup is restored, and still hold ids that the old
+//! cluster issued after the backup.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +58,7 @@ async fn receipts_and_message_ids_stay_unique_across_restores() {
     let ids: BTreeSet<_> = lost.iter().map(|message| &message.message_id).collect();
     assert_eq!(ids.len(), 3);
     assert!(lost.is_sorted_by(|a, b| sequence_of(&a.message_id) < sequence_of(&b.message_id)));
-    // A later backup of the original cluster contains only the first of these messages.
+    // The original cluster's backup contains only the first message in `lost`.
     let new = restored(&back_up(&old.session).await, 3).await;
     assert_eq!(settle(&new, "jobs", &lost[2], Action::Delete).await, Err(Code::LEASE_ENDED));
     assert_eq!(settle(&new, "jobs", &lost[0], Action::Acknowledge).await, Ok(()));

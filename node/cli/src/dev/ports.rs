@@ -11,7 +11,7 @@ use crate::commands::discovery::{BASE_PORT, BLOCK};
 use crate::config::{Config, GATEWAYS, Gateway, ListenProtocol};
 use crate::exit::{Exit, Failure};
 
-/// Number of mandatory ports at the start of a block: client, peer and HTTP.
+/// Number of ports that every node needs: client, peer and HTTP.
 const REQUIRED_PORTS: u16 = 3;
 
 /// Port flags of `kontiki dev`.
@@ -51,9 +51,8 @@ pub struct Ports {
 }
 
 impl PortArgs {
-    /// Allocates the ports, using `probe` to check that each is free. Without this check a node
-    /// would exit on a port in use, and another cluster on that port would pass its readiness
-    /// check.
+    /// Allocates the ports, calling `probe` to check that each is free. Otherwise another cluster
+    /// on the same port could be mistaken for a node that has started.
     ///
     /// # Errors
     /// An explicitly requested or mandatory port is in use or out of range.

@@ -180,8 +180,8 @@ impl Config {
         signed.map_err(|error| invalid("sqs", error.field, &error))
     }
 
-    /// Checks that Raft detects a full disk first: Raft can reject writes, while storage can only
-    /// stop the node.
+    /// Checks that Raft's free disk space threshold is reached before those of storage. Raft can
+    /// reject writes gracefully, whereas storage can only stop the node.
     fn check_free_bytes(&self) -> Result<(), InvalidSetting> {
         let limit = self.raft.free_bytes_append_min;
         let segments = self.segments.free_bytes_min + self.segments.segment_bytes;

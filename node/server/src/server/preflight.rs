@@ -29,8 +29,8 @@ pub fn check(config: &Config, skip_files: bool) -> Result<(), Failure> {
     config.access.check_files().map_err(usage)
 }
 
-/// Runs the checks of a starting node, and returns the loaded certificates and peer secret. The
-/// administrator and JWKS files are left to the broker: a pipe can be read only once.
+/// Runs the startup checks, and returns the loaded certificates and peer secret. Skips the
+/// administrator and JWKS files: the broker reads them later, and a pipe can be read only once.
 pub(super) fn run(config: &Config) -> Result<TransportSecurity, Failure> {
     check_addresses(config)?;
     let security = TransportSecurity::load(config).map_err(usage)?;
@@ -93,8 +93,8 @@ fn is_dual_stack() -> bool {
     std::fs::read_to_string("/proc/sys/net/ipv6/bindv6only").is_ok_and(|only| only.trim() == "0")
 }
 
-/// Checks the entries that a node writes. They may have another owner than the data directory, as
-/// after a start as root.
+/// Checks that the node can write its files in the data directory. They may have a different owner
+/// than the directory, for example after the node was run as root.
 fn check_data_dir(dir: &Path) -> Result<(), DataDirError> {
     let check = |path: &Path, result: io::Result<()>| {
         result.map_err(|source| DataDirError::Io { path: path.to_owned(), source })

@@ -26,8 +26,8 @@ pub(crate) enum MemberState {
     Invited,
 }
 
-/// The `acted_at` value of a node that has started to rejoin. It exceeds every catalog version, so
-/// the node ignores its stale data even after a crash.
+/// Stored in `acted_at` (normally a catalog version) when a removed node starts to rejoin. It
+/// exceeds every real version, so the node ignores its stale data even after a crash.
 const REJOINING: u64 = u64::MAX;
 
 /// The log and readiness message of a removed node.

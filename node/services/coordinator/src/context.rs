@@ -43,7 +43,7 @@ pub struct PatternUser {
     /// The user's name.
     #[n(0)]
     pub user: String,
-    /// The roles at the time of subscribing, which may come from a token.
+    /// The user's roles when the member subscribed. They may come from a bearer token.
     #[n(1)]
     pub roles: Vec<String>,
 }

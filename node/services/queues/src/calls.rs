@@ -22,7 +22,8 @@ pub(crate) struct SendCall {
     pub(crate) bytes: usize,
     pub(crate) deadline: Instant,
     pub(crate) responder: SendResponder,
-    /// Taken by whichever comes first: the proposal or the caller's timeout.
+    /// Decides the race between proposing this send and the caller's timeout: only the first of
+    /// them takes effect.
     pub(crate) claim: Claim,
     /// Memory reservation, held as long as the records exist, even after the caller has gone.
     pub(crate) share: Arc<Share>,

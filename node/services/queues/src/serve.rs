@@ -1,4 +1,5 @@
-//! Handles queue requests on the leader: receive, peek, counts, redrives and consumer presence.
+//! Handles requests on a queue's leader: receive, peek, count messages, list redrives, and track
+//! which consumers are connected.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -87,7 +88,7 @@ pub enum QueueRequest {
     Counts(Vec<u64>),
     /// List a queue's redrives.
     Redrives(PartitionId),
-    /// Update a consumer's presence.
+    /// Report that a consumer is connected to a queue, or has left it.
     Consumer(Consumer),
 }
 
@@ -96,13 +97,14 @@ async fn receive(
     reading: &ReadContext<'_>,
     receive: Receive,
 ) -> Result<ReadOutput, Error> {
-    // Only waiting receives count against the limit, so idle consumers cannot block the others.
+    // Only receives that may wait count toward the limit on waiting reads, so that idle long polls
+    // cannot block receives that return at once.
     let _ticket = (receive.wait_ms > 0).then(|| reading.node.reads.wait_permit()).transpose()?;
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
     let until = (reading.started + waits).min(reading.deadline);
     let fail_at_limit = receive.refuse_at_limit == Some(true);
-    // The guard releases the leases on any early return.
+    // `leased` releases its leases when dropped, so an early return does not leak them.
     let leased = lease(queues, reading, receive, until).await?;
     if leased.grants().is_empty() {
         if fail_at_limit {
@@ -124,7 +126,8 @@ async fn receive(
     Ok(ReadOutput { response: Response::Received(messages), payloads })
 }
 
-/// Returns the leases of an earlier receive with the same attempt id, or acquires new ones.
+/// Leases messages for a receive request. A retry with the same attempt id gets the leases of the
+/// original request.
 async fn lease(
     queues: &Arc<Queues>,
     reading: &ReadContext<'_>,
@@ -218,15 +221,16 @@ pub(crate) async fn load_local(
 struct MessageRecords {
     messages: Vec<DeliveredMessage>,
     payloads: Vec<Bytes>,
-    /// Offset of the first message that did not fit.
+    /// Offset of the first message that was omitted because of the byte limit or lack of memory.
     left: Option<u64>,
 }
 
-/// A batch and the records to read from it: their numbers in the batch and indexes in the request.
+/// A stored batch and the records to read from it, each as (position in the batch, position in the
+/// request).
 type BatchSelection = (Batch, Vec<(u32, usize)>);
 
-/// Reads the records of messages, omitting those of a deleted queue. With a byte limit, also omits
-/// messages that exceed it (except the first) or that the node has no memory for.
+/// Reads the records of `messages`; none are returned if the queue was deleted. With a `limit` in
+/// bytes, omits messages that exceed it (except the first) or do not fit in the node's memory.
 async fn load(
     reading: &ReadContext<'_>,
     queue: PartitionId,
@@ -323,7 +327,8 @@ async fn find(
         (batch, wanted)
     };
     let mut parts: Vec<BatchSelection> = batches.into_iter().map(wanted).collect();
-    // FIFO keeps offset order, so a truncated response never skips a group's earlier message.
+    // A FIFO queue's batches stay in offset order, so that a response cut at its size limit never
+    // skips an earlier message of a group.
     let settings = settings_of(&reading.node.catalog, queue);
     if settings.is_some_and(|settings| !settings.fifo) {
         parts.sort_by_key(|(_, wanted)| wanted.iter().map(|(_, at)| *at).min());
@@ -331,8 +336,8 @@ async fn find(
     Ok(parts)
 }
 
-/// Builds a batch of as many `wanted` records as fit in `budget` bytes, and returns their count
-/// with it. `first`: include the first record regardless of its size.
+/// Copies as many `wanted` records as fit in `budget` bytes into a new batch, and returns their
+/// count and the batch. If `first` is set, the first record is included even if it does not fit.
 fn extract_records(
     batch: &kontiki_records::Batch,
     wanted: &[(u32, usize)],

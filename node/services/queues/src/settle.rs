@@ -188,7 +188,8 @@ async fn settle_all(queues: Arc<Queues>, location: PartitionLocation, mut all: V
     }
 }
 
-/// The failure reasons of a command. Consecutive settlements share an identical reason.
+/// Collects the failure reasons for one settle command. Consecutive messages with the same reason
+/// share one entry.
 #[derive(Default)]
 struct Reasons<'a> {
     all: Vec<FailureReport>,

@@ -18,8 +18,8 @@ pub struct GroupOptions {
     /// Session timeout for members that do not request one: a member is removed after this long
     /// without a heartbeat. At least 1,000; default 45,000.
     pub session_ms: u32,
-    /// Maximum number of members connected to this node that long-poll a coordinator on another
-    /// node, and so see changes at once; further members poll every 0.5 to 5 s. 0 ..= 10,000;
+    /// Maximum number of this node's group members that long-poll a coordinator on another node.
+    /// Long polling shows changes at once; further members poll every 0.5 to 5 s. 0 ..= 10,000;
     /// default 512.
     pub held_max: usize,
     /// Time that the first members of a group wait for more members before partitions are assigned.

@@ -2,7 +2,8 @@
 //! clock, randomness, threads or I/O, except reading rows through a
 //! [`View`](kontiki_storage::View).
 //!
-//! * [`apply`], [`stamp`], [`effect`]: input and output of one command
+//! * [`apply`], [`stamp`], [`effect`]: applying one command, its log index and time, and its
+//!   notifications to the node
 //! * [`overlay`], [`merged`]: reads that include the changes of an unwritten batch
 //! * [`level`]: feature levels
 //! * [`settings`], [`queue_settings`]: topic and queue settings

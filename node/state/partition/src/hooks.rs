@@ -1,4 +1,5 @@
-//! The calls from partition commands into the queue machine, which depends on this crate.
+//! The trait through which partition commands call the queue state machine. A direct call is
+//! impossible, because the queue crate depends on this one.
 
 use kontiki_state_core::apply::Context;
 use kontiki_storage::engine::KeyRange;
@@ -14,9 +15,9 @@ pub trait QueueHooks {
     /// Adds the state of a new queue.
     fn create(&mut self, queue: PartitionId, batch: &mut WriteBatch);
 
-    /// Schedules a tick at `time_ms` to apply a queue's changed settings. `unordered` is set if a
-    /// FIFO delay was shortened: messages below that offset may be due after newer ones until that
-    /// time.
+    /// Sets a timer for `time_ms` to apply a queue's changed settings. If a FIFO queue's delay was
+    /// shortened, `unordered` is an offset and a time: until that time, messages below the offset
+    /// may become due after newer ones.
     fn settings_changed(
         &mut self,
         queue: PartitionId,
@@ -25,8 +26,8 @@ pub trait QueueHooks {
         batch: &mut WriteBatch,
     );
 
-    /// Applies the overflow policy to excess messages that a queue being deleted had reserved for
-    /// consumers.
+    /// Before a queue is deleted, applies its overflow policy to messages that exceed its limits
+    /// but were kept for waiting consumers.
     fn overflow_deferred(
         &mut self,
         partitions: &mut Partitions,
@@ -34,11 +35,12 @@ pub trait QueueHooks {
         queue: PartitionId,
     ) -> Result<(), Error>;
 
-    /// Whether a queue that was deleted at `since_ms` still has messages to transfer. False for a
-    /// partition that is not a queue.
+    /// Whether a queue deleted at `since_ms` must still move messages to other queues, such as dead
+    /// letters. False for a partition that is not a queue.
     fn must_drain(&self, queue: PartitionId, since_ms: i64, has_dead_letter: bool) -> bool;
 
-    /// Closes a queue for draining: cancels any tick scheduled after `time_ms`.
+    /// Prepares a deleted queue to move its remaining messages to other queues: cancels any timer
+    /// set for after `time_ms`.
     fn close(&mut self, queue: PartitionId, time_ms: i64, batch: &mut WriteBatch);
 
     /// Removes all state of a queue except its batches. `end` is its log end offset. Returns

@@ -26,36 +26,38 @@ pub enum Reply {
         #[n(0)]
         remaining: u64,
     },
-    /// The settings were updated, or were already at least as new.
+    /// The settings were updated, or the stored settings already had the same or a newer version.
     #[n(3)]
     SettingsUpdated {
         /// The settings version now in effect.
         #[n(0)]
         settings_version: u64,
     },
-    /// Retention was applied.
+    /// The partition's retention limits were enforced by removing its oldest batches.
     #[n(4)]
     Retained(#[n(0)] TrimReply),
     /// The log start was moved.
     #[n(5)]
     RecordsDeleted(#[n(0)] TrimReply),
-    /// Expired producers and deletion markers were removed.
+    /// The sequence state of expired producers, and expired records of deleted partitions, were
+    /// removed.
     #[n(6)]
     Expired {
         /// Number of producers whose sequence state was removed.
         #[n(0)]
         producers: u32,
-        /// Number of partitions whose deletion marker was removed.
+        /// Number of deleted partitions that the shard no longer remembers.
         #[n(1)]
         partitions: u32,
-        /// Whether more state can already be removed.
+        /// Whether more expired producers or deleted partitions are waiting to be removed.
         #[n(2)]
         more: bool,
     },
-    /// The positions were committed or deleted.
+    /// Read positions of a durable subscription were committed or deleted.
     #[n(7)]
     Positions {
-        /// Number of positions that changed. Positions in unknown partitions are skipped.
+        /// Number of the subscription's stored positions that changed. Unknown partitions are
+        /// skipped.
         #[n(0)]
         changed: u32,
     },
@@ -66,7 +68,8 @@ pub enum Reply {
         #[n(0)]
         level: FeatureLevel,
     },
-    /// The queue is deleted, but keeps its rows until its messages in transit are transferred.
+    /// The queue is deleted, but keeps its rows until it has finished moving messages to other
+    /// queues, such as dead letters.
     #[n(9)]
     Draining,
 }
@@ -74,7 +77,7 @@ pub enum Reply {
 /// The offset and time at which a batch was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct BatchAppendReply {
-    /// The offset of its first record.
+    /// The offset of the batch's first record.
     #[cbor(n(0), with = "crate::codec::id")]
     pub base_offset: Offset,
     /// Append time, in milliseconds since 1970. For a duplicate, the time of the original append.

@@ -12,7 +12,7 @@ use super::read::Batch;
 use super::state::PartitionState;
 use crate::settings::UNLIMITED;
 
-/// Rows per scan.
+/// Maximum number of rows that one storage scan reads.
 const SCAN_ROWS: usize = 256;
 
 /// Whether the oldest batch of a partition may be removed at `now_ms`.

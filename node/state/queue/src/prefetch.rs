@@ -1,5 +1,5 @@
-//! Prefetches pages of the ready and due-time indexes. They stay valid for one command, during
-//! which nothing else removes those messages.
+//! Reads ahead in a queue's indexes of ready and delayed messages. The rows are valid only during
+//! one command, in which nothing else removes those messages.
 
 use std::collections::VecDeque;
 
@@ -15,19 +15,20 @@ use super::search::row_from_index;
 /// Maximum number of rows per scan.
 const PAGE_ROWS_MAX: usize = 256;
 
-/// Prefetched index rows.
+/// Rows that were read ahead from a queue's index of ready or delayed messages.
 #[derive(Default)]
 pub(super) struct Prefetch {
     pub(super) rows: VecDeque<(Offset, MessageRow)>,
-    /// The range that remains to be read.
+    /// The part of the index's key range that has not been read yet.
     rest: Option<KeyRange>,
-    /// Size of the last page. Pages start small, so a command that takes few messages reads few
-    /// rows.
+    /// Number of rows that the last scan requested. It starts small and grows, so that a command
+    /// that needs few messages reads few rows.
     page_rows: usize,
 }
 
 impl Prefetch {
-    /// Returns the next rows of `all`, and whether they are the first ones.
+    /// Reads the next page of rows in the key range `all`. Also returns whether it is the first
+    /// page.
     fn read(
         &mut self,
         ctx: &mut QueueContext<'_>,
@@ -40,7 +41,8 @@ impl Prefetch {
             rows = ctx.scan(rest.clone(), self.page_rows)?;
         }
         if rows.is_empty() {
-            // Rescan from the start: a row may have been inserted below the previous page.
+            // Rescan the index from its start: a row may have been inserted before the rows already
+            // read.
             first = self.rest.is_none();
             rows = ctx.scan(all.clone(), self.page_rows)?;
         }

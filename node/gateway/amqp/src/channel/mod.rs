@@ -123,8 +123,8 @@ impl Channel {
             }
             let congested = self.advance();
             let output = &self.conn.output;
-            // Read the deadline before checking the next command, so that a deadline that passes in
-            // between still wakes this task.
+            // Read the deadline of pending requeues before checking the next command, so that this
+            // task still wakes up if the deadline passes in between.
             let requeue = self.unacked.settler.requeue_deadline();
             let can_execute_next = self.pending.front().is_some_and(|next| self.is_runnable(next));
             let has_messages = self.unacked.len() > 0 || self.consumers.has_undelivered();
@@ -185,7 +185,8 @@ impl Channel {
                 ChannelRequest::Discarded(fault) => return Err(fault),
                 ChannelRequest::Flush { .. } => {}
                 ChannelRequest::AwaitFlushes(flushes) => {
-                    // A stuck channel must not block the others indefinitely.
+                    // Limit the wait for other channels to store their rejects and nacks, so that
+                    // one stuck channel cannot block this one forever.
                     let _ = timeout(FLUSH_TIMEOUT, flushes.closed()).await;
                 }
                 ChannelRequest::Method(AMQPClass::Channel(Method::Close(_))) => {
@@ -198,8 +199,8 @@ impl Channel {
                         continue;
                     }
                     Box::pin(self.handle_method(method)).await.map_err(fault)?;
-                    // The method may have been slow: return so that lease renewal and deliveries
-                    // can run.
+                    // Handling the AMQP method may have taken long. Return to the event loop, so
+                    // that it can renew leases and deliver messages.
                     self.continue_commit()?;
                     return Ok(ControlFlow::Continue(()));
                 }
@@ -213,8 +214,8 @@ impl Channel {
         self.publishing.start();
         let congested = self.consumers.deliver(&mut self.unacked);
         self.unacked.settler.start();
-        // Stop fetching while a method waits for settlements: a stream of `no-ack` deliveries could
-        // starve it.
+        // Stop fetching messages while an AMQP method waits for pending acknowledgements to be
+        // stored. Continuous `no-ack` deliveries could otherwise delay it forever.
         let has_waiter = !self.pending.is_empty() || self.is_committing();
         let is_draining = has_waiter && self.publishing.len() == 0 && !self.is_idle();
         // To preserve order, a requeue must complete before the next message is fetched.
@@ -242,7 +243,8 @@ impl Channel {
         })
     }
 
-    /// Requeues unacknowledged deliveries and stores pending publishes.
+    /// Requeues the channel's unacknowledged deliveries, and waits until its pending publishes are
+    /// stored.
     async fn drain(&mut self) -> Result<(), Fault> {
         self.transaction = None;
         let failed = !self.is_evicted && self.conn.ended_by.get() != Some(&EndedBy::Node);

@@ -288,8 +288,8 @@ impl VirtualHost {
         Ok(all)
     }
 
-    /// Returns the native name of the alternate exchange. The argument takes precedence over the
-    /// policy.
+    /// Returns the broker-internal name of an exchange's alternate exchange. The
+    /// `alternate-exchange` argument takes precedence over a policy.
     pub(super) fn alternate(
         &self,
         exchange: &DeclareExchange,

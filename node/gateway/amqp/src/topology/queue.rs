@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::settings::arguments_of;
 use super::{AmqpError, Arguments, VirtualHost};
 
-/// The label that stores the AMQP declaration of a queue, exchange or binding.
+/// Key of the label (free-form metadata) in which a queue, exchange or binding stores its AMQP
+/// declaration.
 pub(super) const DECLARATION_LABEL: &str = "amqp.declared";
 /// Page size for listing the catalog.
 pub(super) const PAGE_SIZE: u32 = 1_000;
@@ -18,12 +19,12 @@ pub(super) const PAGE_SIZE: u32 = 1_000;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum QueueType {
-    /// A native queue.
+    /// A classic queue, stored as an ordinary Kontiki queue.
     #[default]
     Classic,
-    /// A native queue with a default delivery limit.
+    /// A quorum queue, stored as a Kontiki queue with a default delivery limit.
     Quorum,
-    /// The first partition of a topic.
+    /// An AMQP stream, stored as the first partition of a topic.
     Stream,
 }
 
@@ -59,8 +60,8 @@ pub(super) struct Declaration {
     /// Whether this quorum queue has priorities without `x-max-priority`. False for queues declared
     /// before the cluster reached the required feature level.
     pub(super) default_priorities: bool,
-    /// Whether the limits count only ready messages, as in RabbitMQ. Older queues are upgraded when
-    /// the cluster reaches the required feature level.
+    /// Whether the queue's length and size limits count only ready messages, as in RabbitMQ. Older
+    /// queues switch to this once the cluster's feature level allows it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) limits_ready: bool,
     /// Whether the queue was created through another protocol and has no stored declaration.
@@ -83,7 +84,7 @@ impl Declaration {
 pub struct Queue {
     /// The queue's name in the virtual host.
     pub name: String,
-    /// The name of the native queue or topic.
+    /// The broker-internal name of the queue, or of the topic that stores a stream.
     pub native: String,
     /// Unique id, never reused even for the same name.
     pub id: u64,

@@ -59,7 +59,8 @@ pub(super) fn serve(
 struct ReceiveStream {
     responses: ResponseSender,
     addresses: AddressLookup,
-    /// Returns how far the wall clock is ahead of cluster time, in milliseconds.
+    /// Returns how far this node's wall clock is ahead of the clock that the cluster uses for
+    /// leases, in milliseconds.
     skew_ms: Box<dyn Fn() -> i64 + Send + Sync>,
 }
 
@@ -143,7 +144,8 @@ impl ReceiveStream {
 
     /// Waits until the connection has taken all buffered responses.
     async fn drained(&self) {
-        // After a disconnect, the caller's `closed` branch ends the stream.
+        // If the client has disconnected, wait forever: the caller detects that and ends the
+        // stream.
         if self.responses.reserve_many(RESPONSES_MAX).await.is_err() {
             future::pending().await
         }

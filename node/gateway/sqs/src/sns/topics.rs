@@ -1,4 +1,5 @@
-//! The SNS topic actions. Topic attributes are stored as labels of the exchange.
+//! The SNS topic actions. A topic is an exchange, and its attributes are stored in the exchange's
+//! labels (free-form metadata).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +49,8 @@ impl AuthorizedTopic {
     /// Returns the namespace that scopes deduplication IDs to this topic. A recreated topic of the
     /// same name gets a new namespace.
     pub(super) fn deduplication_namespace(&self, call: &RequestContext<'_>) -> Option<[u8; 16]> {
-        // Gated by feature level, so that a retry through another node is still deduplicated.
+        // Use a namespace only when all nodes support it. Otherwise a retry through an older node
+        // would not be recognized as a duplicate.
         let has_namespace = self.arn.ends_with(FIFO_SUFFIX)
             && call.session.has_feature_level(FeatureLevel::SNS_TOPICS);
         let Exchange { name, created_ms, .. } = &*self.exchange;
@@ -94,7 +96,8 @@ pub(super) async fn create(call: &RequestContext<'_>, out: &mut Writer) -> Resul
     Ok(())
 }
 
-/// Converts topic attributes and tags to labels. An empty label is equivalent to none.
+/// Converts SNS topic attributes and tags to the labels (key-value metadata) of an exchange. An
+/// empty value means unset.
 fn labels(
     call: &RequestContext<'_>,
     attributes: &BTreeMap<&str, &str>,

@@ -19,7 +19,7 @@ use crate::leader::lag;
 /// The latest status report of each node.
 pub(crate) type Reports = BTreeMap<NodeId, Arc<StatusResponse>>;
 
-/// The time to wait for the next response once one node has responded.
+/// Time to wait for the next node's status report, once one node has responded.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A node whose last report is older than this counts as unreachable, even if it is connected.
@@ -56,7 +56,7 @@ impl Cluster {
                 async move { self.with_timeout(peer.status(self.request(request))).await.ok() }
             });
         let mut requests: FuturesUnordered<_> = requests.collect();
-        // Do not wait long for a slow node: the other reports cover its shards.
+        // Do not wait long for a slow node: other nodes also report on the shards that it hosts.
         let mut timeout = self.0.options.call_timeout();
         while let Ok(Some(response)) = tokio::time::timeout(timeout, requests.next()).await {
             let Some(response) = response else { continue };
@@ -92,7 +92,7 @@ impl Cluster {
         self.view().reports.values().any(|report| report.other_disk)
     }
 
-    /// Returns the current view from the cached reports.
+    /// Returns this node's view of the cluster, built from the cached status reports of the nodes.
     pub(super) fn view(&self) -> ClusterView {
         let survey = &self.0.health.survey;
         let (now, observer) = (Instant::now(), self.0.node);

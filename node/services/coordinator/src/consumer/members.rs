@@ -21,8 +21,8 @@ pub(super) struct Member {
     /// Deadline by which the member must acknowledge its pending revocations.
     pub(super) revoke_until: Option<u64>,
     pub(super) long_poll: Option<LongPoll>,
-    /// Recently assigned partitions, each with the time until which the member's heartbeats may
-    /// still omit it.
+    /// Partitions that were just assigned to the member. Until the given time, its heartbeats need
+    /// not list them as owned.
     pub(super) recently_assigned: BTreeMap<TopicPartition, u64>,
 }
 
@@ -31,9 +31,9 @@ pub(super) struct Member {
 pub(super) struct LongPoll {
     pub(super) token: Token,
     pub(super) until: u64,
-    /// The epoch that the member already has.
+    /// The member's epoch when the heartbeat arrived. A change triggers the response.
     pub(super) epoch: i32,
-    /// The assignment that the member already has.
+    /// The member's assignment when the heartbeat arrived. A change triggers the response.
     pub(super) assignment: Partitions,
 }
 
@@ -93,7 +93,8 @@ impl Member {
         let missed_response = || {
             let owned = request.owned.as_ref()?;
             let is_assigned = |at| assigned.0.contains_key(at) || revoking.0.contains_key(at);
-            // If another node forwards the heartbeats, several responses in a row may be lost.
+            // A member can be several epochs behind if another node forwards its heartbeats,
+            // because several responses in a row may be lost.
             let is_earlier_epoch =
                 reported == *previous_epoch || request.connection.is_some() && reported < *epoch;
             (is_earlier_epoch && owned.0.iter().all(is_assigned)).then_some(())

@@ -66,7 +66,8 @@ pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<Re
             watch = Some(reading.watch(fetch.partitions.iter().map(|part| part.partition)));
             continue;
         };
-        // A probe, which returns no records, uses almost no memory and needs no wait slot.
+        // A fetch with `max_bytes` 0 returns no records and uses almost no memory, so it does not
+        // count toward the limit on waiting reads.
         if fetch.max_bytes > 0 && ticket.is_none() {
             ticket = Some(node.reads.wait_permit()?);
         }
@@ -84,7 +85,8 @@ pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<Re
 struct PlanOptions {
     /// Maximum number of batches per partition.
     rows_max: usize,
-    /// Selects the partition that uses the byte budget first; rotates between requests.
+    /// Determines which partition is read first. It changes with each request, so that all
+    /// partitions get a share of the byte limit.
     turn: usize,
 }
 
@@ -155,7 +157,8 @@ fn plan_partition(
             Ok(PartitionPlan::Read { state, batches })
         }
         BatchReadPlan::AboveEnd => Ok(PartitionPlan::OutOfRange(state)),
-        // Trimmed since the state was read: report the new log start offset.
+        // The requested records were deleted after the partition's state was read. Read it again to
+        // report the new log start offset.
         BatchReadPlan::BelowStart => match read::partition(view, space, id)? {
             Some(state) if state.is_live() => Ok(PartitionPlan::OutOfRange(state)),
             Some(_) | None => Ok(PartitionPlan::Deleted),

@@ -1,9 +1,9 @@
 //! An open subscription, which merges the records of all partitions of all matching topics.
 //!
-//! Partitions are polled in groups, with one request in flight per group. Each request waits on the
-//! shard's leader until there are records to examine. Responses are buffered, still encoded, up to
-//! `broker.subscribe.buffer_bytes`, and delivered as the client's credit allows. All work except
-//! renewing the attachment happens while [`SubscriptionStream::next`] is polled.
+//! Partitions are polled in groups, with one long poll to the shard's leader in flight per group.
+//! Responses are buffered, still encoded, up to `broker.subscribe.buffer_bytes`, and delivered as
+//! the client's credit allows. Work happens only while [`SubscriptionStream::next`] is polled,
+//! except for renewing a durable subscription's claim to be the only consumer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -30,11 +30,13 @@ use crate::Log;
 
 /// Maximum number of partitions per request.
 const GROUP_PARTITIONS_MAX: usize = 1_024;
-/// Maximum number of records per output.
+/// Maximum number of records that one call to [`SubscriptionStream::next`] returns.
 const OUTPUT_RECORDS_MAX: usize = 256;
-/// Maximum bytes per output; a single record may exceed it.
+/// Maximum bytes that one call to [`SubscriptionStream::next`] returns; a single record may exceed
+/// it.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
-/// Maximum number of positions per update, except for the initial one.
+/// Maximum number of partition positions in one update to the client. The first update has no
+/// limit.
 const OUTPUT_POSITIONS_MAX: usize = 1_000;
 /// Interval of position updates for partitions that advanced over non-matching records.
 const POSITIONS_INTERVAL: Duration = Duration::from_secs(1);
@@ -80,15 +82,15 @@ impl DurableState {
 struct RequestGroup {
     shard: ShardId,
     partitions: Vec<PartitionId>,
-    /// Serial number and abort handle of the request in flight.
+    /// Serial number and abort handle of the read request that is in flight for these partitions.
     request: Option<(u64, AbortHandle)>,
 }
 
-/// The result of a request, or the end of a retry backoff.
+/// The result of a read request to a shard's leader. Also signals that a retry backoff has ended.
 struct SelectResult {
     serial: u64,
     outcome: Result<(Vec<SelectedPart>, Vec<bytes::Bytes>), Error>,
-    /// Whether the leader responded without waiting.
+    /// Whether the shard's leader responded at once instead of waiting for new records.
     immediate: bool,
 }
 
@@ -100,7 +102,8 @@ pub(super) struct StreamSetup {
     /// The partitions, with their start offsets set.
     pub(super) cursors: Cursors,
     pub(super) joined: ByShard<()>,
-    /// Created before the catalog was read, so that no change is missed.
+    /// Signals catalog changes. Created before the subscription's topics were looked up, so that no
+    /// change is missed.
     pub(super) catalog: watch::Receiver<CatalogVersion>,
 }
 
@@ -206,9 +209,9 @@ impl SubscriptionStream {
         }
     }
 
-    /// Buffers the responses of in-flight requests without sending new ones. Call it while the
-    /// client is not reading, so that leaders are not blocked on their responses. Returns only if
-    /// the subscription ends with an error.
+    /// Keeps buffering the responses to in-flight read requests, without sending new requests. Call
+    /// it while the client is not reading, so that shard leaders can finish sending. Returns only
+    /// if the subscription fails.
     pub async fn drain_in_flight(&mut self) -> Error {
         loop {
             match self.in_flight.next().await {
@@ -240,13 +243,13 @@ impl SubscriptionStream {
         done
     }
 
-    /// Commits the remaining positions, unless another consumer has taken over. That consumer keeps
-    /// the positions that it started with.
+    /// Commits the acknowledged positions that are still uncommitted. Fails instead if another
+    /// consumer has taken over the subscription.
     async fn commit_last(&mut self, durable: &mut DurableState) -> Result<(), Error> {
         let DurableState { row, attachment, committing, .. } = durable;
         let committing = committing.take();
         if let (Some(node), Some(_)) = (attachment.lost_to(), &committing) {
-            // The commit in flight is abandoned, and its outcome is unknown.
+            // Another consumer took over during a commit, so that commit's outcome is unknown.
             return Err(taken_over(&row.name, node));
         }
         if let Some(committing) = committing
@@ -265,7 +268,7 @@ impl SubscriptionStream {
         commit::commit(&self.log, durable.committer(), positions, deadline).await
     }
 
-    /// Returns the next output that is available without waiting.
+    /// Returns the next records or position update, if available without waiting.
     fn output(&mut self) -> Result<Option<SubscriptionOutput>, Error> {
         while let Some(prefetched) = self.prefetched.front_mut() {
             let (id, next) = (prefetched.partition, prefetched.next);
@@ -359,8 +362,8 @@ impl SubscriptionStream {
         Ok(())
     }
 
-    /// Adds partitions to request groups. A group's in-flight request is aborted, so that the next
-    /// one includes the new partitions.
+    /// Assigns new partitions to groups that are each polled with one request. Aborts a changed
+    /// group's in-flight request, so that the next one includes the new partitions.
     fn add_to_groups(&mut self, joined: ByShard<()>) {
         for (shard, ids) in joined {
             for (id, ()) in ids {
@@ -384,7 +387,8 @@ impl SubscriptionStream {
         }
     }
 
-    /// Sends a request for each group that has none in flight, unless the prefetch buffer is full.
+    /// Sends a read request for each group of partitions that has none in flight, unless the
+    /// prefetch buffer is full.
     fn send_requests(&mut self) {
         let buffer_bytes =
             self.log.node.memory.read_size(self.log.node.options.subscribe.buffer_bytes);
@@ -451,19 +455,20 @@ impl SubscriptionStream {
                         part.failed = true;
                         progressed = true;
                     }
-                    // The partition was deleted, or the leader's catalog copy is stale.
+                    // The partition was deleted, or its leader's copy of the catalog is stale.
+                    // Schedule a refresh of the subscription's partitions.
                     self.refresh_at.get_or_insert(Instant::now() + POSITIONS_INTERVAL);
                 }
             }
         }
         if !progressed {
-            // Back off: an immediate retry would get the same response.
+            // No partition advanced, so back off: an immediate retry would get the same response.
             self.back_off(at, serial, None);
         }
         Ok(())
     }
 
-    /// Delays a group's next request by a retry backoff.
+    /// Delays the next read request for a group of partitions by a retry backoff.
     fn back_off(&mut self, at: usize, serial: u64, pause: Option<Duration>) {
         let pause = pause.unwrap_or(Duration::from_millis(self.log.node.options.route.retry_ms));
         let paused = async move {

@@ -10,7 +10,7 @@ use crate::rejection::Rejection;
 
 /// Maximum number of error classes with their own retry policy per queue.
 pub const CLASSES_MAX: usize = 16;
-/// Maximum length of a class name, in bytes.
+/// Maximum length of an error class name, in bytes.
 pub const CLASS_BYTES_MAX: usize = 64;
 
 /// The retry policy for one error class.
@@ -27,7 +27,8 @@ pub enum Retry {
     Never,
 }
 
-/// Whether `name` is a valid class name: 1 to [`CLASS_BYTES_MAX`] characters from `[a-zA-Z0-9._-]`.
+/// Whether `name` is a valid error class name: 1 to [`CLASS_BYTES_MAX`] characters from
+/// `[a-zA-Z0-9._-]`.
 #[must_use]
 pub fn is_class(name: &str) -> bool {
     let has_valid_length = (1..=CLASS_BYTES_MAX).contains(&name.len());

@@ -1,4 +1,5 @@
-//! Labels of a queue: tags, policies and declared arguments, which only clients and gateways read.
+//! Labels of a queue: free-form metadata, such as tags, policies and declared arguments. Only
+//! clients and gateways read them.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ impl QueueSettings {
         self.labels.iter().map(|(key, value)| key.len() + value.len()).sum()
     }
 
-    /// Returns the settings without labels, for the shard, which rewrites them with every batch.
+    /// Returns the settings without labels (client metadata). Data shards store this smaller form,
+    /// because they rewrite the settings with every batch.
     #[must_use]
     pub fn without_labels(self) -> Self {
         Self { labels: BTreeMap::new(), ..self }

@@ -1,7 +1,7 @@
 //! Tracks the deduplication ids sent within a queue's deduplication window.
 //!
-//! A row stores the send time of an id, so the queue's current window applies. Rows of earlier
-//! releases store the end of the window instead.
+//! Each id is stored with its send time, so that changing the window also affects existing ids.
+//! Earlier releases stored the end of the window instead.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kontiki_storage::id::Offset;
@@ -11,20 +11,21 @@ use kontiki_storage::{Error, Family};
 use super::QueueUpdate;
 use super::tick::corrupt_key;
 
-/// Ids are removed at multiples of this interval, so that cleanup needs few commands.
+/// Expired deduplication ids are deleted at multiples of this interval, so that one command deletes
+/// many.
 const CLEANUP_INTERVAL_MS: i64 = 10_000;
 
-/// The stored state of a deduplication id.
+/// The stored state of a message deduplication id.
 struct DeduplicationEntry {
-    /// Offset of the first message with this id.
+    /// Offset of the first message that was sent with this deduplication id.
     offset: Offset,
     /// End of the id's deduplication window.
     until_ms: i64,
-    /// Time at which the row is removed.
+    /// Time at which this deduplication id is deleted from storage.
     cleanup_ms: i64,
 }
 
-/// Returns the cleanup time for an id whose window ends at `until_ms`.
+/// Returns when to delete a deduplication id whose window ends at `until_ms`.
 fn cleanup_ms(until_ms: i64) -> i64 {
     (until_ms / CLEANUP_INTERVAL_MS).saturating_add(1).saturating_mul(CLEANUP_INTERVAL_MS)
 }
@@ -68,7 +69,8 @@ fn read(update: &mut QueueUpdate<'_>, id: [u8; 16]) -> Result<Option<Deduplicati
     row.map(|row| decode(update, &row)).transpose()
 }
 
-/// Returns the offset of the message sent with `id` within the window, if any.
+/// Returns the offset of the message that was sent with deduplication id `id` within the
+/// deduplication window, if any.
 pub(super) fn find_original(
     update: &mut QueueUpdate<'_>,
     id: [u8; 16],
@@ -79,7 +81,8 @@ pub(super) fn find_original(
     Ok(counts.map(|entry| entry.offset))
 }
 
-/// Records the id of a stored message. The id must be new or outside its window.
+/// Records the deduplication id of a stored message. The id must be new, or its previous
+/// deduplication window must have ended.
 pub(super) fn record(
     update: &mut QueueUpdate<'_>,
     offset: Offset,
@@ -87,7 +90,8 @@ pub(super) fn record(
 ) -> Result<(), Error> {
     let (space, queue) = (update.ctx.space, update.ctx.id);
     if let Some(previous) = read(update, id)? {
-        // The id's previous window has ended, but its rows have not been removed yet.
+        // This id was used before and its window has ended. Delete its old expiry row, which
+        // cleanup has not removed yet.
         update.ctx.delete(keys::deduplication_expiry(space, queue, previous.cleanup_ms, id));
         update.queue.state.deduplication_ids -= 1;
     }
@@ -113,7 +117,8 @@ fn write_rows(
     update.queue.state.wake_at(cleanup_ms);
 }
 
-/// Removes expired ids. If the window was extended in the meantime, reschedules their removal.
+/// Removes expired deduplication ids. If the queue's window has been extended, postpones their
+/// removal instead.
 pub(super) fn remove_expired(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error> {
     if update.queue.state.deduplication_ids == 0 || *left == 0 {
         return Ok(());

@@ -121,8 +121,8 @@ fn settle(
     if action == Action::Delete && !update.settings.fifo {
         return delete(update, offset);
     }
-    // An expired lease stays valid until a tick ends it, because no other consumer has the message
-    // yet.
+    // A lease past its deadline can still be settled until the queue's timer ends it, because no
+    // other consumer has the message yet.
     let delivery = update.queue.deliveries.get(&offset).filter(|delivery| match delivery.state {
         DeliveryState::Leased { lease: current, .. } => current == lease,
         DeliveryState::Returned { .. } => false,
@@ -149,7 +149,7 @@ fn settle(
             }
             limits::restore_demand(update, &next)?;
             update.requeue_or_dispose(next, DeliveryEnd::Undelivered, None)?;
-            // The message was never delivered, so undo the delivery counters.
+            // The message never reached a consumer, so do not count this lease as a delivery.
             let totals = &mut update.queue.state.totals;
             totals.acquired = totals.acquired.saturating_sub(1);
             totals.released = totals.released.saturating_sub(1);
@@ -192,7 +192,7 @@ fn release(
     update.requeue_or_dispose(next, end, delay_ms)
 }
 
-/// Acknowledges a detached message.
+/// Counts a message as acknowledged and removes its remaining state.
 fn acknowledge(update: &mut QueueUpdate<'_>, next: &Detached) -> Result<(), Error> {
     update.settle(next)?;
     if !mutant::is(Mutant::Miscount) || next.offset.0 % 5 != 2 {

@@ -19,14 +19,14 @@ use crate::{AttemptCounter, Retry, Transfer, batches};
 use crate::{fair, fifo};
 
 impl QueueUpdate<'_> {
-    /// Settles a detached message and releases its bytes.
+    /// Removes a finished message for good, and subtracts its size from the queue's byte count.
     pub(super) fn settle(&mut self, next: &Detached) -> Result<(), Error> {
         self.release_bytes(next)?;
         self.settle_moved(next)
     }
 
-    /// Settles a message whose bytes are already released, such as one from the outbox (the
-    /// messages in transit to other queues).
+    /// Removes a finished message whose size was already subtracted from the queue's byte count,
+    /// such as one that was moved to another queue.
     pub(super) fn settle_moved(&mut self, next: &Detached) -> Result<(), Error> {
         let offset = next.offset;
         if next.message.history {
@@ -41,7 +41,8 @@ impl QueueUpdate<'_> {
         Ok(())
     }
 
-    /// Transfers a detached message to another queue, or drops it if there is no target.
+    /// Moves a message to another queue, such as the dead-letter queue, or drops it if there is no
+    /// target.
     pub(super) fn dispose(&mut self, next: Detached, transfer: Transfer) -> Result<(), Error> {
         let exhausted = matches!(transfer, Transfer::AttemptsExhausted);
         let moves = transfer.explicit_target().is_some()
@@ -55,15 +56,15 @@ impl QueueUpdate<'_> {
         }
     }
 
-    /// Drops a detached message.
+    /// Drops a message that was already removed from the queue's indexes.
     pub(super) fn discard(&mut self, next: Detached) -> Result<(), Error> {
         self.settle(&next)?;
         self.queue.state.totals.dropped += 1;
         self.unblock(next.message.group)
     }
 
-    /// Expires a detached message. If retention ended before its time to live, the message is
-    /// dropped rather than dead-lettered.
+    /// Drops or dead-letters an expired message. It is always dropped if the queue's retention
+    /// ended before the message's time to live.
     pub(super) fn expire(&mut self, mut next: Detached) -> Result<(), Error> {
         let retention_ms = self.settings.retention_ms;
         if !self.ctx.is_legacy() {
@@ -90,7 +91,7 @@ impl QueueUpdate<'_> {
         self.dispose(next, Transfer::Expired)
     }
 
-    /// Drops or dead-letters a detached message, depending on which time limit it exceeded.
+    /// Drops or dead-letters an expired message, depending on which time limit it exceeded.
     pub(super) fn expire_by(&mut self, next: Detached, cause: ExpiryCause) -> Result<(), Error> {
         match cause {
             ExpiryCause::Retention => self.discard(next),
@@ -98,7 +99,7 @@ impl QueueUpdate<'_> {
         }
     }
 
-    /// Resumes a FIFO group after one of its messages was removed.
+    /// Makes a FIFO message group deliverable again after one of its messages was removed.
     pub(super) fn unblock(&mut self, group: Option<u64>) -> Result<(), Error> {
         if self.settings.fifo {
             fifo::unblock(self.queue, &mut self.ctx, group)?;
@@ -119,7 +120,8 @@ impl QueueUpdate<'_> {
         search::insert_row(self.queue, &mut self.ctx, offset, &row);
     }
 
-    /// Detaches an unleased message out of delivery order.
+    /// Removes an unleased message from the queue's rows and indexes, even if it is not the next
+    /// one to be delivered.
     pub(super) fn detach(&mut self, offset: Offset, row: &MessageRow) -> Result<Detached, Error> {
         let group = row.message.group;
         let was_next = self.queue.resume_points.contains_key(&offset);
@@ -136,7 +138,7 @@ impl QueueUpdate<'_> {
         Ok(Detached { offset, message: row.message, base: None })
     }
 
-    /// Detaches a message that is leased or awaiting redelivery.
+    /// Removes a message that is leased or awaiting redelivery from the queue's rows and indexes.
     pub(super) fn detach_delivery(&mut self, offset: Offset) -> Result<Detached, Error> {
         let delivery = self.queue.remove_delivery(offset);
         let next = Detached { offset, message: delivery.message, base: Some(delivery.base) };
@@ -153,7 +155,7 @@ impl QueueUpdate<'_> {
         Ok(next)
     }
 
-    /// Requeues, dead-letters or drops a detached message after an unsuccessful delivery.
+    /// Requeues, dead-letters or drops a message whose delivery ended without an acknowledgment.
     pub(super) fn requeue_or_dispose(
         &mut self,
         mut next: Detached,
@@ -224,8 +226,8 @@ impl QueueUpdate<'_> {
         Ok(())
     }
 
-    /// Whether a message has used all its attempts. This is checked when a delivery ends, so that
-    /// every queued message is deliverable.
+    /// Whether a message has used all its delivery attempts. Checked when a delivery ends, so that
+    /// a message without attempts left is never requeued.
     fn is_last_attempt(&self, next: &Detached, end: DeliveryEnd<'_>) -> bool {
         let legacy = self.ctx.is_legacy();
         let (attempts, counts) = match (self.settings.attempts_counted, end) {
