@@ -33,7 +33,7 @@ use crate::session::{Listener, Session};
 
 /// Dependencies and settings for starting a broker.
 pub struct BrokerConfig {
-    /// The node's description. Its disk id is read from the engine.
+    /// The description of this node. Its disk id is filled in from the storage engine.
     pub spec: NodeSpec,
     /// Storage engine for rows.
     pub engine: Arc<dyn Engine>,

@@ -138,11 +138,11 @@ pub(crate) fn check_alternate(name: Option<&str>) -> Result<(), Error> {
 #[derive(Debug, Clone)]
 pub(crate) struct Exchange {
     pub(crate) declaration: Declaration,
-    /// The exchange's target ID, used by bindings that point to it.
+    /// The ID by which bindings refer to this exchange as their destination.
     pub(crate) target: u32,
     /// IDs of the bindings that have this exchange as their source.
     pub(crate) outgoing: Vec<u32>,
-    /// Target IDs of the gates (conditional bindings) that point to this exchange.
+    /// IDs that the routing table assigned to the conditional bindings into this exchange.
     pub(crate) gates: BTreeSet<u32>,
     pub(crate) index: Index,
 }

@@ -1,7 +1,7 @@
 //! Destination selection for random and modulus-hash exchanges.
 
-/// The stable identity and target ID of each binding's destination. The list is sorted so that
-/// every node selects the same destination, whatever the order in which bindings were added.
+/// The stable hash and node-local ID of each binding's destination. Sorted by hash, so that every
+/// node selects the same destination whatever the order in which bindings were added.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Selector(Vec<(u64, u32)>);
 

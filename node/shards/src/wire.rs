@@ -48,16 +48,18 @@ pub enum Request {
     /// Get the committed positions of a durable subscription.
     #[n(9)]
     Positions(#[n(0)] Positions),
-    /// Attach to or detach from a durable subscription; sent to the catalog's leader.
+    /// Register or unregister the consumer of a durable subscription; sent to the catalog's leader.
     #[n(10)]
     Attach(#[n(0)] Attach),
-    /// Report an event of a queue's consumer. Earlier releases reject it, which callers ignore.
+    /// Report an event of a queue's consumer. Nodes on earlier releases reject the request, and
+    /// callers ignore that error.
     #[n(6)]
     Consumer(#[n(0)] Consumer),
     /// List the redrives of a queue: tasks that move its messages to other queues.
     #[n(11)]
     Redrives(#[n(0)] u64),
-    /// A consumer group request, encoded by the groups service. Earlier releases reject it.
+    /// A consumer group request, encoded by the groups service. Nodes on earlier releases reject
+    /// it.
     #[n(12)]
     Group {
         /// The encoded request.
@@ -89,7 +91,8 @@ impl Request {
         }
     }
 
-    /// Sets the wait time, so that a retry waits only for the remainder.
+    /// Sets how long the request may wait for data, so that a retry waits only for the remaining
+    /// time.
     pub(crate) fn set_wait_ms(&mut self, wait_ms: u32) {
         match self {
             Self::Fetch(fetch) => fetch.wait_ms = wait_ms,
@@ -137,13 +140,14 @@ pub struct Receive {
     /// Whether to receive without registering the caller as a consumer of the queue.
     #[n(7)]
     pub anonymous: Option<bool>,
-    /// Whether to take only a fair share of the messages while other consumers wait.
+    /// Whether to limit the number of messages taken, so that other waiting consumers get some too.
     #[n(8)]
     pub fair_share: Option<bool>,
-    /// Whether to fail at `in_flight_max`, instead of returning no messages.
+    /// Whether to return an error instead of no messages when the queue has reached
+    /// `in_flight_max`.
     #[n(9)]
     pub refuse_at_limit: Option<bool>,
-    /// Whether the consumer must be the queue's only one.
+    /// Whether the consumer requires exclusive access to the queue.
     #[n(10)]
     pub sole: Option<bool>,
 }
@@ -153,7 +157,7 @@ pub struct Receive {
 pub struct Consumer {
     #[n(0)]
     pub queue: u64,
-    /// The consumer id; empty for a queue declaration.
+    /// The consumer id; empty if the event is `Declared`.
     #[n(1)]
     pub consumer: String,
     #[n(2)]
@@ -172,7 +176,7 @@ pub enum ConsumerEvent {
     /// A client has declared the queue.
     #[n(2)]
     Declared,
-    /// The consumer is alive, and must be the queue's only one.
+    /// The consumer is alive, and requires exclusive access to the queue.
     #[n(3)]
     Sole,
     /// The consumer has left permanently: an `auto_delete` queue does not wait for it to return.
@@ -207,13 +211,13 @@ pub struct DeliveredMessage {
     /// The time at which the message was stored, in milliseconds since 1970.
     #[n(5)]
     pub append_time_ms: i64,
-    /// The message's state as a number; 0 if it is leased to the caller.
+    /// The message's delivery state, encoded as a number; 0 if it is leased to the caller.
     #[n(6)]
     pub state: u8,
     /// The index of the payload (a record batch) that holds the record.
     #[n(7)]
     pub payload: u32,
-    /// The index of the record in that batch.
+    /// The index of the message's record within its record batch.
     #[n(8)]
     pub number: u32,
     /// The time of the first delivery, in milliseconds since 1970.
@@ -242,7 +246,7 @@ pub struct QueueCounts {
     pub end_offset: u64,
     #[n(7)]
     pub totals: [u64; 8],
-    /// Absent in responses of earlier releases, and if there is no information on consumers.
+    /// The queue's consumers. `None` if unknown, or if the responding node runs an earlier release.
     #[n(8)]
     pub consumers: Option<QueueConsumers>,
 }
@@ -253,7 +257,7 @@ pub struct QueueConsumers {
     /// The number of consumers.
     #[n(0)]
     pub count: u32,
-    /// The active consumer, if only one receives messages at a time.
+    /// The active consumer, if the queue delivers to a single active consumer.
     #[n(1)]
     pub active: Option<String>,
     /// The circuit breaker's `BreakerState`, as a number.
@@ -278,8 +282,8 @@ pub struct Fetch {
     /// The number of bytes to wait for; 0 returns immediately.
     #[n(1)]
     pub min_bytes: u32,
-    /// The size limit over all partitions; at least one batch is returned. 0 returns only offsets,
-    /// after waiting until any partition has records after its requested offset.
+    /// The size limit over all partitions; at least one batch is returned. With 0, the fetch waits
+    /// for new records in any partition, but returns only offsets.
     #[n(2)]
     pub max_bytes: u32,
     #[n(3)]
@@ -315,11 +319,11 @@ pub enum OffsetSpec {
     Latest,
     #[n(2)]
     Timestamp(#[n(0)] i64),
-    /// This offset, or the next one that exists, with the append time of its batch. Earlier
-    /// releases reject it.
+    /// This offset, or the next one that exists, with the append time of its batch. Nodes on
+    /// earlier releases reject this query.
     #[n(3)]
     Offset(#[n(0)] u64),
-    /// The record with the newest timestamp. Earlier releases reject this and `EpochEnd`.
+    /// The record with the newest timestamp. Nodes on earlier releases reject this and `EpochEnd`.
     #[n(4)]
     Newest,
     /// The end offset of a leader epoch.
@@ -349,7 +353,7 @@ pub enum Response {
     },
     #[n(5)]
     Queues(#[n(0)] Vec<QueuePart>),
-    /// Omits partitions that have nothing to report.
+    /// The result of [`Request::Select`]. Omits partitions that have nothing to report.
     #[n(8)]
     Selected(#[n(0)] Vec<SelectedPart>),
     /// One position for each partition; `None` if none is committed.
@@ -386,7 +390,8 @@ pub struct Fetched {
     pub leader_epoch: u64,
     #[n(3)]
     pub next_offset: u64,
-    /// The number of this partition's batches in the payloads, following those of earlier parts.
+    /// The number of this partition's batches in the response's payloads, which are ordered by
+    /// partition.
     #[n(4)]
     pub batches: u32,
 }

@@ -27,7 +27,8 @@ impl Cluster {
         for (shard, replica) in inspect::replicas(&view)? {
             let state = inspect::state(&view, shard)?;
             if state.applied == 0 {
-                // Skip index 0: a new replica reports it both before and after its first entry.
+                // Applied index 0 is ambiguous: a new replica reports it both before and after its
+                // first entry.
                 continue;
             }
             let mut log = Vec::new();

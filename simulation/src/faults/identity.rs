@@ -29,7 +29,7 @@ struct OlderDisk {
     stop_at: Ms,
 }
 
-/// Longer than any message from the stopped node can stay in flight.
+/// Time to wait after stopping a node, so that none of its messages is still in flight.
 const SETTLE_MS: Ms = 200;
 
 impl Fault for OlderDisk {
@@ -51,9 +51,9 @@ impl Fault for OlderDisk {
             self.stop_at = cluster.now();
             cluster.stop(self.node, StopMode::Killed);
         }
-        // Wait for full replication: the node cannot know which entries it has lost, so an election
-        // could discard an entry that only one other node has. No Raft implementation prevents
-        // that.
+        // Wait until the other nodes have all entries. The restarted node does not know that it
+        // lost some, so its vote could elect a leader that lacks them. No Raft implementation
+        // prevents that.
         if cluster.now() >= self.stop_at + SETTLE_MS
             && cluster.is_replicated_without(self.node)
             && let Some(copy) = self.copy.take()
@@ -117,8 +117,8 @@ impl Fault for EmptyDisks {
     }
 
     fn end(&mut self, cluster: &mut Cluster, _: usize) {
-        // Restart the node that kept its disk too: its pending join requests would be granted as
-        // soon as there is a quorum, which would replace two nodes at once.
+        // Also restart the node that kept its disk. Otherwise it would grant the two empty nodes'
+        // pending join requests once there is a quorum, replacing both nodes at once.
         let nodes: Vec<u32> = cluster.members().collect();
         for node in &nodes {
             cluster.stop(*node, StopMode::Killed);

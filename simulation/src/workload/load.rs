@@ -10,9 +10,11 @@ use crate::history::RecordName;
 
 /// Number of large records.
 pub const BALLAST_RECORDS: usize = 50;
-/// Size of a large record; fits into the smallest payload segment of any seed.
+/// Size of the records that make snapshots slow. It fits into the smallest segment file that a
+/// simulation configures.
 const BALLAST_RECORD_BYTES: usize = 100_000;
-/// Timeout for one write: many slow round trips, but well below the scenario's write bound.
+/// Timeout for one write. It allows many slow round trips, but is well below the time within which
+/// the scenario requires a write to succeed.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Appends small records through each node, one at a time, without retries.
@@ -26,7 +28,7 @@ pub(super) async fn write(context: Context) {
     .await;
 }
 
-/// Writes the large records to random partitions, then returns.
+/// Writes `BALLAST_RECORDS` large records to random partitions, to make snapshots slow.
 pub(super) async fn store_ballast(mut context: Context) {
     let (mut number, mut stored) = (0, 0);
     while stored < BALLAST_RECORDS && !context.stopped() {

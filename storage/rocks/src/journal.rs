@@ -41,7 +41,8 @@ const HEADER: usize = 32;
 
 const TRAILER: &[u8] = b"end of the journal";
 
-/// Maximum frame size. Above it, writing the bytes twice costs more than the faster sync saves.
+/// Maximum size of one journal write. For more data, syncing the WAL directly is faster than
+/// copying the data to the journal.
 const FRAME_BYTES_MAX: usize = 8 * BLOCK;
 
 /// A position in the write-ahead log: file number and byte offset.
@@ -61,8 +62,9 @@ pub struct Journal {
     file: File,
     capacity: usize,
     used: usize,
-    /// Id of the current pass over the file. It starts at a random value, so that stale client data
-    /// after the last frame can't be mistaken for a frame.
+    /// Id of the current pass over the file, which is rewritten from the start on each pass. The
+    /// first id is random, so that client data left from earlier passes can't be mistaken for a
+    /// frame.
     lap: u64,
     frame: Vec<u8>,
 }
@@ -82,7 +84,8 @@ impl Journal {
         Ok(Self { file, capacity, used: 0, lap: rand::random(), frame: Vec::new() })
     }
 
-    /// Durably writes the trailer. Must be called before the first copy.
+    /// Durably writes [`TRAILER`], which marks the journal as in use. Must be called before the
+    /// first [`Self::copy`].
     pub fn activate(&self) -> io::Result<()> {
         self.file.write_all_at(TRAILER, self.capacity as u64)?;
         self.file.sync_data()
@@ -115,7 +118,8 @@ impl Journal {
         self.file.sync_data()
     }
 
-    /// Discards all frames and starts a new lap. Call this once the WAL itself is synced.
+    /// Discards all frames, so that writing restarts at the beginning of the file. Call this once
+    /// the WAL itself is synced.
     pub fn rewind(&mut self) {
         self.used = 0;
         self.lap = self.lap.wrapping_add(1);
@@ -134,7 +138,7 @@ pub fn read(dir: &Path, was_in_use: bool) -> Result<Vec<u8>, Error> {
     Ok(bytes)
 }
 
-/// Durably writes the journal's copies back into the WAL.
+/// Copies the WAL bytes saved in the journal back into the WAL file, and syncs it.
 pub fn restore(dir: &Path, bytes: &[u8]) -> Result<(), Error> {
     if let Some((from, copy)) = last_lap(bytes)
         && let Some(log) = open_durable_log(dir, from)?
@@ -142,8 +146,8 @@ pub fn restore(dir: &Path, bytes: &[u8]) -> Result<(), Error> {
         let written = log.write_all_at(&copy, from.offset).and_then(|()| log.sync_data());
         written.map_err(|e| Error::io(format!("restoring the log in {}", dir.display()), e))?;
     }
-    // Journals of release 2a7ad36 have no sync markers, so only this check detects their
-    // corruption.
+    // Check that the WAL reaches the journal's last frame. For journals written by release 2a7ad36,
+    // no other check detects corruption.
     last_frame(bytes).map_or(Ok(()), |from| open_durable_log(dir, from).map(drop))
 }
 
@@ -214,11 +218,12 @@ impl Header {
     }
 }
 
-/// Returns the WAL position of the last intact frame in the first frame's lap, skipping corrupt
-/// frames. A frame is written only once the WAL is durable up to its position.
+/// Returns the WAL position of the last intact frame from the latest pass over the journal file.
+/// The WAL was durable up to that position when the frame was written.
 fn last_frame(bytes: &[u8]) -> Option<Position> {
     let first = Header::read(bytes)?;
-    // The first frame's lap may be corrupt; its successor is then identified by WAL position.
+    // If the first frame is corrupt, its `lap` id is unreliable, so the second frame is recognized
+    // by its WAL position instead.
     let next =
         Position { offset: first.from.offset.wrapping_add(first.length.into()), ..first.from };
     let is_corrupt = Frame::read(bytes).is_none();
@@ -227,8 +232,8 @@ fn last_frame(bytes: &[u8]) -> Option<Position> {
     lap_frames.next_back().map(|frame| frame.from)
 }
 
-/// Returns the start position and the concatenated copies of all frames before the first one that
-/// is torn or belongs to an earlier lap.
+/// Returns the WAL bytes saved in the journal and their start position. Stops at the first frame
+/// that is torn or left from an earlier pass over the file.
 fn last_lap(mut bytes: &[u8]) -> Option<(Position, Vec<u8>)> {
     let Frame { lap, from, .. } = Frame::read(bytes)?;
     let mut copy = Vec::new();

@@ -1,7 +1,7 @@
 //! The consumer's background task: routes each partition to a node and handles fetch errors.
 //!
-//! The driver never blocks on a reader or on the application. If a reader's channel is full, the
-//! command is retried shortly after. Errors are buffered until the prefetch queue has capacity.
+//! This task never blocks on a node's fetch task or on the application. A command that finds a full
+//! channel is retried shortly after. Errors wait until the prefetch buffer has room.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -18,38 +18,40 @@ use crate::backoff::Backoff;
 use crate::error::code;
 use crate::{Client, Error};
 
-/// Capacity of the command channel from the consumer to the driver.
+/// Capacity of the command channel from the consumer to its background task.
 pub(crate) const COMMANDS_MAX: usize = 64;
-/// Capacity of the event channel from the readers to the driver.
+/// Capacity of the event channel from the per-node fetch tasks to the consumer's background task.
 const EVENTS_MAX: usize = 256;
 /// Maximum retries after NOT_FOUND. A node that has just started may not know the topic yet.
 const NOT_FOUND_MAX: u32 = 4;
-/// Timeout of a leader or offset lookup, during which the driver serves no other partition.
+/// Timeout of a leader or offset lookup. The consumer's background task serves no other partition
+/// meanwhile.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
-/// Retry delay when a reader's command channel is full.
+/// Retry delay when the command channel of a node's fetch task is full.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Interval between checks that each partition is read from its leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum age of the metadata of a partition that is read from its leader.
+/// While a partition is fetched from its leader, its metadata is refreshed at this age to detect a
+/// leader change.
 const LEADER_AGE_MAX: Duration = Duration::from_millis(1_500);
 /// Minimum interval between attempts to move a partition back to a leader that failed.
 const FAILBACK_INTERVAL: Duration = Duration::from_secs(5);
 /// The API's limit on the number of topics in a metadata request.
 const METADATA_TOPICS_MAX: usize = 10_000;
 
-/// A command from the consumer to the driver.
+/// A command from the consumer to its background task.
 #[derive(Debug)]
 pub(crate) enum DriverCommand {
     Assign { key: PartitionKey, generation: u64, offset: u64 },
     Unassign { key: PartitionKey },
 }
 
-/// The routing state of a partition.
+/// The node that a partition is fetched from, or the time at which one is chosen.
 #[derive(Debug)]
 enum Route {
-    /// Not being fetched; to be routed to a node at this time.
+    /// The partition is not being fetched. A node is chosen for it at this time.
     Pending(Instant),
-    /// Being fetched from the node at this address.
+    /// The partition is being fetched from the node at this address.
     Active(Arc<str>),
 }
 
@@ -73,7 +75,7 @@ struct ReaderHandle {
     commands: mpsc::Sender<ReaderCommand>,
 }
 
-/// The background task of a consumer. Owns one reader per node.
+/// The background task of a consumer. Owns one fetch task per node.
 #[derive(Debug)]
 pub(crate) struct Driver {
     client: Client,
@@ -84,7 +86,8 @@ pub(crate) struct Driver {
     partitions: HashMap<PartitionKey, PartitionState>,
     readers: HashMap<Arc<str>, ReaderHandle>,
     next_reader: u64,
-    /// Errors not yet in the prefetch queue, at most one per partition.
+    /// Errors waiting for room in the consumer's buffer of prefetched records, at most one per
+    /// partition.
     failures: VecDeque<PrefetchItem>,
 }
 
@@ -150,7 +153,8 @@ impl Driver {
         };
         let previous = self.partitions.remove(&key);
         if let Some(PartitionState { generation, route: Route::Active(address), .. }) = previous {
-            // If the reader's channel is full, the consumer discards the stale records instead.
+            // If this command is dropped because the channel is full, the consumer discards the
+            // partition's stale records itself.
             self.send_to_reader(&address, ReaderCommand::Close { key: key.clone(), generation });
         }
         self.failures.retain(|item| match item {
@@ -274,7 +278,7 @@ impl Driver {
         pending.min()
     }
 
-    /// Routes each pending partition that is due to a node.
+    /// Picks a node to fetch from for each pending partition whose scheduled time has come.
     async fn route_due(&mut self) {
         let now = Instant::now();
         let is_due = |part: &PartitionState| matches!(part.route, Route::Pending(at) if at <= now);
@@ -350,8 +354,8 @@ impl Driver {
         other.or(candidates.first()).expect("there is at least one bootstrap address").clone()
     }
 
-    /// Sends a command to a node's reader, starting the reader if needed. Returns false if its
-    /// channel is full.
+    /// Sends a command to the task that fetches from a node, starting the task if needed. Returns
+    /// false if its channel is full.
     fn send_to_reader(&mut self, address: &Arc<str>, command: ReaderCommand) -> bool {
         let is_open = matches!(command, ReaderCommand::Open { .. });
         let ended = self.readers.get(address).is_none_or(|reader| reader.commands.is_closed());

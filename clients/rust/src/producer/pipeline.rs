@@ -50,14 +50,14 @@ pub(crate) enum AttemptResult {
     Fenced,
 }
 
-/// The final outcome of a batch.
+/// The final outcome of producing a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BatchOutcome {
-    /// Stored exactly once.
+    /// The batch was stored exactly once.
     Stored,
-    /// Certainly not stored.
+    /// The batch was certainly not stored.
     Failed,
-    /// Possibly stored.
+    /// The batch may or may not have been stored.
     Unknown,
 }
 
@@ -68,12 +68,12 @@ pub(crate) struct FinishedBatch<T> {
     pub(crate) outcome: BatchOutcome,
 }
 
-/// The next action for the partition's writer.
+/// The next action for the task that sends a partition's batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PipelineStep {
     /// Send batches.
     Send,
-    /// Wait for the in-flight responses.
+    /// Wait for the responses to all in-flight batches.
     Drain,
     /// Find the leader, then call [`Pipeline::resume`].
     Resume,
@@ -131,7 +131,7 @@ impl<T> Pipeline<T> {
         }
     }
 
-    /// Returns the next action for the writer.
+    /// Returns the next action for the task that sends this partition's batches.
     pub(crate) fn step(&self) -> PipelineStep {
         if self.fenced {
             PipelineStep::Stop
@@ -214,10 +214,11 @@ impl<T> Pipeline<T> {
             AttemptResult::Stored => Some(BatchOutcome::Stored),
             AttemptResult::NotStored => None,
             AttemptResult::Unknown => (!idempotent).then_some(failed),
-            // Earlier batches are unfinished, so a retry after them may succeed.
+            // The sequence gap may be due to earlier batches that are unfinished, so retry after
+            // them.
             AttemptResult::Gap if index > 0 => None,
-            // No earlier batch explains the gap: the partition has lost this producer's state. A
-            // batch that was certainly not stored can be resent in a new epoch.
+            // No earlier batch is outstanding, so the partition has lost this producer's state.
+            // This batch was not stored, so it can be resent in a new epoch.
             AttemptResult::Gap if idempotent && !entry.maybe_stored => {
                 self.has_gap = true;
                 None

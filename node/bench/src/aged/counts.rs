@@ -10,11 +10,11 @@ use super::{Row, Scale, Target};
 
 const APPLIED: &str = "kontiki_raft_applied_entries";
 
-/// Rows allowed for each abandoned producer and group. The producer's record and sequence number
-/// and the group's offset remain until they expire.
+/// Rows allowed for each producer and consumer group that was used and then abandoned. Their
+/// record, sequence number and committed offset remain until they expire.
 const ROWS_PER_ABANDONED: u64 = 6;
 const BYTES_PER_ABANDONED: u64 = 1 << 10;
-/// Allowance for state that does not grow with history, such as the batch of the leased message.
+/// Extra rows allowed for state of constant size, such as the batch of a message that stays leased.
 const SPARE_ROWS: u64 = 100;
 const SPARE_BYTES: u64 = 1 << 20;
 
@@ -50,8 +50,8 @@ impl Counts {
     }
 }
 
-/// Returns the table rows for stored rows and bytes. Their limits allow nothing for temporary
-/// queues and settled messages.
+/// Returns the report lines for stored rows and bytes. Their limits assume that temporary queues
+/// and settled messages leave nothing behind.
 pub fn rows([fresh, aged]: [Counts; 2], scale: Scale) -> [Row; 2] {
     let rows_max = fresh.rows + scale.abandoned * ROWS_PER_ABANDONED + SPARE_ROWS;
     let bytes_max = fresh.bytes + scale.abandoned * BYTES_PER_ABANDONED + SPARE_BYTES;

@@ -127,7 +127,8 @@ impl Sample {
                 let Some((earlier, _)) = before.queue(*queue) else { continue };
                 let flow = flows.entry(*queue).or_default();
                 flow.records_in = now.stored.saturating_sub(earlier.stored) as f64 / seconds;
-                // The counter can decrease: messages that reached no consumer are subtracted.
+                // `delivered` can decrease, because deliveries that reached no consumer are
+                // subtracted from it.
                 flow.records_out = now.delivered.saturating_sub(earlier.delivered) as f64 / seconds;
             }
         }
@@ -141,7 +142,8 @@ impl Sample {
         (sum.0 >= partitions).then_some((sum.1, sum.2))
     }
 
-    /// Returns a queue's most recent report: old and new leader may both have sent one.
+    /// Returns the most recent report on a queue. After a leader change, two nodes may report on
+    /// it.
     fn queue(&self, queue: u64) -> Option<&(Queue, u64)> {
         let all = self.reports.values().filter_map(|report| report.queues.get(&queue));
         all.max_by_key(|(queue, _)| queue.stored + queue.delivered)

@@ -23,7 +23,7 @@ impl Session {
         call.finish(result)
     }
 
-    /// Keeps the shard copies of a backup from expiring.
+    /// Keeps the point-in-time shard copies of a backup from expiring.
     ///
     /// # Errors
     /// A node no longer has its copies.
@@ -33,7 +33,7 @@ impl Session {
         call.finish(result)
     }
 
-    /// Reads a node's copy of a shard, starting after the key `after`.
+    /// Reads a node's point-in-time copy of a shard for a backup, starting after the key `after`.
     ///
     /// # Errors
     /// The node has no such copy, or is unreachable.
@@ -48,7 +48,7 @@ impl Session {
         call.finish(result)
     }
 
-    /// Releases the shard copies of a backup.
+    /// Releases the point-in-time shard copies that were taken for a backup.
     ///
     /// # Errors
     /// The client lacks permission to take backups.

@@ -56,7 +56,8 @@ impl Session {
             self.caller.take_denied(Verb::Fetch, &mut request.partitions, |one| &one.topic);
         let fetched = match self.caller.admit() {
             Ok(()) if denied.covers_all() => Ok(Vec::new()),
-            // Any permission change ends the wait: retrying a fetch is harmless.
+            // Any permission change aborts a waiting fetch, which is harmless because the client
+            // retries.
             Ok(()) => self.while_permitted(|_| false, pin!(self.services.log.fetch(request))).await,
             Err(error) => Err(error),
         };

@@ -28,7 +28,8 @@ async fn retention_deletes_expired_records() {
     eventually("counter rises", || node.metric("broker_retained_batches_total") == 1).await;
 }
 
-/// An older release could leave a shard's time ahead, after a leader with a fast clock.
+/// In an older release, a leader with a fast clock could leave a shard's replicated time in the
+/// future.
 #[tokio::test(start_paused = true)]
 async fn retention_keeps_new_records_when_the_shard_time_is_ahead() {
     let (hour_ms, ahead_ms) = (3_600_000, 30 * 24 * 3_600_000);

@@ -37,13 +37,14 @@ async fn a_filter_between_exchanges_drops_messages_that_do_not_match() {
     let sent = [("n.1", 5), ("n.2", 50), ("n.3", 500), ("n.deep", 501), ("m.deep", 502)];
     let sent = sent.map(|(key, n)| publication(key, &format!("{{\"n\":{n}}}")));
     assert_eq!(copies(&publish(&node, "all", sent.to_vec()).await), [1, 2, 2, 3, 1]);
-    // One matching routing key is enough, and the next exchange routes by all of the keys.
+    // One matching routing key, here from `cc`, is enough to pass a binding. The next exchange
+    // again sees all keys.
     let sent = Publication { cc: vec!["n.x".to_owned()], ..publication("x.deep", "{\"n\":503}") };
     assert_eq!(copies(&publish(&node, "all", vec![sent]).await), [3]);
     let deep = ["{\"n\":501}", "{\"n\":503}"];
     assert_eq!(bodies(&node, "huge").await, deep);
 
-    // A filter that fails does not match, and does not affect other bindings.
+    // A filter whose evaluation fails counts as not matching, and does not affect other bindings.
     let before = node.metric("broker_binding_filter_errors_total");
     let sent = vec![publication("n.1", "text"), publication("n.1", "{\"n\": 11}")];
     assert_eq!(copies(&publish(&node, "all", sent).await), [1, 2]);
@@ -81,7 +82,7 @@ async fn filters_between_exchanges_require_feature_level_2() {
     assert_eq!((error.kind, error.code), (Kind::Conflict, Code(207)));
     assert!(error.detail.starts_with("node 1 supports feature levels 1 to 1"), "{error}");
 
-    // An upgraded node advertises its feature levels, but an operator must raise the level.
+    // Upgrading the node is not enough: an operator must also raise the cluster's feature level.
     old.disk.faults().crash(CrashRetention::SYNCED);
     let node = node_on(old.disk.clone(), Options::default()).await;
     eventually("the node is ready", || node.broker.is_ready().is_ok()).await;

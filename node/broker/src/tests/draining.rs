@@ -28,7 +28,8 @@ impl TestNode {
         self.send(queue, BODIES.map(message).into()).await;
     }
 
-    /// Creates a queue, sends and rejects [`BODIES`], and leaves one more message in it.
+    /// Creates a queue, sends and rejects [`BODIES`], then sends one more message that stays in the
+    /// queue.
     async fn rejecting_queue(&self, queue: &str, settings: &[(&str, &str)]) {
         self.create_queue(queue, settings).await;
         self.send_bodies(queue).await;
@@ -47,7 +48,8 @@ impl TestNode {
         eventually("deleted queues are cleaned up", || self.deleted_queues() == 0).await;
     }
 
-    /// Empties a [full queue](Self::full_queue), and asserts that it then gets exactly [`BODIES`].
+    /// Empties a [full queue](Self::full_queue), and asserts that exactly [`BODIES`] arrive in it
+    /// afterwards.
     async fn expect_bodies(&self, queue: &str) {
         for expected in ["occupied"].into_iter().chain(BODIES) {
             let message = self.receive_one(queue).await;

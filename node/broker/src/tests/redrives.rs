@@ -181,7 +181,7 @@ async fn following_a_redrive_reports_progress_and_cancellation() {
 #[tokio::test(start_paused = true)]
 async fn large_messages_are_moved_too() {
     let node = two_queues().await;
-    // 128 such bodies are just under 1 MiB, and exceed it with their framing.
+    // 128 bodies of this size total just under 1 MiB, but exceed 1 MiB once encoded as records.
     let body = "x".repeat(8_190);
     for _ in 0..2 {
         node.send("dead", (0..70).map(|_| message(&body)).collect()).await;
@@ -264,7 +264,7 @@ async fn invalid_redrives_are_rejected() {
     }
     let error = node.session.describe_redrive("dead", 1).await.unwrap_err();
     assert_eq!(code(error), (Kind::NotFound, Code::UNKNOWN_REDRIVE));
-    // The headers that earlier transfers added may be removed.
+    // A redrive may remove the headers that dead-lettering added.
     let clean = Redrive { remove_headers: vec!["kontiki.dlq.reason".to_owned()], ..redrive() };
     assert_eq!(node.run_redrive(clean).await.status, Status::Completed);
 }

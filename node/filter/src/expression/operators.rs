@@ -1,4 +1,4 @@
-//! Built-in CEL operators. Each charges the budget for the data it reads.
+//! Built-in CEL operators. Each counts the data that it reads against the evaluation's cost limit.
 
 use std::cmp::Ordering;
 use std::rc::Rc;
@@ -333,7 +333,7 @@ pub(crate) fn field<'a>(
     map.charge_search(name, budget)?;
     let found = map.get(name);
     if let Dictionary::Headers(_) = map {
-        // Charges for the UTF-8 validation of the header value.
+        // Charges the evaluation budget for the UTF-8 validation of the header value.
         if let Some(Value::Text(text)) = &found {
             budget.charge_bytes(text.len())?;
         } else if let Some(Value::Bytes(bytes)) = &found {

@@ -107,8 +107,8 @@ impl RequestContext {
         self.broker.session(Listener::unnamed(Protocol::Amqp), Client::anonymous())
     }
 
-    /// Returns the session for reads. Users with the `monitoring` tag see names and counts in every
-    /// virtual host.
+    /// Returns the session for reads. It is unrestricted for users with the `monitoring` tag, who
+    /// may see every virtual host.
     fn read_session(&self) -> Session {
         if self.has_tag(Tag::Monitoring) { self.unrestricted() } else { self.session.clone() }
     }

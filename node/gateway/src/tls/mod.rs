@@ -28,11 +28,11 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// The kind of listener, which determines client authentication and ALPN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListenerKind {
-    /// For clients, which may present a certificate.
+    /// A listener for clients, which may present a certificate.
     Clients,
-    /// For the console and other HTTP endpoints. No client certificate is requested.
+    /// A listener for the console and other HTTP endpoints. No client certificate is requested.
     Http,
-    /// For other nodes, which must present a certificate if `tls.authority_file` is set.
+    /// A listener for other nodes, which must present a certificate if `tls.authority_file` is set.
     Nodes,
 }
 
@@ -156,7 +156,7 @@ impl Tls {
     pub(crate) fn valid_for(der: &CertificateDer<'_>) -> Option<Duration> {
         let until_s = u64::try_from(Certificate::parse(der).ok()?.expires_s).unwrap_or_default();
         let now_since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-        // The last second is still valid (RFC 5280, 4.1.2.5).
+        // A certificate is still valid during the second of its expiry time (RFC 5280, 4.1.2.5).
         Some(Duration::from_secs(until_s + 1).saturating_sub(now_since_epoch))
     }
 

@@ -71,8 +71,8 @@ impl Model {
         table
     }
 
-    /// Returns the destination queues of a message. Gates with IDs below `open` accept every
-    /// message; the others accept none.
+    /// Returns the destination queues of a message. A conditional binding matches only if its
+    /// condition's ID is below `open`.
     pub(super) fn route(
         &self,
         exchange: &str,

@@ -11,7 +11,7 @@ use crate::{
     Candidate, Declaration, Error, Headers, Kind, QueueId, RouteOutput, Syntax, Table, Verdict,
 };
 
-/// Number of distinct gate IDs.
+/// Number of distinct condition IDs for conditional bindings.
 const GATES: u64 = 4;
 const NAMES: [&str; 6] = ["u", "v", "w", "x", "y", "z"];
 
@@ -136,7 +136,7 @@ fn apply_step(table: &mut Table, model: &mut Model, step: &Step) {
 fn bind(table: &mut Table, model: &mut Model, owned: &OwnedBinding) {
     let result = owned.with_binding(|binding| table.bind(binding));
     let source = model.exchanges.get(&owned.source);
-    // The syntax is part of a binding's identity only for topic exchanges.
+    // Pattern syntax distinguishes two bindings only in a topic exchange.
     let mut owned = owned.clone();
     if source.is_some_and(|source| source.kind != Kind::Topic) {
         owned.syntax = Syntax::Amqp;
@@ -161,7 +161,8 @@ fn message() -> impl Strategy<Value = (String, HeaderList)> {
     (key.prop_map(str::to_owned), prop::collection::vec((header, value()), 0..4))
 }
 
-/// Routes a message and returns its sorted queue IDs. Only gates with IDs below `open` accept it.
+/// Routes a message and returns its sorted queue IDs. A conditional binding matches only if its
+/// condition's ID is below `open`.
 fn route_with_open_gates<H: Headers + ?Sized>(
     table: &Table,
     exchange: &str,

@@ -132,7 +132,8 @@ impl Listeners {
         Ok(Self {
             clients,
             kafka,
-            // Separate budgets, so that clients cannot exhaust them.
+            // Peer and HTTP listeners have their own connection limits, so that clients cannot use
+            // up their connections.
             peer: peer
                 .with_budget(ConnectionBudget::new(shares.peers))
                 .with_security(security.default_guard(ListenerKind::Nodes)),

@@ -60,7 +60,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until the shard's placement changes, so that an obsolete replica is not waited for.
+    /// Waits until the catalog assigns other replicas to the shard. This ends the wait for a
+    /// replica that is no longer needed.
     async fn placement_changed(&self, shard: ShardId, version: PlacementVersion) {
         let mut versions = self.0.shards.catalog.watch();
         loop {
@@ -98,7 +99,8 @@ impl Cluster {
             catalog.node(node).is_none_or(|known| known.state == NodeState::Removed)
         });
         let votes = placement.replica_on(node).is_some_and(|r| placement.voters.contains(&r));
-        // A former voter stays until its node has a follower replica with another id.
+        // A demoted voter remains a learner until its node has created a non-voting replica to
+        // replace it.
         let follows = |other: &ReplicaId| other.node() == node && is_follower(*other);
         let replaced = !is_follower(learner) && learners.iter().any(follows);
         removed || votes || replaced
@@ -125,7 +127,8 @@ impl Cluster {
         });
     }
 
-    /// Moves a Raft group's membership toward its placement, and reports the result to the catalog.
+    /// Changes a Raft group's members to those that the catalog assigns to it, and reports the
+    /// result to the catalog.
     async fn change(&self, shard: &Shard, placement: Placement) -> Result<(), String> {
         let text = |error: ControlError| error.to_string();
         if let Some(target) = placement.target.clone().filter(|_| placement.initialized) {
@@ -139,15 +142,15 @@ impl Cluster {
             let wanted: BTreeSet<ReplicaId> = target.iter().copied().collect();
             if voters != wanted {
                 self.wait_caught_up(shard, &wanted).await?;
-                // A node that stops being a catalog voter still needs catalog updates about its
-                // other replicas, so it remains a learner until it has created a follower.
+                // A demoted catalog voter stays a learner until its node has created a non-voting
+                // replica, because the node still needs catalog updates.
                 let retain = shard.id() == ShardId::CATALOG;
                 shard.change_voters(wanted.clone(), retain).await.map_err(text)?;
             }
             if !wanted.contains(&shard.replica())
                 && let Some(to) = self.successor(&shard.status(), &wanted)
             {
-                // Best effort: the group elects a leader in any case.
+                // Best effort: if the transfer fails, the Raft group elects a leader by itself.
                 let _ = shard.transfer_leader(to).await;
             }
         }
@@ -279,7 +282,8 @@ fn closest(status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
     others.filter(|replica| status.voters.contains(replica)).min_by_key(|r| lag(status, *r))
 }
 
-/// Plans repairs first, then moves off draining nodes and the removal of drained nodes.
+/// Plans commands in this order: repairs of lost replicas, replica moves off draining nodes, and
+/// removals of drained nodes.
 fn plan_commands(catalog: &Catalog) -> Vec<Command> {
     let repairs = plan::plan_repair(catalog);
     let mut commands: Vec<Command> = repairs.into_iter().map(plan::Move::command).collect();

@@ -41,7 +41,8 @@ impl Groups {
         for member in &group.members {
             names.extend(member.subscription.topics.iter().map(String::as_str));
             names.extend(decode_subscription(&member.metadata).unwrap_or_default());
-            // The topics that match a pattern.
+            // Include topics that the member subscribes to by pattern, taken from its target
+            // assignment.
             ids.extend(member.target.0.iter().map(|at| at.topic));
         }
         let counts: BTreeMap<String, usize> = self.node.catalog.read(|catalog| {

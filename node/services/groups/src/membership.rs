@@ -25,7 +25,7 @@ const LINGER: Duration = Duration::from_secs(3);
 const HEARTBEATS_PER_SESSION: u32 = 3;
 /// Maximum heartbeats in flight: one long poll, and one that reports released partitions.
 const IN_FLIGHT_MAX: usize = 2;
-/// Heartbeat interval while an assigned partition cannot be passed to the client yet.
+/// Heartbeat interval while a newly assigned partition is withheld from the client.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A client's request to join a group or to resume its membership.
@@ -80,9 +80,11 @@ pub struct Assignment {
 pub struct Membership {
     groups: Arc<Groups>,
     join: Join,
-    /// Sequence number of this connection of the member; 0 until the coordinator first responds.
+    /// Number by which the coordinator tells this connection from the member's earlier ones; 0
+    /// until it first responds.
     connection: u32,
-    /// Whether the client supplied its member id, which it may also be using on another connection.
+    /// Whether the client supplied its own member id. It may still be using that id on another
+    /// connection.
     resumes: bool,
     session: Duration,
     last_activity: Instant,
@@ -90,7 +92,7 @@ pub struct Membership {
     owned: BTreeMap<(String, u32), TopicPartition>,
     /// The epoch and assignment that were last sent to the client.
     announced: (i32, BTreeSet<TopicPartition>),
-    /// Whether an assigned partition cannot be passed to the client yet.
+    /// Whether a newly assigned partition is being withheld from the client.
     has_withheld: bool,
     /// Whether the client has released a partition since the last heartbeat.
     released: bool,
@@ -310,7 +312,8 @@ impl Membership {
         let assignment = match outcome {
             Ok(assignment) if number > self.last_completed => assignment,
             Ok(_) => return Ok(None),
-            // The other in-flight heartbeat has replaced this long poll.
+            // The coordinator ended this long poll because the member's other heartbeat superseded
+            // it.
             Err(error) if error.code == Code::GROUP_EPOCH_STALE && !self.in_flight.is_empty() => {
                 return Ok(None);
             }
@@ -336,16 +339,16 @@ impl Membership {
             };
             let committed = match self.owned.get(&key) {
                 Some(its) if *its == at => None,
-                // The client must first release this partition of a deleted topic with the same
-                // name.
+                // The client still owns a partition of a deleted topic with the same name, and must
+                // release that one first.
                 Some(_) => {
                     self.has_withheld = true;
                     continue;
                 }
                 None => match committed.remove(&at) {
                     Some(committed) => committed,
-                    // Released after the heartbeat was sent: the next response brings its committed
-                    // offset.
+                    // The client released this partition after the heartbeat was sent, so the
+                    // response lacks its committed offset. The next response includes it.
                     None => {
                         self.released = true;
                         continue;
@@ -374,8 +377,8 @@ impl Membership {
     pub async fn leave(self) -> Result<(), Error> {
         let Self { groups, join, connection, resumes, .. } = self;
         if resumes && connection == 0 {
-            // The coordinator cannot distinguish this connection from one that the member still
-            // uses.
+            // The coordinator has not responded on this connection yet. Leaving now could remove a
+            // member that is still active on another connection.
             return Ok(());
         }
         let epoch = match join.info.instance {

@@ -56,14 +56,14 @@ fn a_consumer_stays_active_until_it_leaves() {
         |registry: &mut ConsumerRegistry, now, is_live| only(registry, now, ("b", 0), is_live);
     assert_eq!(only(&mut registry, now, ("a", 0), DEAD), Some("a".to_owned()));
     registry.complete_receive(now, "a", &[grant(1)]);
-    // "a" stays active until its timeout expires, and then while it holds a lease.
+    // "a" stays the active consumer until its timeout has expired and it holds no lease.
     assert_eq!(active(&mut registry, now + SECOND / 2, DEAD), Some("a".to_owned()));
     let (mut leased, later) = (registry, now + SECOND);
     leased.complete_receive(now, "a", &[grant(2)]);
     assert_eq!(active(&mut leased, later, LIVE), Some("a".to_owned()));
     assert_eq!(active(&mut leased, later, DEAD), Some("b".to_owned()));
     assert_eq!(leased.stats(later).active.as_deref(), Some("b"));
-    // A consumer that detaches is replaced at once.
+    // When the active consumer disconnects, the next one takes over at once.
     leased.detach(later, "b");
     leased.register(later, &id("a"), 0, true).unwrap();
     assert_eq!(only(&mut leased, later, ("a", 0), DEAD), Some("a".to_owned()));
@@ -113,7 +113,7 @@ fn an_exclusive_queue_names_its_owner_and_is_deleted_with_it() {
     assert!(error.detail.contains("\"mine\""), "{error}");
     registry.complete_receive(now, "mine", &[]);
     registry.detach(now, "mine");
-    // The owner may reconnect.
+    // The queue is not deleted yet, because its owner may still reconnect.
     assert_eq!(registry.sweep(now + SECOND / 2, false, DEAD), None);
     registry.register(now + SECOND / 2, &id("mine"), 0, false).unwrap();
     assert_eq!(registry.sweep(now + SECOND, false, DEAD), None);
@@ -134,14 +134,15 @@ fn auto_delete_follows_the_last_consumer_and_waits_for_the_first() {
     registry.detach(now, "a");
     assert_eq!(registry.sweep(now, false, DEAD), None);
     registry.detach(now, "b");
-    // Another consumer attaches before the next sweep.
+    // Another consumer registers before the next check for auto-deletion.
     registry.register(now, &id("c"), 0, true).unwrap();
     assert_eq!(registry.sweep(now, false, DEAD), None);
     registry.detach(now, "c");
     assert_eq!(registry.sweep(now, false, DEAD), Some(DeleteReason::LastConsumerLeft));
-    // Deletion is reported only once.
+    // The registry asks for the queue's deletion only once.
     assert_eq!(registry.sweep(now, false, DEAD), None);
-    // A new leader waits for the earlier leader's consumers to reconnect.
+    // A new leader does not auto-delete the queue until the previous leader's consumers have had
+    // time to reconnect.
     let (mut registry, now) = self::registry(auto);
     assert!(registry.needs_history());
     assert_eq!(registry.sweep(now + 9 * SECOND, true, DEAD), None);
@@ -176,10 +177,10 @@ fn a_new_term_starts_without_consumers() {
     tracker.lock_term(1).register(Instant::now(), &id("a"), 0, true).unwrap();
     assert_eq!(tracker.lock_term(1).stats(Instant::now()).consumers, 1);
     assert_eq!(tracker.lock_term(2).stats(Instant::now()).consumers, 0);
-    // Access with an old term does not reset the state.
+    // Locking with an older Raft term does not clear the registered consumers.
     tracker.lock_term(2).register(Instant::now(), &id("b"), 0, true).unwrap();
     assert_eq!(tracker.lock_term(1).stats(Instant::now()).consumers, 1);
-    // The tracker of a watched queue is kept while this node leads the queue.
+    // The queue's consumer tracker survives pruning for as long as this node leads the queue.
     drop(tracker);
     consumers.prune(|_| true);
     assert!(consumers.tracker(queue).is_some_and(|tracker| tracker.is_watched()));

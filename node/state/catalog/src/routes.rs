@@ -18,7 +18,7 @@ use crate::rejection::{ExchangeRejection, Rejection};
 pub enum RoutingChange {
     /// An exchange was created.
     ExchangeCreated(Arc<Exchange>),
-    /// An exchange's alternate exchange or labels changed.
+    /// An exchange's alternate exchange or client-defined metadata changed.
     ExchangeAltered(Arc<Exchange>),
     /// An exchange was deleted. Its bindings were removed by earlier changes.
     ExchangeDeleted(Arc<Exchange>),
@@ -65,7 +65,7 @@ pub struct Routes {
     bindings: BTreeMap<BindingId, Arc<Binding>>,
     by_route: BTreeSet<ByRoute>,
     incoming: BTreeMap<Destination, BTreeSet<BindingId>>,
-    /// Suspended bindings whose queue name is in use again, by source exchange.
+    /// Bindings whose queue was deleted and then recreated with the same name, by source exchange.
     resumable: BTreeSet<(String, BindingId)>,
     suspended_count: usize,
 }
@@ -101,7 +101,7 @@ impl Routes {
         self.bindings.len()
     }
 
-    /// Returns the number of [suspended](Destination::Suspended) bindings.
+    /// Returns the number of [suspended](Destination::Suspended) bindings, whose queue was deleted.
     pub fn suspended_count(&self) -> usize {
         self.suspended_count
     }
@@ -126,14 +126,15 @@ impl Routes {
         self.bindings_starting_at(Route::first_of(source))
     }
 
-    /// Returns the bindings of the exchange `source` that are not
-    /// [suspended](Destination::Suspended).
+    /// Returns the bindings of the exchange `source`, except [suspended](Destination::Suspended)
+    /// ones, whose queue was deleted.
     pub fn active_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
-        // Suspended bindings sort last.
+        // Bindings to deleted queues sort last.
         self.bindings_from(source).take_while(|binding| !is_suspended(binding))
     }
 
-    /// Returns the suspended bindings of an exchange whose queue name is in use again.
+    /// Returns the exchange's bindings whose queue was deleted and then recreated with the same
+    /// name.
     pub fn resumable_from(&self, source: &str) -> impl Iterator<Item = &Arc<Binding>> {
         let key = |id| (source.to_owned(), BindingId(id));
         self.resumable.range(key(0)..=key(u64::MAX)).filter_map(|(_, id)| self.bindings.get(id))
@@ -197,7 +198,8 @@ impl Routes {
         self.exchanges.remove(name).expect("the exchange to remove exists")
     }
 
-    /// Updates the index of resumable bindings after a queue name was taken or freed.
+    /// Records whether the bindings of a deleted queue can be reactivated, which they can while a
+    /// queue with that name exists.
     pub(super) fn set_resumable(&mut self, queue: &str, is_resumable: bool) {
         let Some(ids) = self.incoming.get(&Destination::Suspended(queue.to_owned())) else {
             return;

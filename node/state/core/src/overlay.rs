@@ -51,7 +51,8 @@ pub fn scan(
         let last = stored.last().map(|(key, _)| key.clone());
         let mut merged: BTreeMap<Bytes, Bytes> = stored.into_iter().collect();
         merged.retain(|key, _| !removed.iter().any(|range| contains(range, key)));
-        // Defer changes beyond this step's last stored row: unread stored rows may precede them.
+        // Leave changes beyond the last row read so far for the next iteration: stored rows that
+        // are still unread may sort before them.
         let later = match &last {
             Some(last) => changed.split_off(&rest.after(last).start),
             None => BTreeMap::new(),

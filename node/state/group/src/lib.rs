@@ -1,10 +1,9 @@
 //! The replicated state of consumer groups: membership and committed offsets.
 //!
-//! Only the shard's leader computes partition assignments; replicas do not recompute them. The
-//! leader proposes the complete new state, which replaces the old one if the version matches. A
-//! former leader therefore cannot change a group, and replicas agree even if releases assign
-//! differently. Membership is opaque bytes in this crate. After a restore the bytes are empty,
-//! which means no members.
+//! Only the shard's leader computes partition assignments. It proposes the group's complete new
+//! state, which replaces the old one only if the version matches. A former leader therefore cannot
+//! change a group, and replicas agree even if their releases assign differently. This crate treats
+//! membership as opaque bytes, which are empty (no members) after a restore.
 //!
 //! Nothing is held in memory. A group is stored in rows, with one more row for each partition in
 //! which it has committed an offset.

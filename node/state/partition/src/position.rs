@@ -22,7 +22,8 @@ pub struct Position {
     /// Commit time, in milliseconds since 1970.
     #[n(1)]
     pub committed_ms: i64,
-    /// Generation of the consumer that last reset the position; 0 if it was never reset.
+    /// Generation (a number that is higher for newer consumers) of the consumer that last reset the
+    /// position; 0 if it was never reset.
     #[cbor(n(2), with = "crate::codec::unset", has_nil)]
     pub generation: u64,
 }

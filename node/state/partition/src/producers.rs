@@ -87,14 +87,16 @@ impl Producers {
         Ok(producers)
     }
 
-    /// Must be called before each command, because `batch` may have been written and cleared.
+    /// Stops searching `batch` for producer rows if it is empty. Must be called before each
+    /// command, because `batch` may have been written and cleared.
     pub(super) fn begin(&mut self, batch: &WriteBatch) {
         if batch.is_empty() {
             self.must_check_batch = false;
         }
     }
 
-    /// Makes lookups check the write batch, after loading from rows that are not yet written.
+    /// Makes lookups also search the pending write batch. Needed if the state was loaded from rows
+    /// that are not yet written.
     pub(super) fn enable_batch_lookups(&mut self) {
         self.must_check_batch = true;
     }

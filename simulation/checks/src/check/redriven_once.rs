@@ -17,10 +17,9 @@ pub const REDRIVEN_ONCE: Check = Check {
 
 #[derive(Default)]
 struct MessageFate<'e> {
-    /// The message's queue and id pairs, each with an operation that delivered it.
+    /// Each (queue, message id) pair under which the message was delivered, with one such delivery.
     ids: BTreeMap<(&'e str, &'e str), OpId>,
-    /// The ids under which the message was definitely acknowledged; `maybe_acknowledged` adds the
-    /// uncertain ones.
+    /// The (queue, message id) pairs under which the message was definitely acknowledged.
     acknowledged: BTreeMap<(&'e str, &'e str), OpId>,
     maybe_acknowledged: BTreeSet<(&'e str, &'e str)>,
 }

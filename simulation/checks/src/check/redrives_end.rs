@@ -4,7 +4,7 @@ use super::queues::violation;
 use super::{Check, Evidence, Violation};
 use crate::history::{Call, OpResponse};
 
-/// Checks that no redrive fails or strands messages.
+/// Checks that no redrive fails or ends with messages that it could not move.
 pub const REDRIVES_END: Check = Check {
     name: "redrives_end",
     guarantee: "a redrive whose queues exist completes without failing, and leaves no message \
@@ -15,7 +15,8 @@ pub const REDRIVES_END: Check = Check {
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     for op in &evidence.history.ops {
         let Call::ListRedrives { queue } = &op.call else { continue };
-        // Clients wait for redrives to complete, so the liveness check reports one that does not.
+        // A redrive that never finishes is reported by the liveness check instead, because clients
+        // wait for it.
         let Some((_, OpResponse::Redrives { failed, stranded, .. })) = op.response() else {
             continue;
         };

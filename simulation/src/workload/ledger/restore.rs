@@ -1,5 +1,5 @@
-//! A client that outlives its cluster. It takes a backup, collects receipts and producer IDs, has
-//! all disks wiped, restores the backup, and uses the old receipts and IDs alongside new ones.
+//! A client that keeps running across a restore. It takes a backup, collects receipts and producer
+//! IDs, wipes all disks, restores the backup, and uses the old receipts and IDs alongside new ones.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -49,7 +49,8 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     retry("restore", async || restore(&admin, &backup).await).await?;
     ledger.record(LedgerCall::Restore, OpResponse::Done).await;
 
-    // The new leases are never settled: only an old receipt can remove their messages.
+    // These leases are never settled, so a message can disappear only if a receipt from before the
+    // restore is wrongly accepted.
     send_and_receive(&mut ledger).await;
     if ledger.context.rng.random_bool(0.7) {
         let even_if_ended = ledger.context.rng.random_bool(0.5);

@@ -151,8 +151,8 @@ async fn published_messages_reach_each_queue_once_while_node_is_killed() {
     create_queue(&one, "work", &[("dead_letter_exchange", "graveyard"), ("attempts_max", "1")])
         .await;
     bind(&one, "orders", "work", "poison").await;
-    // Declarations wait for a restarted node only once its peers have reconnected to it. Describing
-    // the exchange through that node waits until it has caught up.
+    // The declarations above may not have reached the restarted node yet. Describing the exchange
+    // through that node waits until it has caught up.
     let describe = v1::DescribeExchangeRequest { exchange: "orders".to_owned() };
     assert_eq!(three.describe_exchange(describe).await.unwrap().bindings_from, 3);
     publish(&three, "orders", publication("poison", "poison"), 2).await;

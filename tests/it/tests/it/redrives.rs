@@ -153,7 +153,7 @@ async fn redrive_stops_when_canceled_or_its_call_is_dropped() {
     ended(number).await;
     let counts = v1::DescribeQueueRequest { queue: DEAD.to_owned() };
     let counts = one.describe_queue(counts).await.unwrap();
-    // One message per second, and one more at the start of each of the two redrives.
+    // The redrives move one message per second, and each of the two moves one more when it starts.
     let moved_max = start.elapsed().as_secs() + 3;
     assert!(counts.available + moved_max >= MESSAGES as u64, "{counts:?}");
 }

@@ -77,7 +77,7 @@ async fn requests_time_out_and_late_replies_are_rejected() {
     let left = two.admin().receive(receive(QUEUE, 0)).await.unwrap().messages;
     assert!(left.is_empty(), "a request was delivered after it had timed out");
 
-    // The request must be received before it expires.
+    // Use a long timeout, so that the worker receives the request before it expires.
     let caller = {
         let one = one.clone();
         tokio::spawn(async move { one.request(new_request("too late", 10_000)).await })

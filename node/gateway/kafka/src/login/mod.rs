@@ -46,10 +46,10 @@ struct Authentication {
 
 /// The state of SASL authentication.
 enum SaslState {
-    /// No exchange is in progress.
+    /// No SASL exchange is in progress.
     Idle,
-    /// An exchange is in progress. `raw`: tokens have no request header (`SaslHandshake` version
-    /// 0).
+    /// A SASL exchange is in progress. If `raw`, its tokens have no request header (`SaslHandshake`
+    /// version 0).
     InProgress { exchange: SaslExchange, raw: bool },
     /// Authentication has failed; no further requests are read.
     Failed,
@@ -109,9 +109,9 @@ impl Caller {
         Ok(())
     }
 
-    /// Resolves when the user is locked or deleted, or the credential is deleted or replaced. An
-    /// expired token closes the connection only at its next request, because clients
-    /// re-authenticate just before they send one (KIP-368).
+    /// Resolves when the user is locked or deleted, or the credential is deleted or replaced. Token
+    /// expiry is checked at the next request instead, because clients re-authenticate just before
+    /// they send one (KIP-368).
     pub(crate) fn revoked(&self) -> impl Future<Output = CloseReason> + use<> {
         revoked(self.gateway.broker.authenticator().clone(), self.client.subscribe())
     }

@@ -105,7 +105,7 @@ fn principal(kind: &str, name: &str, own: &str) -> Option<Principal> {
         (Some(("user", name)), true) => Some(Principal::User(name.to_owned())),
         (Some(("role", name)), true) => Some(Principal::Role(name.to_owned())),
         (None, true) if identity == "root" => Some(Principal::OwnAccount),
-        // A cluster has one account, so another account maps to the role of the same name.
+        // A cluster has only one AWS account, so a foreign account id is treated as a role name.
         (None, false) if identity == "root" && is_account(account) => {
             Some(Principal::Role(account.to_owned()))
         }

@@ -107,8 +107,8 @@ fn visibility_action(entry: Input<'_>, elapsed_s: i64) -> Result<Action, Fault> 
     }
 }
 
-/// Returns the result for a handle whose lease has expired, which depends on whether the message
-/// still exists.
+/// Returns the result for a receipt handle whose lease has expired. It depends on whether the
+/// message still exists.
 async fn expired_lease_result(
     queue: &AuthorizedQueue<'_>,
     handle: ReceiptHandle<'_>,

@@ -1,4 +1,5 @@
-//! Queue tags. Each tag is a separate label, so that updates of different tags do not conflict.
+//! Queue tags. Each tag is stored as a separate metadata entry of the queue, so that updates of
+//! different tags do not conflict.
 
 use std::collections::BTreeMap;
 

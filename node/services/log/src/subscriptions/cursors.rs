@@ -19,11 +19,12 @@ pub(super) struct PartitionCursor {
     pub(super) topic: Arc<str>,
     pub(super) number: u32,
     pub(super) shard: ShardId,
-    /// Offset of the next request to the leader.
+    /// Offset at which the next fetch from the partition's leader starts.
     pub(super) next: u64,
     /// All records below this offset were delivered or do not match.
     pub(super) delivered: u64,
-    /// Offset after the last delivered record. Beyond it, no acknowledgment is needed to commit.
+    /// Offset after the last delivered record. Non-matching records beyond it can be committed
+    /// without an acknowledgment.
     last_record: u64,
     /// The client has acknowledged all records below this offset.
     acknowledged: u64,
@@ -62,7 +63,7 @@ pub(super) struct Cursors {
     topics: BTreeMap<TopicId, usize>,
     /// Topics with a lower id have already been matched against the pattern.
     next_topic: TopicId,
-    /// Catalog version at the last refresh.
+    /// Catalog version at which the set of partitions was last updated.
     version: CatalogVersion,
     pub(super) all: BTreeMap<PartitionId, PartitionCursor>,
     numbers: BTreeMap<(Arc<str>, u32), PartitionId>,
@@ -87,16 +88,15 @@ impl Cursors {
         }
     }
 
-    /// Whether `catalog` is older than at the last refresh, which happens while a corrupt copy is
-    /// rebuilt. Topics that are missing from such a copy must not be treated as deleted.
+    /// Whether `catalog` is older than the version last seen, as happens while a node rebuilds a
+    /// corrupt catalog replica. Topics missing from it must not be treated as deleted.
     pub(super) fn is_ahead_of(&self, catalog: &Catalog) -> bool {
         catalog.version() < self.version
     }
 
     /// Adds and removes partitions to match the catalog, unless [the catalog is
-    /// stale](Self::is_ahead_of). New partitions start at their log start offset unless
-    /// [`set_start`](Self::set_start) sets another. Each topic is matched against the pattern only
-    /// once.
+    /// stale](Self::is_ahead_of). New partitions start at their log start offset;
+    /// [`set_start`](Self::set_start) overrides that.
     pub(super) fn refresh(&mut self, catalog: &Catalog) -> PartitionChanges {
         let mut change = PartitionChanges::default();
         if self.is_ahead_of(catalog) {
@@ -181,8 +181,8 @@ impl Cursors {
         }
     }
 
-    /// Rewinds a cursor to the log end offset. A position beyond it stems from a deleted topic with
-    /// the same name.
+    /// Rewinds a cursor to the log end offset. A cursor can be past the end if its offset came from
+    /// a deleted topic with the same name.
     pub(super) fn rewind(&mut self, id: PartitionId, end: u64) {
         let Some(cursor) = self.all.get_mut(&id) else { return };
         cursor.next = end;
@@ -214,9 +214,9 @@ impl Cursors {
         }
     }
 
-    /// Acknowledges all records below a position, capped at the delivered offset. Higher offsets
-    /// stem from a deleted topic with the same name, or were delivered by another node and will be
-    /// redelivered.
+    /// Acknowledges all records below a position, but none beyond those delivered here. A client
+    /// can send a higher offset if it read from another node (those records are redelivered) or
+    /// from a deleted topic with the same name.
     pub(super) fn acknowledge(&mut self, position: &PartitionPosition) {
         let Some(id) = self.partition_id(position) else { return };
         let Some(cursor) = self.all.get_mut(&id) else { return };

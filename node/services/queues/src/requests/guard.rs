@@ -1,5 +1,5 @@
-//! A guard for a request whose caller is waiting. Dropping it withdraws the request's message from
-//! the queue, unless a worker has leased it.
+//! A guard for a request/reply call that is waiting for its reply. Dropping it withdraws the
+//! request's message from the queue, unless a worker has leased it.
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ type SendFuture = BoxFuture<'static, Result<Vec<SendOutcome>, Error>>;
 pub(super) struct RequestGuard {
     queues: Arc<Queues>,
     location: PartitionLocation,
-    /// The send, while it is in flight.
+    /// The future that stores the request's message, until it completes.
     sending: Option<SendFuture>,
     sent: Vec<SendOutcome>,
-    /// Delays node shutdown until the message is withdrawn, since shutdown ends all callers.
+    /// Delays node shutdown until the request's message is withdrawn from the queue.
     shutdown: Option<ShutdownGuard>,
 }
 
@@ -35,7 +35,7 @@ impl RequestGuard {
         Self { queues: Arc::clone(queues), location, sending, sent: Vec::new(), shutdown }
     }
 
-    /// Resolves once, when the message is stored.
+    /// Waits until the request's message is stored in the queue. Later calls never resolve.
     ///
     /// # Errors
     /// The send failed, or its outcome is unknown.
@@ -47,7 +47,8 @@ impl RequestGuard {
         Ok(())
     }
 
-    /// Disarms the guard: the replier settles the message, or the message expires.
+    /// Drops the guard without withdrawing the request's message, which is left to be settled by a
+    /// worker or to expire.
     pub(super) fn disarm(mut self) {
         (self.sending, self.sent) = (None, Vec::new());
     }

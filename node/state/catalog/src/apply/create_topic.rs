@@ -16,8 +16,8 @@ use crate::{
     validate_new,
 };
 
-/// Maximum number of deleted queues that are exempt from the limits. Bounds the catalog's memory
-/// while shards cannot purge them.
+/// Maximum number of deleted queues that do not count toward the topic and partition limits. Bounds
+/// the catalog's memory while shards cannot purge them.
 const EXEMPT_MAX: u32 = 200_000;
 
 pub(super) fn create(
@@ -129,8 +129,8 @@ pub(super) fn add_partitions(
     Ok(Reply::PartitionsAdded { first, partitions, settings })
 }
 
-/// Checks that `more` bytes of queue labels fit the cluster-wide limit. Every node keeps all labels
-/// in memory.
+/// Checks that `more` bytes of queue labels (client-defined metadata) fit the cluster-wide limit.
+/// Every node keeps all labels in memory.
 pub(super) fn check_labels(catalog: &Catalog, more: usize) -> Result<(), Rejection> {
     const BYTES_MAX: usize = 128 << 20;
     let bytes = catalog.label_bytes + more;
@@ -141,8 +141,9 @@ pub(super) fn check_labels(catalog: &Catalog, more: usize) -> Result<(), Rejecti
     Err(Rejection::invalid("total size of all queue labels", bytes, &expected))
 }
 
-/// Returns the number of deleted queues that are exempt from the limits. Such queues may drain for
-/// up to a day, and shard leaders keep at most half of [`EXEMPT_MAX`] draining.
+/// Returns the number of deleted queues that do not count toward the topic and partition limits.
+/// They may keep forwarding dead letters for up to a day; shard leaders let at most half of
+/// [`EXEMPT_MAX`] do so.
 fn exempt_queue_count(catalog: &Catalog) -> u32 {
     let is_enabled = catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::DRAINING);
     if is_enabled { catalog.deleted_queues.min(EXEMPT_MAX) } else { 0 }
@@ -196,8 +197,8 @@ fn allocate_partitions(
     allocated
 }
 
-/// Returns the era starts for a new queue in a restored cluster. A queue with the same name may
-/// have existed after the backup, and its sequence numbers must not be reused.
+/// For a new queue in a restored cluster, returns the state that makes its sequence numbers unique
+/// to this restore. A queue with the same name may have issued some after the backup was taken.
 fn current_era(catalog: &Catalog) -> Option<Arc<EraStarts>> {
     let mut starts = EraStarts::default();
     starts.begin(catalog.cluster()?.lineage.as_ref()?.era, Offset(0));

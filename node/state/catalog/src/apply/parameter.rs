@@ -82,8 +82,8 @@ fn delete_contents(catalog: &mut Catalog, stamp: Stamp, name: &str, batch: &mut 
     clear_where(catalog, |key| key.host == name, batch);
 }
 
-/// Clears the dead-letter targets of a deleted virtual host's queues, so that draining them does
-/// not deliver to a new virtual host with the same name.
+/// Clears the dead-letter targets of a deleted virtual host's queues. Otherwise their remaining
+/// dead letters could reach a new virtual host with the same name.
 fn clear_dead_letter_targets(catalog: &mut Catalog, prefix: &str, batch: &mut WriteBatch) {
     let cleared = |topic: &Topic| {
         let mut queue = topic.queue.as_deref()?.clone();

@@ -169,7 +169,8 @@ proptest! {
     fn placement_plans_converge(commands in prop::collection::vec(command(), 1..60)) {
         let (mut shard, _) = run(&[init()], |_| {});
         for command in &commands {
-            // Apply only operator commands: `settle` plays the part of the Raft groups.
+            // Apply only operator commands. `settle` simulates the commands that Raft groups would
+            // send.
             let commit = matches!(command, Command::CommitPlacement { .. });
             if !commit && !matches!(command, Command::MarkReplicaLost { .. }) {
                 let _ = shard.apply(command);

@@ -27,19 +27,19 @@ const FLOOR_VERSION: u8 = 1;
 /// A record batch of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
-    /// The offset of its first record.
+    /// The offset of the batch's first record.
     pub base_offset: Offset,
     /// The batch's stored row.
     pub row: BatchRow,
 }
 
 impl Batch {
-    /// The offset of its last record.
+    /// The offset of the batch's last record.
     pub fn last_offset(&self) -> Offset {
         Offset(self.base_offset.0 + u64::from(self.row.last_offset_delta))
     }
 
-    /// The offset after its last record.
+    /// The offset after the batch's last record.
     pub fn next_offset(&self) -> Offset {
         retention::next_offset(self.base_offset, self.row.last_offset_delta)
     }
@@ -64,8 +64,8 @@ pub(super) fn encode_level(level: FeatureLevel) -> Bytes {
     codec::encode(LEVEL_VERSION, &level)
 }
 
-/// Returns the creation floor: partitions with lower ids cannot be created and have no deletion
-/// marker.
+/// Returns the lowest partition id that the shard may still create. Deleted partitions with lower
+/// ids need no tombstone row.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -81,7 +81,8 @@ pub(super) fn encode_floor(floor: PartitionId) -> Bytes {
     codec::encode(FLOOR_VERSION, &floor.0)
 }
 
-/// Returns at most `limit` of a shard's origin rows of one kind, starting after `after`.
+/// Returns at most `limit` of the rows with which queues deduplicate messages moved from other
+/// queues, starting after `after`. `renumbered` selects one of the two kinds of row.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -106,7 +107,7 @@ pub fn origins(
     rows.iter().map(decode).collect()
 }
 
-/// Returns the state of a partition in any phase.
+/// Returns the state of a partition, even if it is deleted or being deleted.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -246,7 +247,7 @@ pub fn retained_from(
     now_ms: i64,
     limit: u32,
 ) -> Result<Offset, Error> {
-    // Run the command's logic on a copy and discard its writes.
+    // Run retention on a copy of the state and discard its writes.
     let (mut state, mut discarded) = (state.clone(), WriteBatch::new());
     let at = (space, partition);
     retention::remove_head(view, &mut discarded, at, &mut state, limit, |state, oldest| {

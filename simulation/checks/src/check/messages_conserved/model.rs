@@ -12,8 +12,8 @@ pub(super) struct Model {
     limit: Limit,
     overhead_bytes: u64,
     queued: VecDeque<(RecordName, u64)>,
-    /// Sizes of messages whose send has an unknown outcome. They may be stored at any time, and
-    /// therefore after any queued message.
+    /// Sizes of messages whose send has an unknown outcome. They may be stored at any time, so the
+    /// model treats them as newer than all queued messages.
     reserved: Vec<u64>,
 }
 
@@ -27,7 +27,8 @@ impl Model {
         self.trim();
     }
 
-    /// Permanently reserves capacity for a send with an unknown outcome.
+    /// Permanently counts a message whose send has an unknown outcome against the queue's size
+    /// limit.
     pub(super) fn reserve(&mut self, bytes: u64) {
         self.reserved.push(bytes + self.overhead_bytes);
         self.trim();
