@@ -1,7 +1,7 @@
-//! Measures the committer's syncs, to distinguish a stalled disk from a responsive one.
+//! Times the disk syncs of the Raft logs, to distinguish a stalled disk from a responsive one.
 //!
-//! A hanging disk reports no error, so the committer records when each commit starts and finishes,
-//! and other tasks check the elapsed time. [`crate::stall`] acts on the result.
+//! A hanging disk reports no error, so the log writer thread records when each group commit starts
+//! and finishes, and other tasks check the elapsed time. [`crate::stall`] acts on the result.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard};
@@ -13,42 +13,48 @@ use tokio::time::Instant;
 
 use crate::options::Options;
 
-/// The interval of all checks for stalls, and the age at which a commit counts as delayed.
+/// Interval between checks for a stalled disk. A log write that takes longer than this counts as
+/// delayed.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The error text of a replica that rejects requests because of a stall. Leaders match on it.
+/// The error text with which a replica rejects requests while its disk is stalled. Leaders
+/// recognize the stall by this text.
 pub(crate) const STALLED_ERROR: &str = "the replica's disk is stalled";
 
-/// A leader's backoff after [`STALLED_ERROR`]: each attempt sends entries over the link that all
-/// shards share.
+/// Time for which a leader pauses replication to a follower whose disk is stalled, so that retries
+/// do not load the connection that all shards share.
 const STALL_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Delays the next replication attempt if the follower rejected a request because of a stall.
+/// Delays the next replication attempt if the follower rejected a request because its disk is
+/// stalled.
 pub(crate) async fn back_off_if_stalled(error: String) {
     if error.contains(STALLED_ERROR) {
         tokio::time::sleep(STALL_BACKOFF).await;
     }
 }
 
-/// The sync times of one node.
+/// Tracks how long a node's disk syncs take, to detect a stalled disk.
 pub(crate) struct SyncMonitor {
-    /// `raft.sync_stall_ms`.
+    /// A sync that takes longer than this (`raft.sync_stall_ms`) means that the disk is stalled.
     limit: Duration,
-    /// The limit for a fast sync: a vote that takes longer to sync misses its election.
+    /// Maximum duration of a sync that counts as fast: fast enough to store a Raft vote before the
+    /// election times out.
     quick: Duration,
     state: Mutex<SyncState>,
-    /// Whether the disk is stalled, or a commit is older than [`CHECK_INTERVAL`].
+    /// Whether the disk is stalled, or the current log write has taken longer than
+    /// [`CHECK_INTERVAL`].
     delayed: watch::Sender<bool>,
 }
 
 struct SyncState {
-    /// The start of the commit in progress.
+    /// When the current write of the Raft logs started, if one is in progress.
     started: Option<Instant>,
     /// The end of the last sync.
     synced: Instant,
-    /// Whether the last sync exceeded the limit. The stall lasts until a sync is within it.
+    /// Whether the last sync took longer than `raft.sync_stall_ms`. The disk counts as stalled
+    /// until a sync is faster than that.
     exceeded: bool,
-    /// The end of the last fast sync.
+    /// When the last sync that counted as fast ended.
     quick_at: Option<Instant>,
     responsive_peers: BTreeSet<NodeId>,
 }
@@ -78,7 +84,8 @@ impl SyncMonitor {
         self.lock().started = Some(now);
     }
 
-    /// Records the end of a commit. Only one that has `synced` shows that the disk works.
+    /// Records the end of a write of the Raft logs. Only a write that included a sync (`synced`)
+    /// can end a disk stall.
     pub(crate) fn finish_commit(&self, elapsed: Duration, synced: bool) {
         let mut state = self.lock();
         let Some(started) = state.started.take() else { return };
@@ -96,7 +103,7 @@ impl SyncMonitor {
         }
     }
 
-    /// Returns the age of the commit in progress; zero if there is none.
+    /// Returns how long the current write of the Raft logs has been running; zero if there is none.
     pub(crate) fn pending(&self) -> Duration {
         self.lock().started.map_or(Duration::ZERO, |started| started.elapsed())
     }
@@ -110,15 +117,16 @@ impl SyncMonitor {
         state.exceeded || state.started.is_some_and(|started| started.elapsed() > self.limit)
     }
 
-    /// Whether a sync was fast recently. The period is shorter than the stall limit, so that nodes
-    /// whose disks slow down together never consider each other responsive.
+    /// Whether the disk completed a fast sync within the last half of `raft.sync_stall_ms`. With
+    /// this short period, nodes whose disks stall together never consider each other responsive.
     pub(crate) fn is_responsive(&self) -> bool {
         let quick_at = self.lock().quick_at;
         quick_at.is_some_and(|at| at.elapsed() < self.limit / 2) && !self.is_stalled()
     }
 
-    /// Whether an extra sync is needed to detect the end of a stall. It is delayed, because on a
-    /// merely slow disk, writes would queue behind it.
+    /// Whether to run an extra sync to find out if a stalled disk has recovered. Waits
+    /// `raft.sync_stall_ms` after the last sync, so that extra syncs do not hold up writes on a
+    /// slow disk.
     pub(crate) fn needs_probe(&self) -> bool {
         let state = self.lock();
         state.exceeded && state.started.is_none() && state.synced.elapsed() >= self.limit
@@ -128,12 +136,14 @@ impl SyncMonitor {
         self.lock().responsive_peers = peers;
     }
 
-    /// Returns the nodes that can take over; empty unless this node is stalled.
+    /// Returns the nodes with responsive disks, which can take over leadership. Empty unless this
+    /// node's disk is stalled.
     pub(crate) fn responsive_peers(&self) -> BTreeSet<NodeId> {
         if self.is_stalled() { self.lock().responsive_peers.clone() } else { BTreeSet::new() }
     }
 
-    /// Notifies the receivers of [`watch_delayed`](Self::watch_delayed) of a change.
+    /// Updates whether the disk counts as delayed, and notifies the receivers of
+    /// [`watch_delayed`](Self::watch_delayed) if that changed.
     pub(crate) fn publish(&self) {
         let now = self.is_stalled() || self.pending() >= CHECK_INTERVAL;
         self.delayed.send_if_modified(|delayed| std::mem::replace(delayed, now) != now);
@@ -159,7 +169,7 @@ mod tests {
     async fn a_stall_lasts_until_a_sync_is_within_the_limit() {
         let syncs = SyncMonitor::new(&Options::default());
         let rows = [
-            // milliseconds, synced, stalled, responsive
+            // Columns: duration in ms, whether it synced, expected stalled, expected responsive.
             (5, true, false, true),
             (2_900, true, false, false),
             (3_100, true, true, false),

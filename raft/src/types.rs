@@ -50,8 +50,8 @@ pub(crate) type TransferRequest = openraft::raft::TransferLeaderRequest<Types>;
 /// The data of one Raft entry: a batch of commands and the leader's timestamp.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Proposal {
-    /// The shard time at proposal, in milliseconds since the Unix epoch. When applied, it is raised
-    /// to at least the previous timestamp.
+    /// The leader's time when it proposed the entry, in milliseconds since the Unix epoch. If it is
+    /// earlier than the previous entry's time, that time is used instead.
     pub(crate) time_ms: i64,
     pub(crate) commands: Vec<Command>,
 }
@@ -66,7 +66,8 @@ pub(crate) struct Command {
 /// A command's payload: in memory, in a segment of this node, or both.
 #[derive(Clone, Debug)]
 pub(crate) struct Payload {
-    /// Present while the entry is in the tail, or after the payload was loaded for a follower.
+    /// The payload's bytes, if in memory: while the entry is among the cached recent log entries,
+    /// or after it was loaded for a follower.
     pub(crate) bytes: Option<Bytes>,
     /// The location in this node's segments; `None` if the payload is inline in the log row.
     pub(crate) location: Option<PayloadLocation>,
@@ -143,13 +144,15 @@ pub(crate) fn inline_size(entry: &Entry) -> usize {
     proposal.commands.iter().map(of).sum()
 }
 
-/// The class of disk space that entries need, which determines whether a nearly full disk rejects
-/// them.
+/// The kind of disk space that Raft entries need. It determines whether a node with a nearly full
+/// disk rejects them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SpaceNeed {
-    /// Almost no space. Never rejected, because a new leader needs these entries to serve reads.
+    /// Almost no space. Such entries are accepted even on a nearly full disk, because a new leader
+    /// must commit one to serve reads.
     Minimal,
-    /// A few rows. Includes the commands that free space.
+    /// Space for a few rows, without record payloads. Commands that free disk space are in this
+    /// class.
     Rows,
     /// Space for record payloads.
     Payloads,
@@ -157,8 +160,9 @@ pub(crate) enum SpaceNeed {
 
 /// Returns the disk space that a follower needs to accept an AppendEntries request.
 ///
-/// A new leader serves nothing until it has committed an entry of its own term. Until then, its
-/// uncommitted entries are accepted whatever they carry; the in-flight limit keeps them few.
+/// Until a new leader has committed an entry of its own term, it can serve nothing. Its uncommitted
+/// entries are therefore accepted even on a nearly full disk; the limit on in-flight entries keeps
+/// them few.
 pub(crate) fn append_need(request: &AppendRequest) -> SpaceNeed {
     let AppendRequest { vote, entries, leader_commit, .. } = request;
     if leader_commit.is_some_and(|id| id.leader_id.term == vote.leader_id.term) {

@@ -105,7 +105,8 @@ impl Credentials {
     pub async fn create_user(&self, addresses: &[String], timeout: Duration) -> anyhow::Result<()> {
         let Some(administrator) = &self.administrator else { return Ok(()) };
         let admin = client(addresses.to_vec(), administrator.clone())?.admin();
-        // Add the rule first, so that a node that has the user also has the rule.
+        // Add the access rule before the user, so that the user has its permissions on every node
+        // that knows it.
         let rule = v1::Rule {
             who: Some(v1::rule::Who::User(USER.0.to_owned())),
             rights: vec![v1::Right::All.into()],

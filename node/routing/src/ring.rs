@@ -71,29 +71,30 @@ impl Ring {
         }
     }
 
-    /// Returns the target ID that owns `value`, which is a routing key or a header value.
+    /// Returns the ID of the destination that `value` hashes to. `value` is a routing key or a
+    /// header value.
     pub(crate) fn route(&self, value: &[u8]) -> Option<u32> {
         let hash = xxh64(value, 0);
         let next = self.points.range((hash, 0)..).next();
         next.or_else(|| self.points.first()).map(|(_, target)| *target)
     }
 
-    /// Returns the numbers of points and members.
+    /// Returns the number of points on the hash ring and the number of destinations.
     #[cfg(test)]
     pub(crate) fn sizes(&self) -> (usize, usize) {
         (self.points.len(), self.members.len())
     }
 }
 
-/// Returns the stable hash that determines a queue's points on any ring.
+/// Returns the stable hash that determines a queue's positions on a consistent-hash ring.
 pub(crate) fn queue_identity(queue: u64) -> u64 {
     let mut bytes = [b'q'; 9];
     bytes[1..].copy_from_slice(&queue.to_le_bytes());
     xxh64(&bytes, 0)
 }
 
-/// Returns the stable hash that determines the ring points of a gate (a conditional binding) to
-/// `exchange`.
+/// Returns the stable hash that determines the positions of a conditional binding to `exchange` on
+/// a consistent-hash ring. `gate` identifies the binding.
 pub(crate) fn gate_identity(gate: u64, exchange: &str) -> u64 {
     let mut bytes = vec![b'g'];
     bytes.extend_from_slice(&gate.to_le_bytes());
@@ -101,7 +102,7 @@ pub(crate) fn gate_identity(gate: u64, exchange: &str) -> u64 {
     xxh64(&bytes, 0)
 }
 
-/// Returns the stable hash that determines an exchange's points on any ring.
+/// Returns the stable hash that determines an exchange's positions on a consistent-hash ring.
 pub(crate) fn exchange_identity(name: &str) -> u64 {
     let mut bytes = vec![b'e'];
     bytes.extend_from_slice(name.as_bytes());

@@ -1,4 +1,4 @@
-//! Waits for committed catalog changes to reach the copies on this node or on all nodes.
+//! Waits until committed catalog changes are applied on this node or on all nodes.
 //!
 //! Each node applies a committed change at its own pace. A client that receives "created" may use
 //! any node next, so the request waits until every node has applied the change or lost its lease
@@ -20,14 +20,16 @@ use crate::node::Node;
 const BACKOFF_MIN: Duration = Duration::from_millis(1);
 const BACKOFF_MAX: Duration = Duration::from_millis(20);
 
-/// The timeout of a barrier request. It is then retried, because the leader may have changed.
+/// Timeout for asking the catalog's leader for its applied index. The request is then retried,
+/// because the leader may have changed.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Waits until no node can serve a copy that lacks a change committed so far. Call it before a
-    /// change is acknowledged.
+    /// Waits until every node has either applied all catalog changes committed so far, or stopped
+    /// serving from its outdated catalog. Call it before acknowledging a change.
     pub async fn sync_catalog_all(&self) {
-        // Without a leader to report on them, the leases have to expire.
+        // If the catalog's leader cannot confirm that all nodes are up to date, wait until their
+        // catalog leases have expired.
         let expired = Instant::now() + LEASE;
         let leases = async {
             if self.wait_for_barrier(true, expired).await.is_err() {
@@ -42,7 +44,8 @@ impl Node {
         tokio::join!(Box::pin(leases), earlier_releases);
     }
 
-    /// Waits for the copies of nodes that may hold no leases, for `topics.visible_ms` at most.
+    /// Waits up to `topics.visible_ms` for all reachable nodes to apply the latest catalog changes.
+    /// Needed for older releases, which have no catalog leases.
     async fn poll_reachable_nodes(&self) {
         let limit = self.visibility_deadline();
         let (newest, indexes) = self.newest_catalog(limit).await;
@@ -52,7 +55,7 @@ impl Node {
         tokio::join!(here, join_all(remote));
     }
 
-    /// Waits until this node's copy is as new as that of any reachable node, for at most
+    /// Waits until this node's catalog is as new as that of any reachable node, for at most
     /// `topics.visible_ms`.
     pub async fn sync_catalog_local(&self) {
         let limit = self.visibility_deadline();
@@ -105,7 +108,7 @@ impl Node {
             if let Some(index) = self.catalog_index(request, deadline).await
                 && let Some(replica) = self.raft.shard(ShardId::CATALOG)
             {
-                // The local copy cannot advance until the stalled disk recovers.
+                // This node's catalog cannot catch up until its stalled disk recovers.
                 if replica.is_withdrawn() && replica.applied().0 < index {
                     return Err(Error::not_caught_up());
                 }
@@ -136,7 +139,8 @@ impl Node {
         let response = if leader == self.id {
             tokio::time::timeout_at(limit, Box::pin(self.serve_barrier(request))).await.ok()?
         } else {
-            // Renewals of the lease must not queue behind the barriers of clients.
+            // Renew the catalog lease over the control connection, so that client requests cannot
+            // delay the renewal.
             let mut client = if request.lease.is_some() {
                 self.router.control_peer(leader)?
             } else {
@@ -157,8 +161,9 @@ impl Node {
         Instant::now() + Duration::from_millis(self.options.topics.visible_ms)
     }
 
-    /// Returns the highest catalog index that any node has applied, and each peer's index. The
-    /// leader applies a change before it responds, so the index covers every acknowledged change.
+    /// Returns the highest catalog log index that any reachable node has applied, and each peer's
+    /// index. The leader applies a change before acknowledging it, so its index covers every
+    /// acknowledged change.
     async fn newest_catalog(&self, limit: Instant) -> (u64, Vec<(NodeId, u64)>) {
         let nodes: Vec<NodeId> = self.catalog.read(|catalog| {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
@@ -177,7 +182,7 @@ impl Node {
 
     async fn wait_local_index(&self, index: u64, limit: Instant) {
         if let Some(replica) = self.raft.shard(ShardId::CATALOG) {
-            // A timeout is not an error: users of the copy check again.
+            // A timeout is not an error: callers check the catalog again.
             let _ = tokio::time::timeout_at(limit, replica.wait_applied(LogIndex(index))).await;
         }
     }

@@ -59,7 +59,8 @@ where
         // After an unknown outcome, only an idempotent command may be sent again.
         let retry =
             failure.is_failover() || failure.kind == Kind::Unknown && policy == RetryPolicy::Always;
-        // The attempt has already waited for a quorum, and nodes do not recover that quickly.
+        // Do not retry without a quorum: the attempt has already waited for one, and it is unlikely
+        // to return soon.
         let no_quorum = failure.code == Code::NO_QUORUM;
         if retry && !no_quorum && Instant::now() + backoff < deadline {
             if failure.kind == Kind::Unknown {
@@ -68,8 +69,8 @@ where
             tokio::time::sleep(backoff).await;
             continue;
         }
-        // "Not applied" holds only for the last attempt. A committed rejection is a definite
-        // result.
+        // If an earlier attempt had an unknown outcome, report that instead of a transient error.
+        // Other errors, such as a rejection by the state machine, are definite.
         let maybe_applied = ambiguous.is_some();
         let failure = if failure.is_retryable() { ambiguous.unwrap_or(failure) } else { failure };
         return RetryOutcome { outcome: Err(failure), maybe_applied };
@@ -93,7 +94,8 @@ impl Node {
         });
         tokio::select! {
             retried = retried => retried,
-            // Waits for cleanup: closing connections still delete their exclusive queues.
+            // On shutdown, give up only after connections have closed, because they still need the
+            // catalog to delete their exclusive queues.
             () = self.drained() => self.interrupted(),
         }
     }
@@ -176,7 +178,7 @@ mod tests {
         let full = Error::new(Kind::Unavailable, Code::DISK_FULL, "full");
         let (retried, left) = run(&[Err(full.clone()), Ok(7)], LONG).await;
         assert_eq!((retried.outcome, left), (Err(full.clone()), 1));
-        // A full disk on the retry does not show that the earlier attempt failed.
+        // If the retry fails on a full disk, the first attempt may still have been applied.
         let unknown = Error::outcome_unknown("shard 0");
         let (retried, left) = run(&[Err(unknown.clone()), Err(full), Ok(7)], LONG).await;
         assert_eq!((retried.outcome, left), (Err(unknown), 1));

@@ -1,7 +1,7 @@
 //! The wall time of the majority of nodes, for absolute times that are exchanged with clients.
 //!
-//! This time follows a jump of the wall clocks at once. Durations and everything that deletes by
-//! age use [`Node::time_ms`] instead, which never jumps.
+//! This time follows a jump of the wall clocks immediately. Durations, retention and expiry use
+//! [`Node::time_ms`] instead, which never jumps.
 
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{Append, Command};
@@ -15,8 +15,8 @@ impl Node {
         self.time_ms().saturating_add(self.raft.clock_skew_ms())
     }
 
-    /// The timestamp for a record that has none. It does not follow a backward clock jump, since
-    /// retention would delete the record early.
+    /// Returns the timestamp for a record that has none. It does not follow a backward clock jump,
+    /// because retention would then delete the record early.
     #[must_use]
     pub fn timestamp_ms(&self) -> i64 {
         let skew_ms = self.raft.clock_skew_ms();
@@ -24,7 +24,8 @@ impl Node {
         self.time_ms().saturating_add(if follows { skew_ms } else { 0 })
     }
 
-    /// The command for an append, with the wall time if the shard's own time differs from it.
+    /// Builds the command for an append. It includes the wall-clock time if that differs from the
+    /// cluster's clock, which never jumps.
     #[must_use]
     pub fn append_command(&self, append: Append) -> Command {
         if self.raft.clock_skew_ms() != 0 && self.supports(FeatureLevel::WALL_TIME) {

@@ -28,7 +28,7 @@ impl Transfer {
         *self.progress_at.lock().expect("nothing panics under this lock")
     }
 
-    /// Returns once the transfer has not advanced for `timeout`.
+    /// Returns once the snapshot transfer has made no progress for `timeout`.
     pub(crate) async fn stalled(&self, timeout: Duration) {
         while self.progress_at().elapsed() < timeout {
             tokio::time::sleep_until(self.progress_at() + timeout).await;
@@ -36,12 +36,12 @@ impl Transfer {
     }
 }
 
-/// The transfers of one shard, by follower.
+/// The snapshot transfers of one shard, by follower.
 #[derive(Default)]
 pub(crate) struct Transfers(Mutex<BTreeMap<ReplicaId, Transfer>>);
 
 impl Transfers {
-    /// Replaces the follower's previous transfer.
+    /// Starts tracking a snapshot transfer to `follower`, in place of any earlier one.
     pub(crate) fn begin(&self, follower: ReplicaId, index: u64) -> Transfer {
         let transfer = Transfer { index, progress_at: Arc::new(Mutex::new(Instant::now())) };
         self.lock().insert(follower, transfer.clone());

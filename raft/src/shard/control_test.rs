@@ -62,7 +62,8 @@ async fn outgoing_leader_accepts_a_new_change_during_joint_consensus() {
     }
     // Start a change and abandon it before the second step of joint consensus.
     assert!(shard.change_voters([TWO].into(), false).now_or_never().is_none());
-    // The leader is then no longer a voter, and is replaced before or after it responds.
+    // This change removes the leader from the voters, so it may lose leadership before or after it
+    // responds.
     assert_ok_or_not_leader(
         retry_change(async || shard.change_voters([THREE].into(), false).await).await,
     );

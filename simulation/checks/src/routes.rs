@@ -17,7 +17,8 @@ pub const BY_HEADER: &str = "by-header";
 pub const BY_HASH: &str = "by-hash";
 /// The name of a header that contains the routing key.
 pub const KIND: &str = "kind";
-/// The name of a second header; see [`tint`] for its values.
+/// The name of a second message header for headers exchanges to match on. [`tint`] returns its
+/// value.
 pub const TINT: &str = "tint";
 /// The filter expression of the filtered bindings.
 pub const BINDING_FILTER: &str = "headers.kind == 'sift-yes'";
@@ -67,7 +68,7 @@ pub struct Route {
     pub temporary: Option<TemporaryRoute>,
 }
 
-/// The effect of a temporary binding on a route.
+/// How a message's target queues depend on whether a temporary binding exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TemporaryRoute {
     /// The binding.

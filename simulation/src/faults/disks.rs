@@ -27,7 +27,8 @@ const LEADER_MS_MAX: u64 = 8_000;
 struct DiskFull {
     rng: SmallRng,
     node: u32,
-    /// Time for which the node has been a leader although other nodes could take over.
+    /// Time for which the node with the full disk has led a shard although other nodes could take
+    /// over.
     leader_ms: u64,
 }
 

@@ -15,11 +15,12 @@ use kontiki_checks::routes;
 use super::{Context, record};
 use crate::history::{BindingSpec, Call, OpResponse, RecordName};
 
-/// Duration of a round. The binder and the publisher both derive the round from the clock, so they
-/// agree on the current bindings without communicating.
+/// Duration of a round, the period for which a set of temporary bindings is used. Clients derive
+/// the round from the clock, so they agree on the current bindings without communicating.
 const ROUND_MS: u64 = 2_000;
 
-/// Returns the number of the current round.
+/// Returns the number of the current round: a period of [`ROUND_MS`] with its own temporary
+/// bindings.
 fn current_round(context: &Context) -> u64 {
     context.trace.now() / ROUND_MS
 }
@@ -33,7 +34,8 @@ fn binding(bound: &BindingSpec) -> v1::Binding {
     }
 }
 
-/// Creates each round's bindings when the round begins, and deletes most of them after it ends.
+/// Creates temporary bindings at the start of each period of [`ROUND_MS`], and deletes most of them
+/// after it ends.
 pub(super) async fn bind(mut context: Context) {
     let mut bound: Vec<(u64, BindingSpec)> = Vec::new();
     let mut last = 0;
@@ -80,7 +82,7 @@ async fn set_binding(context: &mut Context, bound: BindingSpec, binds: bool) {
     context.op(call, work).await;
 }
 
-/// Publishes messages that match the bindings of the current, the next or a recent round.
+/// Publishes messages that match temporary bindings: current ones, upcoming ones, or recent ones.
 pub(super) async fn publish(mut context: Context) {
     let mut count = 0;
     while !context.stopped() {

@@ -39,7 +39,7 @@ impl DirectClient {
         rng.random_range(1..=self.nodes)
     }
 
-    /// Returns the IDs of all initial nodes.
+    /// Returns the IDs of the nodes that the cluster started with.
     pub(super) fn node_ids(&self) -> impl Iterator<Item = u32> + use<> {
         1..=self.nodes
     }

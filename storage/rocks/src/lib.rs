@@ -7,10 +7,10 @@
 //! unfinished sync in any order. Stricter modes would reject such a store, on all nodes at once if
 //! they share a power supply.
 //!
-//! That mode alone would also silently drop synced writes that were corrupted later. So each write
-//! carries a marker with the sequence number that was durable before it, and a [durability
-//! mark](mark) in a separate file holds the newest one. A store that recovers fewer writes is
-//! reported as corrupt, as is one whose journal or MANIFEST doesn't match its inventory.
+//! That recovery mode would also silently drop synced writes that were corrupted later. To detect
+//! this, each write records the sequence number that was durable before it, and a [separate
+//! file](mark) holds the newest such number. A store that recovers fewer writes is reported as
+//! corrupt, as is one whose journal or MANIFEST doesn't match the recorded list of its files.
 //!
 //! A small sync copies the new WAL bytes to a [journal](Options::journal_bytes) and syncs that file
 //! instead of the WAL. The journal is written back into the WAL before RocksDB opens it.

@@ -1,5 +1,5 @@
-//! Keys of a queue's rows other than its record batches. After the row type, each key has the
-//! queue's partition id, so one range per row type covers the whole queue.
+//! Keys of a queue's rows, other than its record batches. Each key has the row type followed by the
+//! queue's partition id, so a queue's rows of one type form one key range.
 //!
 //! ```text
 //! 32 queue        []                                counters and positions
@@ -73,7 +73,7 @@ fn u64_at(key: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_be_bytes(key.get(at..at + 8)?.try_into().ok()?))
 }
 
-/// Key of a queue's counters and positions.
+/// Key of the row with a queue's message counters and delivery positions.
 #[must_use]
 pub fn queue(space: Space, queue: PartitionId) -> Bytes {
     queue_prefix(space, QUEUE, queue, 0).freeze()
@@ -97,8 +97,8 @@ pub fn all_deliveries(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, HELD, 0))
 }
 
-/// Key of the per-message state of an unleased message. Messages with only default state have no
-/// such row.
+/// Key of the state of a message that is not leased. The row exists only if the state differs from
+/// the default.
 #[must_use]
 pub fn message(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, MARK, queue, offset.0)
@@ -161,7 +161,8 @@ pub fn time_of(key: &[u8]) -> Option<(i64, Offset)> {
     Some((time, Offset(u64_at(key, PREFIX_BYTES + 8)?)))
 }
 
-/// Key of a message that is available out of offset order. Class 0 is delivered first.
+/// Key of a message that is available for delivery out of offset order. `class` is its priority
+/// class; 0 is delivered first.
 #[must_use]
 pub fn available(space: Space, queue: PartitionId, class: u8, offset: Offset) -> Bytes {
     let mut key = queue_prefix(space, READY, queue, 9);
@@ -170,7 +171,7 @@ pub fn available(space: Space, queue: PartitionId, class: u8, offset: Offset) ->
     key.freeze()
 }
 
-/// Key range of the [`available`] rows of one class, from an offset on.
+/// Key range of the [`available`] rows of one priority class, starting at offset `from`.
 #[must_use]
 pub fn available_class(space: Space, queue: PartitionId, class: u8, from: Offset) -> KeyRange {
     let end = available(space, queue, class, Offset(u64::MAX));
@@ -193,8 +194,8 @@ pub fn in_group(space: Space, queue: PartitionId, id: u64, offsets: Range<Offset
     KeyRange { start: group(space, queue, id, start), end: group(space, queue, id, end) }
 }
 
-/// Key of an unblocked FIFO group, by the offset of its next message. The value identifies the
-/// group.
+/// Key that marks a FIFO group as ready for delivery, ordered by the offset of the group's next
+/// message. The value identifies the group.
 #[must_use]
 pub fn resume_point(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, FREE_GROUP, queue, offset.0)
@@ -250,31 +251,33 @@ pub fn deduplication_expiry_of(key: &[u8]) -> Option<(i64, [u8; 16])> {
     Some((time, key.get(PREFIX_BYTES + 8..PREFIX_BYTES + 24)?.try_into().ok()?))
 }
 
-/// Key of a message in the outbox, awaiting transfer to another queue.
+/// Key of a message that is waiting to be moved to another queue, for example as a dead letter.
 #[must_use]
 pub fn outbox(space: Space, queue: PartitionId, sequence: u64) -> Bytes {
     with_u64(space, OUTBOX, queue, sequence)
 }
 
-/// Key range of the outbox messages with sequence numbers in `from..to`.
+/// Key range of the messages in transit to other queues, with sequence numbers in `from..to`.
 #[must_use]
 pub fn outbox_range(space: Space, queue: PartitionId, from: u64, to: u64) -> KeyRange {
     KeyRange { start: outbox(space, queue, from), end: outbox(space, queue, to) }
 }
 
-/// Key of the progress of transfers from the queue `source`.
+/// Key of the row that tracks which messages `queue` has already received from the queue `source`.
 #[must_use]
 pub fn origin(space: Space, queue: PartitionId, source: PartitionId) -> Bytes {
     with_u64(space, ORIGIN, queue, source.0)
 }
 
-/// Like [`origin`], for messages that were renumbered when they were [`parked`].
+/// Like [`origin`], but tracks the messages that `source` had to set aside, which have their own
+/// sequence numbers.
 #[must_use]
 pub fn renumbered(space: Space, queue: PartitionId, source: PartitionId) -> Bytes {
     with_u64(space, RENUMBERED, queue, source.0)
 }
 
-/// Key range of all [`origin`] rows of a shard, or of all [`renumbered`] rows.
+/// Key range of the rows that track messages moved in from other queues: all [`origin`] rows of a
+/// shard, or all [`renumbered`] rows.
 #[must_use]
 pub fn all_origins(space: Space, renumbered: bool) -> KeyRange {
     KeyRange::prefix(&state_key(space, if renumbered { RENUMBERED } else { ORIGIN }, 0))
@@ -289,7 +292,8 @@ pub fn parked(space: Space, queue: PartitionId, target: PartitionId, number: u64
     key.freeze()
 }
 
-/// Key range of the messages parked for `target` within `numbers`.
+/// Key range of the messages that are set aside until `target` accepts them, with sequence numbers
+/// in `numbers`.
 #[must_use]
 pub fn parked_for(
     space: Space,
@@ -301,20 +305,21 @@ pub fn parked_for(
     KeyRange { start: parked(space, queue, target, start), end: parked(space, queue, target, end) }
 }
 
-/// Key range of all parked messages of a queue.
+/// Key range of all messages of a queue that are set aside until their target queue accepts them.
 #[must_use]
 pub fn all_parked(space: Space, queue: PartitionId) -> KeyRange {
     KeyRange::prefix(&queue_prefix(space, PARKED, queue, 0))
 }
 
-/// Key range of the messages parked for targets with ids above `target`.
+/// Key range of the messages that are set aside until their target queue accepts them, for targets
+/// with ids above `target`.
 #[must_use]
 pub fn parked_after(space: Space, queue: PartitionId, target: PartitionId) -> KeyRange {
     let all = all_parked(space, queue);
     KeyRange { start: parked(space, queue, PartitionId(target.0.saturating_add(1)), 0), ..all }
 }
 
-/// Returns the target queue in a [`parked`] key.
+/// Returns the target queue from the key of a message that is set aside for it (see [`parked`]).
 #[must_use]
 pub fn target_of(key: &[u8]) -> Option<PartitionId> {
     u64_at(key, PREFIX_BYTES).map(PartitionId)
@@ -344,7 +349,8 @@ pub fn all_redrives(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, REDRIVE, 0))
 }
 
-/// The ranges of [`rows_of`] whose rows can outlive a queue's messages, except the queue's own row.
+/// Key ranges of the rows that may remain when a queue is empty, such as deduplication ids.
+/// Excludes the row with the queue's counters.
 pub fn lasting_rows_of(space: Space, queue: PartitionId) -> impl Iterator<Item = KeyRange> {
     let kinds = [SEEN, SEEN_UNTIL, ORIGIN, HISTORY, REDRIVE, RENUMBERED];
     kinds.into_iter().map(move |kind| KeyRange::prefix(&queue_prefix(space, kind, queue, 0)))

@@ -1,4 +1,5 @@
-//! Multi-version rows of one family. Snapshots and crashes use the versions of earlier writes.
+//! In-memory rows of one column family. Earlier versions are kept for snapshots and simulated
+//! crashes.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -90,7 +90,8 @@ fn field_line(name: &str, message: &DescriptorProto, field: &FieldDescriptorProt
     format!("field {name} {} = {}: {label}{kind}{oneof}", field.name(), field.number())
 }
 
-/// Returns the frozen lines that were removed, and the current lines that are not frozen yet.
+/// Compares the checked-in API contract with the current one. Returns the removed lines and the
+/// added lines.
 #[must_use]
 pub fn compare(frozen: &[&str], current: &[String]) -> (Vec<String>, Vec<String>) {
     let removed = frozen.iter().filter(|line| !current.iter().any(|n| n == *line));

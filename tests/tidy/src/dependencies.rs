@@ -194,7 +194,7 @@ pub const ALLOWED: &[(&str, &[&str])] = &[
             "kontiki-text",
         ],
     ),
-    // All but the server and RocksDB: no process is both a node and a simulation.
+    // The simulation may use the node's crates, except the real server and RocksDB.
     (
         "kontiki-simulation",
         &[

@@ -56,7 +56,7 @@ pub struct ClusterState {
     pub epoch: u32,
     pub forwarded: u32,
     pub duplicates: u32,
-    /// The end offset that clients see until the next timestamp lookup.
+    /// If set, clients see this stale end offset until the next lookup by timestamp.
     pub end_before_search: Option<u64>,
 }
 

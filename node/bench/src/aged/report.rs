@@ -9,13 +9,15 @@ use crate::stats::{Spread, markdown};
 #[derive(Debug, Clone, Serialize)]
 pub struct Row {
     figure: String,
-    /// The value for the fresh cluster, or for the aged cluster without idle consumers.
+    /// The baseline value: from the fresh cluster, or from the aged cluster without idle consumers.
     baseline: Option<Spread>,
-    /// The value for the aged cluster, or for the aged cluster with idle consumers.
+    /// The value that is compared with the baseline: from the cluster aged by long use, or from
+    /// that cluster with idle consumers.
     compared: Option<Spread>,
     /// `compared / baseline`, computed per round. `None` for counts.
     ratio: Option<Spread>,
-    /// The highest desired ratio. Exceeding it is not an error, because timings vary.
+    /// The target for the ratio of the compared value to the baseline. Exceeding it is not an
+    /// error, because timings vary.
     target: Option<f64>,
     /// The highest allowed count. Exceeding it fails the run.
     limit: Option<u64>,

@@ -114,7 +114,7 @@ async fn a_call_that_times_out_behind_another_has_no_effect() {
     let node = node().await;
     queue(&node, "a", &[]).await;
     let publisher = node.session.publisher();
-    // This call is first in order but is not polled, so it blocks the next one.
+    // The first publish is not polled yet, so it blocks the next one, which must keep its order.
     let first = publisher.publish(call("", vec![publication("a", "1")]));
     let late =
         Publish { timeout: Duration::from_millis(100), ..call("", vec![publication("a", "2")]) };
@@ -155,7 +155,8 @@ async fn a_call_waits_for_memory_held_by_earlier_calls() {
             .collect();
         assert_eq!(prefixes, numbers(0..bodies.len()));
     }
-    // Calls without a publisher are rejected instead of waiting for memory.
+    // Direct publishes on the session, unlike those through a `Publisher`, are rejected instead of
+    // waiting for memory.
     let direct = join_all(calls().map(|call| node.session.publish(call))).await;
     let throttled = direct.iter().filter_map(|result| result.as_ref().err());
     let throttled: Vec<_> = throttled.filter(|error| error.kind == Kind::Throttled).collect();
@@ -174,7 +175,8 @@ async fn slow_filters_stop_at_the_timeout_of_the_call() {
     }
     let slow = || vec![publication("", &slow_body())];
     let publish = Publish { timeout: Duration::from_millis(5), ..call("x", slow()) };
-    // Evaluation takes no time on the paused clock, so each yield is charged a millisecond.
+    // Tokio's clock is paused, so advance it by a millisecond each time the filter evaluation
+    // yields.
     let clock = async {
         loop {
             tokio::time::advance(Duration::from_millis(1)).await;

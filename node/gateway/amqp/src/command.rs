@@ -26,18 +26,19 @@ pub(crate) struct Content {
 pub(crate) enum ChannelRequest {
     Method(AMQPClass),
     Publish(Content),
-    /// A message that was discarded unread. The channel closes with this error when it reaches the
-    /// command.
+    /// A published message that the connection discarded without reading it. The channel closes
+    /// with this error after handling its earlier requests.
     Discarded(Fault),
-    /// A marker that is dropped once the channel's earlier settlements are stored.
+    /// Signals, by being dropped, that the channel's earlier acks and rejects are stored.
     Flush {
         _done: watch::Receiver<()>,
     },
-    /// Waits until other channels have dropped their [`ChannelRequest::Flush`].
+    /// Waits until the connection's other channels have stored their earlier acks and rejects,
+    /// which each signals by dropping its [`ChannelRequest::Flush`].
     AwaitFlushes(watch::Sender<()>),
 }
 
-/// A request's reservations of node memory and connection backlog.
+/// The memory reserved for a request, and its share of the connection's count of unprocessed data.
 #[derive(Debug)]
 pub(crate) struct Cost {
     pub(crate) memory: Share,

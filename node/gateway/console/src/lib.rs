@@ -13,8 +13,8 @@
 //! | `views` | the data of each page, as JSON at `/api/NAME` |
 //! | `list` | server-side search, sorting and pagination |
 //!
-//! A console page consists of a file in `files/pages`, an entry in `assets::PAGES` and a view. All
-//! pages share one script, which binds the view's fields to the elements that name them.
+//! A console page consists of a file in `files/pages`, an entry in `assets::PAGES`, and a view that
+//! provides its data. One shared script fills each HTML element with the data field that it names.
 
 mod assets;
 mod endpoint;

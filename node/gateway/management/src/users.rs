@@ -36,7 +36,8 @@ pub(crate) async fn put(call: &RequestContext, name: &str, body: &Value) -> Resu
     }
     check_hash(hash)?;
     if !hash.is_empty() {
-        // Check first; otherwise the user would be stored before the hash is rejected.
+        // Check the permission first; otherwise the user would be created before its password hash
+        // is rejected.
         let permitted = call.session.client().may_create_credentials(name);
         permitted.inspect_err(|_| call.session.audit_denial("alter_user", "user", name))?;
     }

@@ -42,7 +42,7 @@ impl Config {
             }
         }
         let has_mutual_tls = self.tls.is_required() && self.tls.authority_file.is_some();
-        // While plain-text connections are accepted, so are peers without the secret.
+        // While TLS is optional, the node also accepts peers that lack the peer secret.
         let is_migrating = self.tls.is_on() && !self.tls.is_required();
         let peers_authenticate =
             has_mutual_tls || (self.access.peer_secret_file.is_some() && !is_migrating);

@@ -27,10 +27,11 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The interval between checks whether the node has been removed from its cluster.
 const REMOVAL_CHECK: Duration = Duration::from_millis(250);
-/// A removed node keeps its client ports for this long, so that `remove-node` gets its response.
+/// A removed node keeps its client ports open for this long, so that it can still respond to
+/// `remove-node`.
 const REMOVAL_GRACE: Duration = Duration::from_secs(2);
 
-/// The broker, once it has started, and whether the node is shutting down.
+/// State of a running node: its broker, once started, and whether it is shutting down.
 #[derive(Clone, Default)]
 struct LifecycleState {
     broker: Arc<OnceLock<Broker>>,
@@ -236,8 +237,8 @@ fn http_handlers(config: &Config, metrics: &Metrics, state: &LifecycleState) -> 
     }
 }
 
-/// Task name for a node identity conflict. It concerns the data directory, so restarting does not
-/// help.
+/// The task name reported when the node's identity conflicts with the cluster's records. The cause
+/// is the data directory, so restarting does not help.
 const IDENTITY_CHECK: &str = "the identity check";
 
 async fn run_membership(broker: Broker) -> (&'static str, Result<(), String>) {

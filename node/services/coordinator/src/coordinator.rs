@@ -14,8 +14,8 @@ use crate::messages::{
 use crate::partitions::Partitions;
 use crate::stored::StoredMembers;
 
-/// The state machine of one group. The caller must store [`Step::save`] before it sends any of that
-/// step's responses.
+/// The state machine of one consumer group. The caller must store [`Step::save`] before it sends
+/// the responses of the same [`Step`].
 #[derive(Debug, Default)]
 pub struct Coordinator {
     limits: Limits,
@@ -33,7 +33,8 @@ enum Members {
     Consumer(ConsumerGroup),
 }
 
-/// The coordinator's output since the previous step.
+/// The state to store and the responses to send that the coordinator has produced since they were
+/// last taken.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Step {
     /// Group state that must be stored before any response is sent.
@@ -90,8 +91,8 @@ impl Coordinator {
         self.limits.heartbeat_ms = heartbeat_ms;
     }
 
-    /// Handles a request. Its response is returned by [`take`](Self::take), possibly in a much
-    /// later step.
+    /// Handles a request. Its response is returned by a later call of
+    /// [`take_step`](Self::take_step), not necessarily the next one.
     pub fn handle(&mut self, env: &Environment<'_>, token: Token, request: CoordinatorRequest) {
         if let Err(rejection) = self.select_group_type(&request) {
             self.responses.push((token, Err(rejection)));
@@ -143,7 +144,8 @@ impl Coordinator {
                 };
                 context.respond(token, result);
             }
-            // The group uses the other protocol or has no members, so the sender is not a member.
+            // The sender cannot be a member: the group is empty, or uses the other consumer group
+            // protocol.
             (
                 CoordinatorRequest::Join(_)
                 | CoordinatorRequest::Sync(_)
@@ -178,8 +180,8 @@ impl Coordinator {
         }
     }
 
-    /// Takes the pending state change and responses. The responses are valid only once the state is
-    /// stored.
+    /// Takes the group state to store and the responses to send. Send the responses only after the
+    /// state is stored.
     pub fn take_step(&mut self) -> Step {
         let changed = std::mem::take(&mut self.changed);
         let responses = std::mem::take(&mut self.responses);

@@ -2,8 +2,7 @@
 //!
 //! Each call occupies an HTTP/2 stream, and a connection without a free stream delays all further
 //! calls. So each kind of [`Traffic`] has its own pool, which opens another connection when the
-//! others are full, and rejects reads over `broker.route.forward_reads_max`. Peers need no support
-//! for this.
+//! others are full. A pool rejects reads over `broker.route.forward_reads_max`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +20,8 @@ use crate::error::Error;
 use crate::options::RouteOptions;
 use crate::wire::Request;
 
-/// Kinds of reads, which share neither connections nor a limit.
+/// Kinds of reads that are forwarded to other nodes. Each kind has its own connections and its own
+/// limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Traffic {
     /// Reads that do not wait for data.
@@ -69,7 +69,7 @@ pub(super) struct Connections {
     pools: Mutex<BTreeMap<(NodeId, Traffic), Pool>>,
     shared: Mutex<BTreeMap<NodeId, Arc<Connection>>>,
     reads: Family<Vec<(&'static str, &'static str)>, Gauge>,
-    /// The members of `reads`, in the order of [`Traffic`].
+    /// The in-flight read gauge of each kind of [`Traffic`], in declaration order.
     in_flight: [Gauge; 3],
     rejected: Counter,
 }
@@ -107,10 +107,10 @@ impl Connections {
         }
         let pool = pools.entry((node, traffic)).or_default();
         pool.retain(|one| one.reaches(address));
-        // One of the references is the pool's own.
+        // A connection's reference count is its number of reads plus one for the pool.
         let streams = self.options.connection_reads_max;
-        // Spare connections use up the peer's descriptors. Reads take the first free stream, so
-        // the last connection drains first; the margin avoids redialing at a boundary.
+        // Close the last connection if it is unused, to save the peer's file descriptors. Do so
+        // only if the one before it is at most half full, to avoid reconnecting soon.
         while let [.., previous, last] = pool.as_slice()
             && Arc::strong_count(last) == 1
             && Arc::strong_count(previous) - 1 <= streams / 2

@@ -30,8 +30,8 @@ pub(super) struct Link {
 struct State {
     address: String,
     queue: Option<mpsc::Sender<ProposeRequest>>,
-    /// The number of the current stream. The task of an earlier stream fails only its own
-    /// proposals.
+    /// Sequence number of the current stream to the peer, so that a failing older stream cannot
+    /// fail this stream's proposals.
     stream: u64,
     next: u64,
     /// The total size of the in-flight proposals.
@@ -153,8 +153,8 @@ impl Link {
         last_response.map_or(Duration::ZERO, |last_response| last_response.elapsed())
     }
 
-    /// Fails a shard's proposals after this unresponsive node has lost the leadership. Sent
-    /// proposals have an unknown outcome; the others are never sent.
+    /// Fails a shard's pending proposals to this peer, which is unresponsive and no longer leads
+    /// the shard. Those already sent have an unknown outcome; the others will not be sent.
     pub(super) fn abandon(&self, shard: ShardId) {
         self.fail_matching(
             |open| open.shard == shard,
@@ -227,7 +227,7 @@ impl StreamTask {
             Ok((sender, responses)) => self.forward(&mut queue, sender, responses).await,
             Err(reason) => reason,
         };
-        // Closing the queue makes the next proposal open a new stream.
+        // Close the send queue, so that the next proposal opens a new stream.
         queue.close();
         let node = self.link.node;
         tracing::debug!(%node, reason = reason.message(), "proposal stream closed");
@@ -237,8 +237,8 @@ impl StreamTask {
         );
     }
 
-    /// Opens the stream. No proposal is sent before the peer responds, so a failure here applies
-    /// nothing.
+    /// Opens the proposal stream to the peer. Proposals are sent only after the peer responds, so
+    /// none was applied if this fails.
     async fn open(
         &self,
         router: &Router,

@@ -2,9 +2,8 @@
 //!
 //! Each shard has a [pipeline](Pipeline). While the leader is known and stable, a proposal goes
 //! straight to it: to the local replica, or over the single stream to the leader's node ([`link`]).
-//! When the leader rejects a proposal as "not leader", changes, or is unknown, the pipeline drains:
-//! rejected and new proposals wait until the in-flight ones have completed, and then all go to the
-//! new leader in their original order.
+//! If the leader changes, is unknown, or answers "not leader", rejected and new proposals wait
+//! until the in-flight ones have completed. Then all go to the new leader in their original order.
 //!
 //! If a leader stops responding, its in-flight proposals are resolved as soon as another node
 //! leads: idempotent ones are retried ([`Retries::Safe`]), and the others fail as
@@ -72,8 +71,8 @@ pub struct ProposeOptions {
     pub ack: Ack,
     /// Whether the request may be forwarded to another node.
     pub routing: Routing,
-    /// The effect on a queue's waiting receivers, whose lease command is proposed right behind this
-    /// one.
+    /// How this command affects consumers that wait on a queue, so that a command to lease messages
+    /// to them can be proposed right after it.
     pub brings: Option<ConsumerWakeup>,
     /// Whether the request may be retried after a lost response.
     pub retries: Retries,
@@ -89,7 +88,8 @@ impl ProposeOptions {
         Self { deadline, ack, routing, brings, retries, quorum_deadline: deadline }
     }
 
-    /// Fails early if the shard has no quorum. For callers that have not set their own timeout.
+    /// Makes the request fail immediately if the shard has no quorum. For callers that have not set
+    /// their own timeout.
     pub fn fail_fast(self) -> Self {
         Self { quorum_deadline: Instant::now(), ..self }
     }
@@ -165,8 +165,8 @@ impl Router {
         self.0.stopping.store(true, Ordering::Release);
     }
 
-    /// Proposes a command. Its order in the shard is fixed at once; the future resolves to its
-    /// outcome.
+    /// Proposes a command. Commands reach the shard in the order of the calls, even before the
+    /// returned future is polled.
     pub fn propose(
         &self,
         shard: ShardId,
@@ -217,8 +217,8 @@ impl Router {
         Some(self.dedicated_client(node, &self.0.connections.shared(node, &address)))
     }
 
-    /// Returns a client for control traffic, on the connection that Raft uses. Clients must not be
-    /// able to multiply these calls.
+    /// Returns a client for internal control calls, on the connection that Raft uses. Do not use it
+    /// for calls whose number grows with client traffic.
     pub(crate) fn control_peer(&self, node: NodeId) -> Option<PeerClient<PeerChannel>> {
         self.peer_address(node).map(|address| self.client(node, &address))
     }
@@ -246,7 +246,8 @@ struct Request {
     command: Bytes,
     payloads: Vec<Bytes>,
     options: ProposeOptions,
-    /// Whether an earlier attempt reached a leader and has an unknown outcome.
+    /// Whether an earlier attempt to propose the command reached a leader and has an unknown
+    /// outcome.
     maybe_applied: bool,
 }
 

@@ -262,7 +262,7 @@ impl Catalog {
         assert!(previous.is_none(), "duplicate subscription id");
     }
 
-    /// Writes the id counters. Does not notify watchers.
+    /// Writes the catalog's id counters, without sending a change notification.
     pub(super) fn put_counters(&self, batch: &mut WriteBatch) {
         let row = codec::encode(VERSION, &self.counters);
         batch.put(Family::State, key::counters(self.space), row);

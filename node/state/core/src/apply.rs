@@ -37,7 +37,7 @@ pub struct Context<'a> {
     pub payloads: &'a [PayloadRef],
     /// Changed rows that are not written to the storage engine yet.
     pub batch: &'a mut WriteBatch,
-    /// Notifications for the broker.
+    /// Notifications that the command produces for the local node, such as to wake a long poll.
     pub effects: &'a mut Vec<Effect>,
 }
 
@@ -49,7 +49,8 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Separates a rejection, which is committed like a reply, from a storage error.
+/// Splits the error of a command: a rejection is a normal reply and goes in the inner `Result`; a
+/// storage error goes in the outer one.
 ///
 /// # Errors
 /// The storage error of [`ApplyError::Failed`].

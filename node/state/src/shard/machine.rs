@@ -18,12 +18,13 @@ use crate::rejection::Rejection;
 use crate::restore::RestoreCommand;
 use crate::stamp::Stamp;
 
-/// The effects of applied commands. A shard fills only the list of its own kind.
+/// Notifications that applied commands produce for the local node, such as to wake a long poll. A
+/// shard fills only one of the two lists.
 #[derive(Debug, Default)]
 pub struct Effects {
-    /// Effects of the catalog shard.
+    /// Notifications from the catalog's state machine to the local node.
     pub catalog: Vec<catalog::Effect>,
-    /// Effects of a data shard.
+    /// Notifications from a data shard's state machine to the local node.
     pub data: Vec<Effect>,
 }
 
@@ -59,10 +60,9 @@ impl ShardMachine {
 
     /// Applies one committed command and returns its encoded [`Outcome`].
     ///
-    /// `view` and `batch` together must contain the changes of every earlier command: pass the same
-    /// batch until it has been written to the engine, or replicas that batch differently diverge. A
-    /// payload that no row refers to afterwards (that of a rejected or duplicate record batch) is
-    /// not acquired.
+    /// `view` and `batch` together must contain the changes of every earlier command, or replicas
+    /// diverge. So pass the same batch until it has been written to the engine. The payload of a
+    /// rejected or duplicate record batch is not retained.
     ///
     /// # Errors
     /// Returns storage errors. The replica must then stop or reload its state.
@@ -156,7 +156,8 @@ impl ShardMachine {
     }
 }
 
-/// Must be called before each command of a data shard, because its machines share one write batch.
+/// Prepares the partition and queue state machines, which share one write batch. Must be called
+/// before each command of a data shard.
 fn begin(partitions: &mut Partitions, queues: &mut Queues, batch: &WriteBatch) {
     partitions.begin(batch);
     queues.begin(batch);

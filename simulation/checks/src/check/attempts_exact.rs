@@ -44,14 +44,12 @@ fn check_receive_limit(evidence: &Evidence) -> Result<(), Violation> {
 struct AttemptCount<'e> {
     op: &'e Op,
     count: u32,
-    /// Time of the observation, by the shard's clock.
+    /// The time at which the delivery count was observed, by the shard's clock.
     at_ms: i64,
 }
 
-/// Returns the maximum number of attempts between two observations that no client saw because the
-/// response was lost. Each such attempt either lasted until its lease expired, by the shard's
-/// clock, or was released when a partly read stream closed, which is recorded as an operation with
-/// an unknown outcome.
+/// Returns how many deliveries between `from` and `to` may have been lost before reaching a client.
+/// A lost delivery ends when its lease expires, or when a client closes a partly read stream.
 fn unseen_max(evidence: &Evidence, from: &AttemptCount<'_>, to: &AttemptCount<'_>) -> u64 {
     let lease_ms = i64::try_from(LEASE_MS).expect("small");
     let leases = u64::try_from((to.at_ms - from.at_ms) / lease_ms).unwrap_or(0);

@@ -90,7 +90,8 @@ fn topic_of(call: &Call) -> Option<(&str, Option<&BTreeMap<String, String>>)> {
     }
 }
 
-/// Checks that no two topic names share an id, which the search per name cannot detect.
+/// Checks that no two topic names share an id. The linearizability check cannot detect this,
+/// because it examines each name separately.
 fn check_unique_ids(by_name: &BTreeMap<&str, Vec<&Op>>) -> Result<(), Violation> {
     let mut names: BTreeMap<u64, (&str, &Op)> = BTreeMap::new();
     for (name, op) in by_name.iter().flat_map(|(name, ops)| ops.iter().map(|op| (*name, *op))) {
@@ -104,7 +105,8 @@ fn check_unique_ids(by_name: &BTreeMap<&str, Vec<&Op>>) -> Result<(), Violation>
     Ok(())
 }
 
-/// Converts an operation into a model entry; `None` if it reveals nothing about the topic.
+/// Converts an operation into an entry for the linearizability checker; `None` if it reveals
+/// nothing about the topic.
 fn entry<'a>(op: &'a Op, all: &[&Op]) -> Option<Entry<TopicOp<'a>>> {
     let (returned, response) = match &op.returned {
         Some((at, Outcome::Ok(response))) => (Some(*at), Some(response)),
@@ -124,8 +126,8 @@ fn entry<'a>(op: &'a Op, all: &[&Op]) -> Option<Entry<TopicOp<'a>>> {
     Some(Entry { op: topic_op, invoked: op.invoked, returned })
 }
 
-/// Whether another deletion may have taken effect during this one. Both look up the topic before
-/// deleting it, so both may succeed.
+/// Whether another deletion of the topic may have overlapped with this one. Both may then succeed,
+/// because each looks up the topic before deleting it.
 fn has_concurrent_delete(op: &Op, all: &[&Op]) -> bool {
     let end = |op: &Op| op.response().map_or(u64::MAX, |(at, _)| at);
     all.iter().any(|other| {

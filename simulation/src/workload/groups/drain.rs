@@ -18,7 +18,8 @@ use crate::workload::Context;
 /// Pause between two steps of a member.
 const PAUSE: Duration = Duration::from_millis(30);
 
-/// Progress shared by the clients that drain the consumer groups.
+/// Progress shared by the clients that read each consumer group's remaining records at the end of a
+/// run.
 #[derive(Debug, Default)]
 pub struct DrainProgress {
     /// The high watermark of each partition.
@@ -34,7 +35,8 @@ type Readers = Vec<(PartitionName, Vec<String>)>;
 struct GroupProgress {
     owned: BTreeMap<ClientId, (String, Vec<PartitionName>)>,
     committed: BTreeMap<PartitionName, u64>,
-    /// The readers at the moment when all records were committed and each partition had one reader.
+    /// The members that read each partition, recorded once all records were committed and each
+    /// partition had one reader.
     complete: Option<Readers>,
 }
 
@@ -67,7 +69,8 @@ impl DrainProgress {
         self.ends.keys().map(|at| (at.clone(), readers(at))).collect()
     }
 
-    /// Records a member's assignment and committed offsets. Returns whether the group is drained.
+    /// Records a member's assignment and committed offsets. Returns whether the group has committed
+    /// all records and each partition has one reader.
     fn update(&self, group: &'static str, client: ClientId, member: &Member) -> bool {
         let mut groups = self.groups();
         let state = groups.entry(group).or_default();
@@ -90,8 +93,8 @@ impl DrainProgress {
         state.complete.is_some()
     }
 
-    /// Returns the readers from when the group was drained, or the current ones if it is not
-    /// drained.
+    /// Returns the members that read each partition when the group had committed all records, or
+    /// the current ones if it has not yet.
     fn final_readers(&self, group: &'static str) -> Readers {
         let mut groups = self.groups();
         let state = groups.entry(group).or_default();
@@ -99,7 +102,8 @@ impl DrainProgress {
     }
 }
 
-/// Joins each group in turn and reads until it is drained or the time limit is reached.
+/// Joins each consumer group in turn, and reads until all records are committed or the time limit
+/// is reached.
 pub async fn drain_groups(mut context: Context, progress: Arc<DrainProgress>) {
     for group in GROUPS {
         let call = Call::Group { group: group.to_owned(), call: GroupCall::Gather };
@@ -116,8 +120,8 @@ pub async fn drain_groups(mut context: Context, progress: Arc<DrainProgress>) {
     }
 }
 
-/// Joins a group and reads until it is drained or the deadline passes. Returns false if joining
-/// fails or the member is lost.
+/// Joins a group and reads until all records are committed or the deadline passes. Returns false if
+/// joining fails or the membership is lost.
 async fn read_as_member(
     context: &mut Context,
     progress: &DrainProgress,

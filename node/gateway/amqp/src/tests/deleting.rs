@@ -32,7 +32,8 @@ async fn client_with_unacked(node: &TestNode, exclusive: bool, auto_delete: bool
     client
 }
 
-/// Sends declarations that delay later rejections on the client's current channel.
+/// Keeps the client's current channel busy with queue declarations, so that a following
+/// `basic.reject` is processed late.
 async fn occupy_channel(client: &mut Client) {
     for name in ["a", "b", "c"] {
         send!(client, Queue, queue::Declare, queue = name.into(), durable = true, nowait = true);

@@ -74,7 +74,7 @@ async fn readyz_reports_warning_or_reason() {
 
 #[tokio::test]
 async fn slow_and_oversized_headers_are_rejected() {
-    // The valid request at the end is subject to the same timeout.
+    // The timeout must be long enough for the valid request at the end of this test.
     let limits = Limits { header_timeout: Duration::from_secs(5), ..LIMITS };
     let node = node(limits).await;
     // The server closes the connection, which ends the read.

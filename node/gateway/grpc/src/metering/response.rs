@@ -1,8 +1,8 @@
 //! Memory accounting for response bodies.
 //!
-//! A body is passed to the connection in chunks, as the client reads. The next message of a stream
-//! is therefore not polled until the current one is almost read, and an unread response can be
-//! evicted.
+//! A body is passed to the connection in chunks, as the client reads. So a stream's next message is
+//! produced only when the current one is almost read, and an unread response can be dropped to free
+//! memory.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -22,7 +22,8 @@ use crate::error::plain_status;
 
 /// Size of the chunks that are passed to the connection.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Messages up to this size are covered by the call's base reservation.
+/// Response messages up to this size need no memory reservation beyond the fixed one that every
+/// call has.
 const UNCOUNTED_BYTES_MAX: usize = 8 << 10;
 
 /// The body of a unary or streaming response, counted against the memory budget.
@@ -32,19 +33,19 @@ pub(super) struct MeteredResponse {
 }
 
 struct ResponseState {
-    /// `None` after eviction.
+    /// The response body; `None` once it was dropped because the client did not read it.
     body: Option<Body>,
     /// The part of the current frame that has not been passed to the connection yet.
     remaining: Bytes,
-    /// The time when the last chunk was passed to the connection; `None` once the connection polls
-    /// again, which it does when the client has read enough.
+    /// Since when the client has left the last chunk of the response unread; `None` once the
+    /// connection asks for more data.
     unread_since: Option<Instant>,
-    /// Reservation for the encoder's last buffer, which the encoder keeps for the next message
-    /// regardless of its size.
+    /// Memory reserved for the gRPC encoder's buffer, which the encoder keeps between messages
+    /// however large it has grown.
     buffer: Option<Arc<Share>>,
-    /// Whether the trailers that report the eviction have been sent.
+    /// Whether the client was sent the gRPC trailers that report its unread response as dropped.
     eviction_reported: bool,
-    /// Whether the response is registered for eviction in case the client does not read it.
+    /// Whether the response may be dropped to free memory if the client does not read it.
     evictable: bool,
     reservation: CallReservation,
 }
@@ -78,7 +79,8 @@ impl MeteredResponse {
             unread_since: None,
             buffer: None,
             eviction_reported: false,
-            // A stream may hold much memory even if its messages are small.
+            // A streaming response can always be dropped if unread, because it may hold much memory
+            // even if its messages are small.
             evictable: reservation.streams,
             reservation,
         };
@@ -100,8 +102,8 @@ impl ResponseState {
     fn next_chunk(&mut self, memory: &Memory) -> Frame<Bytes> {
         self.unread_since = Some(Instant::now());
         let chunk = self.remaining.split_to(self.remaining.len().min(CHUNK_BYTES));
-        // A chunk that is stuck in the connection keeps the whole message allocated, so copy it
-        // under memory pressure.
+        // A slice that waits in the connection's send buffer keeps the whole message allocated, so
+        // send a copy when memory is scarce.
         let whole = self.remaining.is_empty() || !memory.is_under_pressure();
         Frame::data(if whole { chunk } else { Bytes::copy_from_slice(&chunk) })
     }
@@ -116,7 +118,8 @@ impl UnreadResponse for MeteredResponse {
 
     fn abort(&self) {
         let mut state = self.state();
-        // The call's base reservation remains until the connection drops the body.
+        // Free the response's data. The call's fixed memory reservation remains until the
+        // connection drops the body.
         let remaining = std::mem::take(&mut state.remaining);
         let evicted = (state.body.take(), remaining, state.buffer.take());
         state.unread_since = None;
@@ -176,9 +179,10 @@ impl http_body::Body for ResponseBody {
     }
 }
 
-/// Returns the trailers that end a call whose response was evicted.
+/// Returns the gRPC trailers that end a call whose response was dropped because the client did not
+/// read it.
 fn eviction_trailers() -> HeaderMap {
-    // The request may have been applied, so the outcome is unknown.
+    // The dropped response may belong to a request that was applied, so report an unknown outcome.
     let detail = "response dropped: the client did not read it within broker.memory.unread_ms and \
                   the node is low on memory; the request may have been applied, so retry only if \
                   that is safe";

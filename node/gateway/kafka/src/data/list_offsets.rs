@@ -69,7 +69,8 @@ pub(super) async fn query_offsets(
     outcomes
 }
 
-/// The fallback for a missing outcome. The broker returns one outcome per query.
+/// Returns the error to use if the broker returned no result for an offset query, which should not
+/// happen.
 pub(super) fn missing_outcome() -> Result<FoundOffset, Error> {
     Err(Error::internal("no result for a requested partition"))
 }
@@ -77,7 +78,7 @@ pub(super) fn missing_outcome() -> Result<FoundOffset, Error> {
 /// Converts a timestamp or negative sentinel into a query; `None` if it is not supported.
 fn parse_timestamp(timestamp: i64) -> Option<OffsetSpec> {
     match timestamp {
-        // Without transactions or tiered storage, the stable and local variants are the same.
+        // Without tiered storage, the earliest local offset (-4) is the earliest offset (-2).
         -1 => Some(OffsetSpec::Latest),
         -2 | -4 => Some(OffsetSpec::Earliest),
         -3 => Some(OffsetSpec::Newest),
@@ -107,8 +108,8 @@ fn response(
         Ok(found) => found,
         Err(error) => return response.with_error_code(error.code()),
     };
-    // Only the latest offset gets the current epoch: records may be from earlier epochs, and
-    // clients compare positions by epoch first.
+    // Return the current leader epoch only with the latest offset. Other offsets may belong to
+    // earlier epochs, and a wrong epoch would make clients misorder their positions.
     let is_end = parse_timestamp(requested.timestamp) == Some(OffsetSpec::Latest);
     let epoch = if version >= 4 && is_end { epoch_of_leader(found.leader_epoch) } else { -1 };
     let Some((offset, timestamp_ms)) = found.offset else { return response };

@@ -77,7 +77,7 @@ fn validate_batch(bytes: Bytes, settings: &Settings, limits: &Limits) -> Result<
     if let Some(error) = reserved {
         return Err(error);
     }
-    // Some clients do not set the maximum timestamp. Kafka also corrects it.
+    // Correct the batch's maximum timestamp, as Kafka does, because some clients do not set it.
     let is_wrong = largest != batch.header().max_timestamp;
     let batch = if is_wrong && batch.header().timestamp_type == TimestampType::Create {
         batch.with_max_timestamp(largest)
@@ -87,7 +87,7 @@ fn validate_batch(bytes: Bytes, settings: &Settings, limits: &Limits) -> Result<
     recompressed(batch, settings, limits)
 }
 
-/// Validates a record set on its own, before it is coalesced with others.
+/// Validates one producer's records before they are merged with others into a batch.
 pub(super) fn record_set(
     set: &RecordSet,
     settings: &Settings,

@@ -8,7 +8,8 @@
 //! * `open`: opens a subscription; `stream`: an open subscription
 //! * `cursors`: its partitions and its position in each; `prefetch`: its read-ahead buffer
 //! * `start`: start offsets; `commit`: committed positions
-//! * `attach`: allows one consumer per durable subscription; `attachment`: the consumer's side
+//! * `attach`: allows one consumer per durable subscription; `attachment`: a consumer's claim to be
+//!   that one
 //! * `admin`: create, delete, list; `sessions`: the subscriptions that are open on this node
 //! * `filters`: cache of compiled filters; `lags`: lag metrics
 
@@ -89,8 +90,8 @@ pub enum SubscriptionOutput {
         /// The records, each with its offset.
         records: Vec<(u64, kontiki_records::Record)>,
     },
-    /// Position updates: initially for all partitions, later for new partitions and those that
-    /// advanced over non-matching records.
+    /// The subscription's positions: first for all partitions, later for new partitions and for
+    /// those where it skipped non-matching records.
     Positions(Vec<PartitionPosition>),
 }
 

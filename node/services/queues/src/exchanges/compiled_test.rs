@@ -98,7 +98,8 @@ async fn the_alternate_exchange_is_tried_only_after_all_filters() {
     let mut late = (*binding(6, "", 8, Some("body.m > 1"))).clone();
     "late".clone_into(&mut late.route.source);
     compiled.change(vec![RoutingChange::Bound(Arc::new(late))]);
-    // The alternate's filter would fail on this body, so evaluating it would count an error.
+    // The alternate exchange's filter would fail on this body, so zero errors show that it was not
+    // evaluated.
     assert_eq!(route(&compiled, "f", "{\"n\": 2}").await, (vec![2], 0));
     compiled.change(vec![RoutingChange::Unbound(binding(4, "f", 2, Some("headers.kind == 'x'")))]);
     assert_eq!(route(&compiled, "f", "{\"n\": 0}").await, (vec![9], 1));
@@ -111,7 +112,8 @@ fn bind_many(compiled: &CompiledRoutes, count: u64, filter: &str) -> Vec<u64> {
     (10..10 + count).collect()
 }
 
-/// Returns the steps needed to evaluate a filter on a body, and the steps to parse the body.
+/// Returns the cost, in steps, of evaluating a filter on a message body, and the cost of parsing
+/// that body.
 fn costs(filter: &str, body: &str) -> (u64, u64) {
     let headers = [("", ""); 0];
     let message = kontiki_filter::Message::new(&headers, None, body.as_bytes(), Meta::default());
@@ -147,7 +149,7 @@ async fn a_filter_that_costs_too_much_matches_nothing_and_is_counted() {
     assert!(steps == COST_MAX && parsing < YIELD_STEPS, "{steps} {parsing}");
     let compiled = table();
     bind_many(&compiled, 3, filter);
-    // The message falls through to the alternate exchange.
+    // No filter matches, so the message goes to the alternate exchange.
     let (found, yields) = counting_yields(route(&compiled, "m", &body)).await;
     assert_eq!((found, yields), ((vec![9], 3), 3));
 }
@@ -166,7 +168,7 @@ async fn a_large_body_is_not_parsed_for_each_filter() {
     let all = bind_many(&compiled, 100, filter);
     let (found, yields) = counting_yields(route(&compiled, "m", &body)).await;
     assert_eq!(found, (all, 0));
-    // In each time slice, filters get as many steps as parsing took.
+    // Between two yields, routing spends as many steps on filters as parsing the body took.
     let turns = (100 * (steps + 1)).div_ceil(parsing);
     assert!((2..=turns).contains(&yields), "{yields} yields, {turns} turns");
 }
@@ -225,7 +227,8 @@ async fn a_filter_applies_to_a_binding_between_exchanges() {
     assert_eq!(route(&compiled, "g", "{\"n\": 10}").await, (vec![], 0), "big was chosen");
     assert_eq!(route(&compiled, "g", "{\"n\": 1}").await, (vec![9], 0), "the alternate");
     assert_eq!(route(&compiled, "g2", "{\"n\": 2}").await, (vec![9], 0));
-    // A failed filter skips the exchange behind it, and the alternate exchange is used.
+    // If the filter of a binding to another exchange fails, that exchange is skipped and the
+    // alternate exchange is used.
     assert_eq!(route(&compiled, "g", "no json").await, (vec![9], 1));
     let RoutingChange::Bound(gone) = exchange_binding(6, "g", "big", Some("body.n > 1")) else {
         panic!()

@@ -89,7 +89,7 @@ fn check_unused(catalog: &Catalog) -> Result<(), Rejection> {
     Err(Rejection::NotRestorable(text.to_owned()))
 }
 
-/// Installs the received rows and makes them visible to clients.
+/// Replaces the catalog with the rows received from the backup, and makes them visible to clients.
 fn finish(
     catalog: &mut Catalog,
     new_era: Option<&NewEra>,
@@ -99,7 +99,8 @@ fn finish(
     let parts = catalog.restoring.as_ref().map(|restoring| &restoring.parts);
     let rows = parts.into_iter().flatten().flatten();
     let mut contents = BackupCatalog::read(catalog.space, rows.clone())?;
-    // Replicas that run older releases would skip these rows.
+    // Restore users and access rules only if all replicas support them; otherwise the replicas
+    // would diverge.
     let has_access = current.feature_level >= FeatureLevel::SQS_AMQP;
     let access = AccessRows::read(catalog.space, rows.filter(|_| has_access))?;
     let (Some(backup), Some(counters)) = (contents.cluster, contents.counters) else {
@@ -128,8 +129,8 @@ fn finish(
     Ok(())
 }
 
-/// Skips every id that the old cluster may have issued after the backup. The catalog version is
-/// advanced too, because subscription ids and rule numbers derive from it.
+/// Advances the id counters past every id that the old cluster may have issued after the backup.
+/// This includes the catalog version, from which subscription ids and access rule numbers derive.
 fn skip_ids(counters: &mut Counters, era: Era) {
     let Counters { version, next_topic, next_partition, next_producer, last_binding } = counters;
     let binding = &mut last_binding.get_or_insert(BindingId(0)).0;

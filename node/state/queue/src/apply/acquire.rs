@@ -14,7 +14,8 @@ use crate::search::{Detached, MessageSearch};
 use crate::settings::UNLIMITED;
 use crate::{Acquire, AttemptCounter, Grant, Message, PriorityOrder, Reply, Transfer};
 
-/// Maximum number of messages that one command skips, drops or dead-letters.
+/// Maximum number of messages that one command skips, drops or dead-letters while searching for
+/// messages to lease.
 const SKIP_BUDGET: u32 = 4_096;
 /// How long a receive with an attempt id can be retried: 5 minutes, as in SQS.
 const ATTEMPT_TTL_MS: i64 = 300_000;
@@ -41,7 +42,8 @@ pub(super) fn apply(
     let mut update = QueueUpdate::of(machine, context, id)?;
     let end = update.partition.log_end_offset;
     if update.settings.priority_order == PriorityOrder::Strict {
-        // Discard state left over from weighted priority order.
+        // Clear the counters that only weighted priority order uses, in case the queue used it
+        // before.
         update.queue.state.leads.clear();
     }
     let mut search = MessageSearch::for_delivery(end, &update.settings, SKIP_BUDGET);
@@ -71,7 +73,8 @@ pub(super) fn apply(
     }
     limits::trim_ready(&mut update, &mut { limits::DROPPED_MAX })?;
     if search.is_exhausted() {
-        // More messages may be available. Schedule a tick, which makes waiting consumers retry.
+        // The search stopped at its limit, so more messages may be available. Set an immediate
+        // timer, which makes waiting consumers retry.
         update.queue.state.wake_at(update.ctx.stamp.time_ms);
     }
     update.finish();
@@ -190,8 +193,8 @@ fn grant(
     Grant { offset, lease, until_ms, acquired, failed, first_ms }
 }
 
-/// Renews and returns the leases of an earlier receive attempt that have not been settled or
-/// extended since.
+/// Handles a retried receive: renews and returns the leases of the original request, except those
+/// that were settled or extended since.
 pub(super) fn reacquire(
     machine: &mut Machine<'_>,
     context: Context<'_>,

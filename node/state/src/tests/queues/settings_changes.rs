@@ -13,7 +13,7 @@ use crate::queue::{
 const RELEASE: Action = Action::Release { delay_ms: None, failed: false };
 const FAIL: Action = Action::Release { delay_ms: None, failed: true };
 
-/// The ways in which a message can be queued.
+/// The situations in which a message can wait in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scenario {
     Plain,
@@ -65,7 +65,7 @@ impl Scenario {
         fixture.send_with(attributes).unwrap();
         match self {
             Self::BlockedInGroup | Self::Fair => {
-                // The first message is leased, and the cursor skips the second.
+                // Send a second message and lease the first, which leaves the second waiting.
                 fixture.send_with(attributes).unwrap();
                 fixture.receive(1);
                 if self == Self::BlockedInGroup {
@@ -96,8 +96,8 @@ fn tick_all(fixture: &mut Fixture) {
     panic!("ticks do not terminate: {:?}", fixture.state());
 }
 
-/// Also covers legacy queues: the per-message copy of the queue's TTL that an earlier release
-/// stored is ignored once the shard's feature level is raised.
+/// Also covers queues from earlier releases, which stored the queue's TTL in each message. That
+/// copy is ignored once the shard's feature level is raised.
 #[test]
 fn the_current_ttl_applies_to_messages_in_every_state() {
     let none = QueueSettings::default();
@@ -248,7 +248,7 @@ fn limits_apply_immediately_and_running_delays_are_unchanged() {
     let with_retention = QueueSettings { retention_ms: 1_000, ..base.clone() };
     let one = |settings: &QueueSettings| QueueSettings { length_max: 1, ..settings.clone() };
     let small = |settings: &QueueSettings| QueueSettings { bytes_max: 100, ..settings.clone() };
-    // Expected counts: available, scheduled, moving, dropped.
+    // The last column has the expected message counts: available, scheduled, in transit, dropped.
     let table = [
         ("retention_ms, shorter", &base, with_retention.clone(), 1_000, [0, 0, 0, 2]),
         ("retention_ms, longer", &with_retention, base.clone(), 1_000, [2, 0, 0, 0]),
@@ -325,7 +325,8 @@ fn an_available_message_is_delivered_even_above_a_lowered_attempt_limit() {
             let grants = fixture.receive(1);
             fixture.settle(&grants[0], FAIL);
         }
-        // The new limit is below the attempt count; it is checked when the next delivery ends.
+        // Lower the attempt limit below the message's attempt count. The limit is checked only when
+        // the next delivery ends.
         fixture.alter(set(2));
         assert_eq!(fixture.state().counts().available, 1);
         let grants = fixture.receive(1);
@@ -348,7 +349,8 @@ fn a_message_released_after_its_last_attempt_is_dead_lettered() {
     assert_eq!(fixture.settle(&grants[0], RELEASE), SettleOutcome::Done);
     let counts = fixture.state().counts();
     assert_eq!((counts.available, counts.moving), (0, 1));
-    // If only failures are counted, a plain release is not an attempt.
+    // If only failed deliveries count as attempts, releasing a message without a failure uses no
+    // attempt.
     let settings = QueueSettings { attempts_counted: AttemptCounter::Failed, ..settings };
     let mut fixture = Fixture::new(settings);
     fixture.send(1);
@@ -461,7 +463,8 @@ fn a_group_stays_ordered_when_its_delays_differ() {
     assert_eq!((fixture.state().unsettled, fixture.batches()), (0, 0));
 }
 
-/// The number of groups that resume at a skipped message is unlimited.
+/// Any number of FIFO groups can be skipped while their first message is delayed, and all are
+/// delivered once it is due.
 #[test]
 fn skipped_groups_resume_when_they_are_due() {
     let slow = QueueSettings { fifo: true, delay_ms: 1_000, ..QueueSettings::default() };
@@ -480,7 +483,8 @@ fn skipped_groups_resume_when_they_are_due() {
     fixture.send_to(QUEUE, 1, groups(9_000)[..1].to_vec()).unwrap();
     let mut free = fixture.offsets(1);
     if free.is_empty() {
-        // One command skips a limited number of messages; the next command continues from there.
+        // One receive skips only a limited number of undeliverable messages; the next receive
+        // continues from there.
         assert!(
             fixture.state().due_ms.is_some_and(|due| due <= fixture.now()),
             "no retry is scheduled"
