@@ -183,9 +183,9 @@ fn get_stored_membership(input: &mut Bytes) -> Result<StoredMembership> {
 
 /// The encoding of an entry's payloads.
 enum PayloadForm<'a> {
-    /// Attached to the message, outside its body.
+    /// Payloads are sent as attachments of the network message, outside its body.
     Wire(&'a mut Vec<Bytes>),
-    /// Inline in the log row, or referenced by location.
+    /// Payloads are stored inline in the log row, or as a location in a segment file.
     Row,
 }
 

@@ -75,7 +75,7 @@ impl<F> Builder<F> {
         let fatal = Arc::new(|error| panic!("storage failed: {error:?}"));
         let (committer, queue) =
             Committer::new(engine.clone(), payloads.clone(), options, fatal, Metrics::default());
-        // The committer stops when the stores drop the last queue handle.
+        // The log-writing task stops when the stores under test are dropped.
         tokio::spawn(committer.run());
         let context = LogContext {
             engine: engine.clone(),
@@ -214,7 +214,7 @@ mod tests {
         let (_log, mut adapter) = builder.open(engine, payloads).unwrap();
         let live = SnapshotData::Live(adapter.staging.live(SHARD).unwrap());
         let received = adapter.receive(live).unwrap();
-        // The sender disconnected and retries with another snapshot.
+        // While a received snapshot awaits installation, a sender's retry must not start another.
         assert!(adapter.staging.begin(SHARD).unwrap().is_none());
         adapter.machine.install_snapshot(&SnapshotMeta::default(), received).await.unwrap();
         let next = adapter.staging.begin(SHARD).unwrap();

@@ -21,8 +21,8 @@ pub struct Options {
     /// Time that a heartbeat is delayed to batch it with those of other shards to the same node;
     /// capped at a third of `heartbeat_ms`. 0: no batching.
     pub heartbeat_gather_ms: u64,
-    /// Maximum time that a leader delays a commit index update to send it with the next entries.
-    /// Updates of the catalog, which every node acts on, are never delayed. 0: no delay.
+    /// Maximum time that a leader delays a commit index update to send it with the next entries. 0:
+    /// no delay. The catalog shard never delays it, because every node waits for catalog changes.
     pub commit_gather_ms: u64,
     /// Minimum election timeout: a follower starts an election after the leader lease plus at least
     /// this time without contact. After responding to its leader, a follower also votes for no
@@ -54,7 +54,7 @@ pub struct Options {
     pub append_window: usize,
     /// Time without a response after which a follower is considered unreachable.
     pub append_timeout_ms: u64,
-    /// Maximum frames queued for the connection to one peer.
+    /// Maximum number of Raft messages queued for the connection to one peer.
     pub link_frames_max: usize,
     /// Maximum size of a message between nodes.
     pub link_message_bytes_max: usize,
@@ -75,9 +75,9 @@ pub struct Options {
     pub committer_queue_max: usize,
     /// Maximum bytes written per disk sync; further writes wait for the next sync.
     pub commit_bytes_max: usize,
-    /// A disk sync that takes longer than this is a stall. Health checks report the node, and it
-    /// withdraws from its shards, if the other nodes' disks are responsive, until a sync completes
-    /// within this limit again.
+    /// A disk sync that takes longer than this is a stall, which health checks report. If the other
+    /// nodes' disks are responsive, the node also stops taking part in its shards until a sync is
+    /// fast enough again.
     pub sync_stall_ms: u64,
     /// Bytes of rows and payloads per snapshot chunk.
     pub snapshot_part_bytes: usize,
@@ -224,16 +224,16 @@ impl Options {
         self.round_trip_ms_max.saturating_mul(count)
     }
 
-    /// Returns the settings with timeouts raised to fit the round-trip time and each other. Vote
-    /// promises and leases derive from the result, so nodes with different settings stay safe.
+    /// Returns the settings with timeouts raised to fit the round-trip time and each other. Leader
+    /// leases are computed from the result, so they stay safe if nodes have different settings.
     pub(crate) fn effective(mut self) -> Self {
         self.election_timeout_ms_min = self.election_timeout_ms_min.max(self.round_trips_ms(5));
         // Candidates must start more than a round trip apart, or they split the vote.
         self.election_timeout_ms_max = self.election_timeout_ms_max.max(self.round_trips_ms(7));
         self.append_timeout_ms = self.append_timeout_ms.max(self.round_trips_ms(10));
         if !mutant::is(Mutant::ShortHeartbeatTimeout) {
-            // openraft discards a response that takes longer than the interval, and a leader
-            // without responses rejects writes, however long its lease is.
+            // openraft discards heartbeat responses that take longer than the heartbeat interval.
+            // Without responses the leader rejects writes, so the interval must cover a round trip.
             let floor = self.round_trips_ms(2).max(self.election_timeout_ms_min / 3);
             self.heartbeat_ms = self.heartbeat_ms.max(floor);
         }
@@ -245,8 +245,8 @@ impl Options {
         self.heartbeat_gather_ms.min(self.heartbeat_ms / 3)
     }
 
-    /// Returns the longest round trip at which heartbeats neither time out nor let the lease
-    /// expire.
+    /// Returns the longest round-trip time at which heartbeats succeed in time to renew the leader
+    /// lease.
     pub(crate) fn round_trip_limit_ms(&self) -> u64 {
         // A heartbeat is sent at openraft's next tick, up to 13/64 of the interval late.
         let gap = self.heartbeat_ms.saturating_mul(77) / 64;
@@ -254,7 +254,8 @@ impl Options {
         limit.saturating_sub(self.heartbeat_linger_ms())
     }
 
-    /// Returns the free disk space below which commands without records are also rejected.
+    /// Returns the free disk space below which even commands that carry no records, such as
+    /// acknowledgments, are rejected.
     pub(crate) fn free_bytes_rows_min(&self) -> u64 {
         self.free_bytes_append_min / 2
     }
@@ -289,8 +290,8 @@ impl Options {
             notification_channel_size: Some(4096),
             broadcast_submitted_on_append: Some(true),
             enable_pre_vote: Some(true),
-            // A leader replicates entries while it writes them, so after a restart it may lack
-            // entries that a follower has. Leading on in the same term would reuse their log ids.
+            // A leader replicates entries before they are on its own disk, so it can lose them in a
+            // restart. If it stayed leader in the same term, it would reuse their log ids.
             enable_leader_restore: Some(false),
             backoff: "100ms".to_owned(),
             ..openraft::Config::default()

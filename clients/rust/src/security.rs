@@ -256,7 +256,8 @@ impl Service<http::Request<Body>> for Channel {
         let open_call = self.connection.begin_call();
         let response = Service::call(&mut self.transport, request);
         Box::pin(async move {
-            // The body owns the guard, since a stream is open for as long as its body exists.
+            // Move `open_call` into the response body, so that a streaming call counts as open
+            // until its body is dropped.
             let hold = move |status: tonic::Status| {
                 let _ = &open_call;
                 status

@@ -53,11 +53,11 @@ impl Node {
     }
 }
 
-/// The bit of a node's edge mask that indicates an outgoing `*` edge.
+/// The bit of a trie node's `edge_mask` that indicates an outgoing `*` edge.
 const STAR_BIT: u64 = 1 << 63;
 
-/// Returns the edge mask bits for a key word: a node can match the word only if it has one of them.
-/// This rules out most nodes without a hash lookup.
+/// Returns the bits that a trie node's `edge_mask` is tested against: the node can match this word
+/// only if it has one of them. This rules out most nodes without a hash lookup.
 fn word_mask(word: Option<u32>) -> u64 {
     STAR_BIT | word.map_or(0, |word| 1 << (word % 63))
 }
@@ -69,8 +69,8 @@ pub(crate) struct TrieScratch {
     /// The nodes reached at the current word, except `#` nodes.
     active: Vec<u32>,
     next: Vec<u32>,
-    /// The `#` nodes reached so far, each with its edge mask. They stay active for the rest of the
-    /// key, because `#` matches any word.
+    /// The trie nodes for `#` reached so far, each with the bitmask of its outgoing edges. They
+    /// stay active for the rest of the routing key, because `#` matches any word.
     sticky: Vec<(u32, u64)>,
     is_sticky: VisitedSet,
 }
@@ -92,8 +92,8 @@ impl Trie {
         Self { nodes, words: WordInterner::new(hasher), branches }
     }
 
-    /// Adds a sink for `pattern`. Returns the pattern's node ID and the sink's position in that
-    /// node.
+    /// Adds a destination for `pattern`. Returns the ID of the pattern's trie node and the
+    /// destination's position in that node.
     pub(crate) fn insert(&mut self, pattern: &Pattern, sink: Sink) -> (u32, u32) {
         let mut at = ROOT;
         for token in pattern.tokens() {
@@ -143,15 +143,16 @@ impl Trie {
         child
     }
 
-    /// Removes the sink of `owner` at `position` of node `at`. Returns the owner of the sink that
-    /// was moved into that position, if any.
+    /// Removes the destination of binding `owner`, at `position` in trie node `at`. Returns the
+    /// binding whose destination was moved into that position, if any.
     pub(crate) fn remove(&mut self, at: u32, position: u32, owner: u32) -> Option<u32> {
         let moved = self.nodes.get_mut(at).sinks.remove(position, owner);
         self.prune(at);
         moved
     }
 
-    /// Removes node `at` if it has no children and no sinks, then does the same for its ancestors.
+    /// Removes trie node `at` if it has no children and no bindings, then does the same for its
+    /// ancestors.
     fn prune(&mut self, mut at: u32) {
         while at != ROOT && self.nodes.get(at).is_unused() {
             let Node { parent, edge, .. } = self.nodes.remove(at);
@@ -177,7 +178,7 @@ impl Trie {
         }
     }
 
-    /// Calls `found` with the sinks of each pattern that matches `key`.
+    /// Calls `found` with the destinations of each pattern that matches `key`.
     pub(crate) fn route(
         &self,
         key: &str,

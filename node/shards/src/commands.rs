@@ -81,7 +81,8 @@ impl Node {
     ) -> Result<catalog::Reply, Error> {
         let options = ProposeOptions::applied_by(deadline).fail_fast();
         let reply = self.call_catalog_with(command, options).await;
-        // Clients treat "already exists" as success, and may use the object on any node next.
+        // After "already exists", a client may use the object on any node, so wait until all nodes
+        // know it.
         if reply.as_ref().is_err_and(|error| error.kind == Kind::Exists) {
             Box::pin(self.sync_catalog_all()).await;
         }
@@ -252,7 +253,8 @@ fn retry_safety(command: &partition::Command) -> Retries {
         | Command::RemoveMarkers { .. }
         | Command::RemoveOrigins(_)
         | Command::RaiseLevel { .. } => Retries::Safe,
-        // Positions only increase, and a reset with a generation is applied only once.
+        // Committing positions is idempotent because they only increase. A reset is idempotent only
+        // if it has a generation, the number that detects a repeat.
         Command::CommitPositions(positions) => {
             let is_plain_reset =
                 |position: &partition::CommitPosition| position.reset && position.generation == 0;

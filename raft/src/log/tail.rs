@@ -31,7 +31,8 @@ impl TailBudget {
     }
 }
 
-/// The log's cumulative size is sampled at this entry interval, and every `SAMPLE_BYTES`.
+/// The log's cumulative size is recorded every this many entries, and also every `SAMPLE_BYTES`
+/// bytes.
 pub(super) const SAMPLE_EVERY: u64 = 256;
 const SAMPLE_BYTES: u64 = 4 << 20;
 
@@ -43,7 +44,8 @@ pub(crate) struct Tail {
     /// Bytes appended since the log was opened. `samples` holds this value at selected indexes.
     appended_bytes: u64,
     samples: VecDeque<(u64, u64)>,
-    /// For each segment that the log refers to, the last referring index (in memory or not).
+    /// For each payload segment file, the index of the last log entry that refers to it, whether
+    /// cached or not.
     segments: BTreeMap<SegmentId, u64>,
 }
 
@@ -133,13 +135,14 @@ impl Tail {
         while self.samples.back().is_some_and(|(index, _)| *index >= from) {
             self.samples.pop_back();
         }
-        // Clamp the references: an idle log might never be purged up to the truncated indexes.
+        // Lower each segment's last referring index to the new log end. Otherwise an idle log might
+        // never be purged that far, and would keep the segment forever.
         for last in self.segments.values_mut() {
             *last = from.saturating_sub(1).min(*last);
         }
     }
 
-    /// Drops the entries and samples up to a purged index.
+    /// Drops the cached entries and recorded log sizes up to a purged index.
     pub(crate) fn purged(&mut self, upto: u64) {
         self.trim(upto);
         while self.samples.front().is_some_and(|(index, _)| *index <= upto) {
@@ -147,7 +150,8 @@ impl Tail {
         }
     }
 
-    /// Returns the last sampled index with more than `bytes` appended after it; 0 if there is none.
+    /// Returns the last index with a recorded log size that has more than `bytes` appended after
+    /// it; 0 if there is none.
     pub(crate) fn index_before(&self, bytes: u64) -> u64 {
         let Some(limit) = self.appended_bytes.checked_sub(bytes) else { return 0 };
         let after = self.samples.partition_point(|(_, at)| *at <= limit);

@@ -1,7 +1,7 @@
 //! Replicas that are out of service after a failed read, and whose data may still be intact.
 //!
-//! A suspended replica counts as failed. The caller either confirms the corruption, so that the
-//! replica is rebuilt, or resumes it, which Raft treats like a node restart.
+//! Such a replica is "suspended" and counts as failed. The caller either confirms the corruption,
+//! so that the replica is rebuilt, or resumes it, which Raft treats like a node restart.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -28,7 +28,7 @@ pub struct Suspension {
 }
 
 impl RaftNode {
-    /// Returns the [failed](Self::failed) replicas that are only suspended.
+    /// Returns the [failed](Self::failed) replicas whose data may still be intact.
     #[must_use]
     pub fn suspended(&self) -> Vec<Suspension> {
         let suspension = |(shard, replica): (ShardId, ReplicaId)| {
@@ -41,12 +41,14 @@ impl RaftNode {
         self.failed().into_iter().filter_map(suspension).collect()
     }
 
-    /// Marks a suspended replica as permanently corrupt: it stays failed until it is dropped.
+    /// Marks a replica that is out of service as permanently corrupt: it stays failed until it is
+    /// dropped.
     pub fn confirm_corruption(&self, shard: ShardId) {
         self.set_suspended(shard, None);
     }
 
-    /// Reopens a suspended replica under the same id. Does nothing if it is not suspended.
+    /// Reopens, under the same id, a replica that was taken out of service after a failed read.
+    /// Does nothing for any other replica.
     ///
     /// Waits for the disk. Not cancel-safe: a partially opened replica would keep running.
     ///
@@ -56,13 +58,15 @@ impl RaftNode {
         let _turn = self.lock_lifecycle().await.ok_or(ControlError::Stopped)?;
         let found = self.suspended().into_iter().find(|it| it.shard == shard);
         let Some(Suspension { replica, .. }) = found else { return Ok(()) };
-        // The old handle stays registered until it is replaced, because its log pins segments.
+        // Keep the old replica registered until it is replaced, so that the segment files that its
+        // log refers to are not deleted.
         if let Some(old) = self.shard(shard) {
             stop(&old).await;
             let mut closed = old.0.progress.machine_closed.subscribe();
             let _ = closed.wait_for(|closed| *closed).await;
         }
-        // The old replica's last votes and entries may still be queued in the committer.
+        // Wait for pending Raft log writes: the old replica's last votes and entries may still be
+        // queued.
         self.commits().write(WriteBatch::new(), true).await.map_err(ControlError::Storage)?;
         let bound_until = Instant::now() + Duration::from_millis(self.0.options.promise_ms());
         match self.open(shard, replica, bound_until).await {
@@ -80,8 +84,8 @@ impl RaftNode {
         }
     }
 
-    /// Whether a suspended replica's log could not be opened. The segments that such a log refers
-    /// to are unknown, so no segment may be removed.
+    /// Whether a replica that is out of service has a log that could not be opened. That log may
+    /// refer to any segment file, so all must be kept.
     pub(crate) fn has_unopened_log(&self) -> bool {
         let shards: Vec<ShardId> = self.unopened().keys().copied().collect();
         shards.iter().any(|shard| self.broken().contains_key(shard))

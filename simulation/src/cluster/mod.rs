@@ -83,7 +83,7 @@ pub struct Cluster {
     pub observations: Vec<(Ms, Observation)>,
     /// The peer addresses of the nodes.
     pub addresses: Addresses,
-    /// The record of the liveness scenario, once it has ended.
+    /// The outcome of the run's scripted fault scenario, once it has ended.
     pub scenario: Option<ScenarioRecord>,
     /// Removed nodes that are still running; `None` if removed nodes are stopped immediately.
     lingering: Option<Vec<u32>>,
@@ -324,7 +324,8 @@ impl Cluster {
         writes.map(|(index, _)| format!("c{}", index + 1)).collect()
     }
 
-    /// Whether the fault budget allows impairing this node.
+    /// Whether a fault may affect this node without exceeding the run's limit on simultaneously
+    /// impaired nodes.
     #[must_use]
     pub fn may_impair(&self, node: u32) -> bool {
         let impaired: BTreeSet<u32> =
@@ -337,7 +338,7 @@ impl Cluster {
         self.impaired.entry(node).or_default().insert(fault);
     }
 
-    /// Clears all impairments caused by a fault.
+    /// Marks the nodes that `fault` affected as no longer impaired by it.
     pub fn recover(&mut self, fault: usize) {
         self.impaired.retain(|_, faults| {
             faults.remove(&fault);

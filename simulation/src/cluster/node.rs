@@ -50,7 +50,8 @@ pub struct Node {
     broker: Mutex<Option<Broker>>,
     disk: Mutex<Disk>,
     starts: AtomicU64,
-    /// Time for which the node serves peers at its next start before it opens its replicas.
+    /// Time for which the node, at its next start, accepts peer connections before it opens its
+    /// replicas.
     opening_ms: AtomicU64,
     params: Arc<SeedParams>,
     addresses: Addresses,
@@ -131,8 +132,8 @@ impl Node {
         }
     }
 
-    /// Delays opening the replicas at the node's next start. Without this, opening takes no
-    /// simulated time.
+    /// Delays opening the node's Raft replicas at its next start by `ms`. By default, opening takes
+    /// no simulated time.
     pub fn delay_next_opening(&self, ms: u64) {
         self.opening_ms.store(ms, Ordering::Relaxed);
     }

@@ -35,7 +35,7 @@ struct PendingRestart {
     leader: u32,
     /// The followers that the leader needs for a quorum.
     followers: Vec<u32>,
-    /// The time at which one of these followers restarts.
+    /// The time at which one of `followers` restarts.
     at: Ms,
 }
 
@@ -57,13 +57,15 @@ impl Fault for RestartInLease {
                 cluster.cut(&host(*rival), &host(leader), number);
             }
         }
-        // A rival can only win if its log is up to date, so cut the writers off from the majority.
+        // Cut writing clients off from the leader's side, so that the isolated followers' logs stay
+        // up to date and they can win an election.
         for writer in cluster.writer_hosts() {
             for node in others.iter().chain([&leader]) {
                 cluster.cut(&writer, &host(*node), number);
             }
         }
-        // Wait until the lease has expired on the rivals, and then for their election timeout.
+        // Wait until the leader's lease has expired on the isolated followers, and then for their
+        // election timeout.
         let raft = &cluster.params.raft;
         let at = cluster.now() + 2 * raft.election_timeout_ms_max + raft.heartbeat_ms + 200;
         let detail =

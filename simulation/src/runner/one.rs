@@ -52,8 +52,8 @@ pub(super) struct PlanAnnouncement {
     pub plan: Plan,
 }
 
-/// Prints the plan before the faults begin, so that the parent knows them even if this process
-/// crashes.
+/// Prints the planned faults before they begin, so that the parent process knows them even if this
+/// one crashes.
 pub fn announce(plan: &Plan) {
     let line = serde_json::to_string(&PlanAnnouncement { plan: plan.clone() });
     terminal::print(&line.expect("a plan always serializes"));

@@ -11,9 +11,10 @@ use kontiki_checks::names::LEASE_MS;
 use super::{AGAIN, AGAIN_DEAD, Context, Queue, SINGLE, Suite, amqp, record};
 use crate::history::{Action, Call, Counts, DeadLetter, Delivery, OpResponse};
 
-/// Maximum number of passes over all queues while draining them.
+/// Maximum number of passes over all queues while emptying them at the end of a run.
 const DRAIN_PASSES_MAX: u32 = 250;
-/// Maximum receives per queue and drain pass; a response holds few messages if they are large.
+/// Maximum number of receives from one queue in each pass of emptying the queues at the end of a
+/// run.
 const DRAIN_RECEIVES_MAX: u32 = 50;
 
 pub(super) async fn run(mut context: Context) {
@@ -59,7 +60,8 @@ pub(super) async fn run_suite(mut context: Context, suite: Suite) {
         let priority = context.rng.random_range(0..2);
         let received = receive(&context, &queue, max, wait_ms, priority).await;
         if queue == SINGLE && !received.is_empty() {
-            // Keep the lease for a while, so that a wrong delivery to another consumer can show.
+            // Keep the lease for a while, so that the checks can detect a wrong delivery to another
+            // consumer.
             let ms = context.rng.random_range(50..600);
             tokio::time::sleep(Duration::from_millis(ms)).await;
         }

@@ -38,7 +38,8 @@ const OPENING_BYTES: u64 = 1 << 20;
 /// The storage engine on RocksDB. The store closes when the engine and all its snapshots are
 /// dropped.
 pub struct RocksEngine {
-    /// `None` in tests that run the reclaim passes themselves.
+    /// The thread that frees the disk space of deleted rows. `None` in tests that do this
+    /// themselves.
     pub(crate) reclaimer: Option<Reclaimer>,
     pub(crate) store: Arc<Store>,
 }
@@ -53,14 +54,15 @@ pub struct Store {
     cache: Cache,
     reserve: Reserve,
     poison: Arc<OnceLock<String>>,
-    /// The error that poisoned the store, if it was a corrupt or unreadable file.
+    /// The error that made the store reject all writes, if it was a corrupt or unreadable file.
     pub corruption: OnceLock<Error>,
     wal: Mutex<Wal>,
     journal_allowed: AtomicBool,
     markers: SyncMarkers,
     /// All writes up to this sequence number are durable.
     synced: AtomicU64,
-    /// Declared before `mark` to be dropped first: the mark's file lock must outlive the thread.
+    /// Dropped before `mark`, so that the background sync thread stops before the directory lock is
+    /// released.
     _background: BackgroundSync,
     pub mark: Arc<Mutex<DurabilityMark>>,
     wal_bytes: AtomicU64,
@@ -146,7 +148,8 @@ impl RocksEngine {
         Ok(Arc::new(Self { reclaimer: Some(reclaimer), store }))
     }
 
-    /// Returns the error for the corrupt or unreadable file that poisoned the store, if any.
+    /// Returns the error for the corrupt or unreadable file that made the store reject all writes,
+    /// if any.
     #[must_use]
     pub fn corruption(&self) -> Option<&Error> {
         self.store.corruption.get()
@@ -155,7 +158,8 @@ impl RocksEngine {
 
 impl Drop for RocksEngine {
     fn drop(&mut self) {
-        // Snapshots may keep the store open, but no more rows are deleted: stop reclaiming now.
+        // Stop the thread that frees the space of deleted rows. Snapshots may keep the store open,
+        // but they delete nothing.
         drop(self.reclaimer.take());
     }
 }
@@ -223,8 +227,8 @@ impl Store {
         }
         // Only the first cause is recorded.
         let _ = self.poison.set(error.to_string());
-        // Don't report corruption to the caller: it would rebuild its replica, but this store
-        // accepts no more writes.
+        // Don't report corruption: the caller would try to rebuild its replica, which is futile
+        // because this store now rejects all writes.
         if error.is_corrupt() { Error::Poisoned(error.to_string()) } else { error }
     }
 
@@ -253,7 +257,8 @@ impl Store {
         }
     }
 
-    /// Blocks until the disk has space for `size` bytes, for example after the reserve is shrunk.
+    /// Blocks until the disk has space for `size` bytes, for example after the preallocated reserve
+    /// file is shrunk.
     fn wait_for_space(&self, size: u64) -> Result<SpaceWait, Error> {
         let mut wait = SpaceWait::default();
         while !self.reserve.has_space(size)? {
@@ -275,8 +280,8 @@ impl Store {
                 Op::DeleteRange { range, .. } if range.is_empty() => {}
                 Op::DeleteRange { family, range } => {
                     let handle = self.handle(*family);
-                    // Log ranges are long and rare, and reading their keys would delay the commit
-                    // thread.
+                    // Do not look up the keys of a deleted Raft log range: such ranges are long,
+                    // and reading them would delay the commit thread.
                     let keys = match family {
                         Family::Log => None,
                         Family::State => {
@@ -350,7 +355,8 @@ impl Drop for Store {
         match self.wal.get_mut().unwrap_or_else(PoisonError::into_inner).close(&self.db) {
             Ok(()) => {
                 self.record_synced(sequence);
-                // Best effort: an older mark is still valid.
+                // Best effort: if this fails, the file keeps an older synced sequence number, which
+                // is still valid.
                 let _ = self.mark.lock().unwrap_or_else(PoisonError::into_inner).sync();
             }
             Err(error) => {

@@ -119,7 +119,8 @@ fn the_journal_is_needed_after_a_crash_and_its_loss_is_detected() {
     }
     fs::remove_file(lost.join(FILE)).unwrap();
     for dir in [killed, cut] {
-        // Disabling the journal must not discard the writes in an existing one.
+        // Opening with the journal (a copy of the WAL's tail) disabled must still recover the
+        // writes in an existing one.
         let engine =
             RocksEngine::open(&dir, Options { journal_bytes: 0, ..test_options() }).unwrap();
         assert_eq!(numbers(&*engine, Family::Log, Order::Forward), [0, 1]);

@@ -17,15 +17,14 @@ use rustix::io::Errno;
 /// Name of the reserve file in the engine's directory.
 pub const FILE: &str = "reserve.space";
 
-/// Number of steps in which the reserve is released.
+/// Number of steps in which the reserve file is shrunk on a full disk.
 const STEPS: u64 = 4;
 
-/// The reserve is allocated only if the free space is at least this multiple of its size.
+/// The reserve file is allocated only if the free disk space is at least this multiple of its size.
 const FREE_FACTOR: u64 = 8;
 
-/// A write needs the reserve's size divided by this as extra free space. RocksDB must not run out
-/// of space while writing its WAL, and another program may use some between the check and the
-/// write.
+/// Each write requires extra free space: the reserve file's size divided by this. The margin keeps
+/// RocksDB's WAL write from failing if another program uses space after the check.
 const WRITE_DIVISOR: u64 = 8;
 
 /// The disk reserve of one directory.
@@ -61,7 +60,7 @@ impl Reserve {
         fs::metadata(self.path()).map_or(0, |file| file.len())
     }
 
-    /// Releases the whole reserve if a store could not be opened without it.
+    /// Frees the whole reserve file if the disk is otherwise too full to open the store.
     pub fn release_for_open(&self) -> Result<(), Error> {
         if self.allocated_bytes() > 0 && self.free()? < self.bytes {
             self.resize(0);
@@ -69,8 +68,8 @@ impl Reserve {
         Ok(())
     }
 
-    /// Releases one step if the disk is full, and reallocates the file once there is plenty of
-    /// space. Returns the free disk space in bytes.
+    /// Shrinks the reserve file if the disk is full, and regrows it once there is plenty of space.
+    /// Returns the free disk space in bytes.
     pub fn maintain(&self) -> Result<u64, Error> {
         let free = self.free()?;
         let allocated_bytes = self.allocated_bytes();

@@ -15,8 +15,8 @@ use crate::produce::random_bytes;
 use crate::report::Report;
 use crate::stats::Latencies;
 
-/// Number of times that the protocols alternate, so that a temporary slowdown of the machine
-/// affects all of them.
+/// Number of times that the benchmark alternates between protocols, so that a temporary slowdown of
+/// the machine affects all of them.
 const TURNS: u64 = 10;
 
 enum Protocol {

@@ -14,14 +14,15 @@ use tokio::time::Instant;
 
 use crate::services::Services;
 
-/// Partitions read per page.
+/// Number of partitions read from storage at a time.
 const PAGE_SIZE: usize = 250;
-/// Topics per part of the report.
+/// Number of topics per chunk of an activity report.
 const TOPICS_PER_PART: usize = 1_000;
-/// Report parts buffered for the receiver.
+/// Number of chunks of an activity report that are buffered for the receiver.
 const BUFFERED_PARTS: usize = 4;
 
-/// Streams this node's report in parts, until it is complete or the receiver is dropped.
+/// Streams a report of this node's traffic and partitions in chunks, until it is complete or the
+/// receiver is dropped.
 pub(crate) fn stream_report(services: &Arc<Services>) -> mpsc::Receiver<ActivityPart> {
     let (parts, receiver) = mpsc::channel(BUFFERED_PARTS);
     let services = Arc::clone(services);

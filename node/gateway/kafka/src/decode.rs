@@ -27,8 +27,8 @@ pub(crate) fn message<T: Decodable>(
     if !guarded.substituted {
         return decoded;
     }
-    // Suspicious integers were replaced by an invalid array length. If decoding succeeded anyway,
-    // none of them was a length, so it is safe to decode again with the real values.
+    // The first pass replaced each integer that could be an oversized array length with an invalid
+    // length. If it succeeded, none was a length, so decode again with the real values.
     decoded.map_err(|reason| format!("array length exceeds the request size ({reason})"))?;
     guarded = GuardedBuf { unchecked: true, ..GuardedBuf::new(bytes.clone(), compact) };
     T::decode(&mut guarded, version).map_err(|error| error.to_string())
@@ -167,7 +167,7 @@ mod tests {
         assert!(error.expect_err("the array has no elements").contains("array length exceeds"));
         let length = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f]);
         assert!(message::<MetadataRequest>(&length, 12, true).is_err());
-        // The same applies to an array that is not the first field.
+        // An oversized length is also rejected if the array is not the first field.
         let mut bytes = BytesMut::new();
         bytes.put_i32(-1);
         bytes.put_i8(0);

@@ -1,9 +1,9 @@
 //! Keeps a light load on one worker thread.
 //!
-//! tokio wakes another worker whenever two tasks are ready, which happens several times per commit.
-//! These tasks take less time than the wake-up. So while one worker is enough, the others are kept
-//! on standby by a blocking task each. They resume within two [`CHECK`]s if the active worker never
-//! parks, or after a [`WINDOW`] in which it was too busy.
+//! Tokio wakes another worker whenever two tasks are ready, which happens several times per commit.
+//! These tasks take less time than the wake-up. So while one worker is enough, each of the others
+//! is paused ("on standby") by a blocking task. They resume within two [`CHECK`]s if the active
+//! worker is never idle, or after a [`WINDOW`] in which it was too busy.
 
 use std::convert::Infallible;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -15,19 +15,23 @@ use tokio::time::Instant;
 
 /// The time over which the load is measured.
 const WINDOW: Duration = Duration::from_millis(50);
-/// The check interval. Standby ends unless the active worker parks at least once per interval.
+/// How often the only active worker thread is checked. If it was never idle in an interval, the
+/// paused workers resume.
 const CHECK: Duration = Duration::from_millis(5);
-/// Minimum parks per second for standby. Below this rate, the checks cost more than they save.
+/// Workers are paused only if they go idle at least this often per second. Below this rate,
+/// monitoring costs more than pausing saves.
 const PARKS_MIN: f64 = 1_000.0;
-/// Maximum fraction of its time that the single active worker may be busy.
+/// Maximum fraction of its time that one worker thread may be busy before the paused workers are
+/// resumed.
 const BUSY_MAX: f64 = 0.75;
 
-/// Handle of the standby thread. Dropping it resumes all workers.
+/// Handle of the thread that pauses surplus Tokio workers under light load. Dropping it resumes all
+/// workers.
 pub struct Standby {
     _stop: mpsc::SyncSender<Infallible>,
 }
 
-/// Runtime metrics summed over all workers. A worker on standby reports nothing until it resumes.
+/// Tokio metrics summed over all worker threads. A paused worker reports nothing until it resumes.
 #[derive(Clone, Copy)]
 struct Sample {
     at: Instant,
@@ -43,13 +47,14 @@ impl Sample {
             && self.busy.saturating_sub(before.busy).as_secs_f64() <= BUSY_MAX * seconds
     }
 
-    /// Whether standby must end, given the samples from the last check and the start of the window.
+    /// Whether the paused workers must resume, given the samples from the last check and from the
+    /// start of the measurement window.
     fn ends_standby(self, last: Self, window: Self) -> bool {
         self.parks == last.parks || self.at - window.at >= WINDOW && !self.is_light_since(window)
     }
 }
 
-/// Keeps all workers but one on standby until dropped.
+/// Keeps all Tokio worker threads but one paused until dropped.
 struct StandbyGuard(Arc<OnceLock<()>>);
 
 impl StandbyGuard {
@@ -90,7 +95,8 @@ impl LoadMonitor {
 
     fn run(&self) -> Option<Infallible> {
         loop {
-            // The initial pause excludes the time on standby from the measurement.
+            // Wait before the first sample, so that the time for which workers were paused is not
+            // measured.
             let mut before = self.sample_after(CHECK)?;
             let mut now = self.sample_after(WINDOW)?;
             while !now.is_light_since(before) {

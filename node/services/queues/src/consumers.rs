@@ -21,7 +21,8 @@ use crate::breaker::{Breaker, BreakerState, millis};
 
 /// Maximum number of tracked consumers per queue.
 const CONSUMERS_MAX: usize = 16_384;
-/// Maximum leases tracked per consumer as evidence that it is alive; the oldest are evicted.
+/// Maximum number of leases remembered per consumer; the oldest are evicted. A consumer counts as
+/// alive while it holds one.
 const LEASES_MAX: usize = 1_024;
 
 /// Minimum time that consumers have to reconnect to a new leader.
@@ -111,7 +112,7 @@ pub(super) struct DeliveryPlan {
     pub(super) only: Option<Arc<str>>,
     /// If set, the maximum number of messages to deliver.
     pub(super) at_most: Option<u32>,
-    /// When to recompute the plan even if no event occurs.
+    /// When to recompute these delivery restrictions even if no event occurs.
     pub(super) recheck_at: Option<Instant>,
 }
 
@@ -130,7 +131,7 @@ pub(crate) struct ConsumerRegistry {
     started_at: Instant,
     rules: ConsumerRules,
     consumers: HashMap<Arc<str>, Consumer>,
-    /// Consumers that detached while they had pending receives.
+    /// Consumers that unregistered while they had pending receives.
     detached: Vec<Arc<str>>,
     active: Option<Arc<str>>,
     owner: Option<Arc<str>>,
@@ -139,7 +140,7 @@ pub(crate) struct ConsumerRegistry {
     had_consumer: bool,
     /// Whether a client has received messages without registering as a consumer.
     pub(crate) had_unregistered: bool,
-    /// Whether the queue's `kontiki.consumed` label in the catalog needs no update.
+    /// Whether the catalog already records that the queue has had a consumer, or does not need to.
     pub(crate) is_labelled: bool,
     last_used: Instant,
     /// Whether the queue is being deleted.
@@ -273,7 +274,8 @@ impl ConsumerRegistry {
     pub(crate) fn detach(&mut self, now: Instant, id: &str) {
         self.last_used = now;
         if self.rules.exclusive {
-            // The owner may reconnect until its timeout expires.
+            // Keep the owner of an exclusive queue registered: it may reconnect until its timeout
+            // expires.
             if let Some(consumer) = self.consumers.get_mut(id) {
                 consumer.last_seen = now;
             }
@@ -294,7 +296,8 @@ impl ConsumerRegistry {
         self.consumers.contains_key(id)
     }
 
-    /// Takes the detached consumers whose pending receives must be completed.
+    /// Removes and returns the consumers that unregistered while they had pending receives, which
+    /// the caller must complete.
     pub(super) fn take_detached(&mut self) -> Vec<Arc<str>> {
         std::mem::take(&mut self.detached)
     }
@@ -304,7 +307,8 @@ impl ConsumerRegistry {
         self.last_used = now;
     }
 
-    /// Plans the next delivery. `first` is the longest-waiting consumer of the highest priority.
+    /// Decides which consumer may receive next, and how many messages. `first` is the
+    /// longest-waiting consumer of the highest priority.
     pub(super) fn plan(
         &mut self,
         now: Instant,
@@ -324,7 +328,8 @@ impl ConsumerRegistry {
         plan
     }
 
-    /// Selects the active consumer if there is none or it must yield. Returns when to check again.
+    /// Selects the single active consumer, if there is none or the current one must be replaced.
+    /// Returns when to check again.
     fn select_active(
         &mut self,
         now: Instant,
@@ -361,8 +366,8 @@ impl ConsumerRegistry {
         recheck_at
     }
 
-    /// Evicts timed-out consumers and returns a reason if the queue must be deleted. `consumed`:
-    /// the queue had a consumer under an earlier leader.
+    /// Evicts timed-out consumers, and returns a reason if the queue must be deleted. `consumed`
+    /// says whether the queue had a consumer under an earlier leader.
     pub(crate) fn sweep(
         &mut self,
         now: Instant,
@@ -398,8 +403,8 @@ impl ConsumerRegistry {
         reason
     }
 
-    /// The earliest time at which a [`sweep`](Self::sweep) can find something to do, unless the
-    /// queue is [woken](ConsumerTracker::wake).
+    /// Returns the earliest time at which a consumer can time out or the queue can become due for
+    /// deletion, unless an event [requests an earlier check](ConsumerTracker::wake).
     pub(crate) fn next_sweep(&self, now: Instant) -> Instant {
         let ConsumerRules { timeout, expires, .. } = self.rules;
         if self.deleting || (self.has_consumer() && !self.is_labelled) {
@@ -418,7 +423,7 @@ impl ConsumerRegistry {
         returned.into_iter().chain(expired).fold(now + timeout, Instant::min)
     }
 
-    /// Clears the deletion mark because the queue was not deleted.
+    /// Cancels the "being deleted" state, because the queue was not deleted after all.
     pub(crate) fn cancel_deletion(&mut self) {
         self.deleting = false;
     }
@@ -427,7 +432,8 @@ impl ConsumerRegistry {
         !self.consumers.is_empty()
     }
 
-    /// Whether the sweep needs to know if the queue had a consumer under an earlier leader.
+    /// Whether automatic deletion of the queue depends on whether it had a consumer under an
+    /// earlier leader.
     pub(crate) fn needs_history(&self) -> bool {
         !self.had_consumer && (self.rules.exclusive || self.rules.auto_delete)
     }
@@ -446,7 +452,8 @@ impl ConsumerRegistry {
     }
 }
 
-/// One queue's consumer state, shared between its dispatcher and the cleanup task.
+/// One queue's consumer state, shared between the task that serves its receives and the cleanup
+/// task.
 #[derive(Debug)]
 pub(crate) struct ConsumerTracker {
     pub(crate) shard: ShardId,
@@ -457,7 +464,7 @@ pub(crate) struct ConsumerTracker {
 }
 
 impl ConsumerTracker {
-    /// Locks the state, resetting it first if it is from an earlier term.
+    /// Locks the consumer state, resetting it first if it is from an earlier Raft term.
     pub(crate) fn lock_term(&self, term: u64) -> MutexGuard<'_, ConsumerRegistry> {
         let mut registry = self.lock();
         if registry.term < term {
@@ -466,12 +473,13 @@ impl ConsumerTracker {
         registry
     }
 
-    /// Locks the state without checking the term.
+    /// Locks the consumer state, even if it is from an earlier Raft term.
     pub(crate) fn lock(&self) -> MutexGuard<'_, ConsumerRegistry> {
         self.registry.lock().expect("nothing panics under this lock")
     }
 
-    /// Applies the queue's current settings, and requests a sweep if the rules changed.
+    /// Applies the queue's current settings. If the rules for consumers changed, requests a check
+    /// of the consumers.
     pub(crate) fn apply_settings(&self, registry: &mut ConsumerRegistry, settings: &QueueSettings) {
         let before = registry.rules;
         registry.apply_settings(settings);
@@ -485,7 +493,8 @@ impl ConsumerTracker {
         self.watched.load(Ordering::Relaxed)
     }
 
-    /// Requests a sweep. Needed when the first consumer arrives, and when one leaves.
+    /// Asks the cleanup task to check this queue's consumers. Needed when the first consumer
+    /// arrives, and when one leaves.
     pub(crate) fn wake(&self) {
         if self.is_watched() {
             self.woken.lock().expect("nothing panics under this lock").insert(self.queue);
@@ -493,7 +502,7 @@ impl ConsumerTracker {
     }
 }
 
-/// The consumers of all queues that this node leads, and the queues that requested a sweep.
+/// The consumers of all queues that this node leads, and the queues whose consumers need checking.
 #[derive(Debug, Default)]
 pub(crate) struct Consumers(
     Mutex<HashMap<PartitionId, Arc<ConsumerTracker>>>,
@@ -501,7 +510,7 @@ pub(crate) struct Consumers(
 );
 
 impl Consumers {
-    /// Returns a queue's tracker, creating it if necessary.
+    /// Returns the object that tracks a queue's consumers, creating it if necessary.
     pub(crate) fn get_or_create(
         &self,
         queue: PartitionId,
@@ -522,23 +531,25 @@ impl Consumers {
         }))
     }
 
-    /// Returns a queue's tracker, if it has one.
+    /// Returns the object that tracks a queue's consumers, if there is one.
     pub(crate) fn tracker(&self, queue: PartitionId) -> Option<Arc<ConsumerTracker>> {
         self.0.lock().expect("nothing panics under this lock").get(&queue).cloned()
     }
 
-    /// The queues that were [woken](ConsumerTracker::wake) since the last call.
+    /// Returns the queues that [requested a consumer check](ConsumerTracker::wake) since the last
+    /// call.
     pub(crate) fn take_woken(&self) -> BTreeSet<PartitionId> {
         std::mem::take(&mut *self.1.lock().expect("nothing panics under this lock"))
     }
 
-    /// Evicts timed-out consumers of queues that are not swept, and removes the trackers of queues
-    /// that have no state left or that another node leads.
+    /// Evicts timed-out consumers of queues that the cleanup task does not check. Forgets queues
+    /// that have no consumer state left or that another node leads.
     pub(crate) fn prune(&self, leads: impl Fn(ShardId) -> bool) {
         let now = Instant::now();
         let mut all = self.0.lock().expect("nothing panics under this lock");
         all.retain(|_, one| {
-            // Another reference means that a dispatcher uses the tracker.
+            // A second reference means that the task serving the queue's receives still uses this
+            // state.
             let last_used = Arc::strong_count(one) > 1;
             if !last_used && !leads(one.shard) {
                 return false;
@@ -553,12 +564,12 @@ impl Consumers {
         });
     }
 
-    /// Returns all queues that have a tracker.
+    /// Returns all queues whose consumers are tracked.
     pub(crate) fn queues(&self) -> Vec<PartitionId> {
         self.0.lock().expect("nothing panics under this lock").keys().copied().collect()
     }
 
-    /// Removes the tracker of a deleted queue.
+    /// Forgets the consumers of a deleted queue.
     pub(crate) fn remove(&self, queue: PartitionId) {
         self.0.lock().expect("nothing panics under this lock").remove(&queue);
     }

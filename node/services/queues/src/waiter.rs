@@ -27,6 +27,6 @@ pub(crate) struct ReceiveWaiter {
     pub(crate) responder: oneshot::Sender<Result<LeaseGuard, Error>>,
 }
 
-/// The channel to each queue's dispatcher.
+/// For each queue, the channel to the task that serves its pending receive requests.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatchers(pub(crate) Mutex<HashMap<PartitionId, mpsc::Sender<ReceiveWaiter>>>);

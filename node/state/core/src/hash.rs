@@ -14,7 +14,7 @@ use kontiki_storage::{Error, Family, View};
 /// Maximum rows and bytes per scan.
 const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
-/// Returns the hash of all rows in a space (one generation of a shard's state).
+/// Returns the hash of all rows in `space`, the key range that holds one shard's state.
 ///
 /// # Errors
 /// A storage error.

@@ -1,11 +1,12 @@
 //! The queue state machine: delivers each message of a partition to one consumer at a time, until
 //! it is settled.
 //!
-//! A queue is a partition (a log of record batches with dense offsets) plus delivery state. An
-//! ordinary available message has no row: it is just an offset between the cursor and the log end.
-//! A message has rows only if it is leased or scheduled, has a priority, group or expiry, or was
-//! settled ahead of the cursor. Memory holds only the messages that are leased or awaiting
-//! redelivery, at most `in_flight_max`, and does not grow with the queue's depth.
+//! A queue is a partition (a log of record batches with dense offsets) plus delivery state. Its
+//! cursor is the next offset to deliver in order. An ordinary available message has no row: it is
+//! just an offset between the cursor and the log end. A message has rows only if it is leased or
+//! scheduled, has a priority, group or expiry, or was settled ahead of the cursor. Memory holds
+//! only the messages that are leased or awaiting redelivery, at most `in_flight_max`, and does not
+//! grow with the queue's depth.
 //!
 //! Each message is in one of these states:
 //!
@@ -27,8 +28,9 @@
 //! skipped, in favor of groups with fewer messages in flight, are tracked in memory by their next
 //! message (see the `fair` module).
 //!
-//! A redrive is a task with its own row, which holds its specification, progress and outcome. Each
-//! step moves messages and records its progress in the same command.
+//! A redrive is a background task that moves a queue's messages to other queues. Its row holds its
+//! specification, progress and outcome. Each step moves messages and records its progress in the
+//! same command.
 //!
 //! [`Acquire`](Command::Acquire) takes redeliveries first, then messages that are available out of
 //! order, then the messages at the cursor. With weighted priorities, the priority classes take

@@ -1,27 +1,29 @@
-//! Divides deliveries among priority classes in a queue with weighted priority order.
+//! Divides deliveries among priorities in a queue with weighted priority order.
 //!
-//! This is stride scheduling. Priority p has weight p + 1. After a delivery, a class has a lead of
-//! one stride divided by its weight. The class with the smallest lead is next (on a tie, the higher
-//! priority), and its lead is subtracted from all leads. Classes without a lead are not stored, so
-//! the map holds only recently served classes, and an idle class accumulates no credit. If every
-//! class always has messages, each gets its share of n deliveries, within one delivery per class.
+//! This is stride scheduling. Priority p has weight p + 1. Each delivery puts its priority ahead of
+//! the others by a constant divided by its weight; this is its "lead". The priority with the
+//! smallest lead is served next (the higher one on a tie), and that lead is subtracted from all
+//! leads. Leads of 0 are not stored, so an idle priority accumulates no credit. If all priorities
+//! always have messages, each gets deliveries in proportion to its weight, within one delivery per
+//! priority.
 
 use std::collections::BTreeMap;
 
 use super::message::LAST_CLASS;
 
-/// The stride of a class with weight 1.
+/// How far one delivery puts a priority of weight 1 ahead of the others. Other priorities divide
+/// this by their weight.
 const STRIDE: u32 = 1 << 20;
 
-/// The lead of each priority class: how far it is ahead of its share.
+/// For each priority, how far it is ahead of its weighted share of deliveries.
 pub(super) type Leads = BTreeMap<u8, u32>;
 
-/// Returns the class to serve next.
+/// Returns the priority to serve next: the one that is least ahead of its weighted share.
 pub(super) fn next(leads: &Leads, classes: impl Iterator<Item = u8>) -> Option<u8> {
     classes.min_by_key(|class| (leads.get(class).copied().unwrap_or(0), *class))
 }
 
-/// Charges a class for one delivery.
+/// Records one delivery for a priority, which makes it wait longer for the next.
 pub(super) fn charge(leads: &mut Leads, class: u8) {
     let least = leads.get(&class).copied().unwrap_or(0);
     leads.retain(|_, lead| {
@@ -64,10 +66,12 @@ mod tests {
     fn an_idle_class_accumulates_no_credit() {
         let mut leads = Leads::new();
         deliver(&mut leads, &[250], 1_000);
-        // A newly active class gets its share from now on, not 200 deliveries of saved credit.
+        // A priority that has just become active gets its share from now on. It does not catch up
+        // on the 200 earlier deliveries.
         let got = deliver(&mut leads, &[250, 255], 7);
         assert_eq!(got, BTreeMap::from([(250, 6), (255, 1)]));
-        // An intermittently active class gets no more than a continuously active one.
+        // A priority that only sometimes has messages gets no more deliveries than one that always
+        // has.
         let mut got = 0;
         for turn in 0..700 {
             let both: &[u8] = if turn % 2 == 0 { &[250, 255] } else { &[250] };

@@ -25,7 +25,7 @@ pub enum Observation {
     },
     /// A node leads a shard although a majority of the shard's voters have lost their disks.
     LeaderWithoutQuorum {
-        /// The leader.
+        /// The node that leads the shard.
         node: u32,
         /// The shard that the node leads.
         shard: u32,

@@ -21,12 +21,12 @@ use crate::trace::TimedEvent;
 /// Maximum characters shown of a violation or panic message.
 const MESSAGE_CHARS_MAX: usize = 4_000;
 
-/// The drawing in progress: a fixed column of labels, and a plot that scrolls beneath it.
+/// The timeline being drawn: a fixed column of row names, and a plot that scrolls horizontally.
 struct Canvas {
     labels: Svg,
     plot: Svg,
     scale: Scale,
-    /// The top of the next lane, in pixels.
+    /// The top of the timeline's next row, in pixels.
     y: f64,
 }
 
@@ -39,7 +39,7 @@ impl Canvas {
         self.y += 20.0;
     }
 
-    /// Draws the label of the lane at the current position.
+    /// Draws the name of the timeline's current row.
     fn label(&mut self, text: &str) {
         self.labels.text("label", 4.0, self.y + 10.0, text);
     }

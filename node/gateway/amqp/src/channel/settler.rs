@@ -17,7 +17,8 @@ use crate::context::ConnectionContext;
 const IN_FLIGHT_MAX: usize = 8_192;
 /// Backoff after a transient failure.
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(250);
-/// Maximum time that publishes wait for a requeue, whose shard may be down while theirs are up.
+/// Maximum time that a channel's publishes wait for an earlier requeue. It is limited because the
+/// requeue may go to a shard that is down.
 const REQUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the action that requeues a message immediately, at its original position and marked as
@@ -76,7 +77,7 @@ pub(super) struct Settler {
     calls: FuturesUnordered<BoxFuture<'static, (Vec<Settle>, bool)>>,
     in_flight: usize,
     requeues: PendingRequeues,
-    /// Whether a request has failed permanently since this flag was last reset.
+    /// Whether sending a settlement has failed permanently since this flag was last reset.
     pub(super) has_failed: bool,
 }
 
@@ -109,8 +110,8 @@ impl Settler {
         self.buffered.is_empty() && self.calls.is_empty()
     }
 
-    /// Returns the deadline until which publishes wait for pending requeues; `None` if they need
-    /// not wait.
+    /// Returns the deadline until which the channel's publishes wait for its earlier requeues to be
+    /// stored; `None` if they need not wait.
     pub(super) fn requeue_deadline(&self) -> Option<Instant> {
         self.requeues.active_deadline()
     }

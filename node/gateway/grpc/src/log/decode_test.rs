@@ -108,7 +108,8 @@ fn batches_are_decompressed_only_up_to_the_limit() {
         ByteAllowance::UNLIMITED,
     );
     assert_eq!(offsets_and_next(first), (vec![5, 6], 7));
-    // The budget is used up, so the next partition of the same response gets no records.
+    // The decompression limit is used up, so the next partition of the same response gets no
+    // records.
     let second = decoder.records(fetched(vec![stored(40)], 41), 40, ByteAllowance::UNLIMITED);
     assert_eq!(offsets_and_next(second), (vec![], 40));
     // At least one batch is always decoded.

@@ -18,7 +18,8 @@ const RESPONSE_BYTES: usize = 4 << 10;
 
 type Read = (FetchedPartition, u32);
 
-/// A fake control half that records its calls and fails to open the topic "refused".
+/// A fake for opening and closing a fetch stream's partitions. It records its calls and fails to
+/// open the topic "refused".
 struct FakeControl {
     calls: Arc<Mutex<Vec<String>>>,
     /// Keeps the output channel open.

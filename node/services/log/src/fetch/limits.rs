@@ -39,7 +39,8 @@ pub struct ByteBudget {
     left: u64,
     taken: u64,
     wanted: Vec<u32>,
-    /// Number of partitions that have records and have not been visited yet.
+    /// Number of partitions that have records and have not been given their part of the byte limit
+    /// yet.
     unvisited: u64,
     first_index: usize,
     at: usize,
@@ -64,7 +65,7 @@ impl ByteBudget {
 impl Iterator for ByteBudget {
     type Item = (usize, ByteAllowance);
 
-    /// Returns the index of the next partition and its allowance.
+    /// Returns the index of the next partition and the bytes that it may return.
     fn next(&mut self) -> Option<Self::Item> {
         let index = (self.at < self.wanted.len())
             .then(|| (self.first_index + self.at) % self.wanted.len())?;

@@ -28,7 +28,8 @@ pub(super) fn new(log: Arc<Log>, may_read: MayRead) -> (ReaderControl, ReaderOut
     (control, ReaderOutput { log, shared, probes: FuturesUnordered::new(), reading: None })
 }
 
-/// The control half of a streaming reader. Dropping it ends the reader.
+/// The handle that opens partitions of a streaming fetch and grants credit. Dropping it ends the
+/// fetch.
 pub struct ReaderControl {
     log: Arc<Log>,
     shared: Arc<Shared>,
@@ -38,7 +39,7 @@ pub struct ReaderControl {
 /// Checks that the client may read a topic.
 pub type MayRead = Box<dyn Fn(&str) -> Result<(), Error> + Send + Sync>;
 
-/// The output half of a streaming reader, which yields the records.
+/// The handle that yields the records of a streaming fetch.
 pub struct ReaderOutput {
     log: Arc<Log>,
     shared: Arc<Shared>,
@@ -55,13 +56,14 @@ struct Shared {
 struct ReaderState {
     open: HashMap<u64, Cursor>,
     names: HashMap<(String, u32), u64>,
-    /// Cursors that have, or may have, unread records.
+    /// Open partitions that have, or may have, unread records.
     ready: VecDeque<u64>,
-    /// Cursors at the end of their partition, whose probe has not started yet.
+    /// Open partitions that have been read to the end, and whose long poll for new records has not
+    /// started yet.
     idle: Vec<u64>,
-    /// Abort handles of the probes in flight, by cursor id.
+    /// Abort handles of the long polls that wait for new records, one per open partition.
     probes: HashMap<u64, AbortHandle>,
-    /// Id of the most recently opened cursor.
+    /// Id of the most recently created read position. Each opening of a partition gets a new one.
     last_cursor_id: u64,
     credit: u64,
     closed: bool,
@@ -76,7 +78,7 @@ struct Cursor {
     max_bytes: u32,
 }
 
-/// The result of a probe, or the end of a retry backoff.
+/// The result of a long poll for new records in one partition, or the end of a retry backoff.
 struct ProbeResult {
     cursor_id: u64,
     outcome: Result<FetchedRecords, Error>,
@@ -100,7 +102,8 @@ impl ReaderState {
             return Err(Error::new(Kind::Invalid, kontiki_shards::Code::THROTTLED, detail));
         }
         self.last_cursor_id += 1;
-        // Remove the previous cursor, so that its in-flight results are discarded.
+        // If the partition was already open, remove its old read position, so that in-flight
+        // results for it are discarded.
         if let Some(previous) = self.names.insert(name, self.last_cursor_id) {
             self.remove_cursor(previous);
         }
@@ -138,7 +141,7 @@ impl ReaderState {
         Ok(())
     }
 
-    /// Returns the next cursor to read and its byte limit, if there is credit.
+    /// Returns the next open partition to read and its byte limit, if the client has credit.
     fn next_read(&mut self, message_bytes: u32) -> Option<(u64, Cursor, u32)> {
         if self.credit == 0 {
             return None;
@@ -151,8 +154,8 @@ impl ReaderState {
         Some((cursor_id, open, bytes))
     }
 
-    /// Advances the cursor past the fetched records and deducts their size from the credit. Returns
-    /// that size.
+    /// Advances the partition's read position past the fetched records and deducts their size from
+    /// the credit. Returns that size.
     fn deliver(&mut self, cursor_id: u64, fetched: &FetchedRecords) -> u32 {
         let used: u64 = fetched.batches.iter().map(|batch| batch.len() as u64).sum();
         self.credit = self.credit.saturating_sub(used);
@@ -160,7 +163,8 @@ impl ReaderState {
         u32::try_from(used).unwrap_or(u32::MAX)
     }
 
-    /// Updates a cursor's offset, and marks it as ready or idle depending on the high watermark.
+    /// Updates the read offset of an open partition, and records whether more records are
+    /// available.
     fn advance(&mut self, cursor_id: u64, fetched: &FetchedRecords) {
         let Some(open) = self.open.get_mut(&cursor_id) else { return };
         open.offset = fetched.next_offset;
@@ -225,8 +229,8 @@ impl Drop for ReaderControl {
 
 impl ReaderOutput {
     /// Returns the next records and the credit that they used, or the error of a partition, which
-    /// is then closed. Returns `None` when the control half is dropped or the node stops. Transient
-    /// errors, such as a leader change, are retried and not reported.
+    /// is then closed. Returns `None` when the [`ReaderControl`] is dropped or the node stops.
+    /// Transient errors, such as a leader change, are retried and not reported.
     ///
     /// Cancel safe: no records are lost if the future is dropped before it completes.
     pub async fn next(&mut self) -> Option<(FetchedPartition, u32)> {
@@ -257,7 +261,8 @@ impl ReaderOutput {
         }
     }
 
-    /// Starts the next read if none is in flight, and a probe for each idle cursor.
+    /// Starts the next read if none is in flight, and a long poll for each partition that has been
+    /// read to its end.
     fn start_requests(&mut self) {
         let mut state = self.shared.state();
         if self.reading.is_none() {
@@ -360,7 +365,8 @@ async fn probe(log: Arc<Log>, cursor_id: u64, open: Cursor) -> ProbeResult {
     }
 }
 
-/// Sleeps for the retry backoff, and then reports the partition as ready.
+/// Sleeps for the retry backoff, and then reports that the partition may have records, so that it
+/// is read again.
 async fn retry_after_backoff(cursor_id: u64, open: Cursor, pause: Duration) -> ProbeResult {
     tokio::time::sleep(pause).await;
     let unknown = FetchedRecords {

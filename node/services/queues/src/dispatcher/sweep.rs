@@ -1,5 +1,5 @@
-//! Completes receives that have expired or whose caller has gone. This scans all pending receives,
-//! so a large backlog is swept on a schedule, not after each event.
+//! Completes receive requests that have timed out or whose caller has gone. This scans all pending
+//! requests, so if there are many it runs on a schedule, not after each event.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,15 +9,15 @@ use tokio::time::Instant;
 
 use super::Dispatcher;
 
-/// The interval between two sweeps of a large backlog.
+/// The interval between scans for timed-out receive requests while many are pending.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The sweep schedule for a large backlog of receives.
+/// Schedules the scans for timed-out receive requests while many are pending.
 #[derive(Debug, Default)]
 pub(super) struct SweepSchedule {
     /// Lower bound on the earliest receive deadline.
     first_deadline: Option<Instant>,
-    /// Time of the next sweep; `None`: at once.
+    /// Time of the next scan for timed-out receives; `None`: at once.
     next: Option<Instant>,
 }
 
@@ -26,7 +26,7 @@ impl SweepSchedule {
         self.first_deadline
     }
 
-    /// Records a receive's deadline, and moves the next sweep forward to it if necessary.
+    /// Records a receive's deadline, and makes sure that the next scan for timeouts runs no later.
     pub(super) fn add(&mut self, until: Instant) {
         self.first_deadline = Some(self.first_deadline.map_or(until, |first| first.min(until)));
         self.next = self.next.map(|next| next.min(until));
@@ -36,8 +36,8 @@ impl SweepSchedule {
         self.next.is_none_or(|next| next <= now)
     }
 
-    /// Records a sweep. `first_deadline` is the earliest remaining deadline. If it has passed, that
-    /// receive still awaits its first lease attempt, so the next sweep is due at once.
+    /// Schedules the next scan for timed-out receives. It is due at once if `first_deadline`, the
+    /// earliest remaining deadline, has already passed.
     fn swept(&mut self, now: Instant, first_deadline: Option<Instant>) {
         self.first_deadline = first_deadline;
         self.next = first_deadline.is_none_or(|first| first > now).then(|| now + SWEEP_INTERVAL);
@@ -53,7 +53,8 @@ impl Dispatcher {
             return;
         }
         let gone: BTreeSet<Arc<str>> = gone.into_iter().collect();
-        // A receive that does not wait still gets one lease attempt.
+        // Even a receive with a wait time of 0 must get one attempt to lease messages before it
+        // times out.
         let has_attempted = self.empty_at.is_some() || self.blocked;
         for _ in 0..self.waiting.len() {
             let waiter = self.waiting.pop_front().expect("the loop runs once per element");

@@ -57,8 +57,8 @@ pub(super) fn apply(
     let mut duplicates = find_duplicates(machine, &mut context, enqueue)?;
     let new = match checked {
         AppendCheck::Duplicate(original) => {
-            // Keep only the duplicates of the original send. The other ids matched their own
-            // message.
+            // This is a retry of a stored batch. Ignore messages whose deduplication id only
+            // matches their own stored copy.
             duplicates
                 .retain(|number, offset| offset.0 != original.base_offset.0 + u64::from(*number));
             return Ok(enqueued_reply(original.base_offset, original.append_time_ms, &duplicates));
@@ -83,7 +83,8 @@ fn store(
     let fresh = u64::from(enqueue.header.record_count) - duplicates.len() as u64;
     let alone = enqueue.origin.is_some() && enqueue.header.record_count == 1;
     let load = SendSize { messages: fresh, bytes: enqueue.header.bytes, is_single_transfer: alone };
-    // Messages that a queue transfers to itself never left it, so they are not rejected.
+    // Messages that a queue moves to itself already count toward its limits, so they are not
+    // rejected.
     let is_self_transfer = enqueue.origin.is_some_and(|origin| origin.queue == id);
     let has_sizes = machine.partitions.level() >= FeatureLevel::MESSAGE_LIMITS;
     let mut dropped_left = overflow::dropped_max(load);
@@ -204,7 +205,7 @@ fn check_delay(
     Ok(())
 }
 
-/// Whether the messages of a transfer from another queue are already stored.
+/// Whether these messages, moved from another queue, were already stored by an earlier attempt.
 fn is_already_transferred(
     machine: &mut Machine<'_>,
     context: &mut Context<'_>,
@@ -228,7 +229,8 @@ fn is_already_transferred(
     Err(Rejection::TransferOverlaps(TransferOverlap { queue, from, first, next }).into())
 }
 
-/// Returns the key of the row that holds the next sequence expected from a source queue.
+/// Returns the key of the row that deduplicates messages moved from one source queue. It holds the
+/// next expected sequence number.
 fn origin_key(update: &QueueUpdate<'_>, origin: Origin) -> Bytes {
     let (space, id) = (update.ctx.space, update.ctx.id);
     match origin.gapped {
@@ -237,8 +239,8 @@ fn origin_key(update: &QueueUpdate<'_>, origin: Origin) -> Bytes {
     }
 }
 
-/// Removes transferred messages from the source queue in the same command, if that queue is on this
-/// shard.
+/// If the messages were moved from a queue on the same shard, removes them from that queue in the
+/// same command.
 fn complete_local_transfer(
     machine: &mut Machine<'_>,
     context: Context<'_>,
@@ -331,8 +333,8 @@ fn admit(
             update.settle_in_batch(base, 1)?;
             continue;
         }
-        // Move the log end back as if this message arrived alone, so that the search for a message
-        // to drop does not see later ones.
+        // Temporarily end the log before this message, so that the rest of its batch cannot be
+        // chosen for dropping on overflow.
         update.partition.log_end_offset = offset;
         if let Some(admission) = &mut admission {
             admission.before(update, &incoming)?;
@@ -352,7 +354,8 @@ fn admit(
     update.flush_settlements()
 }
 
-/// Counts a new message, and writes a message row if it has special attributes.
+/// Adds a new message to the queue's counters. Writes a row for it only if it has attributes such
+/// as a delay or priority.
 fn add_message(
     update: &mut QueueUpdate<'_>,
     incoming: &IncomingMessage,

@@ -24,19 +24,20 @@ use crate::rejection::{QueueBytesExceeded, Rejection};
 /// Maximum number of batches that one command examines for dropping. The limit applies once to the
 /// oldest batches, and once more to those not yet delivered.
 const EXAMINED_MAX: usize = 1_024;
-/// Number of batches that are compared by priority and due time, if the queue uses either.
+/// Number of batches that are compared to choose which to drop, if the queue has priorities or
+/// delayed messages.
 const COMPARED_MAX: usize = 256;
-/// Batches per scan.
+/// Number of record batches read per storage scan.
 const BATCHES_PER_SCAN: usize = 32;
-/// A command drops no further batch after this many messages. This bounds the cost of a send after
-/// `bytes_max` was lowered.
+/// Once a command has dropped this many messages, it drops no further batch. This bounds the cost
+/// of a send after `bytes_max` was lowered.
 const DROPPED_MAX: u64 = 4_096;
 
 /// A batch that can be dropped, because none of its messages is leased.
 struct Candidate {
     offsets: Range<Offset>,
     bytes: u64,
-    /// The class of the batch's highest-priority message; class 255 is the lowest priority.
+    /// The rank of the batch's highest-priority message; 255 is the lowest priority.
     class: u8,
     scheduled: bool,
 }
@@ -45,7 +46,7 @@ struct Candidate {
 enum BatchStatus {
     /// Some of the batch's messages are leased.
     Leased,
-    /// All remaining messages of the batch are in transit to another queue.
+    /// All remaining messages of the batch are being moved to another queue.
     InTransit,
     Droppable(Candidate),
 }
@@ -53,7 +54,8 @@ enum BatchStatus {
 /// The batches selected for dropping.
 pub(super) struct DropPlan {
     batches: Vec<Candidate>,
-    /// Whether a later command must drop more.
+    /// Whether the queue will still exceed its byte limit, so that a later command must drop more
+    /// batches.
     pub more: bool,
 }
 
@@ -84,8 +86,8 @@ pub(super) fn plan(
     }
     let more = u64::from(more);
     let Candidates { mut found, leaving, all_leaving } = candidates(update, needed, more)?;
-    // Bytes in transit to other queues do not count. If the scan missed some of them, the excess is
-    // unknown, so drop as many bytes as arrive.
+    // Messages being moved to other queues do not count toward the limit. If the scan missed some,
+    // the true excess is unknown, so drop only as many bytes as are arriving.
     let needed = if all_leaving { needed } else { needed.min(leaving + more) };
     if more == 0 {
         // Keep the newest batch, even if it exceeds the limit by itself.
@@ -115,9 +117,9 @@ pub(super) fn plan(
 #[derive(Default)]
 struct Candidates {
     found: Vec<Candidate>,
-    /// Bytes that are freed once the transfers to other queues complete.
+    /// Bytes that are freed once the messages being moved to other queues have arrived.
     leaving: u64,
-    /// Whether the scan saw every message in transit.
+    /// Whether the scan saw every message that is being moved to another queue.
     all_leaving: bool,
 }
 
@@ -128,7 +130,8 @@ fn candidates(update: &mut QueueUpdate<'_>, needed: u64, more: u64) -> Result<Ca
     let (cursor, moving) = (state.cursor, state.moving());
     let compare = update.settings.priority_max > 0 || state.scheduled + state.delayed > 0;
     let mut all = Candidates::default();
-    // `free` counts the bytes of all scanned batches, `free_first` of those dropped first.
+    // `free` counts the bytes of all droppable batches found, `free_first` only of those that are
+    // first in drop order.
     let (mut free, mut free_first, mut seen_moving, mut examined) = (0, 0, 0, 0);
     while from < end {
         let rows = update.batches_from(from, BATCHES_PER_SCAN)?;
@@ -146,7 +149,8 @@ fn candidates(update: &mut QueueUpdate<'_>, needed: u64, more: u64) -> Result<Ca
                 if from >= cursor || !all.all_leaving && freed >= more && freed > 0 {
                     return Ok(all);
                 }
-                // The oldest batches may all be leased or in transit: resume at the cursor.
+                // None of the oldest batches may be droppable (leased or being moved), so continue
+                // with the batches not yet delivered.
                 (from, examined) = (cursor, 0);
                 break;
             }
@@ -176,7 +180,8 @@ fn candidates(update: &mut QueueUpdate<'_>, needed: u64, more: u64) -> Result<Ca
     Ok(all)
 }
 
-/// Classifies a batch, and counts its messages that are in transit to other queues.
+/// Determines whether a batch can be dropped, and counts its messages that are being moved to other
+/// queues.
 fn classify(
     update: &mut QueueUpdate<'_>,
     batch: &Batch,
@@ -238,7 +243,8 @@ pub(super) fn execute(update: &mut QueueUpdate<'_>, plan: DropPlan) -> Result<()
             sweep(update, offsets, &mut left, RemovalCause::Overflow)?;
             continue;
         }
-        // The batch is ahead of the cursor: keep the messages before it.
+        // Undelivered messages precede this batch. Remove its messages one by one, so that those
+        // are kept.
         for offset in offsets.start.0..offsets.end.0 {
             if let Some(next) = divert::detach_unleased(update, Offset(offset))? {
                 update.evict(next)?;

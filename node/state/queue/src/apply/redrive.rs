@@ -1,4 +1,5 @@
-//! Starts, advances and cancels redrive tasks, which move messages to other queues.
+//! Starts, advances and cancels redrives: background tasks that move a queue's messages to other
+//! queues.
 
 use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_state_core::overlay;
@@ -33,7 +34,8 @@ pub(super) fn start(
     }
     let evicted = evictable_tasks(&mut update)?;
     let left = update.queue.redrives.len() - evicted.len();
-    // Too many old tasks are retained because messages in transit still need their header edits.
+    // Reject a new redrive if too many old ones must be kept, because their header changes still
+    // apply to messages being moved.
     if left >= 2 * limits::FINISHED_MAX {
         let redrive = *update.queue.redrives.first().expect("the count checked above is not 0");
         return Err(Rejection::RedriveUnfinished(RedriveUnfinished { queue: id, redrive }).into());
@@ -66,8 +68,8 @@ pub(super) fn start(
     Ok(save(update, number, &task))
 }
 
-/// Returns the shard's era (the period since the last restore). Task numbers start there, so a
-/// handle from before a restore never matches a later task.
+/// Returns the shard's era, which changes with each restore from a backup. Redrive numbers are
+/// derived from it, so a number from before a restore never matches a later redrive.
 fn era(update: &mut QueueUpdate<'_>) -> Result<Era, Error> {
     let space = update.ctx.space;
     let row = overlay::get(update.ctx.view, update.ctx.batch, &key::restore(space))?;
@@ -75,8 +77,8 @@ fn era(update: &mut QueueUpdate<'_>) -> Result<Era, Error> {
     Ok(progress.and_then(|progress| progress.era).unwrap_or(Era::FIRST))
 }
 
-/// Returns the finished tasks beyond the retention limit, oldest first. Stops at the first task
-/// whose header edits are still needed by messages in transit.
+/// Returns the oldest finished redrives that exceed the history limit. Stops at one whose header
+/// changes must still be applied to messages being moved.
 fn evictable_tasks(update: &mut QueueUpdate<'_>) -> Result<Vec<u64>, Error> {
     let too_many = (update.queue.redrives.len() + 1).saturating_sub(limits::FINISHED_MAX);
     let oldest: Vec<u64> = update.queue.redrives.iter().take(too_many).copied().collect();
@@ -203,7 +205,7 @@ fn read(update: &mut QueueUpdate<'_>, number: u64) -> Result<RedriveTask, Error>
     RedriveTask::decode(space.shard, &row)
 }
 
-/// Writes the rows of the task and of its queue, and returns the reply.
+/// Writes the rows of a redrive and of its queue, and returns the reply.
 fn save(mut update: QueueUpdate<'_>, number: u64, task: &RedriveTask) -> Reply {
     update.queue.active_redrive = task.status.is_active().then_some(number);
     let (space, id) = (update.ctx.space, update.ctx.id);

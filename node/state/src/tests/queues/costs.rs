@@ -123,7 +123,8 @@ fn retention_does_not_scan_settled_messages_behind_an_old_lease() {
 #[test]
 fn a_tick_does_not_scan_the_expiries_of_settled_messages() {
     let mut fixture = Fixture::new(QueueSettings::default());
-    // This message has its own row, which makes each tick scan for expired messages.
+    // A delayed message has its own row, and while such a row exists each timer tick scans for
+    // expired messages.
     fixture.send_with(Attributes { delay_ms: Some(3_600_000), ..Attributes::default() }).unwrap();
     let rounds = |fixture: &mut Fixture, count: u32| {
         for _ in 0..count {

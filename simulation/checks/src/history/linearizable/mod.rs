@@ -60,9 +60,9 @@ pub enum Verdict<S> {
 /// The point at which the longest valid partial order could not be extended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadEnd<S> {
-    /// The model state at that point.
+    /// The model state after the longest valid sequence of operations.
     pub state: S,
-    /// Indexes of the entries that could come next by their times, but whose responses are
+    /// Indexes of the operations that could come next by their times, but whose responses are
     /// impossible.
     pub next: Vec<usize>,
 }
@@ -104,9 +104,9 @@ pub fn check<M: Model>(model: &M, entries: &[Entry<M::Op>], limit: usize) -> Ver
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Node<S> {
     state: S,
-    /// A bitset of the applied entries.
+    /// A bitset of the operations that have been applied.
     done: Vec<u64>,
-    /// Number of applied entries that have a return time.
+    /// Number of applied operations that have a response.
     certain: usize,
 }
 
@@ -125,13 +125,13 @@ impl<S: Clone> Node<S> {
 struct Search<'a, M: Model> {
     model: &'a M,
     entries: &'a [Entry<M::Op>],
-    /// Indexes of the entries, sorted by invocation time.
+    /// Indexes of the operations, sorted by invocation time.
     by_time: Vec<usize>,
 }
 
 impl<M: Model> Search<'_, M> {
-    /// Returns the entries that may come next: those invoked before any other unapplied entry
-    /// returned. Sorted by return time, so entries that may be omitted come last.
+    /// Returns the operations that may come next: those invoked before any other unapplied
+    /// operation returned. Sorted by return time, with those that never returned last.
     fn candidates(&self, node: &Node<M::State>) -> Vec<usize> {
         let (mut found, mut bound) = (Vec::new(), Ms::MAX);
         for index in &self.by_time {
@@ -156,7 +156,8 @@ impl<M: Model> Search<'_, M> {
             let Some(state) = self.model.step(&node.state, &entry.op) else { continue };
             let (same, certain) = (state == node.state, entry.returned.is_some());
             if same && !certain {
-                // A no-op with an unknown outcome can be omitted.
+                // Skip an operation that has no response and would not change the state: it may
+                // never have run.
                 continue;
             }
             let next = node.with(*index, certain, state);
