@@ -23,7 +23,7 @@ tokio::task_local! {
     static CURRENT: Supervisor;
 }
 
-/// Reports panics of the tasks of one replica, or of those that all replicas share.
+/// Reports panics in the Raft tasks of one replica, or in the tasks that all replicas share.
 #[derive(Clone)]
 pub(crate) struct Supervisor {
     shard: Option<ShardId>,

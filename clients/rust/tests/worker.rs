@@ -259,7 +259,8 @@ fn text(message: v1::IncomingMessage) -> String {
     String::from_utf8(message.body.to_vec()).unwrap()
 }
 
-/// Without a verdict, the message's lease would be extended for as long as the worker runs.
+/// If a panic left the message unsettled, its lease would be extended for as long as the worker
+/// runs.
 #[tokio::test]
 async fn a_panicking_handler_fails_its_message() {
     let fake = FakeServer::start().await;
@@ -290,7 +291,8 @@ async fn a_panicking_handler_fails_its_message() {
     assert_eq!(events, all);
 }
 
-/// Otherwise the other message would be redelivered while it is being processed.
+/// If a slow settle request blocked lease extensions, a message still being processed would be
+/// redelivered.
 #[tokio::test]
 async fn leases_are_extended_during_a_slow_settle_request() {
     let fake = FakeServer::start().await;
@@ -329,7 +331,8 @@ async fn messages_of_a_group_are_processed_in_order() {
     assert_eq!(*done.lock().unwrap(), [3, 2, 1, 0]);
 }
 
-/// Otherwise a later message would finish before the one that is retried.
+/// If later messages of the FIFO group were processed, they would finish before the failed one is
+/// retried.
 #[tokio::test]
 async fn messages_behind_a_failure_in_their_group_are_released() {
     let fake = FakeServer::start().await;

@@ -1,4 +1,4 @@
-//! Tests of the catalog copy: replica rebuilds, feature levels and lease expiry.
+//! Tests of a node's copy of the catalog: replica rebuilds, feature levels and lease expiry.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

@@ -24,7 +24,7 @@ use crate::options::MemoryOptions;
 const CLIENT_BYTES_DEFAULT: usize = 1 << 30;
 /// The smallest read size that a reader is limited to.
 const READ_SIZE_MIN: usize = 64 << 10;
-/// A reader may read the free memory divided by this number.
+/// One read is limited to the free memory divided by this number.
 const READ_SIZE_DIVISOR: usize = 8;
 /// The minimum interval between scans for unread responses.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,11 +33,11 @@ const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 /// consumers continue while producers wait, and the process does not run out of memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// Requests that carry records or messages: half of the budget.
+    /// Requests that carry records or messages; may use half of the budget.
     Write,
-    /// New connections and streams: three quarters.
+    /// New connections and streams; may use three quarters of the budget.
     Open,
-    /// Records read for consumers: the whole budget.
+    /// Records read for consumers; may use the whole budget.
     Read,
     /// Small requests without records, such as acknowledgments: never rejected.
     Small,
@@ -85,7 +85,7 @@ pub struct Memory {
 
 struct UnreadResponses {
     all: Vec<Weak<dyn UnreadResponse>>,
-    /// The length of `all` at which finished responses are removed from it.
+    /// When `all` reaches this length, finished responses are removed from it.
     sweep_at: usize,
     scanned_at: Option<Instant>,
 }
@@ -121,7 +121,7 @@ impl Share {
         self.bytes
     }
 
-    /// Reserves additional bytes. If it returns `false`, the share is unchanged.
+    /// Reserves additional bytes. If it returns `false`, the reservation is unchanged.
     #[must_use]
     pub fn grow(&mut self, bytes: usize, purpose: Purpose) -> bool {
         let grown = self.memory.try_add(bytes, purpose);
@@ -176,8 +176,8 @@ impl Memory {
         }
     }
 
-    /// Reserves `bytes` if they fit. A read of any size succeeds while half of the budget is free,
-    /// because a response cannot be smaller than one batch.
+    /// Reserves `bytes` if they fit. A read reserves at most half of the budget, so that even an
+    /// oversized batch can be returned.
     #[must_use]
     pub fn try_reserve(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Option<Share> {
         let bytes = match purpose {
@@ -216,12 +216,14 @@ impl Memory {
         loop {
             let freed = self.freed.notified();
             tokio::pin!(freed);
-            // Registers before the attempt, so that no release is missed.
+            // Register for notifications before trying to reserve, so that no release of memory is
+            // missed.
             freed.as_mut().enable();
             if let Some(share) = self.try_reserve(bytes, purpose) {
                 return Ok(share);
             }
-            // Unread responses time out without a notification, so poll as well.
+            // Also poll: no notification is sent when a response has been unread long enough to be
+            // aborted.
             let again = until.min(Instant::now() + SCAN_INTERVAL * 2);
             tokio::select! {
                 () = freed => {}
@@ -262,7 +264,8 @@ impl Memory {
         Error { retry_after_ms, ..Error::new(Kind::Throttled, Code::THROTTLED, detail) }
     }
 
-    /// Whether more than a quarter of the budget is in use. New responses should then be abortable.
+    /// Whether more than a quarter of the budget is in use. New responses should then be
+    /// registered, so that they can be aborted if their client stops reading.
     #[must_use]
     pub fn is_under_pressure(&self) -> bool {
         self.used() > self.limit() / 4
@@ -272,7 +275,8 @@ impl Memory {
     /// is low.
     #[must_use]
     pub fn read_size(&self, requested: u32) -> u32 {
-        // Producers can reserve memory only while readers leave half of the budget free.
+        // Size reads to stay within half of the budget: above that, producers cannot reserve
+        // memory.
         let free = (self.limit() / 2).saturating_sub(self.used());
         let read_size = (free / READ_SIZE_DIVISOR).max(READ_SIZE_MIN);
         requested.min(u32::try_from(read_size).unwrap_or(u32::MAX))

@@ -52,8 +52,9 @@ pub struct QueueOptions {
     /// earlier batch for the queue is in flight; also capped by the queue's `message_bytes_max`. 0:
     /// no coalescing. Default 512 KiB.
     pub gather_bytes_max: usize,
-    /// Maximum number of messages that wait for earlier batches, counted separately for sending and
-    /// settling; further requests are throttled. At least 1; default 200,000.
+    /// Maximum number of messages buffered while their queue's previous batch is in flight, counted
+    /// separately for sending and settling; further requests are throttled. At least 1; default
+    /// 200,000.
     pub waiting_max: usize,
     /// Maximum number of messages from several requests that one command stores or settles. 1 ..=
     /// 100,000; default 4,096.
@@ -161,9 +162,9 @@ pub struct RouteOptions {
     /// Maximum number of proposals (writes) waiting for a shard leader; further ones are throttled.
     /// At least 1; default 4,096.
     pub waiting_max: usize,
-    /// After a leader change, the time that new proposals wait for the former leader's responses,
-    /// so that the proposals it rejected can be resent in order. A leader that has already been
-    /// unresponsive for this long is not waited for. Default 250.
+    /// After a leader change, how long new writes wait for the former leader's responses, so that
+    /// writes it rejected can be resent in order. There is no wait if it has already been
+    /// unresponsive for this long. Default 250.
     pub settle_ms: u64,
     /// Delay before a retry while a shard's leader is unknown. At least 1; default 50.
     pub retry_ms: u64,
@@ -231,20 +232,23 @@ pub struct TimerOptions {
     /// Number of partitions that maintenance checks before it yields to other tasks. At least 1;
     /// default 256.
     pub partitions_at_once: usize,
-    /// Initial backoff before a transfer that its target queue rejected (a dead letter or a
-    /// redriven message) is retried. Doubles with each retry. 10 ..= 60,000; default 1,000.
+    /// Initial backoff before retrying to move a dead letter or redriven message that its target
+    /// queue rejected. Doubles with each retry. 10 ..= 60,000; default 1,000.
     pub refused_again_ms: u64,
-    /// Maximum backoff between retries of a rejected transfer. 10 ..= 600,000; default 8,000.
+    /// Maximum backoff before retrying to move a message that its target queue rejected. 10 ..=
+    /// 600,000; default 8,000.
     pub refused_again_ms_max: u64,
-    /// Time for which a deleted queue keeps its messages in transit while their targets accept
-    /// none, for example because they are full. At least 1,000; default 86,400,000 (24 hours).
+    /// Time for which a deleted queue keeps trying to move its outgoing messages (such as dead
+    /// letters) while their targets accept none, for example because they are full. At least 1,000;
+    /// default 86,400,000 (24 hours).
     pub drain_stalled_ms: u64,
-    /// Time for which a deleted queue keeps its messages in transit if none of their target queues
-    /// or exchanges exist. At least 1,000; default 600,000 (10 minutes).
+    /// Time for which a deleted queue keeps its outgoing messages (such as dead letters) if none of
+    /// their target queues or exchanges exist. At least 1,000; default 600,000 (10 minutes).
     pub drain_missing_ms: u64,
-    /// Maximum number of deleted queues that keep messages in transit. Each shard has an equal
-    /// share, at least one; beyond it, those that have gone longest without progress are discarded.
-    /// 1 ..= 100,000; default 100,000.
+    /// Maximum number of deleted queues that are kept to move their outgoing messages (such as dead
+    /// letters). The limit is divided equally among the shards, at least one each. Beyond it, the
+    /// queues that have gone longest without progress are discarded. 1 ..= 100,000; default
+    /// 100,000.
     pub drain_queues_max: u32,
 }
 
@@ -274,8 +278,9 @@ pub struct TopicOptions {
     /// Number of partitions that one request creates or changes concurrently. 1 ..= 4,096; default
     /// 64.
     pub partitions_at_once: usize,
-    /// Maximum time that a catalog change waits to reach all reachable nodes (below feature level 8
-    /// only), and that a deletion waits for its shards. 0 ..= 60,000; default 1,000.
+    /// Maximum time that a deletion waits for the topic's shards. Below feature level 8, also the
+    /// maximum time that a catalog change waits to reach all reachable nodes. 0 ..= 60,000; default
+    /// 1,000.
     pub visible_ms: u64,
     /// Number of producer ids that a node reserves from the catalog at a time; unused ones are
     /// discarded at shutdown. 1 ..= 1,000,000; default 1,000.

@@ -1,13 +1,13 @@
 //! Derives the cluster time from the wall clocks of all nodes.
 //!
-//! Every second, each node polls the clocks of its peers over the existing Raft links. A running
-//! node advances the cluster time with its monotonic clock. A quorum of agreeing wall clocks can
-//! slew the time slightly; a single clock has no effect, and no wall clock can step it. Shard
-//! leaders use it to timestamp commands: see [`ShardClock`](crate::shard::ShardClock).
+//! Every second, each node polls the clocks of its peers over the Raft connections. A running node
+//! advances the cluster time with its monotonic clock. A quorum of agreeing wall clocks can adjust
+//! it gradually; a single clock has no effect, and it never jumps. Shard leaders use it to
+//! timestamp commands: see [`ShardClock`](crate::shard::ShardClock).
 //!
-//! When a majority of the wall clocks steps (for example, after a laptop resumes), the cluster time
-//! lags for hours. Times that are exchanged with clients use [`Clocks::skew_ms`] to follow the step
-//! immediately.
+//! When a majority of the wall clocks jumps (for example, after a laptop resumes), the cluster time
+//! needs hours to catch up. Times that are exchanged with clients are corrected by
+//! [`Clocks::skew_ms`], so they follow the jump immediately.
 //!
 //! `agreement` computes the time; `report` logs which clocks are wrong.
 
@@ -35,8 +35,8 @@ use crate::metrics::Metrics;
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Peer clock readings older than this are ignored.
 const STALE_MS: i64 = 10_000;
-/// The maximum age of readings used to detect a step. An older reading may come from a wrong clock
-/// that has since been corrected, and would form a false majority with another wrong clock.
+/// Maximum age of the peer clock readings that are used to detect a clock jump. An older reading
+/// may come from a clock that has since been corrected, and could create a false majority.
 const FRESH_MS: i64 = 2_500;
 /// Assumed clock drift: a reading's uncertainty grows by its age divided by this value.
 const DRIFT_DIVISOR: i64 = 1_000;
@@ -48,7 +48,8 @@ const UNKNOWN: i64 = i64::MIN;
 pub struct ClockOffset {
     /// The node that the clock belongs to.
     pub node: NodeId,
-    /// Milliseconds that the clock is ahead; negative if it is behind.
+    /// Milliseconds by which the node's clock is ahead of the cluster time; negative if it is
+    /// behind.
     pub offset_ms: i64,
     /// Measurement uncertainty in either direction, caused by network latency.
     pub uncertainty_ms: i64,
@@ -64,8 +65,8 @@ pub(crate) struct Clocks {
     origin: Instant,
     /// The cluster time minus the monotonic clock, or [`UNKNOWN`].
     ahead_ms: AtomicI64,
-    /// The majority's wall time minus the monotonic clock; [`UNKNOWN`] while that wall time agrees
-    /// with the cluster time.
+    /// The wall time of a majority of nodes minus the monotonic clock; [`UNKNOWN`] while that wall
+    /// time agrees with the cluster time.
     stepped_ms: AtomicI64,
     /// Whether this node is the only member, in which case its own clock is the majority.
     is_single_node: AtomicBool,
@@ -132,8 +133,8 @@ impl Clocks {
         (ahead != UNKNOWN).then(|| ahead.saturating_add(self.monotonic_ms(Instant::now())))
     }
 
-    /// Returns how far the majority's wall clocks are ahead of the cluster time; negative if
-    /// behind. Exactly 0 while the two agree, which hides measurement noise.
+    /// Returns how far the wall clocks of a majority of nodes are ahead of the cluster time;
+    /// negative if behind. A difference within the tolerance is reported as 0.
     pub(crate) fn skew_ms(&self) -> i64 {
         if self.is_single_node.load(Ordering::Acquire) {
             let skew_ms = self.time_ms().map_or(0, |time| self.wall_ms().saturating_sub(time));
@@ -145,17 +146,18 @@ impl Clocks {
         }
     }
 
-    /// Returns the cluster time at the moment when the wall clocks reach `wall_ms`.
+    /// Returns the cluster time at the moment when the nodes' wall clocks reach `wall_ms`.
     pub(crate) fn time_at_wall_ms(&self, wall_ms: i64) -> i64 {
         let skew_ms = self.skew_ms();
         let at_ms = wall_ms.saturating_sub(skew_ms);
         let wait_ms = self.time_ms().map_or(0, |time| at_ms.saturating_sub(time).max(0));
-        // Slewing removes part of the skew during the wait.
+        // The cluster time is gradually corrected, so part of the difference disappears before that
+        // moment.
         at_ms.saturating_add(skew_ms.clamp(-wait_ms / SLEW, wait_ms / SLEW))
     }
 
-    /// Compares the majority's wall time with the cluster time. Keeps the previous result if no
-    /// majority agrees.
+    /// Detects a jump of the wall clocks, by comparing the time of a majority of nodes with the
+    /// cluster time. Keeps the previous result if no majority agrees.
     fn detect_step(&self, state: &ClockState) {
         let is_single_node = state.members.len() == 1 && state.members.contains(&self.own);
         self.is_single_node.store(is_single_node, Ordering::Release);
@@ -227,7 +229,8 @@ impl Clocks {
         }
     }
 
-    /// Establishes the cluster time if it is still unknown, and checks for a clock step.
+    /// Establishes the cluster time if it is still unknown, and checks whether the wall clocks have
+    /// jumped.
     fn refresh(&self, state: &mut ClockState) {
         if self.ahead_ms.load(Ordering::Acquire) == UNKNOWN {
             self.correct(state);
@@ -289,7 +292,8 @@ impl Clocks {
 }
 
 impl PeerClocks {
-    /// Returns this reading with drift added, if it agrees with `new` and is still more precise.
+    /// Returns this older clock reading, with its uncertainty increased for its age, if it agrees
+    /// with `new` and is still more precise.
     fn aged_if_better(&self, new: Self) -> Option<Self> {
         let age = new.received_ms - self.received_ms;
         let aged = |reading: Reading| Reading {

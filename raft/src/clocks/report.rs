@@ -26,8 +26,8 @@ pub(super) enum ClockEvent {
 }
 
 impl ClockReporter {
-    /// Returns the changes since the last call. `offsets` are relative to the cluster time if it is
-    /// `known`, otherwise to this node's clock.
+    /// Returns the clock problems that began or ended since the last call. `offsets` are relative
+    /// to the cluster time if it is `known`, otherwise to this node's clock.
     pub(super) fn check(
         &mut self,
         offsets: &[ClockOffset],
@@ -36,7 +36,8 @@ impl ClockReporter {
         apart_ms_max: i64,
     ) -> Vec<ClockEvent> {
         if !known {
-            // With too few readings, the node has not reached its peers yet: no disagreement.
+            // Too few readings only mean that the node has not reached its peers yet, not that the
+            // clocks disagree.
             let no_quorum = offsets.len() >= quorum.max(2);
             let before = std::mem::replace(&mut self.no_quorum, no_quorum);
             let new = no_quorum && !before;

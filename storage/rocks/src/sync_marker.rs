@@ -1,8 +1,9 @@
 //! Sync markers: each write records in the write-ahead log (WAL) the last synced sequence number.
 //!
-//! RocksDB stops at the first corrupt record, and can't distinguish a torn tail from corruption of
-//! synced records. A marker after that record distinguishes them. It becomes durable with the write
-//! that carries it and needs no extra sync. The journal copies markers with the rest of the WAL.
+//! RocksDB stops at the first corrupt record, and can't tell an incomplete last write from
+//! corruption of synced records. A later marker tells them apart, because it shows how far the WAL
+//! had been synced. A marker becomes durable with the write that carries it and needs no extra
+//! sync. Copies of the WAL include the markers.
 //!
 //! | bytes | little-endian |
 //! |---|---|
@@ -93,9 +94,9 @@ impl SyncMarkers {
             }
             highest = highest.max(self.highest_in(&block));
             if let Some(at) = invalid_type(&block) {
-                // RocksDB checks the type before the checksum. It treats an all-zero header as
-                // padding and skips the rest of the block, and it loops forever on the types of
-                // recycled files. Write a regular type, so that the checksum is verified.
+                // Replace the invalid record type with a regular one, so that RocksDB verifies the
+                // checksum and stops here. Otherwise it would skip the rest of the block (all-zero
+                // header) or loop forever (types of recycled files).
                 log.write_all_at(&[*RECORD_TYPES.start()], offset + at as u64)?;
             }
         }

@@ -95,7 +95,7 @@ fn written_end(file: &File, length: u64) -> Result<u64, Errno> {
 /// Returns the end of the last valid frame, or `written` if non-zero bytes follow that frame.
 fn used_end(file: &File, id: SegmentId, written: u64, length: u64) -> Result<u64, Errno> {
     if written == length {
-        // The segment was sealed, or preallocation is off.
+        // The file has no unused space: it was closed normally, or preallocation is off.
         return Ok(length);
     }
     let last = frames_end(file, id, length)?;

@@ -51,7 +51,8 @@ pub const BANNED: &[BannedCode] = &[
     BannedCode {
         code: ".expect(\"\")",
         reason: "state why the error cannot occur",
-        // The lexer empties string literals, so this fragment is matched in the raw text.
+        // This pattern is matched against the raw source, because the lexer makes every string
+        // literal look empty.
         allowed: &[],
     },
     BannedCode {
@@ -77,7 +78,8 @@ pub const BANNED: &[BannedCode] = &[
     BannedCode {
         code: "thread_rng",
         reason: "use a seeded generator passed in by the caller",
-        // There it is a method of openraft's runtime trait, which is only forwarded.
+        // In this file, `thread_rng` is a method of openraft's runtime trait that is only
+        // forwarded.
         allowed: &["raft/src/supervisor.rs"],
     },
     BannedCode {

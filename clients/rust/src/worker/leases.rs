@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Lease expiry times by receipt, shared by the worker loop and the settler.
+/// Lease expiry times by receipt, shared by the worker loop and the task that settles messages.
 #[derive(Debug, Clone)]
 pub(super) struct Leases {
     lease: Duration,

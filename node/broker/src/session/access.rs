@@ -11,7 +11,8 @@ use crate::session::Session;
 use crate::session::audit::Call;
 
 impl Session {
-    /// Counts a `who_am_i` request. The identity itself comes from [`Session::client`].
+    /// Records a `who_am_i` request in the metrics and rate limit. The identity itself comes from
+    /// [`Session::client`].
     ///
     /// # Errors
     /// The client exceeds its request rate limit.

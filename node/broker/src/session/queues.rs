@@ -35,8 +35,9 @@ impl Session {
         .await
     }
 
-    /// Creates a queue whose settings may come from a policy, which was authorized when it was set.
-    /// Only `requested`, the dead-letter destination that the client named, is checked.
+    /// Creates a queue whose settings may come from a RabbitMQ policy. Permission is checked only
+    /// for the dead-letter destination that the client named (`requested`), because a policy is
+    /// authorized when it is set.
     ///
     /// # Errors
     /// As [`Session::create_queue`].
@@ -236,7 +237,8 @@ impl Session {
         self.services.queues.heartbeat_interval(queue)
     }
 
-    /// Records a consumer's heartbeat. Not counted as a request: its stream already was.
+    /// Records a consumer's heartbeat. It is not counted in the request metrics, because the
+    /// consumer's stream already was.
     ///
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
@@ -260,7 +262,8 @@ impl Session {
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
     pub async fn detach(&self, queue: &str, consumer: &str) -> Result<(), Error> {
-        // Consumers of other protocols may reconnect with the same id.
+        // An AMQP consumer is gone for good; consumers of other protocols may reconnect with the
+        // same id.
         let permanent = self.caller.protocol == Protocol::Amqp;
         self.services.queues.detach(queue, consumer, permanent).await
     }
@@ -351,7 +354,8 @@ impl Session {
         call.ensure(self.check_redrive(redrive).await)
     }
 
-    /// Authorizes a reply. Addresses that a node generated are unguessable, so need no permission.
+    /// Authorizes sending a reply. Replying to a queue needs write permission; an address that a
+    /// node generated needs none, because it cannot be guessed.
     fn check_reply(&self, reply_to: &str) -> Result<(), Error> {
         self.caller.admit()?;
         match reply_to.strip_prefix("queue:") {

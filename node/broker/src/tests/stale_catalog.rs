@@ -1,4 +1,5 @@
-//! An isolated node sends no response that depends on an object being absent from its catalog.
+//! Tests that an isolated node never responds as if an object did not exist just because its stale
+//! catalog lacks it.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use super::node::{TestNode, eventually};
 use crate::exchanges::{BindingQuery, CreateExchange, ExchangeKind, Publish};
 use crate::{Kind, Options, Routing};
 
-/// Returns the catalog's leader, and the id of another node with that node.
+/// Returns the catalog's leader, another node's id, and that other node.
 fn roles(cluster: &TestCluster) -> (&TestNode, u32, &TestNode) {
     let leader = cluster.nodes[&1].broker.node().router.leader(ShardId::CATALOG).unwrap().0;
     let other = leader % 3 + 1;

@@ -111,7 +111,7 @@ impl<'a> Evaluator<'a, '_> {
             Variable::Headers => Value::Map(Dictionary::Headers(message)),
             Variable::Meta => Value::Map(Dictionary::Meta(message)),
             Variable::Key => {
-                // Charges for the UTF-8 validation of the key.
+                // Count the UTF-8 validation of the key against the evaluation's cost limit.
                 self.budget.charge_bytes(message.key().map_or(0, <[u8]>::len))?;
                 message.key().map_or(Value::Null, Value::from_bytes)
             }

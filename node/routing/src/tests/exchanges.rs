@@ -173,8 +173,8 @@ fn random_and_modulus_exchanges_choose_evenly_whatever_the_order_of_bindings() {
 
 #[test]
 fn celery_delay_chain_routes_by_delay_bits() {
-    // 28 levels. Bit n of the delay, encoded as a prefix of the key, routes a message either into
-    // queue n or on to the next level.
+    // Celery's chain of 28 delay exchanges. The routing key starts with the bits of the delay; bit
+    // n decides whether a message enters queue n or goes on to the next exchange.
     let mut table = Table::new(1);
     let name = |level: u32| format!("celery_delayed_{level}");
     for level in 0..28 {

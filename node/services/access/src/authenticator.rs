@@ -63,11 +63,12 @@ pub struct AuthenticatedClient {
 /// Key of the identity cache: a user name, and the roles listed in its token.
 type IdentityKey = (String, Vec<String>);
 
-/// Key of the login cache: the client's address and the hash of its credentials. A cache hit skips
-/// the backoff after failed logins, so it must not confirm a guess made from another address.
+/// Key of the login cache: the client's address and the hash of its credentials. The address is
+/// included because a cache hit skips the backoff after failed logins, which would help password
+/// guessing from other addresses.
 type LoginKey = (Option<IpAddr>, [u8; 32]);
 
-/// A cached value, and the epoch in which it is valid.
+/// A cached value, and the value of the access-change counter for which it is valid.
 type Cached<T> = (u64, Arc<T>);
 
 /// Authenticates clients of all protocols. Cheap to clone.
@@ -172,7 +173,7 @@ impl Authenticator {
         let mut access = self.access();
         let mut last_error = String::new();
         let mut skew_ms = 0;
-        // An interval, because every catalog change would restart a sleep inside the loop.
+        // Use an interval: a sleep inside the loop would restart on every catalog change.
         let mut files = tokio::time::interval(FILE_POLL_INTERVAL);
         loop {
             tokio::select! {
@@ -187,7 +188,8 @@ impl Authenticator {
                     }
                 }
                 _ = files.tick(), if self.has_files() => {
-                    // Connections sleep until their tokens expire, so wake them after a clock step.
+                    // Connections sleep until their tokens expire, so wake them if the wall clock
+                    // has jumped.
                     let before = std::mem::replace(&mut skew_ms, self.0.node.raft.clock_skew_ms());
                     if u128::from(skew_ms.abs_diff(before)) > FILE_POLL_INTERVAL.as_millis() {
                         self.invalidate_caches();
@@ -220,7 +222,7 @@ impl Authenticator {
         Ok(())
     }
 
-    /// Starts a new epoch, which invalidates all cached identities and logins.
+    /// Invalidates all cached identities and logins, by incrementing the access-change counter.
     fn invalidate_caches(&self) {
         self.0.epoch.send_modify(|epoch| *epoch += 1);
         self.0.identities.write().unwrap_or_else(PoisonError::into_inner).clear();

@@ -24,7 +24,7 @@ pub const SHARDS_MAX: u32 = 4096;
 /// Maximum number of replicas per shard.
 pub const REPLICATION_FACTOR_MAX: u32 = 9;
 
-/// The cluster row.
+/// The cluster-wide state, stored as one catalog row.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Cluster {
     /// The immutable cluster id shown to clients: 1 to 64 characters from `[a-zA-Z0-9_-]`.
@@ -45,7 +45,8 @@ pub struct Cluster {
     /// The current limits.
     #[n(5)]
     pub limits: Limits,
-    /// Set by a restore, from [`FeatureLevel::RESTORE_ERAS`] on.
+    /// The cluster's restore history. Set by a restore from a backup, from
+    /// [`FeatureLevel::RESTORE_ERAS`] on.
     #[n(6)]
     pub lineage: Option<Lineage>,
 }
@@ -61,9 +62,9 @@ impl Cluster {
 /// Cluster-wide resource limits. They bound the catalog, which every node keeps in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Limits {
-    /// Maximum number of topics, including deleted ones that are not purged yet. From feature level
-    /// [`DRAINING`](FeatureLevel::DRAINING) on, deleted queues do not count toward any of these
-    /// limits.
+    /// Maximum number of topics, including deleted ones whose data is not yet removed. From feature
+    /// level [`DRAINING`](FeatureLevel::DRAINING) on, deleted queues do not count toward the
+    /// cluster's limits.
     #[n(0)]
     pub topics_max: u32,
     /// Maximum number of partitions per topic.

@@ -1,6 +1,6 @@
-//! Deliberate bugs in queues, exchanges, subscriptions and groups, which prove that the
+//! Mutants: deliberate bugs in queues, exchanges, subscriptions and groups, which prove that the
 //! simulation's checks can fail. They are compiled only with the feature `mutants`, which no
-//! release build has, and each is inactive until armed. All replicas have the same bug, so only
+//! release build has, and each is inactive until enabled. All replicas have the same bug, so only
 //! client-visible behavior can reveal it.
 
 /// A deliberate bug.
@@ -54,13 +54,13 @@ pub enum Mutant {
     CatalogLeaseNeverEnds,
     /// An empty node bootstraps a cluster although members of an existing one contact it.
     FoundsAgain,
-    /// Deleting a queue discards its pending dead-letter transfers.
+    /// Deleting a queue discards the dead letters that it has not yet moved to their target.
     DeleteDropsOutbox,
     /// A restored cluster reissues the receipts and producer ids of the old one.
     RestoreReusesIds,
 }
 
-/// Whether the mutant is armed in this process.
+/// Whether this deliberate bug is enabled in this process.
 #[cfg(not(feature = "mutants"))]
 #[must_use]
 pub const fn is(_: Mutant) -> bool {
@@ -142,15 +142,15 @@ mod armed {
 
     use super::Mutant;
 
-    /// The armed mutant's discriminant plus one; 0 if none is armed.
+    /// The enabled bug's discriminant plus one; 0 if none is enabled.
     static ARMED: AtomicU8 = AtomicU8::new(0);
 
-    /// Activates the mutant for the whole process.
+    /// Enables this deliberate bug for the whole process.
     pub fn arm(mutant: Mutant) {
         ARMED.store(mutant as u8 + 1, Ordering::Relaxed);
     }
 
-    /// Whether the mutant is armed in this process.
+    /// Whether this deliberate bug is enabled in this process.
     #[must_use]
     pub fn is(mutant: Mutant) -> bool {
         ARMED.load(Ordering::Relaxed) == mutant as u8 + 1

@@ -1,5 +1,5 @@
-//! Redrive tasks, which move a queue's messages to other queues at an operator's request: their
-//! specification, progress and stored row.
+//! Redrives, which move a queue's messages to other queues at an operator's request: their
+//! parameters, progress and stored state.
 
 use bytes::Bytes;
 use kontiki_storage::Error;
@@ -13,19 +13,19 @@ use crate::rejection::Rejection;
 
 const VERSION: u8 = 1;
 
-/// Limits of redrive tasks.
+/// Limits of redrives.
 pub mod limits {
-    /// Maximum number of headers that one task sets, and of headers that it removes.
+    /// Maximum number of headers that one redrive sets, and of headers that it removes.
     pub const HEADERS_MAX: usize = 64;
     /// Maximum total size of header names and values, in bytes.
     pub const HEADER_BYTES_MAX: usize = 16_384;
-    /// Number of finished tasks that a queue keeps.
+    /// Number of finished redrives that a queue keeps in its history.
     pub const FINISHED_MAX: usize = 10;
     /// Maximum length of a failure reason, in bytes.
     pub const FAILURE_BYTES_MAX: usize = 1_024;
 }
 
-/// The specification of a redrive task.
+/// The parameters of a redrive.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveSpec {
     /// The target queue's name; `None` returns each message to its original queue.
@@ -51,29 +51,29 @@ pub struct RedriveSpec {
     pub remove_headers: Vec<String>,
 }
 
-/// The status of a redrive task.
+/// The status of a redrive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum RedriveStatus {
-    /// The task is running.
+    /// The redrive is running.
     #[n(0)]
     Running,
-    /// The task has examined all messages stored at its start, or reached its message limit.
+    /// The redrive has examined all messages stored at its start, or reached its message limit.
     #[n(1)]
     Completed,
-    /// The task was canceled and stops at its next step.
+    /// The redrive was canceled and stops at its next step.
     #[n(2)]
     Cancelling,
-    /// The task was canceled and has stopped.
+    /// The redrive was canceled and has stopped.
     #[n(3)]
     Cancelled,
-    /// The task stopped with an error.
+    /// The redrive stopped with an error.
     #[n(4)]
     Failed,
 }
 
 impl RedriveStatus {
-    /// Whether the task is running or being canceled.
+    /// Whether the redrive is running or being canceled.
     #[must_use]
     pub fn is_active(self) -> bool {
         match self {
@@ -83,17 +83,18 @@ impl RedriveStatus {
     }
 }
 
-/// The progress counters of a redrive task.
+/// The progress counters of a redrive.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveProgress {
     /// Number of messages examined.
     #[n(0)]
     pub examined: u64,
-    /// Number of messages handed to the transfer, or that would be with `dry_run`.
+    /// Number of messages queued for moving to their target; with `dry_run`, the number that would
+    /// be.
     #[n(1)]
     pub moved: u64,
-    /// Number of messages that were not moved because they have no valid target or are expired
-    /// requests.
+    /// Number of messages that were not moved because they have no valid target, or are
+    /// request/reply requests that have expired.
     #[n(2)]
     pub stranded: u64,
     /// Number of messages for which the filter could not be evaluated.
@@ -101,16 +102,16 @@ pub struct RedriveProgress {
     pub filter_errors: u64,
 }
 
-/// One step of a redrive task.
+/// One step of a redrive: a range of examined offsets, and the messages to move.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveStep {
-    /// The task's number.
+    /// The redrive's number.
     #[n(0)]
     pub redrive: u64,
-    /// The task's expected position before the step.
+    /// The offset that the redrive is expected to be at before this step.
     #[cbor(n(1), with = "crate::codec::id")]
     pub from: Offset,
-    /// The task's position after the step, greater than `from`.
+    /// The offset that the redrive has reached after this step; greater than `from`.
     #[cbor(n(2), with = "crate::codec::id")]
     pub to: Offset,
     /// The counters of this step. `moved` is used only with `dry_run`.
@@ -119,7 +120,7 @@ pub struct RedriveStep {
     /// The messages to move, by target.
     #[n(4)]
     pub moves: Vec<RedriveMove>,
-    /// The reason why the task failed. If set, the rest of the step is ignored.
+    /// The reason why the redrive failed. If set, the rest of the step is ignored.
     #[n(5)]
     pub failure: Option<String>,
 }
@@ -135,22 +136,22 @@ pub struct RedriveMove {
     pub offsets: Vec<Offset>,
 }
 
-/// The row of a redrive task.
+/// The stored state of a redrive.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveTask {
-    /// The task's specification.
+    /// The parameters that the redrive was started with.
     #[n(0)]
     pub spec: RedriveSpec,
-    /// The task's status.
+    /// The redrive's status.
     #[n(1)]
     pub status: RedriveStatus,
     /// All messages below this offset have been processed.
     #[cbor(n(2), with = "crate::codec::id")]
     pub position: Offset,
-    /// The log end offset when the task started. Later messages are not moved.
+    /// The log end offset when the redrive started. Later messages are not moved.
     #[cbor(n(3), with = "crate::codec::id")]
     pub end: Offset,
-    /// The task's progress counters.
+    /// The redrive's progress counters.
     #[n(4)]
     pub progress: RedriveProgress,
     /// Start time, in milliseconds since 1970.
@@ -162,10 +163,11 @@ pub struct RedriveTask {
     /// Earliest time of the next step under the rate limit, in milliseconds since 1970.
     #[n(7)]
     pub not_before_ms: i64,
-    /// Every message that the task has moved has an outbox (transfer) sequence below this one.
+    /// Every message that this redrive has queued for moving has an outgoing sequence number below
+    /// this one.
     #[n(8)]
     pub outbox_end: u64,
-    /// The reason why the task failed.
+    /// The reason why the redrive failed.
     #[n(9)]
     pub failure: Option<String>,
     /// Number of available and scheduled messages at the start, if recorded.
@@ -174,7 +176,7 @@ pub struct RedriveTask {
 }
 
 impl RedriveSpec {
-    /// Whether the task sets or removes headers.
+    /// Whether the redrive sets or removes headers.
     #[must_use]
     pub fn edits_headers(&self) -> bool {
         !self.set_headers.is_empty() || !self.remove_headers.is_empty()

@@ -1,4 +1,4 @@
-//! The row of a queue: its cursor and message counters.
+//! The stored state of a queue: its read position and message counters.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ const VERSION: u8 = 1;
 /// The state of a queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct QueueState {
-    /// The next offset to deliver in order. Each earlier message is settled, in flight, or has a
-    /// message row.
+    /// The queue's read position: the next offset to deliver in order. Each earlier message is
+    /// settled, in flight, or tracked in its own row.
     #[cbor(n(0), with = "crate::codec::id")]
     pub cursor: Offset,
     /// Number of unsettled messages.
@@ -25,74 +25,79 @@ pub struct QueueState {
     /// Number of leased messages.
     #[n(2)]
     pub leased: u64,
-    /// Number of messages that are held in memory for redelivery after a lease.
+    /// Number of messages whose lease ended and that await redelivery. They are tracked in memory.
     #[n(3)]
     pub returned: u64,
     /// Number of scheduled messages, excluding those counted in `returned`.
     #[n(4)]
     pub scheduled: u64,
-    /// Number of messages that are available out of offset order, by priority class.
+    /// Number of available messages that are delivered from a priority index rather than in offset
+    /// order, by priority class.
     #[n(5)]
     pub ready: BTreeMap<u8, u64>,
-    /// Number of message rows, including those of settled messages.
+    /// Number of per-message state rows, including those of settled messages.
     #[n(6)]
     pub message_rows: u64,
     /// The number of the next lease.
     #[n(7)]
     pub next_lease: u64,
-    /// The oldest sequence in the outbox (the messages in transit to other queues).
+    /// Sequence number of the oldest message that is waiting to be moved to another queue.
     #[n(8)]
     pub outbox_first: u64,
-    /// The next outbox sequence to assign.
+    /// Sequence number for the next message that is queued for moving to another queue.
     #[n(9)]
     pub outbox_next: u64,
     /// Number of stored deduplication ids.
     #[n(10)]
     pub deduplication_ids: u64,
-    /// Earliest time at which a tick may have work, in milliseconds since 1970.
+    /// Earliest time at which the queue's timer may have work, in milliseconds since 1970.
     #[n(11)]
     pub due_ms: Option<i64>,
     /// Cumulative counters since the queue was created.
     #[n(12)]
     pub totals: Totals,
-    /// All messages below this offset exceeded the queue's retention. Any that remain are leased,
-    /// or were released after the retention was raised (from the feature level
-    /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) on).
+    /// All messages below this offset exceeded the queue's retention. Any that remain are leased
+    /// or, from feature level [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) on,
+    /// were released after the retention was raised.
     #[cbor(n(15), with = "crate::codec::unset", has_nil)]
     pub retained_to: u64,
-    /// With weighted priorities: how far each class is ahead of its share.
+    /// With weighted priorities: how far each priority class is ahead of the deliveries that its
+    /// weight entitles it to.
     #[cbor(n(16), with = "crate::codec::unset", has_nil)]
     pub leads: BTreeMap<u8, u32>,
-    /// With fair groups: the number of groups that the cursor has skipped.
+    /// With `fair_groups`: the number of message groups whose messages were skipped to serve other
+    /// groups first.
     #[cbor(n(17), with = "crate::codec::unset", has_nil)]
     pub skipped_groups: u64,
     /// Number of messages awaiting a delayed redelivery. Used only in a FIFO queue, where they stay
     /// in flight and block their groups.
     #[cbor(n(18), with = "crate::codec::unset", has_nil)]
     pub delayed: u64,
-    /// Number of messages that are due but remain in the due-time index: those without a priority
-    /// or a relevant group.
+    /// Number of scheduled messages that are due but stay in the index of due times, because no
+    /// priority or message group affects their order.
     #[cbor(n(19), with = "crate::codec::unset", has_nil)]
     pub overdue: u64,
-    /// The due time and offset up to which entries of the due-time index are counted in `overdue`.
+    /// Scheduled messages up to this (due time, offset) are already due and are counted in
+    /// `overdue`.
     #[n(20)]
     pub due_through: Option<(i64, u64)>,
     /// All unleased messages below this offset that exceeded the queue's time to live have been
     /// removed.
     #[cbor(n(21), with = "crate::codec::unset", has_nil)]
     pub expired_to: u64,
-    /// An offset and a time to live in milliseconds. Earlier releases may have copied this queue
-    /// setting into messages below the offset, as if it were their own.
+    /// An offset and a time to live in milliseconds. Earlier releases may have copied the queue's
+    /// time to live into the messages below this offset, where it looks like a per-message value.
     #[n(22)]
     pub copied_ttl: Option<(u64, i64)>,
     /// An offset and a time, set after a FIFO queue's delay was shortened. Until that time,
-    /// messages below the offset may be due after newer ones.
+    /// messages below the offset may become due later than newer ones.
     #[n(23)]
     pub unordered: Option<(u64, i64)>,
     /// Number of parked messages: those set aside until their target queue accepts them.
     #[cbor(n(24), with = "crate::codec::unset", has_nil)]
     pub parked: u64,
-    /// The next parking number to assign.
+    /// Sequence number for the next outgoing message that is set aside because its target does not
+    /// accept it.
     #[cbor(n(25), with = "crate::codec::unset", has_nil)]
     pub parked_next: u64,
     /// Start time of the last purge, if the queue has a minimum interval between purges.
@@ -101,8 +106,9 @@ pub struct QueueState {
     /// Deduplication ids of messages below this offset are ignored, because they were purged.
     #[cbor(n(27), with = "crate::codec::unset", has_nil)]
     pub deduplicate_from: u64,
-    /// Total size of the unsettled messages that are not in transit. This and the following fields
-    /// are used from [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
+    /// Total size of the unsettled messages, excluding those being moved to another queue. This and
+    /// the following fields are used from
+    /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
     #[cbor(n(28), with = "crate::codec::unset", has_nil)]
     pub bytes: u64,
     /// The part of `bytes` that is leased.
@@ -111,37 +117,39 @@ pub struct QueueState {
     /// The size assumed for each message stored before the feature level `MESSAGE_LIMITS`.
     #[cbor(n(30), with = "crate::codec::unset", has_nil)]
     pub estimated_size: u64,
-    /// The demand of waiting consumers, in a queue whose limits exempt the messages that they can
-    /// accept.
+    /// How many messages waiting consumers can accept immediately. Set only if the queue's limits
+    /// exempt those messages.
     #[n(31)]
     pub demand: Option<Demand>,
 }
 
-/// The number of messages that waiting consumers can accept immediately. The leader reports it and
-/// leases reduce it, so a burst for a waiting consumer does not overflow the queue between being
-/// stored and being leased.
+/// The number of messages that waiting consumers can accept immediately, as reported by the leader
+/// and reduced by each lease. Queue limits exempt that many, so that a burst does not overflow the
+/// queue before it is leased.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Demand {
     /// Number of messages, at least 1.
     #[n(0)]
     pub messages: u64,
-    /// Total size of the messages that were admitted for these consumers and are not leased yet.
+    /// Total size of the messages that were accepted because consumers were waiting, and are not
+    /// leased yet.
     #[n(1)]
     pub bytes: u64,
-    /// The term of the reporting leader. The demand is void in later terms, because a new leader
-    /// has no waiting consumers.
+    /// The Raft term of the leader that reported this demand. It is void in later terms, because a
+    /// new leader has no waiting consumers.
     #[n(2)]
     pub term: u64,
-    /// Expiry time, in milliseconds since 1970. Needed because a restored cluster reuses terms.
+    /// When this report of consumer demand expires, in milliseconds since 1970. The term alone is
+    /// not enough, because a restored cluster reuses terms.
     #[n(3)]
     pub until_ms: i64,
 }
 
 impl Demand {
-    /// Lifetime of a reported demand, in milliseconds.
+    /// How long the leader's report of its consumers' demand stays valid, in milliseconds.
     pub const VALID_MS: i64 = 180_000;
 
-    /// Whether the demand applies in `term` at `time_ms`.
+    /// Whether this report of consumer demand is still valid in `term` at `time_ms`.
     pub fn is_valid(&self, term: u64, time_ms: i64) -> bool {
         self.term == term && time_ms < self.until_ms
     }
@@ -219,43 +227,49 @@ impl QueueState {
         Counts { available, leased: self.leased, scheduled, moving }
     }
 
-    /// Whether a tick has already marked this entry of the due-time index as due.
+    /// Whether the queue's timer has already marked the scheduled message with this due time and
+    /// offset as due.
     pub fn is_overdue(&self, due_ms: i64, offset: Offset) -> bool {
         self.due_through.is_some_and(|through| (due_ms, offset.0) <= through)
     }
 
-    /// Whether the cursor of a FIFO queue skips the message at `offset` if it is not due yet.
+    /// Whether a FIFO queue may deliver later messages while the one at `offset` is not due yet.
     pub(super) fn skips_undue(&self, offset: Offset) -> bool {
         self.unordered.is_some_and(|(before, _)| offset.0 < before)
     }
 
-    /// Whether the cursor may have skipped a message of a FIFO group that has nothing in flight.
+    /// Whether a FIFO queue's read position may have passed an undelivered message whose group has
+    /// nothing in flight.
     pub(super) fn is_unordered(&self) -> bool {
         self.unordered.is_some() || !self.ready.is_empty()
     }
 
-    /// Returns the highest-priority class with messages available out of offset order.
+    /// Returns the highest priority class that has available messages in an index (as opposed to
+    /// those read in offset order).
     pub(super) fn first_class(&self) -> Option<u8> {
         let overdue = (self.overdue > 0).then_some(LAST_CLASS);
         self.ready.keys().next().copied().or(overdue)
     }
 
-    /// Whether a priority class has messages available out of offset order.
+    /// Whether a priority class has available messages in an index (as opposed to those read in
+    /// offset order).
     pub(super) fn has_class(&self, class: u8) -> bool {
         self.ready.contains_key(&class) || class == LAST_CLASS && self.overdue > 0
     }
 
-    /// Returns the number of messages in transit to another queue, including parked ones.
+    /// Returns the number of messages being moved to another queue, including those set aside until
+    /// their target accepts them.
     pub fn moving(&self) -> u64 {
         self.in_outbox() + self.parked
     }
 
-    /// Returns the number of messages in transit that are not parked.
+    /// Returns the number of messages being moved to another queue, excluding those set aside
+    /// because their target did not accept them.
     pub fn in_outbox(&self) -> u64 {
         self.outbox_next - self.outbox_first
     }
 
-    /// Schedules a tick no later than `time_ms`.
+    /// Schedules the queue's timer for no later than `time_ms`.
     pub(super) fn wake_at(&mut self, time_ms: i64) {
         self.due_ms = Some(self.due_ms.map_or(time_ms, |known| known.min(time_ms)));
     }

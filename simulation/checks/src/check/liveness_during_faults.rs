@@ -1,5 +1,6 @@
 //! While a healthy majority is connected, the cluster accepts writes and restores its redundancy,
-//! even during a fault and under load. Only a scripted scenario knows this interval exactly.
+//! even during a fault and under load. This is checked only in scripted scenarios, where that
+//! period is known exactly.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,18 +21,18 @@ pub const LIVENESS_DURING_FAULTS: Check = Check {
 pub struct ScenarioRecord {
     /// Name of the scenario.
     pub name: String,
-    /// The client that writes continuously. Its producer session number is the id of the node that
-    /// it writes through.
+    /// The client that writes continuously. It has one producer per node, whose `session` field is
+    /// that node's id.
     pub writer: u32,
-    /// Nodes that were healthy and connected to a majority during the whole interval.
+    /// Nodes that were healthy and connected to a majority during the whole scenario.
     pub sound_nodes: Vec<u32>,
-    /// Start of the interval: the time at which the fault began.
+    /// The time at which the fault began.
     pub from: Ms,
-    /// End of the interval: the time at which the cluster recovered or the recovery timed out.
+    /// The time at which the cluster recovered or the recovery timed out.
     pub until: Ms,
     /// The longest allowed time without an acknowledged write through a healthy node.
     pub write_bound_ms: u64,
-    /// The time from which nothing prevented the recovery.
+    /// The time at which the fault was lifted, so that the cluster could recover.
     pub recovery_from: Ms,
     /// The longest allowed recovery time.
     pub recovery_bound_ms: u64,

@@ -23,7 +23,7 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
         }
         let (queue, node) = (format!("deleted-{round}"), ledger.any_node());
         ledger.create(&queue, None, Some(DEAD_LETTERS)).await?;
-        // Sometimes use more messages than the outbox (pending transfers) moves in one step.
+        // Sometimes use more messages than a queue can dead-letter in one command.
         let count_max = if ledger.context.rng.random_bool(0.15) { 600 } else { 20 };
         let count = ledger.context.rng.random_range(count_max / 2..count_max);
         let batch = ledger.batch(count, 0);
@@ -42,8 +42,8 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     ledger.list(DEAD_LETTERS, &rejected).await.map(drop)
 }
 
-/// Retries a deletion until it succeeds: these queues are not listed at the end, so none may
-/// remain.
+/// Retries deleting a queue until it succeeds. No such queue may remain, because its messages are
+/// not checked at the end of the run.
 async fn delete_with_retries(ledger: &Ledger, queue: String) -> Result<(), String> {
     let admin = ledger.context.client.admin();
     let delete =

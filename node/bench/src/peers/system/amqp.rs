@@ -156,7 +156,8 @@ pub struct Publisher {
 
 impl Producer for Publisher {
     type Confirm = BoxFuture<'static, anyhow::Result<()>>;
-    // The queue client inside the broker resends unconfirmed messages to the new leader.
+    // The broker itself resends unconfirmed messages to a new queue leader, so wait instead of
+    // retrying early.
     const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
     async fn send(&self, body: Bytes) -> anyhow::Result<Self::Confirm> {

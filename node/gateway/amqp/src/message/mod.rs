@@ -40,7 +40,7 @@ const PROPERTY_HEADERS: [&str; properties::COUNT] = [
     "kontiki.amqp.cluster-id",
 ];
 
-/// Header table entries that map to native message fields with no AMQP equivalent.
+/// AMQP headers that carry the Kontiki message fields for which AMQP has no property.
 const KEY: &str = "kontiki.key";
 const GROUP: &str = "kontiki.group";
 const DEDUPLICATION_ID: &str = "kontiki.dedup-id";

@@ -15,10 +15,11 @@ use super::{AmqpError, Hosts, Queue, QueueType, VirtualHost};
 
 /// Minimum interval between maintenance passes.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// The interval grows by this multiple of the last scan's duration, which bounds CPU use with many
-/// queues.
+/// The interval between maintenance passes grows by this multiple of the last scan's duration,
+/// which bounds CPU use with many queues.
 const INTERVAL_FACTOR: u32 = 50;
-/// Passes to wait after a policy change, so that the request that made it can apply it first.
+/// Number of maintenance passes to wait after a policy change, so that the request that made the
+/// change can apply it first.
 const GRACE_PASSES: u8 = 3;
 /// A node's connections are considered lost once it has been unreachable for this long.
 const NODE_LOST_MS: i64 = 10_000;
@@ -36,7 +37,7 @@ struct MaintenanceState {
     scan_duration: Duration,
     policies: [Vec<Arc<Parameter>>; 2],
     limits_ready: bool,
-    /// Remaining passes before this task applies changed policies.
+    /// Number of maintenance passes left to wait before changed policies are applied.
     grace: u8,
 }
 
@@ -61,8 +62,8 @@ struct QueueChanges {
 impl QueueChanges {
     fn read(broker: &Broker, session: &Session, since: Option<u64>) -> Result<Self, AmqpError> {
         session.require_current_catalog()?;
-        // Read the changes before the virtual hosts, so that the virtual host of each changed queue
-        // is known.
+        // List the changed queues before the virtual hosts, so that every changed queue's virtual
+        // host is included.
         let changed = since.and_then(|version| session.topics_changed_since(version));
         let rows = session.parameters(Component::Host, None);
         let names: BTreeSet<&str> =
@@ -70,8 +71,8 @@ impl QueueChanges {
         let mut hosts = BTreeMap::new();
         for name in names {
             let host = VirtualHost::open(broker, session.clone(), name)?;
-            // Always read all streams: their declarations are parameters, whose changes are not
-            // listed.
+            // Always read all streams: the list of changed topics does not cover changes to stream
+            // declarations.
             let queues = if changed.is_some() { host.streams() } else { host.queues()? };
             hosts.insert(name.to_owned(), (host, queues));
         }
@@ -112,7 +113,8 @@ impl Hosts {
         if state.version != Some(version) {
             let started_at = Instant::now();
             if let Err(failure) = self.scan(broker, session, state) {
-                // A node that cannot read the catalog cannot delete queues either.
+                // Forget the connections to check: without the catalog, this node cannot delete
+                // their queues anyway.
                 lock(&self.0.unchecked).clear();
                 state.version = None;
                 return Err(failure);
@@ -136,11 +138,12 @@ impl Hosts {
         if state.grace > 0 {
             state.grace -= 1;
         } else if !leads_catalog(&cluster) {
-            // Reset: policies may change and change back before this node is the catalog leader
-            // again.
+            // Forget which policies were applied: they may change while another node leads the
+            // catalog.
             state.applied = None;
         } else if state.applied != Some(version) {
-            // The barrier keeps a deposed leader from applying outdated policies.
+            // Confirm that the catalog is current, so that a deposed leader does not apply outdated
+            // policies.
             session.catalog_barrier().await?;
             let mut applied = Ok(());
             for (host, queues) in
@@ -194,7 +197,8 @@ impl Hosts {
             let queues = owned.range((connection.clone(), 0)..=(connection.clone(), u64::MAX));
             orphans.extend(queues.map(|(_, queue)| *queue));
             if orphans.len() > before {
-                // Check again in the next pass, in case the deletion fails.
+                // Check this connection's queues again in the next pass, in case deleting them
+                // fails.
                 lock(&self.0.unchecked).insert(connection);
             }
         }

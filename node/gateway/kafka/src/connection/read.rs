@@ -37,7 +37,7 @@ pub(super) struct RequestReader {
     reader: ReadHalf<Connection>,
     caller: Caller,
     memory: Arc<Memory>,
-    /// Resolves when the latest serial request has completed.
+    /// Resolves when the latest of the requests that must run one at a time has completed.
     serial_tail: Option<oneshot::Receiver<()>>,
     /// Reading is paused until this time.
     muted_until: Option<Instant>,
@@ -206,11 +206,13 @@ impl RequestReader {
             (self.serial_tail.replace(next), done)
         });
         let response = async move {
-            // Released when the request completes.
+            // The in-flight marker and the memory reservation are released when the request
+            // completes.
             let _guards = (in_flight, share);
             let Some((before, _done)) = serial_tail else { return response.await };
             if let Some(before) = before {
-                // Resolves when the previous serial request drops its sender.
+                // Wait for the previous request that must run in order; it drops its sender when it
+                // completes.
                 let _ = before.await;
             }
             response.await
@@ -305,7 +307,8 @@ impl RequestReader {
         loop {
             match self.memory.reserve(bytes, purpose).await {
                 Ok(share) => return Ok(share),
-                // The first reservation holds no memory yet, so it may wait indefinitely.
+                // A request's first reservation may wait indefinitely, because the request holds no
+                // memory yet.
                 Err(error)
                     if error.kind == Kind::Throttled
                         && (first || retries < RESERVE_RETRIES_MAX) =>

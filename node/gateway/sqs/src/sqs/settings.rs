@@ -47,7 +47,7 @@ impl SettingsChange {
         self.set.insert(name.to_owned(), value.to_string());
     }
 
-    /// Stores an attribute in its label. An empty value removes the label.
+    /// Stores an SQS attribute as a label (free-form text) on the queue. An empty value removes it.
     pub(super) fn label(&mut self, attribute: &str, value: impl ToString) {
         let (name, value) = (format!("label.sqs.{attribute}"), value.to_string());
         if value.is_empty() { self.reset.push(name) } else { self.setting(&name, value) }
@@ -165,7 +165,8 @@ impl SettingsChange {
     }
 }
 
-/// Validates an attribute that is stored as a label. Returns `None` if the attribute is ignored.
+/// Validates an SQS attribute that is only stored as text on the queue. Returns `None` if the
+/// attribute is ignored.
 fn label_value(
     call: &RequestContext<'_>,
     queue: &str,

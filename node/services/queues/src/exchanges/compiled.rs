@@ -1,7 +1,7 @@
 //! The exchanges and bindings of the catalog, compiled for routing.
 //!
-//! Only the catalog's replica writes, in log order. The read lock is held during the table lookup
-//! for one message, but not while filters are evaluated.
+//! Only this node's catalog replica updates the routes, in log order. The read lock is held during
+//! the table lookup for one message, but not while filters are evaluated.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, RwLock};
@@ -20,14 +20,13 @@ use kontiki_storage::id::TopicId;
 
 use crate::exchanges::errors::unknown_exchange;
 
-/// Flag in a routing table queue id: the other bits are the id of a filtered binding to a queue.
-/// Topic ids count from 1 and never reach this bit. A filtered binding to an exchange is a gate in
-/// the table instead, with the binding's id.
+/// Flag that marks a queue id in the routing table as the id of a filtered binding instead. Real
+/// queue ids never reach this bit. Filtered bindings to exchanges use a `GateId` instead.
 const FILTERED: u64 = 1 << 63;
 /// Maximum number of scratch buffers cached for reuse.
 const SCRATCHES_MAX: usize = 64;
-/// Cost, in filter steps, of routing one message or finding one of its queues: the task yields
-/// after 1,000 of these.
+/// CPU cost charged for routing one message or finding one of its queues, in filter evaluation
+/// steps. The task yields after 1,000 such charges.
 const FOUND_STEPS: u64 = YIELD_STEPS / 1_000;
 
 pub(crate) struct CompiledRoutes {
@@ -45,7 +44,8 @@ struct Routing {
 struct BindingFilter {
     /// The destination queue; `None` for a binding to an exchange.
     queue: Option<TopicId>,
-    /// `None`: this release cannot compile the filter, so it matches nothing.
+    /// The compiled filter; `None` if this release cannot compile it, in which case it matches
+    /// nothing.
     filter: Option<Filter>,
 }
 
@@ -53,7 +53,8 @@ struct BindingFilter {
 #[derive(Default)]
 struct Scratch {
     routed: RouteOutput,
-    /// Random number for random exchanges; constant across all routing rounds of one message.
+    /// Random number for exchanges that pick a random destination. It stays the same when a message
+    /// is routed again after filter evaluation.
     draw: u64,
     /// Filter results by binding id.
     verdicts: HashMap<u64, Verdict>,
@@ -146,7 +147,8 @@ impl CompiledRoutes {
         scratch.verdicts.clear();
         scratch.draw = scratch.draw.wrapping_add(self.seed | 1);
         let mut filter_errors = 0;
-        // The loop terminates: each round evaluates only filters that no earlier round reached.
+        // The loop terminates: each iteration evaluates at least one more binding filter, and none
+        // twice.
         let mut queues = loop {
             if let Some(queues) = self.route_round(exchange, keys, content, scratch)? {
                 break queues;
@@ -163,8 +165,8 @@ impl CompiledRoutes {
         Ok(Destinations { queues, filter_errors })
     }
 
-    /// Routes with the filter results known so far. Returns the queues, or `None` after adding the
-    /// filters that must be evaluated first to `pending`.
+    /// Routes a message with the filter results known so far. Returns its queues, or `None` if more
+    /// filters must be evaluated first; those are added to `pending`.
     fn route_round(
         &self,
         exchange: &str,
@@ -178,7 +180,7 @@ impl CompiledRoutes {
         let routing = self.routing.read().expect("no routing table update panics");
         let accept = |candidate: Candidate| {
             let Some(binding) = filtered(candidate) else { return Verdict::Accepted };
-            // Queue each filter only once, although several keys may reach it in one round.
+            // Evaluate each filter only once, although several routing keys may match its binding.
             *verdicts.entry(binding).or_insert_with(|| {
                 let filtered = routing.filters.get(&binding);
                 pending.push((binding, filtered.and_then(|filtered| filtered.filter.clone())));
@@ -203,9 +205,9 @@ impl Scratch {
     /// Evaluates pending filters for about `left` steps. Returns the steps used and the number of
     /// filters that failed.
     ///
-    /// Each call parses the body again, so that no parsed body (up to 100 times the original size)
-    /// is held across a yield. If parsing exceeds the budget, filters get as many steps as parsing
-    /// took, so parsing is at most half of the work.
+    /// Each call parses the message body again, because a parsed body can be 100 times larger and
+    /// must not be held across a yield. If parsing uses more than `left` steps, the filters get as
+    /// many steps again.
     fn evaluate_pending(&mut self, exchange: &str, content: Content<'_>, left: u64) -> (u64, u64) {
         let meta = Meta {
             topic: exchange,
@@ -222,7 +224,7 @@ impl Scratch {
             let evaluation = filter.map(|filter| filter.evaluate_with_cost(&message));
             let (matches, taken) = evaluation.map_or((Ok(false), 0), |it| (it.matches, it.steps));
             errors += u64::from(matches.is_err());
-            // Charge at least one step, even for a filter that returns at once.
+            // Count at least one step of CPU cost, even for a filter that returns at once.
             steps += taken + 1;
             self.verdicts.insert(binding, matches.unwrap_or(false).into());
         }
@@ -288,12 +290,13 @@ fn is_suspended(binding: &catalog::Binding) -> bool {
     matches!(binding.route.destination, Destination::Suspended(_))
 }
 
-/// Returns the key of a binding's filter (the binding's id), if it has a filter.
+/// Returns the binding's id if it has a filter. Filters are stored under that id.
 fn filter_of(binding: &catalog::Binding) -> Option<u64> {
     binding.filter.is_some().then_some(binding.id.0)
 }
 
-/// Returns the binding whose filter guards a candidate; `None`: the candidate is unfiltered.
+/// Returns the id of the filtered binding that leads to this destination; `None` if the binding has
+/// no filter.
 fn filtered(candidate: Candidate) -> Option<u64> {
     match candidate {
         Candidate::Queue(QueueId(queue)) => (queue & FILTERED != 0).then_some(queue & !FILTERED),
@@ -318,7 +321,8 @@ pub(super) fn declaration(exchange: &Exchange) -> Declaration {
     Declaration { kind, internal: exchange.internal, alternate }
 }
 
-/// Calls `take` with a route in routing table form. `filter`: the binding's id, if it is filtered.
+/// Converts a catalog binding to the routing table's form and passes it to `take`. `filter` is the
+/// binding's id if it has a filter.
 pub(super) fn with_binding<T>(
     route: &catalog::Route,
     filter: Option<u64>,
@@ -332,7 +336,7 @@ pub(super) fn with_binding<T>(
     let destination = match (&route.destination, filter) {
         (Destination::Queue(topic), None) => End::Queue(QueueId(topic.0)),
         (Destination::Queue(_), Some(binding)) => End::Queue(QueueId(FILTERED | binding)),
-        // Used only for validation; no queue has this id.
+        // A binding whose queue is currently absent is only validated, so use a placeholder id.
         (Destination::Suspended(_), _) => End::Queue(QueueId(0)),
         (Destination::Exchange(name), None) => End::Exchange(name),
         (Destination::Exchange(name), Some(binding)) => End::Gate(GateId(binding), name),

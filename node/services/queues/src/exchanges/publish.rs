@@ -105,8 +105,8 @@ impl Publish {
 }
 
 impl Queues {
-    /// Publishes a request in its publisher's order. The next request may start once all messages
-    /// of this one have their position in their queues.
+    /// Publishes a request after the publisher's earlier ones. The next request may start once the
+    /// order of this one's messages is fixed in every queue.
     pub(super) async fn publish_ordered(
         self: &Arc<Self>,
         publish: Publish,
@@ -133,7 +133,7 @@ impl Queues {
             let checked = checked.map_err(|error| error.about(format_args!("messages[{at}]")));
             let routed = match checked {
                 Ok(()) if Instant::now() >= deadline => Err(timed_out()),
-                // Filters can be slow, so enforce the deadline.
+                // Binding filters can be slow, so enforce the deadline while routing.
                 Ok(()) => {
                     let routed = queues.destinations(&exchange, publication, now_ms, &mut turn);
                     timeout_at(deadline, routed).await.unwrap_or_else(|_| Err(timed_out()))
@@ -151,7 +151,8 @@ impl Queues {
         }
         let (at_once, share) = line.reserve(queues, &messages, deliveries.len(), deadline).await?;
         let share = Arc::new(share);
-        // Lazy: the stream pulls the next delivery only while fewer than `at_once` are in flight.
+        // The sends start lazily: the next queue's send begins only while fewer than `at_once` are
+        // in flight.
         let started = std::iter::from_fn(|| {
             let (_, delivery) = deliveries.pop_first()?;
             let sent = queues.deliver(delivery, &messages, deadline, &share).boxed();
@@ -201,8 +202,8 @@ fn apply_delay(message: &mut NewMessage) {
     }
 }
 
-/// Whether a queue may reject this message alone, for a limit or for its delay or time to live.
-/// Batches are atomic, so such a message gets its own call. Calls are still coalesced.
+/// Whether a queue might reject this message individually, because of a limit, its delay or its
+/// time to live. Such a message is sent separately, so that it cannot fail a whole batch.
 fn needs_own_call(message: &NewMessage, settings: &QueueSettings) -> bool {
     let is_delayed = message.delay_ms.is_some() || message.deliver_at_ms.is_some();
     let may_be_invalid = |lives_ms| lives_ms > HORIZON_MS_MAX || settings.delay_ms > 0;
@@ -217,7 +218,8 @@ fn being_created(queue: &str) -> Error {
     Error { retry_after_ms: 100, ..Error::new(Kind::Unavailable, Code::NOT_READY, detail) }
 }
 
-/// Adds a message's destinations to `copies`. Fails if the total would exceed the limit.
+/// Adds the number of a message's destination queues to `copies`. Fails if the total would exceed
+/// the limit.
 fn count_copies(routed: Destinations, copies: &mut usize) -> Result<Destinations, Error> {
     let all = *copies + routed.queues.len();
     if all > COPIES_MAX {
@@ -267,7 +269,8 @@ impl Queues {
         self.route(exchange, &keys, content, turn).await
     }
 
-    /// Adds message `at` to the delivery of each of its queues, skipping deleted queues.
+    /// Adds the message with index `at` to the list of messages for each of its queues, skipping
+    /// deleted queues.
     fn add_deliveries(
         &self,
         at: usize,

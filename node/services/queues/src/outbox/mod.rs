@@ -1,5 +1,5 @@
-//! Transfers from a queue to other queues. Outgoing messages are in the queue's outbox, or are
-//! parked (set aside) while their target does not accept them.
+//! Moves messages from a queue to other queues, for dead-lettering and redrives. Outgoing messages
+//! wait in the queue's outbox, or are parked (set aside) while their target does not accept them.
 //!
 //! * `plan`: loads the records and resolves their targets
 //! * `transfer`: sends them to the targets and removes them from the source
@@ -32,21 +32,22 @@ use crate::lookup::unexpected_reply;
 use crate::outbox::plan::DeadLetterHeaders;
 use crate::state::Queues;
 
-/// Maximum number of messages that one command transfers.
+/// Maximum number of messages that one command moves to another queue.
 pub(super) const TRANSFER_BATCH_MAX: usize = 256;
 
-/// The source queue of a transfer.
+/// The queue from which messages are moved, for example by dead-lettering.
 struct Source<'a> {
     shard: &'a Shard,
     queue: PartitionId,
     topic: TopicId,
     name: String,
     settings: Arc<QueueSettings>,
-    /// Whether the queue is deleted and only draining; a new queue may have its name.
+    /// Whether the queue is deleted and only kept to move its remaining outgoing messages. A new
+    /// queue may have its name.
     is_deleted: bool,
 }
 
-/// The destination of a transfer.
+/// The destination to which a message is moved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum TransferGoal {
     Queue(String),
@@ -54,29 +55,33 @@ enum TransferGoal {
         name: String,
         key: Option<String>,
     },
-    /// The source queue itself, as a last resort. If it is deleted, the messages are dropped.
+    /// The source queue itself, as a last resort. If that queue is deleted, the messages are
+    /// dropped.
     Back,
 }
 
-/// A message to transfer, with its failure history if one was recorded.
+/// A message to move to another queue, with its failure history if one was recorded.
 #[derive(Debug, Clone)]
 struct OutboxMessage {
-    /// The message's sequence in the outbox, or its number among the parked messages.
+    /// The message's sequence number among the queue's outgoing messages or, if it was set aside,
+    /// among the set-aside ones.
     number: u64,
-    /// The sequence or number by which the target deduplicates the message.
+    /// The sequence number by which the target queue deduplicates the message.
     dedup_number: u64,
     outgoing: OutboxRow,
     history: Option<FailureHistory>,
 }
 
-/// The destination and transfer options that a group of messages shares.
+/// The destination and options shared by messages that are moved together.
 struct TransferRoute {
     goal: TransferGoal,
-    /// The target that the messages are parked for; `None`: they are in the outbox.
+    /// The target queue for which the messages were set aside; `None` if they were not set aside.
     parked: Option<PartitionId>,
-    /// Whether targets deduplicate the messages by parked number instead of outbox sequence.
+    /// Whether targets deduplicate the messages by the number they got when set aside, instead of
+    /// by their original sequence number.
     renumbered: bool,
-    /// Whether the messages also go to other queues, so they cannot be rerouted to a new target.
+    /// Whether the messages were also routed to other queues. If so, they cannot be rerouted to a
+    /// new target.
     shared: bool,
     /// The header edits of redrives, by redrive number.
     edits: BTreeMap<u64, RedriveSpec>,
@@ -90,12 +95,12 @@ struct MessageGroup<K> {
     kind: K,
 }
 
-/// The outcome of one step on an outbox or on parked messages.
+/// The outcome of one attempt to move a queue's outgoing messages to their target.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Step {
     /// Whether the step made progress, so more work may remain.
     pub(super) more: bool,
-    /// Whether messages were parked, possibly for a new target.
+    /// Whether messages were set aside until their target, possibly a new one, accepts them.
     pub(super) parked: bool,
 }
 
@@ -105,7 +110,8 @@ impl Step {
     }
 }
 
-/// Transfers or parks the messages at the head of a queue's outbox.
+/// Moves a queue's oldest outgoing messages to their target, or sets them aside if the target does
+/// not accept them.
 pub(super) async fn transfer_head(
     queues: &Arc<Queues>,
     shard: &Shard,
@@ -172,7 +178,8 @@ async fn is_gone(queues: &Queues, name: &str, error: &Error) -> Result<bool, Err
 }
 
 impl<'a> Source<'a> {
-    /// `None`: another node leads the queue now, or it is not in the local catalog (yet).
+    /// Looks up the source queue. `None` if this node is not its leader, or if it is not in this
+    /// node's catalog.
     fn of(queues: &Queues, shard: &'a Shard, queue: PartitionId) -> Option<Self> {
         if !is_ready_leader(shard) {
             return None;
@@ -185,7 +192,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// Returns the messages at the head of the outbox that have the same destination.
+    /// Returns the oldest outgoing messages that have the same destination.
     fn head(&self) -> Result<Option<(TransferRoute, Vec<OutboxMessage>)>, Error> {
         let (view, space) = self.shard.view();
         let Some(state) = rows::queue(view.as_ref(), space, self.queue)? else { return Ok(None) };
@@ -202,15 +209,16 @@ impl<'a> Source<'a> {
         }))
     }
 
-    /// Returns the leading messages that have the same destination and kind, with the failure
-    /// history and header edits needed to build their records.
+    /// Returns the first run of messages with the same destination and the same `K` value, with the
+    /// failure histories and header edits needed to build their records.
     fn leading_group<K: PartialEq + Copy>(
         &self,
         messages: Vec<(OutboxMessage, K)>,
     ) -> Result<Option<MessageGroup<K>>, Error> {
         let (queue, (view, space)) = (self.queue, self.shard.view());
         let Some((head, kind)) = messages.first() else { return Ok(None) };
-        // Messages without a destination are dropped; a tick does that for those in the outbox.
+        // Messages without a destination are not moved. The queue's timer drops them, unless they
+        // were set aside.
         let Some(goal) = self.goal(&head.outgoing) else { return Ok(None) };
         let kind = *kind;
         let mut edits = BTreeMap::new();
@@ -253,8 +261,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Returns the target for which outbox messages must be parked because earlier messages are
-    /// already parked for it.
+    /// Returns the target of these messages if earlier messages are still set aside for it. To keep
+    /// the order, these must then be set aside too.
     fn blocked_by(
         &self,
         queues: &Queues,
@@ -279,7 +287,8 @@ impl<'a> Source<'a> {
         Ok(!first.is_empty())
     }
 
-    /// Parks messages for the given targets. `shared`: other targets already have them.
+    /// Sets messages aside until the given target queues accept them. `shared` is set if other
+    /// targets already have them.
     async fn park(
         &self,
         queues: &Arc<Queues>,

@@ -38,7 +38,7 @@ impl Drop for Mailbox {
 }
 
 impl Queues {
-    /// Opens a mailbox on this node. The caller must bound the number of mailboxes.
+    /// Opens a reply address on this node. The caller must bound the number of open addresses.
     #[must_use]
     pub fn mailbox(self: &Arc<Self>) -> Mailbox {
         let token = self.node.random();
@@ -46,7 +46,7 @@ impl Queues {
         Mailbox { queues: Arc::clone(self), token, replies }
     }
 
-    /// Whether a caller or a mailbox can be reached at this address.
+    /// Whether a client is waiting for replies at this address.
     pub async fn is_awaited(&self, reply_to: &str) -> bool {
         let Ok(Address::Caller { node, token }) = Address::parse(reply_to) else { return false };
         let probe =

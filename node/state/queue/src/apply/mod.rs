@@ -114,16 +114,16 @@ struct QueueUpdate<'a> {
     partition: &'a mut PartitionState,
     settings: Arc<QueueSettings>,
     ctx: QueueContext<'a>,
-    /// Buffered settlement counts by batch base offset, if buffering is on. One command often
-    /// settles many messages of the same batch.
+    /// Number of settled messages per record batch (by base offset) that are not yet written;
+    /// `None` if buffering is off.
     settle_counts: Option<BTreeMap<Offset, u32>>,
-    /// Cached batches by base offset: all that were read while settlements are buffered, otherwise
-    /// only the last one.
+    /// Record batches that this command has read, by base offset. All are kept while settlements
+    /// are buffered; otherwise only the last one.
     loaded: BTreeMap<Offset, Batch>,
     /// Whether this command has appended a batch.
     appended: bool,
-    /// The partition's batch count at the start of the update. From then on, the partition changes
-    /// only by losing batches.
+    /// The partition's number of record batches when the update started. The update can only remove
+    /// batches, so an equal count means no change.
     batches: u64,
 }
 
@@ -137,8 +137,8 @@ impl<'a> QueueUpdate<'a> {
         Self::of_source(machine, context, id)
     }
 
-    /// Starts an update for a command that moves messages out, which a draining queue also accepts.
-    /// A draining queue's clock stops at its deletion, so nothing expires afterward.
+    /// Starts an update for a command that moves messages to another queue. This is also allowed on
+    /// a deleted queue, whose clock stops at the deletion so that nothing expires.
     fn of_source(
         machine: &'a mut Machine<'_>,
         mut context: Context<'a>,
@@ -163,8 +163,9 @@ impl<'a> QueueUpdate<'a> {
         Ok(Self { queue, partition, settings, ctx, settle_counts, loaded, appended, batches })
     }
 
-    /// Buffers settlement counts until [`flush_settlements`](Self::flush_settlements) is called.
-    /// Fully settled batches are not removed before then.
+    /// Collects the number of settled messages per record batch in memory until
+    /// [`flush_settlements`](Self::flush_settlements) is called. Fully settled batches are not
+    /// removed before then.
     fn buffer_settlements(mut self) -> Self {
         self.settle_counts = Some(BTreeMap::new());
         self
@@ -218,7 +219,7 @@ impl<'a> QueueUpdate<'a> {
     fn finish(self) {
         let Self { queue, partition, mut ctx, appended, batches, .. } = self;
         if queue.state.is_idle() {
-            // The queue is empty, so any scheduled tick is obsolete.
+            // The queue is empty, so its timer is no longer needed.
             queue.state.due_ms = None;
         }
         if let Some(since_ms) = partition.draining_since_ms() {

@@ -42,7 +42,7 @@ fn failures_are_recorded_until_the_message_is_removed() {
     // The history keeps the last non-empty error text.
     assert_eq!(history.error, "no answer from billing");
     assert_eq!(outbox_transfers(&mut fixture), [Transfer::Rejected]);
-    // Acknowledging the other message deletes its history.
+    // Acknowledging the other message deletes its failure history.
     assert!(fixture.history(1).is_some());
     let other = fixture.receive(1);
     assert_eq!(fixture.settle(&other[0], Action::Acknowledge), SettleOutcome::Done);

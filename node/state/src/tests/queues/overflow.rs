@@ -43,7 +43,7 @@ impl Fixture {
     }
 }
 
-/// The origin of a message that is transferred from another queue.
+/// The source queue and sequence number of a message that is moved in from another queue.
 const ORIGIN: Origin =
     Origin { queue: PartitionId(99), first_sequence: 0, gapped: None, shared: None };
 
@@ -95,7 +95,8 @@ fn a_send_larger_than_the_limit_is_rejected_and_drops_nothing() {
     assert_eq!((fixture.state().unsettled, fixture.dropped()), (5, 0));
 }
 
-/// A dead letter that is rejected permanently would block all later ones.
+/// If the target queue rejected an oversized dead letter, that message would block all later dead
+/// letters.
 #[test]
 fn a_transferred_message_is_accepted_even_if_larger_than_the_limit() {
     let reject = QueueSettings { overflow: Overflow::Reject, ..dropping(1_000) };
@@ -129,7 +130,7 @@ fn available_messages_are_dropped_behind_any_number_of_leased_ones() {
     assert_eq!(fixture.offsets(1), [1_101]);
 }
 
-/// While dead letters cannot be transferred, the queue stores no more than it drops.
+/// While dead letters cannot be moved to their target, new messages only replace dropped ones.
 #[test]
 fn a_queue_does_not_grow_while_most_messages_are_in_transit() {
     let dead_letter = Some("dead".to_owned());
