@@ -2,10 +2,9 @@
 //! leader lease expires.
 //!
 //! A process that exits closes its connections, which its peers notice immediately. That does not
-//! prove that the leader has stopped, so the lease is still honored: no quorum votes for another
-//! candidate before it expires, and reads that the old leader may still serve are current. Only the
-//! election timeout after the lease is skipped, which exists to distinguish a slow leader from a
-//! failed one.
+//! prove that the leader has stopped, so followers still wait for its lease to expire, which keeps
+//! its reads current. They skip only the election timeout that would follow, whose purpose is to
+//! tell a slow leader from a failed one.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -16,14 +15,18 @@ use tokio::sync::watch;
 use crate::node::{NodeInner, RaftNode};
 use crate::shard::Shard;
 
-/// An extra wait after the lease, which other followers may have renewed slightly later.
+/// Extra wait after the leader lease expires here, because it may expire slightly later on other
+/// followers.
 const LEASE_MARGIN: Duration = Duration::from_millis(10);
-/// The interval between attempts. Each has a single, different candidate, to avoid split votes.
+/// Interval between election attempts after a leader is lost. Each attempt has a single, different
+/// candidate, to avoid split votes.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(60);
-/// The number of attempts, after which the normal election timers take over.
+/// Number of fast election attempts after a leader is lost. After that, the normal election timers
+/// take over.
 const ATTEMPTS: usize = 6;
 
-/// Starts a failover for each lost peer, until this node stops.
+/// Starts an early election in the shards led by each peer whose connection is lost. Runs until
+/// this node stops.
 pub(crate) async fn run(node: Weak<NodeInner>, mut lost: watch::Receiver<Option<NodeId>>) {
     while lost.changed().await.is_ok() {
         let peer = *lost.borrow_and_update();
@@ -59,8 +62,8 @@ fn led_by(shard: &Shard, node: NodeId) -> bool {
     shard.role().leader.is_some_and(|leader| leader.node() == node)
 }
 
-/// Whether this replica is the candidate for this attempt. The rotation starts at a different voter
-/// for each shard, which spreads leadership across nodes.
+/// Whether this replica stands for election in this failover attempt. Voters take turns, and each
+/// shard starts with a different one, which spreads leadership across nodes.
 fn is_candidate(shard: &Shard, lost: NodeId, attempt: usize) -> bool {
     let mut voters: Vec<ReplicaId> = shard.status().voters;
     voters.retain(|voter| voter.node() != lost);

@@ -35,7 +35,7 @@ pub trait Probe: Send + Sync {
     fn opened(&self, _: ShardId, _: ReplicaId, _next: u64) {}
 }
 
-/// A probe that ignores all events.
+/// An observer that ignores all replica events.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoProbe;
 

@@ -307,7 +307,7 @@ fn corruption_is_reported_and_other_shards_are_still_compacted() {
     // Also corrupt the row itself.
     fixture.faults().corrupt_row(Family::State, &owner(space(), 1));
     assert_eq!(fixture.step().corrupt_shards, [SHARD]);
-    // A replica rebuild deletes the space, although the row is still corrupt.
+    // Rebuilding the replica deletes all of the shard's rows, including the corrupt one.
     fixture.accounting.delete_space(&*fixture.engine, space()).unwrap();
     assert_eq!(fixture.steps().removed_segments, 1);
     fixture.check(other, 0..4);

@@ -321,7 +321,8 @@ impl Subscription {
                     }
                     Err(failure) => failure,
                 };
-                // The subscription may still be attached to this consumer's failed stream.
+                // The cluster may still count this consumer's failed stream as the subscription's
+                // consumer, so retry on that error.
                 let still_attached = self.was_opened && failure.code == code::SUBSCRIPTION_ATTACHED;
                 if !failure.is_retriable() && !still_attached {
                     return Err(failure);
@@ -374,7 +375,7 @@ impl Subscription {
         self.stream = Some(OpenStream { address: Arc::clone(address), requests, responses });
         self.was_opened = true;
         self.credit_used = 0;
-        // The first response lists all partitions; any others belong to deleted topics.
+        // Discard the old positions: the first response lists every partition that still exists.
         self.positions.clear();
         self.handle_response(first);
         let positions = &self.positions;

@@ -106,7 +106,8 @@ pub struct BenchArgs {
     /// The security mode, derived from `--tls` and `--users`.
     #[arg(skip)]
     connections: SecurityMode,
-    /// The probe of the [`Environment`], set by [`run`].
+    /// The function that checks whether a node is ready. [`run`] copies it from the
+    /// [`Environment`].
     #[arg(skip)]
     probe: Option<ReadinessProbe>,
 }
@@ -139,8 +140,8 @@ enum Workload {
     /// Compare the SQS protocol with gRPC on the same queue, and measure idle long polls. Not part
     /// of `all`.
     Sqs(sqs::SqsArgs),
-    /// Compare a cluster that has a long history with a fresh one, and measure idle consumers.
-    /// Fails if the history leaves too many rows or bytes in storage. Not part of `all`.
+    /// Compare a heavily used cluster with a fresh one, and measure idle consumers. Fails if past
+    /// use leaves too many rows or bytes in storage. Not part of `all`.
     Aged(aged::AgedArgs),
     /// Run all standard workloads and print one table.
     All,

@@ -21,18 +21,19 @@ pub const RESPONSES_MAX: usize = 16;
 pub struct PipelineLimits {
     /// Maximum number of requests.
     pub requests: usize,
-    /// Maximum total number of partitions or messages. One request is always allowed.
+    /// Maximum total number of partitions or messages in the in-flight requests. A single request
+    /// may exceed it.
     pub parts: usize,
-    /// Maximum total size in bytes. One request is always allowed.
+    /// Maximum total size of the in-flight requests, in bytes. A single request may exceed it.
     pub bytes: usize,
 }
 
 /// The order in which responses are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResponseOrder {
-    /// As soon as the request completes.
+    /// In completion order: a response is sent as soon as its request completes.
     Completion,
-    /// Once the request and all earlier requests have completed.
+    /// In request order: a response is sent once its request and all earlier ones have completed.
     Arrival,
 }
 
@@ -46,13 +47,14 @@ pub trait PipelineHandler<Q, A> {
         0
     }
 
-    /// Takes the memory reservation of the request that was read last, which is held until that
-    /// request completes. Called once per request, in order.
+    /// Takes the memory reservation of the most recently read request. The pipeline holds it until
+    /// that request completes. Called once per request, in order.
     fn take_reservation(&self) -> Option<Share> {
         None
     }
 
-    /// Starts a request, which fixes its order, and returns the future of its response.
+    /// Starts a request and returns the future of its response. Requests take effect in the order
+    /// of these calls.
     fn start(&self, request: Q) -> BoxFuture<'static, A>;
 }
 

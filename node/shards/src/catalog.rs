@@ -16,26 +16,30 @@ use tokio::time::Instant;
 
 use crate::error;
 
-/// The interval at which the node checks for lease expiry on behalf of its open streams.
+/// Interval at which the node checks whether its catalog copy is still known to be current, and
+/// otherwise notifies open streams.
 const LEASE_CHECK: Duration = Duration::from_millis(400);
 
-/// The catalog as applied on this node. It may be stale: a shard's leader rechecks that an object
-/// exists, and an object's absence is reliable only while [`is_current`](Self::is_current).
+/// This node's copy of the catalog, which may be stale. If an object is listed, its shard's leader
+/// still checks that it exists. If it is missing, that is reliable only while
+/// [`is_current`](Self::is_current).
 pub struct CatalogCopy {
     state: RwLock<CopyState>,
     version: watch::Sender<CatalogVersion>,
     streams_version: watch::Sender<CatalogVersion>,
     created: Instant,
-    /// The end of the lease, in milliseconds since `created`; 0 before the first one.
+    /// The time until which this catalog copy is known to be current (its lease), in milliseconds
+    /// since `created`; 0 before the first lease.
     lease_end_ms: AtomicU64,
-    /// Wakes open streams when the lease has expired, so that they need no timers of their own.
+    /// Wakes open streams when this catalog copy is no longer known to be current, so that they
+    /// need no timers of their own.
     expiry: Notify,
 }
 
 struct CopyState {
     machine: ShardMachine,
-    /// The state of the previous replica, served until a rebuilt replica, which starts empty, has
-    /// caught up. Without it, users would be denied and peer connections closed in the meantime.
+    /// The catalog from before a rebuild of its replica, served until the new replica has caught
+    /// up. An empty catalog would deny all users and close peer connections.
     previous: Option<Box<ShardMachine>>,
 }
 
@@ -45,7 +49,8 @@ impl CopyState {
         machine.catalog().expect("shard 0 holds the catalog")
     }
 
-    /// Switches to the replica's own state once that has caught up. Returns whether it switched.
+    /// Switches readers to the rebuilt catalog once it has caught up with the previous one. Returns
+    /// whether it switched.
     fn catch_up(&mut self) -> bool {
         let own = self.machine.catalog().map(Catalog::version);
         let previous = self.previous.as_ref().and_then(|previous| previous.catalog());
@@ -69,13 +74,14 @@ pub struct PartitionLocation {
 }
 
 impl CatalogCopy {
-    /// Creates an empty copy, which the replica of shard 0 fills when it is opened. Nothing is read
-    /// before that, so that a corrupt row fails only that replica and not the node.
+    /// Creates an empty copy of the catalog, which is filled when the catalog's replica opens.
+    /// Corrupt rows therefore fail only that replica, not the whole node.
     ///
     /// # Errors
     /// Storage fails.
     pub fn new(view: &dyn View) -> Result<Arc<Self>, Error> {
-        // State generations start at 1, so generation 0 has no rows.
+        // Load from a key range that is always empty: the generation numbers of stored state start
+        // at 1.
         let empty = Space { shard: ShardId::CATALOG, generation: 0 };
         let state = CopyState { machine: ShardMachine::load(view, empty)?, previous: None };
         let version = watch::channel(CatalogVersion(0)).0;
@@ -110,8 +116,8 @@ impl CatalogCopy {
         write(&mut self.state_mut().machine)
     }
 
-    /// Installs the state of a new replica. The previous state is served until the new one has
-    /// caught up.
+    /// Installs the catalog state of a new replica. Readers keep seeing the previous state until
+    /// the new one has caught up.
     pub(crate) fn load(&self, loaded: ShardMachine) {
         let mut state = self.state_mut();
         let before = std::mem::replace(&mut state.machine, loaded);
@@ -119,18 +125,20 @@ impl CatalogCopy {
         state.catch_up();
     }
 
-    /// Whether the previous replica's state is still being served.
+    /// Whether the catalog's replica is being rebuilt, so that readers still see the state from
+    /// before the rebuild.
     pub(crate) fn is_behind(&self) -> bool {
         self.state().previous.is_some()
     }
 
-    /// Called after the replica has applied entries. Returns whether readers have just switched to
-    /// its state.
+    /// Called after the catalog's replica has applied entries. Returns whether a rebuilt replica
+    /// has just caught up, so that readers now see its state.
     pub(crate) fn catch_up(&self) -> bool {
         self.is_behind() && self.state_mut().catch_up()
     }
 
-    /// Clears the copy and its lease, when the node rejoins the cluster without its data.
+    /// Clears this node's copy of the catalog and marks it as stale. Called when the node rejoins
+    /// the cluster without its data.
     pub fn reset(&self) {
         self.lease_end_ms.store(0, Ordering::Release);
         let mut state = self.state_mut();
@@ -156,7 +164,8 @@ impl CatalogCopy {
             0 => false,
             end if self.elapsed_ms(Instant::now()) < end => true,
             _ if mutant::is(Mutant::CatalogLeaseNeverEnds) => true,
-            // The only node of a cluster takes part in every change.
+            // In a single-node cluster, this node applies every change itself, so its catalog is
+            // always current.
             _ => self.read(|catalog| catalog.nodes().count() == 1),
         }
     }
@@ -173,7 +182,7 @@ impl CatalogCopy {
         Err(if is_member { error::Error::not_caught_up() } else { error::Error::not_ready() })
     }
 
-    /// Completes when the copy is no longer known to be current.
+    /// Completes when this node's copy of the catalog is no longer known to be current.
     pub async fn lease_expired(&self) {
         loop {
             // Created before the check, so that no notification is missed.
@@ -185,7 +194,8 @@ impl CatalogCopy {
         }
     }
 
-    /// Completes the calls of [`lease_expired`](Self::lease_expired). Never returns.
+    /// Periodically checks whether this catalog copy is still current, and otherwise wakes the
+    /// callers of [`lease_expired`](Self::lease_expired). Never returns.
     pub(crate) async fn watch_lease(&self) {
         loop {
             tokio::time::sleep(LEASE_CHECK).await;
@@ -195,7 +205,8 @@ impl CatalogCopy {
         }
     }
 
-    /// Looks up an object. "Not found" is reported only by a current copy.
+    /// Looks up an object in this node's copy of the catalog. Reports "not found" only if the copy
+    /// is known to be current.
     ///
     /// # Errors
     /// Any error of `find`, or unavailable if the copy may be stale.
@@ -213,7 +224,8 @@ impl CatalogCopy {
         }
     }
 
-    /// Notifies watchers of the new version. Called once applied entries are written to the engine.
+    /// Notifies watchers of the catalog's new version. Called once the changes are written to
+    /// storage.
     pub fn publish(&self) {
         let version = self.read(Catalog::version);
         self.version.send_if_modified(|known| std::mem::replace(known, version) != version);

@@ -69,7 +69,8 @@ impl Node {
         deadline: Instant,
         routing: Routing,
     ) -> Result<(Response, Result<Vec<Bytes>, Error>), Error> {
-        // Consumers must be able to detach during shutdown, so that others can take over.
+        // During shutdown, still report that queue consumers have left, so that others can take
+        // over.
         if self.is_stopping() && !matches!(request, Request::Consumer(_)) {
             return Err(Error::stopping());
         }
@@ -78,9 +79,10 @@ impl Node {
             Some(handler) => Arc::clone(handler).serve(replica, request, deadline),
             None => ready(Err(Error::stopping())).boxed(),
         };
-        // A receive must not be retried: messages leased by a lost attempt are blocked for others.
+        // Do not retry a receive: if its response was lost, the messages that it leased stay
+        // unavailable until their leases expire.
         let retries = if request.is_at_most_once() { Retries::Unsafe } else { Retries::Safe };
-        // A long poll also waits for a missing quorum, but no longer than its own wait time.
+        // If the shard has no quorum, a long poll waits for one, but only for its own wait time.
         let wait = Duration::from_millis(request.wait_ms().into());
         let quorum_deadline = deadline.min(Instant::now() + wait);
         let options = ProposeOptions {
@@ -98,7 +100,7 @@ impl Node {
         Ok((response, if here { Ok(payloads) } else { self.charge_payloads(payloads) }))
     }
 
-    /// Charges the payloads from another node to this node's read budget.
+    /// Counts payloads received from another node against this node's memory budget for reads.
     fn charge_payloads(&self, payloads: Vec<Bytes>) -> Result<Vec<Bytes>, Error> {
         if payloads.is_empty() {
             return Ok(payloads);

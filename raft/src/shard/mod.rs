@@ -42,7 +42,8 @@ pub(crate) struct ShardInner {
     pub(crate) submitter: Submitter,
     pub(crate) lock: ApplyLock,
     pub(crate) links: Arc<Links>,
-    /// The vote promise that this replica may have made before its process started.
+    /// The promise not to vote for other candidates for a while, which this replica may have given
+    /// a leader before the process restarted.
     pub(crate) promise: Option<VotePromise>,
     pub(crate) clock: Arc<ShardClock>,
 }
@@ -112,7 +113,7 @@ impl Shard {
         *self.0.progress.role.borrow()
     }
 
-    /// Returns a view of the engine, and the key prefix of the shard's current state.
+    /// Returns a read view of the key-value store, and the key prefix of the shard's current state.
     #[must_use]
     pub fn view(&self) -> (Arc<dyn View>, Space) {
         (self.0.engine.clone().into_view(), self.0.progress.space())
@@ -161,8 +162,9 @@ impl Shard {
         self.0.progress.set_leader(None, self.role().term, false);
     }
 
-    /// Takes this replica out of service after a read has found corruption. If the data was only
-    /// unreadable, the replica is [suspended](crate::RaftNode::suspended).
+    /// Takes this replica out of service after a failed read. If the data was unreadable rather
+    /// than corrupt, the failure may be transient, so the replica is marked as
+    /// [suspended](crate::RaftNode::suspended).
     pub async fn quarantine_for(&self, error: &kontiki_storage::Error) {
         if error.is_unreadable() {
             self.0.progress.suspend();
@@ -170,7 +172,7 @@ impl Shard {
         self.quarantine(&error.to_string()).await;
     }
 
-    /// Suspends this replica because of a read failure that may be transient.
+    /// Takes this replica out of service because of a read failure that may be transient.
     pub(crate) async fn suspend(&self, reason: &str) {
         self.0.progress.suspend();
         self.quarantine(reason).await;

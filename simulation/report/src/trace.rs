@@ -67,7 +67,8 @@ pub enum Event {
 /// An event with its time.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct TimedEvent {
-    /// Time of the event. Serialized as `ms`, because a flattened probe has its own `at` field.
+    /// Time of the event. Serialized as `ms`, because replica events have their own `at` field in
+    /// the same JSON object.
     #[serde(rename = "ms")]
     pub at: Ms,
     /// The event.
@@ -84,7 +85,8 @@ struct Inner {
     hash: Fnv,
     count: u64,
     last: VecDeque<TimedEvent>,
-    /// The timeline events: all except messages, applied entries and log lines.
+    /// The events shown in the timeline: all except network messages, applied entries and log
+    /// lines.
     shown: Vec<TimedEvent>,
     file: Option<Box<dyn Write + Send>>,
     write_error: Option<std::io::Error>,

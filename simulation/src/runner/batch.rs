@@ -26,7 +26,8 @@ pub enum Output {
 
 /// Number of seeds if neither `--seeds` nor `--minutes` is given.
 const DEFAULT_SEEDS: u64 = 100;
-/// Minimum batch size for warning about required states that no run reached.
+/// Minimum number of seeds in a batch before it warns about expected rare states that no run
+/// reached.
 const COVERAGE_SEEDS_MIN: u64 = 50;
 
 /// Arguments of the `run` command.
@@ -142,7 +143,8 @@ fn run_all(
     }
 }
 
-/// Returns the required states that no run of the batch reached.
+/// Returns the rare states that the simulation is expected to reach, but that no run of the batch
+/// did.
 fn unreached_states(args: &BatchArgs, totals: &Totals) -> Vec<&'static str> {
     if totals.seeds < COVERAGE_SEEDS_MIN || args.template.profile == "calm" {
         return Vec::new();

@@ -20,7 +20,7 @@ pub(super) fn value(name: RecordName, rng: &mut SmallRng) -> Bytes {
     padded(name, padding_bytes, rng)
 }
 
-/// Returns a record value like `value`, but with long padding much more often.
+/// Returns a record value: the record's name followed by random padding, which is often long.
 pub(super) fn bulky(name: RecordName, rng: &mut SmallRng) -> Bytes {
     let padding_bytes = match rng.random_range(0..100) {
         0..=14 => rng.random_range(6_000..20_000),

@@ -32,7 +32,8 @@ pub fn verify(dir: &Path, store: &Store) -> Result<(), Error> {
     }
     tracing::warn!(dir = %dir.display(), "corruption found before restart; checking all rows");
     compact_all(store);
-    // The C API drops the result of a manual compaction, but a failure makes writes fail.
+    // RocksDB's C API does not report whether a manual compaction failed. Writes fail after a
+    // failed compaction, so try an empty write.
     let probe = store.write(kontiki_storage::WriteBatch::new());
     probe.map_err(|error| store.corruption.get().cloned().unwrap_or(error))?;
     fs::remove_file(&path).map_err(|e| Error::io(format!("removing {}", path.display()), e))
@@ -40,7 +41,8 @@ pub fn verify(dir: &Path, store: &Store) -> Result<(), Error> {
 
 fn compact_all(store: &Store) {
     let mut options = CompactOptions::default();
-    // Otherwise a file that overlaps no other one is moved without being read.
+    // Force a rewrite. Otherwise RocksDB moves a file that overlaps no other to the next level
+    // without reading it.
     options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
     for family in Family::ALL {
         store.db.compact_range_cf_opt(store.handle(family), None::<&[u8]>, None::<&[u8]>, &options);

@@ -1,4 +1,4 @@
-//! Tests of the durability mark: torn writes and I/O failures.
+//! Tests of the file that records the last synced write: torn writes and I/O failures.
 
 use super::*;
 use crate::RocksEngine;

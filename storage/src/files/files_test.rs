@@ -140,7 +140,7 @@ fn frames_after_a_corrupt_one_are_kept() {
     assert!(reason(all[2]).contains("CRC"), "{}", reason(all[2]));
     assert!(reason(all[2]).contains("00000000000000000001.segment"), "{}", reason(all[2]));
     assert_eq!(files.read(all[3]).unwrap(), payload(3, 6000));
-    // Locations that don't match the stored frame.
+    // Reading fails if the location's checksum or offset does not match what is stored.
     let wrong = PayloadLocation { crc: all[3].crc ^ 1, ..all[3] };
     assert!(reason(wrong).contains("different payload"));
     let within = PayloadLocation { offset: all[3].offset + 1, length: 10, ..all[3] };

@@ -84,12 +84,13 @@ impl std::fmt::Debug for Disk {
     }
 }
 
-/// State that the row and payload devices both have: the current handle and the fault settings.
+/// State of a simulated storage device (for rows or for payloads): its current handle and its fault
+/// settings.
 #[derive(Debug, Clone, Default)]
 struct DeviceStatus {
     /// Incremented on every open or crash. Handles with another epoch are stale.
     epoch: u64,
-    /// The error that poisoned the current handle, if any.
+    /// The injected sync error that has made the current handle unusable, if any.
     poison: Option<String>,
     fault_settings: faults::FaultSettings,
     syncs: u64,
@@ -131,7 +132,8 @@ impl DeviceStatus {
         Ok(!self.fault_settings.skip_sync)
     }
 
-    /// Starts a new epoch. Returns it, and whether unsynced data is lost because a sync failed.
+    /// Reopens the simulated device, which invalidates existing handles. Returns the new handle's
+    /// epoch, and whether a failed sync has lost unsynced data.
     fn reopen(&mut self) -> (u64, bool) {
         self.epoch += 1;
         self.syncs = 0;

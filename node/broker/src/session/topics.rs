@@ -122,8 +122,8 @@ impl Session {
         self.services.node.catalog.read(|catalog| Some(catalog.cluster()?.origin_id().to_owned()))
     }
 
-    /// Returns the routing mode for a client that follows leader redirects. Requests are forwarded
-    /// instead if the client does not have a distinct address for each node.
+    /// Returns the routing mode for a client that can follow redirects to a leader. If the client
+    /// cannot address each node separately, its requests are forwarded instead.
     #[must_use]
     pub fn routing(&self) -> Routing {
         match self.services.topics.has_distinct_addresses(|node| self.listener.address(node)) {

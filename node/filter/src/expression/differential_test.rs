@@ -1,6 +1,6 @@
 //! Differential test against the `cel` crate: a random expression must produce the same value in
-//! both interpreters, or fail in both. Body numbers and doubles appear only in comparisons, because
-//! this crate allows more mixed-type arithmetic on them.
+//! both interpreters, or fail in both. Doubles and numbers from the message body are used only in
+//! comparisons, because this crate allows more arithmetic on them than `cel` does.
 
 use std::collections::HashMap;
 use std::sync::Arc;

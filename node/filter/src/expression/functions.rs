@@ -1,4 +1,5 @@
-//! Built-in CEL functions. Each charges the budget for the data it reads.
+//! Built-in CEL functions. Each deducts the cost of the data that it reads from the evaluation
+//! budget.
 
 use crate::cost::Budget;
 use crate::error::EvaluationError;
@@ -102,7 +103,7 @@ fn to_bool<'a>(value: &Value<'a>) -> EvalResult<'a> {
     }
 }
 
-/// Charges for parsing `value` as a number if it is a string.
+/// If `value` is a string, deducts the cost of parsing it as a number from the evaluation budget.
 fn charge_number(value: &Value<'_>, budget: &mut Budget) -> Result<(), EvaluationError> {
     if let Value::Text(text) = value { budget.charge_number(text.len()) } else { Ok(()) }
 }

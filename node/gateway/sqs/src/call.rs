@@ -20,7 +20,8 @@ use crate::wire::Input;
 /// Timeout of a send or publish. The protocol has no parameter for it.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS_DEFAULT as u64);
 
-/// Actions that a policy cannot deny to an administrator, so that a bad policy can be fixed.
+/// Actions that an administrator may perform even if the queue's policy denies them, so that a bad
+/// policy can be fixed.
 const POLICY_REPAIR_ACTIONS: [Sqs; 4] =
     [Sqs::GetQueueUrl, Sqs::GetQueueAttributes, Sqs::SetQueueAttributes, Sqs::RemovePermission];
 
@@ -115,7 +116,8 @@ impl<'a> RequestContext<'a> {
         self.gateway.policies.get_or_compile(queue, options)?.evaluate(&access_request)
     }
 
-    /// Checks a permission before the catalog is read on the caller's behalf.
+    /// Checks that the caller has a permission. Call it before looking up a resource for the
+    /// caller.
     pub(crate) fn authorize(
         &self,
         session: &Session,

@@ -1,9 +1,8 @@
 //! Consumer lag metrics for the groups whose shards this node leads.
 //!
-//! The committed offsets are local, but most partitions are led by other nodes. So end offsets are
-//! requested periodically, many partitions per request, using at most 2% of a core. Only groups
-//! with members, [recently used](crate::recent) groups and those exported in the last round are
-//! read.
+//! Committed offsets are stored locally, but end offsets mostly have to be requested from other
+//! nodes. That is done periodically, in batches, using at most 2% of a core. It covers only groups
+//! that have members, were [recently used](crate::recent), or were exported last time.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,16 +28,16 @@ use crate::Groups;
 use crate::offsets::Position;
 use crate::recent::used_ms;
 
-/// Minimum interval between two rounds over all groups.
+/// Minimum interval between two recomputations of the lag of all groups.
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// Interval per group with members; applies if the total exceeds the minimum interval.
+/// The interval between lag recomputations is at least this long per group that has members.
 const INTERVAL_PER_GROUP: Duration = Duration::from_millis(30);
-/// Pause after each request, as a multiple of the request's duration.
+/// After each request for end offsets, pause for this multiple of the request's duration.
 const PAUSE_FACTOR: u32 = 50;
 /// Number of groups to read before yielding to other tasks.
 const GROUPS_PER_YIELD: usize = 100;
-/// One in this many exported series is reserved for groups that have lag and no members, because
-/// their consumers may have crashed.
+/// One in this many exported lag series is reserved for empty groups that have lag, because their
+/// consumers may have crashed.
 const RESERVED_DIVISOR: usize = 10;
 
 /// A group's lag over all its partitions.
@@ -58,12 +57,12 @@ struct GroupLag {
 
 type LagsByGroup = BTreeMap<(ShardId, String), GroupLag>;
 
-/// The results of the last round.
+/// The most recently computed lag of the consumer groups.
 #[derive(Debug, Default)]
 pub(crate) struct LagCache {
     /// The exported groups, and the number of omitted groups.
     exported: Mutex<(LagsByGroup, usize)>,
-    /// Starts the next round early.
+    /// Triggers an early recomputation of the groups' lag.
     pub(crate) refresh: Notify,
 }
 
@@ -72,7 +71,8 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
     let interval =
         INTERVAL_MIN.min(Duration::from_millis(groups.node.options.timers.expiry_check_ms));
     let max = groups.node.options.groups.gauges_max;
-    // Candidates from the last round, so that newer groups cannot displace one that has lag.
+    // Groups selected in the previous iteration are checked again, so that newer groups cannot
+    // displace one that has lag.
     let mut candidates: BTreeSet<(ShardId, String)> = BTreeSet::new();
     loop {
         let mut names: BTreeSet<(ShardId, String)> = groups.active_groups().into_iter().collect();
@@ -97,9 +97,8 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
     }
 }
 
-/// Selects at most `max` groups to export: groups with members by descending lag, then groups
-/// without members that have lag, then the rest. Groups without members are ordered by last use,
-/// newest first.
+/// Selects at most `max` groups whose lag is exported as metrics. Groups with members come first,
+/// highest lag first. Empty groups follow: those with lag first, then by most recent use.
 fn select(found: LagsByGroup, max: usize) -> LagsByGroup {
     // Omit groups with unknown lag instead of reporting zero.
     let known = found.into_iter().filter(|(_, one)| !one.unknown);
@@ -136,15 +135,16 @@ async fn collect_shard(
         let had_members = head.epoch > 0;
         let lag = GroupLag { has_members, had_members, used_ms, ..GroupLag::default() };
         let mut named = groups.with_topic_names(committed);
-        // Only for a group without commits: one that starts at the end commits nothing in an idle
-        // partition, whose old records would then raise the alert forever.
+        // Count partitions without a commit only if the group has no commits at all. A group that
+        // starts at the end never commits in an idle partition, whose old records would count as
+        // lag forever.
         if named.is_empty() {
             match Coordinator::load(Limits::default(), head.epoch, &members, 0) {
                 Ok(stored) => groups.add_uncommitted(&stored.describe(), &mut named),
                 Err(error) => tracing::debug!(group = name, %error, "failed to decode members"),
             }
         }
-        // Without any partition, the lag is unknown and not zero.
+        // Skip a group without partitions: its lag is unknown, not zero.
         if named.is_empty() {
             continue;
         }
@@ -214,7 +214,7 @@ impl LagCollector {
         let node = &groups.node;
         let (found, omitted) =
             groups.lags.exported.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        // A group whose shard has a new leader is exported by that node.
+        // Skip groups whose shard this node no longer leads: the new leader exports their lag.
         let is_led_here =
             |id: ShardId| node.raft.shard(id).is_some_and(|shard| is_ready_leader(&shard));
         let exported = found.into_iter().filter(|((id, _), _)| is_led_here(*id));

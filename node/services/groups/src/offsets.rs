@@ -213,8 +213,9 @@ impl Groups {
         }
     }
 
-    /// Returns a page of a group's lag in the partitions after `after`, and whether more follow.
-    /// Covers the `visible` topics' partitions that have a committed offset or a subscribed member.
+    /// Returns a page of a group's lag per partition, starting after `after`, and whether more
+    /// follow. Includes each partition of a `visible` topic that has a committed offset or a
+    /// subscribed member.
     ///
     /// # Errors
     /// The group's coordinator is unavailable.

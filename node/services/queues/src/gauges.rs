@@ -1,5 +1,6 @@
-//! Per-queue metrics for `/metrics`, for a limited number of the queues that this node leads.
-//! Non-empty queues rank first, by most recent consumer (so abandoned ones rank lower) and length.
+//! Per-queue metrics for `/metrics`, exported for a limited number of the queues that this node
+//! leads. Queues are ranked: non-empty ones first, then by how recently they had a consumer, then
+//! by length.
 //!
 //! Values are read at scrape time. One scrape scans at most [`SCANNED_MAX`] queues, continuing
 //! where the last one stopped, so with more queues the ranking takes several scrapes.
@@ -24,7 +25,7 @@ use crate::state::Queues;
 
 /// Maximum number of queues that one scrape scans.
 const SCANNED_MAX: usize = 20_000;
-/// Queues read in one step.
+/// Number of queues read in one step of the scan for metrics.
 const PAGE: usize = 1_000;
 
 /// The gauge values of one queue.
@@ -152,7 +153,8 @@ fn name_of(catalog: &Catalog, queue: PartitionId) -> Option<String> {
 }
 
 impl GaugeScan {
-    /// Re-ranks the current top queues and scans the next ones.
+    /// Updates the ranking of the queues whose metrics are exported, and scans further queues as
+    /// candidates.
     fn advance(
         &mut self,
         shards: &BTreeMap<ShardId, Shard>,

@@ -11,9 +11,11 @@ use kontiki_storage::id::{Offset, PartitionId};
 
 use crate::state::Queues;
 
-/// Version and length (without checksum) of a receipt from the first era, before any restore.
+/// Format version and length (without checksum) of a receipt for a message that was stored before
+/// any restore from a backup.
 const PLAIN: (u8, usize) = (1, 25);
-/// Version and length (without checksum) of a receipt that ends with its era.
+/// Format version and length (without checksum) of a receipt for a message that was stored after a
+/// restore. It ends with an id of that restore.
 const WITH_ERA: (u8, usize) = (2, 33);
 const CHECKSUM_BYTES: usize = 4;
 
@@ -22,7 +24,7 @@ pub(super) struct Receipt {
     pub queue: PartitionId,
     pub offset: Offset,
     pub lease: u64,
-    /// The era in which the message was stored.
+    /// Identifies the period between two restores from a backup in which the message was stored.
     pub era: Era,
 }
 
@@ -62,15 +64,16 @@ impl Receipt {
     }
 }
 
-/// Builds the ids and receipts of one queue. Offsets are reused after a restore, so both include
-/// the era of their message.
+/// Builds the message ids and receipts of one queue. Offsets are reused after a restore from a
+/// backup, so ids and receipts also identify the last restore before the message was stored.
 pub(crate) struct Ids {
     queue: PartitionId,
     eras: Option<Arc<EraStarts>>,
 }
 
 impl Queues {
-    /// Takes the catalog's lock: call it once per batch.
+    /// Returns the builder of a queue's message ids and receipts. It locks the catalog, so call it
+    /// once per batch.
     pub(crate) fn ids(&self, queue: PartitionId) -> Ids {
         let eras = self
             .node
@@ -81,7 +84,7 @@ impl Queues {
 }
 
 impl Ids {
-    /// For a stream, whose records are identified by their offsets alone.
+    /// Creates the id builder for a stream, whose records are identified by their offsets alone.
     pub(crate) fn without_eras(queue: PartitionId) -> Self {
         Self { queue, eras: None }
     }
@@ -109,8 +112,8 @@ pub fn offset_of(message_id: &str) -> Option<Offset> {
     u64::from_str_radix(offset, 16).ok().map(Offset)
 }
 
-/// A number that rises from message to message of a queue and, unlike the offset, is not reused
-/// after a restore.
+/// Returns the sequence number in a message id. It increases within a queue and, unlike the offset,
+/// is not reused after a restore from a backup.
 pub fn sequence_of(message_id: &str) -> Option<u64> {
     let (queue, _) = message_id.split_once('-')?;
     let era = match queue.split_once('.') {

@@ -124,7 +124,8 @@ impl Topics {
         let RetryOutcome { outcome, maybe_applied: maybe_before } = proposal;
         let reply = outcome.map_err(|error| {
             if maybe_before && error.kind == Kind::Invalid {
-                // An earlier attempt may have succeeded, and another client added more since.
+                // The count may be rejected because an earlier attempt succeeded and another client
+                // has added more partitions since.
                 return Error::outcome_unknown("the catalog");
             }
             entity.named(topic, error)

@@ -46,7 +46,7 @@ impl Topics {
         let partitions = match outcome {
             Ok(Reply::TopicDeleted { partitions }) => partitions,
             Ok(_) => return Err(unexpected_reply(topic)),
-            // An earlier attempt deleted the topic, and it has been purged since.
+            // An earlier attempt already deleted the topic, and the catalog has since forgotten it.
             Err(error) if maybe_before && error.code == unknown_topic_code => Vec::new(),
             Err(error) => return Err(entity.named(topic, error)),
         };
@@ -54,8 +54,9 @@ impl Topics {
         Ok(())
     }
 
-    /// Marks a deleted topic's partitions as deleted, for clients with stale metadata. Best effort:
-    /// the reconciler removes the rows and handles the partitions that this misses.
+    /// Marks a deleted topic's partitions as deleted on their shards, so that clients with stale
+    /// metadata are rejected. Best effort: a background task later removes the rows and handles any
+    /// partitions missed here.
     async fn close_partitions(&self, partitions: Vec<PartitionPlacement>) {
         let deadline = Instant::now() + Duration::from_millis(self.node.options.topics.visible_ms);
         let closed = partitions.into_iter().map(|at| async move {

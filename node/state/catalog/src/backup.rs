@@ -9,8 +9,8 @@ use super::access::User;
 use super::rows::VERSION;
 use crate::codec;
 
-/// Whether a catalog row can grant permissions. `stripped` is the key without its space prefix
-/// (shard and generation).
+/// Whether a catalog row can grant permissions. `stripped` is the row's key without its shard
+/// prefix.
 #[must_use]
 pub fn is_access_row(stripped: &[u8]) -> bool {
     let space = Space::first(ShardId::CATALOG);

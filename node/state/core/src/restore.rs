@@ -37,34 +37,36 @@ pub enum RestoreCommand {
         #[n(0)]
         backup: BackupId,
     },
-    /// Delivers the next rows.
+    /// Delivers the next rows of the backup to the shard.
     #[n(1)]
     Part {
         /// The backup being restored.
         #[n(0)]
         backup: BackupId,
-        /// The part number, from 0.
+        /// Sequence number of this batch of backup rows, starting at 0.
         #[n(1)]
         number: u64,
         /// The rows, in key order.
         #[n(2)]
         rows: Vec<RestoredRow>,
     },
-    /// Completes the restore after all parts: the shard switches to the restored state.
+    /// Completes the restore once all of the backup's rows have arrived: the shard switches to the
+    /// restored state.
     #[n(2)]
     Finish {
         /// The backup being restored.
         #[n(0)]
         backup: BackupId,
-        /// The total number of parts.
+        /// The total number of parts (batches of backup rows) that were sent to the shard.
         #[n(1)]
         parts: u64,
-        /// Set from [`RESTORE_ERAS`](crate::level::FeatureLevel::RESTORE_ERAS) on.
+        /// The new era (the period between two restores). Set from the feature level
+        /// [`RESTORE_ERAS`](crate::level::FeatureLevel::RESTORE_ERAS) on.
         #[n(2)]
         era: Option<NewEra>,
     },
-    /// Requests a data shard's [`QueueEnds`]; from
-    /// [`RESTORE_ERAS`](crate::level::FeatureLevel::RESTORE_ERAS) on.
+    /// Requests the next offset of each queue on a data shard ([`QueueEnds`]). Requires the feature
+    /// level [`RESTORE_ERAS`](crate::level::FeatureLevel::RESTORE_ERAS).
     #[n(3)]
     QueueEnds {
         /// The backup being restored.
@@ -79,7 +81,8 @@ pub type QueueEnds = BTreeMap<PartitionId, Offset>;
 /// The [`Era`] (period until the next restore) that a restore starts.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NewEra {
-    /// For the catalog, the proposed era. For a data shard, the era that the catalog has chosen.
+    /// The id of the period that starts with this restore. The catalog gets a proposed id; data
+    /// shards get the id that the catalog chose.
     #[n(0)]
     pub era: Era,
     /// The next offsets of the queues on all shards. Only the catalog uses them.
@@ -88,7 +91,7 @@ pub struct NewEra {
 }
 
 impl RestoreCommand {
-    /// Returns the era that this command starts, if any.
+    /// Returns the new era (the period between two restores) that this command starts, if any.
     pub fn new_era(&self) -> Option<&NewEra> {
         match self {
             Self::Finish { era, .. } => era.as_ref(),
@@ -109,13 +112,13 @@ impl RestoreCommand {
 /// A row of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RestoredRow {
-    /// The key, without its space prefix (shard and generation).
+    /// The row's key, without its shard prefix.
     #[cbor(n(0), with = "minicbor::bytes")]
     pub key: Vec<u8>,
     /// The value.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub value: Vec<u8>,
-    /// Whether the row refers to a payload, which is then the command's next payload.
+    /// Whether the row refers to a payload. Such rows take the command's payloads in order.
     #[n(2)]
     pub payload: bool,
 }
@@ -123,7 +126,7 @@ pub struct RestoredRow {
 /// The progress that a shard reports for a restore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct RestoreStatus {
-    /// Number of parts applied.
+    /// Number of parts (batches of backup rows) that the shard has applied.
     #[n(0)]
     pub parts: u64,
     /// Whether the shard has switched to the restored state.
@@ -140,7 +143,8 @@ pub struct Progress {
     /// The progress so far.
     #[n(1)]
     pub done: RestoreStatus,
-    /// The era that the restore started. Set only on data shards, once the restore has finished.
+    /// The era (period between two restores) that this restore started. Set only on data shards,
+    /// once the restore has finished.
     #[n(2)]
     pub era: Option<Era>,
 }
@@ -148,11 +152,11 @@ pub struct Progress {
 /// The action that a restore command requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// None: the command was already applied.
+    /// Do nothing: the command was already applied.
     AlreadyApplied,
     /// Check that the shard is empty.
     Begin,
-    /// Store the rows.
+    /// Store the backup rows that the command carries.
     StorePart,
     /// Switch to the restored state.
     Finish,

@@ -70,7 +70,7 @@ pub struct SaveGroup {
     /// The group's name.
     #[n(0)]
     pub group: String,
-    /// The expected current version; 0 for a new group.
+    /// The version that the group must currently have for the command to apply; 0 for a new group.
     #[n(1)]
     pub version: u64,
     /// The group's assignment protocol.

@@ -50,8 +50,8 @@ fn check_until_acked(evidence: &Evidence) -> Result<(), Violation> {
     Err(violation(CONFIRMED_UNTIL_ACKED.name, text, &[*op]))
 }
 
-/// The delivery without the flag need not arrive first, because deliveries on different connections
-/// can be reordered.
+/// Checks that at most one delivery of a message lacks the `redelivered` flag. That one may arrive
+/// after the others, because they can use different connections.
 fn check_redelivered_flag(evidence: &Evidence) -> Result<(), Violation> {
     let (mut published, mut unflagged) = (BTreeSet::new(), BTreeMap::new());
     for (op, call) in calls(evidence) {

@@ -53,8 +53,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Whether `next` assigned the partition to another member in a later epoch, before `previous` was
-/// released.
+/// Whether a partition had two owners: `next` went to another member, in a later epoch, before
+/// `previous` was released.
 fn overlaps(previous: &Ownership<'_>, next: &Ownership<'_>) -> bool {
     next.member != previous.member
         && next.epoch > previous.epoch

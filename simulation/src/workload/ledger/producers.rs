@@ -1,5 +1,5 @@
-//! Idempotent producers that manage their own sequence numbers, and a workload that runs them on a
-//! topic with `durability=leader` that rejects some of their records.
+//! Idempotent producers that manage their own sequence numbers. Their workload writes to a topic
+//! with `durability=leader`, and includes records that the topic rejects.
 
 use kontiki_client::{Error, v1};
 use rand::Rng as _;
@@ -13,7 +13,8 @@ use crate::history::{LedgerCall, OpResponse, PartitionName};
 use crate::workload::setup;
 
 const TOPIC: &str = "leader-only";
-/// A timestamp one day after the start of the run; such a record is rejected when it is applied.
+/// A timestamp one day after the start of the run. The partition rejects a record that is this far
+/// in the future.
 const INVALID_TIMESTAMP_MS: i64 = (EPOCH_S.cast_signed() + 86_400) * 1_000;
 
 pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {

@@ -54,7 +54,8 @@ impl Sender {
         self.topic.clone()
     }
 
-    /// Sends the record of a line or chunk. Fails if an earlier record is known to have failed.
+    /// Sends one line or chunk of the input as a record. Fails if an earlier record is known to
+    /// have failed.
     pub(super) async fn send(
         &mut self,
         number: u64,

@@ -1,9 +1,9 @@
 //! The consumers of a channel: prefetch accounting and delivery.
 //!
-//! Each consumer requests as many messages from its feed (a fetch task) as its prefetch allows.
-//! When they arrive, its credit may have shrunk because of a shared or lowered limit, or the client
-//! may have stopped reading. The surplus is buffered briefly, then returned to the queue without
-//! counting as a delivery.
+//! Each consumer has a fetch task, from which it requests as many messages as its prefetch limit
+//! allows. By the time they arrive, the limit may be used up or the client may have stopped
+//! reading. Surplus messages are buffered briefly, then returned to the queue without counting as a
+//! delivery.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::wire::encode::{Frames, method, short};
 
 /// Prefetch limit used when the client has not set one.
 const PREFETCH_MAX: usize = u16::MAX as usize;
-/// Deliveries are passed to the writer in chunks of about this size.
+/// Deliveries are passed to the connection's writer in chunks of about this many bytes.
 const CHUNK_BYTES: usize = 120 << 10;
 /// How long a leased message stays buffered for delivery before it is returned to its queue.
 const STALL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -65,7 +65,7 @@ struct Consumer {
     tag: String,
     origin: Arc<DeliveryOrigin>,
     feed: Feed,
-    /// Whether a request to the feed is outstanding.
+    /// Whether the consumer is waiting for messages that it requested from its fetch task.
     request_pending: bool,
     undelivered: VecDeque<OutboundMessage>,
     /// Arrival time of the messages in `undelivered`.
@@ -108,7 +108,8 @@ impl Consumers {
             last_number: 0,
             delivery_order: VecDeque::new(),
             replies: None,
-            // Sized so that feeds never block: each has at most one batch and one error queued.
+            // Large enough that the consumers' fetch tasks never block: each queues at most one
+            // batch and one error.
             events: mpsc::channel(conn.options.consumers_max * 2),
         }
     }
@@ -167,15 +168,15 @@ impl Consumers {
         }
     }
 
-    /// Rechecks read permissions after the client's permissions have changed. Pending receives were
-    /// authorized with the old ones.
+    /// Checks that the client may still read from each consumer's queue. Called when its
+    /// permissions change, because pending receives were authorized earlier.
     pub(super) fn check_permissions(&self) -> Result<(), AmqpError> {
         let (host, replies) = (self.conn.host(), self.replies.as_ref().map(|(number, _)| number));
         let mut of_queues = self.by_number.iter().filter(|(number, _)| Some(*number) != replies);
         of_queues.try_for_each(|(_, consumer)| host.check_read(&consumer.origin.name))
     }
 
-    /// Requests messages from the feed of each consumer that has credit.
+    /// For each consumer that has prefetch credit, asks its fetch task for more messages.
     pub(super) fn request_messages(&mut self) {
         for consumer in self.by_number.values_mut() {
             let credit = self.limits.credit(consumer);
@@ -190,7 +191,8 @@ impl Consumers {
         self.events.1.recv().await.expect("`events` holds a sender")
     }
 
-    /// Handles a feed event: buffers its messages, or removes the consumer on an error.
+    /// Handles an event from a consumer's fetch task: buffers the messages, or removes the consumer
+    /// on an error.
     pub(super) fn handle_event(
         &mut self,
         event: FeedEvent,
@@ -306,7 +308,8 @@ impl Consumers {
     async fn stop(&mut self, numbers: Vec<u64>, unacked: &mut Unacked) -> Result<(), AmqpError> {
         let stop = |number| self.remove(number, unacked).feed.stop();
         for stopped in numbers.into_iter().map(stop).collect::<Vec<_>>() {
-            // If the feed panicked, its messages are redelivered when their leases expire.
+            // If the consumer's fetch task panicked, its messages are redelivered when their leases
+            // expire.
             let _ = stopped.await;
         }
         while let Ok(event) = self.events.1.try_recv() {

@@ -79,20 +79,21 @@ impl VirtualHost {
         &self.session
     }
 
-    /// Maps the AMQP name of a queue or exchange, including the default exchange, to its native
-    /// name.
+    /// Maps the AMQP name of a queue or exchange (including the default exchange) to its name
+    /// inside the broker.
     #[must_use]
     pub fn native(&self, name: &str) -> String {
         host::native(&self.name, name).into_owned()
     }
 
-    /// Returns the prefix of all native names in this virtual host.
+    /// Returns the prefix that the broker's names of all queues and exchanges in this virtual host
+    /// start with.
     #[must_use]
     pub fn prefix(&self) -> String {
         if self.name() == host::DEFAULT { String::new() } else { host::prefix(&self.name) }
     }
 
-    /// Whether a native name belongs to this virtual host.
+    /// Whether a broker-level queue or exchange name belongs to this virtual host.
     pub(super) fn contains(&self, native: &str) -> bool {
         host::native(&self.name, host::local(native)) == native
     }

@@ -91,7 +91,8 @@ impl FifoRules {
         {
             (Some(id), true) => id.to_owned(),
             (Some(id), false) => return Err(self.invalid_for_type("MessageDeduplicationId", id)),
-            // Must match SQS: consumers see this ID, and other senders may pass it explicitly.
+            // Derive the deduplication ID exactly as SQS does: consumers see it, and other senders
+            // may pass the same ID explicitly.
             (None, true) => hex(digest::digest(&digest::SHA256, body)),
             (None, false) => String::new(),
         };

@@ -54,7 +54,8 @@ pub(super) async fn subscribe(call: &RequestContext<'_>, out: &mut Writer) -> Re
     Ok(())
 }
 
-/// Builds a subscription's binding, labeled if only the queue's policy authorizes it.
+/// Builds the binding for an SNS subscription. If only the queue's policy authorizes the
+/// subscription, a label on the binding records that.
 fn binding(subscription: &Subscription, queue: Option<&AuthorizedQueue<'_>>) -> BindingSpec {
     let mut bound = subscription.binding();
     if queue.is_some_and(|queue| matches!(queue.session, Cow::Owned(_))) {
@@ -63,7 +64,8 @@ fn binding(subscription: &Subscription, queue: Option<&AuthorizedQueue<'_>>) -> 
     bound
 }
 
-/// Whether a subscription is suspended although its queue exists.
+/// Whether an SNS subscription is still suspended after the deletion of its queue, although the
+/// queue has been recreated.
 fn is_suspended(call: &RequestContext<'_>, subscription: &Subscription) -> Result<bool, Fault> {
     let all = call.gateway.catalog.resumable_bindings(&subscription.exchange)?;
     Ok(all
@@ -71,8 +73,9 @@ fn is_suspended(call: &RequestContext<'_>, subscription: &Subscription) -> Resul
         .any(|it| matches!(&it.spec.to, BindingTarget::Queue(name) if *name == subscription.queue)))
 }
 
-/// Resumes subscriptions whose queues were recreated with a policy that allows the topic to send.
-/// If no policy is involved, the catalog has already resumed them on queue creation.
+/// Resumes SNS subscriptions whose queue was deleted and then recreated with a policy that lets the
+/// topic send to it. Subscriptions that depend on no policy were already resumed when the queue was
+/// created.
 pub(super) async fn resume(
     call: &RequestContext<'_>,
     topic: &AuthorizedTopic,
@@ -81,7 +84,7 @@ pub(super) async fn resume(
     for listed in catalog.resumable_bindings(&topic.exchange.name)? {
         let BindingTarget::Queue(name) = &listed.spec.to else { continue };
         let Ok(queue) = catalog.queue_info(name) else { continue };
-        // The principal is the topic, not the publishing user.
+        // Evaluate the queue's policy for the SNS topic as the sender, not for the publishing user.
         let (action, topic, account) = (Sqs::SendMessage, Some(&*topic.arn), &*options.account);
         let access_request = AccessRequest { user: "", roles: &[], action, topic, account };
         let is_permitted = match policies
@@ -104,7 +107,8 @@ pub(super) async fn unsubscribe(call: &RequestContext<'_>) -> Result<(), Fault> 
         Err(fault) if fault.code == Code::ResourceNotFoundException => return Ok(()),
         found => found?,
     };
-    // The queue's policy may grant access, but a `Deny` must not prevent unsubscribing.
+    // Use any permission that the queue's policy grants. If the policy denies access, use the
+    // caller's own permissions to unsubscribe.
     let queue = call.queue_named(&subscription.queue, Sqs::SendMessage, Some(&topic.arn));
     let session = queue.as_ref().map_or(call.session, |queue| &queue.session);
     for binding in bindings {

@@ -49,8 +49,8 @@ pub enum LimitScope {
     #[default]
     #[n(0)]
     Stored,
-    /// As in RabbitMQ: only the bodies of messages that are neither leased nor immediately
-    /// deliverable to a waiting consumer.
+    /// As in RabbitMQ: only message bodies count, excluding messages that are leased or that a
+    /// waiting consumer can take at once.
     #[n(1)]
     Ready,
 }

@@ -1,4 +1,5 @@
-//! Raises a shard's feature level to that of the cluster.
+//! Raises a shard's feature level (the version number that enables new behavior) to that of the
+//! cluster.
 
 use kontiki_storage::Family;
 use kontiki_storage::key;

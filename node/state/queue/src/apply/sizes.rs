@@ -24,8 +24,8 @@ pub(super) fn check(level: FeatureLevel, enqueue: &Enqueue) -> Result<(), Reject
     Err(Rejection::invalid("the number of sizes", given, &format!("0 or {records}")))
 }
 
-/// Returns the size of the message at index `number`, or an equal share of the batch if the
-/// proposing node sent no sizes because it has not seen the new feature level yet.
+/// Returns the size of the message at index `number`. If the command has no sizes (its sender still
+/// uses an older feature level), returns the batch's average.
 pub(super) fn message_size(enqueue: &Enqueue, number: u32) -> u32 {
     let share = || enqueue.header.bytes / enqueue.header.record_count;
     enqueue.sizes.get(number as usize).copied().unwrap_or_else(share)
@@ -71,11 +71,13 @@ impl Machine<'_> {
         let in_use = self.queues.iter().filter(|(_, state)| state.unsettled > 0);
         let in_use: Vec<PartitionId> = in_use.map(|(id, _)| id).collect();
         for id in in_use {
-            // Include draining queues: a tick may still expire their messages.
+            // Include deleted queues that are still moving messages out: their messages may still
+            // expire.
             let Ok(update) = QueueUpdate::of_source(self, context.reborrow(), id) else { continue };
             let state = &mut update.queue.state;
             let counted = state.unsettled - state.moving();
-            // Cap the estimate so that it never causes a message to be dropped.
+            // Cap the estimate, so that it cannot push the queue over `bytes_max` and cause
+            // messages to be dropped.
             let limit = u64::try_from(update.settings.bytes_max).unwrap_or(u64::MAX);
             let size = (update.partition.bytes / state.unsettled).min(limit / counted.max(1));
             state.estimated_size = size;

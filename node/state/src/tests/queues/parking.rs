@@ -1,5 +1,5 @@
-//! Tests of parking: messages for a target that rejects them are set aside per target, without
-//! loss, duplication or reordering.
+//! Tests that messages are set aside ("parked") while the queue that they are moving to rejects
+//! them, without loss, duplication or reordering.
 
 use std::fmt::Write as _;
 
@@ -15,7 +15,7 @@ use crate::tests::frozen::{compare, hex};
 const FULL: PartitionId = PartitionId(8);
 const OTHER: PartitionId = PartitionId(9);
 
-/// Returns a queue with `count` messages in its outbox, in transit to other queues.
+/// Returns a queue with `count` messages that are waiting to be moved to other queues.
 fn moving(count: u32) -> Fixture {
     moving_in(Fixture::new, count)
 }
@@ -65,7 +65,7 @@ impl Fixture {
         removed
     }
 
-    /// Transfers one message to `queue` and returns that queue's number of unsettled messages.
+    /// Moves one message to `queue`, and returns the number of unsettled messages in that queue.
     fn transfer(&mut self, queue: PartitionId, number: u64, renumbered: bool) -> u64 {
         let gapped = Some(SparseRange { through: number, renumbered });
         let shared = Some(Shared::Yes);
@@ -81,7 +81,7 @@ impl Fixture {
 fn parked_messages_do_not_block_the_outbox() {
     let mut fixture = moving(5);
     assert_eq!(fixture.park(None, (0, 1), &[FULL]), 2);
-    // A stale command has no effect.
+    // Repeating the command has no effect.
     assert_eq!(fixture.park(None, (0, 1), &[FULL]), 0);
     assert_eq!(fixture.parked(FULL), [(0, 0), (1, 1)]);
     assert_eq!((fixture.state().outbox_first, fixture.state().moving()), (2, 5));
@@ -118,12 +118,14 @@ fn a_message_with_several_targets_is_removed_after_the_last_transfer() {
 #[test]
 fn a_target_deduplicates_transfers_but_accepts_skipped_messages() {
     let mut fixture = moving(4);
-    // The response to this transfer was lost, and the target was full on the retry.
+    // The target stores the first message, but its response is lost. The retry finds the target
+    // full, so the message is set aside.
     assert_eq!(fixture.transfer(FULL, 0, false), 1);
     fixture.park(None, (0, 1), &[FULL]);
     assert_eq!(fixture.transfer(FULL, 0, false), 1);
     assert_eq!(fixture.transfer(FULL, 1, false), 2);
-    // Another target has already received a later message and now receives an earlier one.
+    // The queue `OTHER` first receives a later message, and must still accept the earlier ones that
+    // are redirected to it.
     assert_eq!(fixture.transfer(OTHER, 3, false), 1);
     assert_eq!(fixture.park(Some(FULL), (0, 1), &[OTHER]), 2);
     assert_eq!((fixture.parked(FULL), fixture.parked(OTHER)), (vec![], vec![(2, 0), (3, 1)]));
@@ -142,10 +144,11 @@ fn a_deleted_queue_leaves_no_parked_rows() {
     assert_eq!(fixture.parked_targets(), [0; 0]);
 }
 
-/// Covers one message in each parked state.
+/// Compares the stored rows of messages that were set aside for a blocked target queue with a
+/// golden file.
 #[test]
 fn row_encoding_is_frozen() {
-    // Use the feature level of the release that wrote the frozen rows.
+    // Use the feature level of the release that wrote the golden file.
     let mut fixture = moving_in(Fixture::by_batches, 3);
     fixture.park(None, (0, 1), &[FULL, OTHER]);
     fixture.park(None, (2, 2), &[FULL]);
@@ -153,7 +156,8 @@ fn row_encoding_is_frozen() {
     fixture.transfer(OTHER, 5, true);
     fixture.shard.write();
     let mut text = String::new();
-    // Queue rows, message rows, parked rows and origin rows.
+    // The key kinds of queue state, messages, messages set aside for a target, and the targets'
+    // deduplication state.
     let kinds = [32, 34, 47, 48];
     for (key, value) in fixture.shard.rows.all().iter().filter(|(key, _)| kinds.contains(&key[8])) {
         writeln!(text, "{} {}", hex(key), hex(value)).unwrap();

@@ -115,7 +115,7 @@ fn a_delay_beyond_the_ttl_is_rejected() {
     assert_eq!(fixture.offsets(9), [1]);
 }
 
-/// Ticks until no due work remains.
+/// Processes the queue's timers until none is due.
 fn tick_until_idle(fixture: &mut Fixture) {
     for _ in 0..100 {
         if !fixture.tick() {
@@ -136,7 +136,7 @@ fn messages_blocked_by_their_group_expire_without_a_receive() {
         fixture.send_with(Attributes { group: Some(group), ..Attributes::default() }).unwrap();
     }
     let leased = fixture.receive(1);
-    // The cursor skips the other messages of group 1.
+    // Group 1 has a leased message, so its other messages are skipped.
     assert_eq!(fixture.offsets(9), [2]);
     fixture.advance(999);
     tick_until_idle(&mut fixture);
@@ -144,7 +144,7 @@ fn messages_blocked_by_their_group_expire_without_a_receive() {
     fixture.advance(1);
     tick_until_idle(&mut fixture);
     assert_eq!((fixture.state().counts().available, fixture.state().moving()), (0, 2));
-    // The group resumes with the next message sent.
+    // Once its lease is settled, the message group continues with a newly sent message.
     fixture.send_with(Attributes { group: Some(1), ..Attributes::default() }).unwrap();
     fixture.settle(&leased[0], Action::Acknowledge);
     assert_eq!(fixture.offsets(9), [4]);

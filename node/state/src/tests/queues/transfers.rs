@@ -1,4 +1,5 @@
-//! Tests of queue-to-queue transfers: size limits, and messages that return to their source.
+//! Tests of moving messages between queues: size limits, and messages that return to their source
+//! queue.
 
 use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId};
@@ -45,7 +46,7 @@ fn a_transferred_message_may_exceed_the_size_limit_of_the_target() {
     assert_eq!(offer(&mut fixture, more, origin(2)), too_large(more, TRANSFER_BYTES_MAX));
 }
 
-/// The case of a redrive whose target queue was deleted.
+/// A message can become unroutable when the queue that it is being moved to is deleted.
 #[test]
 fn an_unroutable_message_returns_once_even_if_its_source_is_full() {
     let full = QueueSettings { length_max: 2, overflow: Overflow::Reject, ..Default::default() };
