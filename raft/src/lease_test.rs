@@ -1,4 +1,5 @@
-//! Vote promise tests on one restarted follower, with simulated time.
+//! Tests that a restarted follower keeps its promise to the leader not to vote for another
+//! candidate for a fixed time.
 
 use kontiki_storage::engine::Engine as _;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -92,7 +93,8 @@ async fn restarted_follower_withholds_its_vote_until_the_promise_expires() {
 async fn promise_keeps_its_duration_after_the_setting_is_lowered() {
     let disk = disk(vote(5, LEADER, true));
     start(&disk, 3_000).await.shutdown().await;
-    // Restart twice with a shorter setting; the first run ends before the promise expires.
+    // Restart twice with a shorter setting. The first restart ends while the earlier, longer
+    // promise not to vote still holds.
     start(&disk, 300).await.shutdown().await;
     let node = start(&disk, 300).await;
     let started_at = Instant::now();
@@ -100,7 +102,8 @@ async fn promise_keeps_its_duration_after_the_setting_is_lowered() {
     let request = VoteRequest::new(vote(9, OTHER, false), None);
     assert!(shard.vote(request.clone(), true).await.unwrap().vote_granted);
     assert!(started_at.elapsed() >= Duration::from_millis(2_900));
-    // The long promise has expired, so the shorter duration applies from now on.
+    // The earlier, longer promise not to vote has expired, so the shorter setting applies from now
+    // on.
     tokio::time::sleep(Duration::from_millis(100)).await;
     node.shutdown().await;
     let after = granted_after(&disk, 300, OTHER, false).await;
@@ -130,6 +133,6 @@ async fn leader_lease_uses_the_shortest_promise() {
     assert_eq!(promised(2, 1_000), 900);
     assert_eq!(promised(3, 3_000), 900);
     assert_eq!(promised(2, 5_000), 1_800);
-    // An older release does not send its promise duration (0).
+    // An older release reports 0 for how long it promises not to vote for another candidate.
     assert_eq!(promised(3, 0), 270);
 }

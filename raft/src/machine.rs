@@ -13,7 +13,8 @@ pub struct Stamp {
     pub index: LogIndex,
     /// The term of the leader that proposed the command.
     pub term: u64,
-    /// The shard's time in milliseconds since the Unix epoch; never less than an earlier stamp's.
+    /// The shard's time in milliseconds since the Unix epoch; never less than that of an earlier
+    /// command.
     pub time_ms: i64,
 }
 
@@ -21,7 +22,7 @@ pub struct Stamp {
 ///
 /// One task calls these methods, one at a time.
 pub trait Machine: Send + Sync + 'static {
-    /// Discards the in-memory state and reloads it from `space`, the shard's current state rows.
+    /// Discards the in-memory state and reloads it from the shard's rows in the key range `space`.
     ///
     /// # Errors
     /// Storage errors; they stop the replica.

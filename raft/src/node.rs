@@ -60,7 +60,8 @@ pub struct RaftNodeConfig {
     pub clock: Clock,
     /// Called on an error that must terminate the process, such as a storage failure.
     pub fatal: FatalHook,
-    /// Observes replica events; [`NoProbe`](crate::NoProbe) in production.
+    /// Observes replica events in tests; [`NoProbe`](crate::NoProbe), which ignores them, in
+    /// production.
     pub probe: Arc<dyn Probe>,
     /// The metrics to update.
     pub metrics: Metrics,
@@ -73,7 +74,7 @@ pub struct RaftNode(pub(crate) Arc<NodeInner>);
 pub(crate) struct NodeInner {
     pub(crate) node: NodeId,
     pub(crate) options: Options,
-    /// The time by which this process had taken over the node's storage from the previous one.
+    /// A time by which the node's previous process had certainly stopped.
     started: Instant,
     pub(crate) staging: Staging,
     pub(crate) links: Arc<Links>,
@@ -90,7 +91,7 @@ pub(crate) struct NodeInner {
     shards: RwLock<BTreeMap<ShardId, Shard>>,
     /// Replicas whose stored data failed to open.
     broken: Mutex<BTreeMap<ShardId, ReplicaId>>,
-    /// The replicas in `broken` that are only suspended, with the time of their failure.
+    /// The replicas in `broken` whose failure may be transient, with the time of that failure.
     unopened: Mutex<BTreeMap<ShardId, Instant>>,
     /// Serializes creating and dropping replicas.
     pub(crate) lifecycle: tokio::sync::Mutex<()>,
@@ -134,7 +135,8 @@ impl NodeInner {
 }
 
 impl RaftNode {
-    /// Creates the node without starting any replica. Run the committer before opening one.
+    /// Creates the node without starting any replica. Run the returned [`Committer`], which writes
+    /// the Raft logs, before opening one.
     ///
     /// # Errors
     /// A setting is invalid.
@@ -218,8 +220,8 @@ impl RaftNode {
         node == self.0.node || self.0.links.get(node).is_some_and(|link| link.is_up())
     }
 
-    /// Returns the cluster time in milliseconds since the Unix epoch; one wrong clock cannot affect
-    /// it. Until it is established, extrapolates from the latest command of any shard.
+    /// Returns the time that a majority of the nodes' clocks agree on, in milliseconds since the
+    /// Unix epoch. Until that is known, extrapolates from the latest command of any shard.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
         let last = || self.shards().iter().filter_map(|shard| shard.0.progress.time_ms()).max();
@@ -289,7 +291,8 @@ impl RaftNode {
         rows.into_iter().map(decode).collect()
     }
 
-    /// Starts a replica. A vote promise from before the restart may bind it until `bound_until`.
+    /// Starts a replica. Until `bound_until` it may not vote for a new candidate, because it may
+    /// have promised that to its leader before the restart.
     ///
     /// Boxed, so that openraft is compiled in this crate and not again in every caller's crate.
     fn open(
@@ -315,7 +318,8 @@ impl RaftNode {
         let log =
             ShardLog::open(shard, inner.log_context()).map_err(|error| open_error(shard, error))?;
         let progress = Arc::new(Progress::new(shard));
-        // Compaction may still hold the lock of a replica that is resumed.
+        // Reuse the lock of a replica that is being reopened, because payload compaction may still
+        // hold it.
         let lock = self.shard(shard).map(|old| old.apply_lock()).unwrap_or_default();
         let context = ReplicaContext {
             shard,
@@ -440,7 +444,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Deletes a shard's state generations. Returns a batch that deletes its remaining state rows.
+    /// Deletes a shard's state, including a partly installed snapshot. Returns a batch that deletes
+    /// its remaining state rows.
     fn erase_state(&self, shard: ShardId) -> Result<WriteBatch, ControlError> {
         let staging = &self.0.staging;
         let failed = |error: Error| ControlError::Storage(Arc::new(error));
@@ -512,13 +517,14 @@ impl RaftNode {
     /// Stops all replicas and rejects queued commands. Everything acknowledged is durable.
     pub async fn shutdown(&self) {
         self.0.admission.stop();
-        // A replica that is still starting would outlive the committer and fail the process.
+        // Wait for replicas that are still starting: they would fail the process by writing after
+        // the log writer has stopped.
         let _lifecycle = self.0.lifecycle.lock().await;
         for shard in self.shards() {
             stop(&shard).await;
         }
         self.0.links.set_peers(&BTreeMap::new());
-        // The committer reports a failed write.
+        // Sync all pending writes. The log writer thread reports a failure itself.
         let _ = self.0.staging.queue.write(WriteBatch::new(), true).await;
         self.0.staging.queue.stop().await;
     }

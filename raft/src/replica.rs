@@ -32,8 +32,8 @@ const BATCH_ENTRIES: usize = 512;
 /// A batch is written once its entries have this many inline bytes; the last entry may exceed it.
 const BATCH_BYTES: usize = 8 << 20;
 
-/// Held while a shard's rows are written, so that compaction cannot move a payload that is being
-/// released.
+/// Held while a shard's rows are written, so that segment compaction cannot move a payload that the
+/// write is deleting.
 pub type ApplyLock = Arc<Mutex<()>>;
 
 /// The node resources that a state machine uses.

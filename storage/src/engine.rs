@@ -81,8 +81,8 @@ impl KeyRange {
     }
 }
 
-/// Returns the first key after all keys with `prefix`. Prefixes start with a shard id, which is all
-/// ones for the node's own rows, so the fallback is a key longer than any in use.
+/// Returns the first key after all keys with `prefix`. For a prefix of only 0xff bytes, as the
+/// node's own rows have, returns a key longer than any in use.
 fn after_prefix(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -200,8 +200,8 @@ pub trait Engine: View {
         self.stats().free_bytes
     }
 
-    /// Allows syncs to make writes durable in the journal only. Call this only once the node can no
-    /// longer be rolled back to a release that ignores the journal.
+    /// Allows syncs to write only the journal (a durable copy of the WAL's tail). Call this only
+    /// once the node can no longer be rolled back to a release that ignores the journal.
     fn allow_journal(&self) {}
 
     /// Converts the engine to a view that always shows the latest rows.

@@ -17,8 +17,8 @@ impl Budget {
         Arc::new(Self { used: AtomicUsize::new(0), limit })
     }
 
-    /// Reserves bytes until the share is dropped; `None` if that exceeds the limit. An unused
-    /// budget grants a reservation of any size.
+    /// Reserves bytes until the returned value is dropped; `None` if that exceeds the limit. If
+    /// nothing is reserved yet, any size is granted.
     #[must_use]
     pub fn try_reserve(self: &Arc<Self>, bytes: usize) -> Option<Share> {
         let before = self.used.fetch_add(bytes, Ordering::AcqRel);

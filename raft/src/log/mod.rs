@@ -48,9 +48,11 @@ pub(crate) struct ShardLog {
     pub(crate) shard: ShardId,
     context: LogContext,
     inner: Mutex<Inner>,
-    /// Held from writing payloads until the entries that refer to them are in the tail.
+    /// Held from writing payloads until the entries that refer to them are in the in-memory part of
+    /// the log.
     storing: Mutex<()>,
-    /// Entries stored before the log was opened that have not been searched for segment references.
+    /// Indexes of the entries from before the log was opened that have not yet been checked for
+    /// references to payload segments.
     unsearched: Mutex<Range<u64>>,
     /// Whether a failure of the search for segment references has been logged.
     search_failed: AtomicBool,
@@ -122,7 +124,7 @@ impl ShardLog {
         self.lock().vote
     }
 
-    /// Records that the committer has made the entries up to `index` durable.
+    /// Records that the entries up to `index` are durable on this node.
     pub(crate) fn set_flushed(&self, index: u64) {
         self.flushed.send_if_modified(|flushed| {
             let newer = index > *flushed;
@@ -185,9 +187,10 @@ impl ShardLog {
     /// Returns `None` while the result is incomplete: each call reads only some of the entries
     /// stored before the log was opened, and a corrupt entry blocks the search until it is purged.
     pub(crate) fn segments(&self) -> std::io::Result<Option<Vec<SegmentId>>> {
-        // Barrier: an append that has stored its payloads has also added its entries to the tail.
+        // Wait for any append in progress, so that every stored payload has its entry in the
+        // in-memory log.
         drop(self.storing.lock().expect("no code panics while it stores payloads"));
-        // Read from the engine, because a purge may still be queued in the committer.
+        // Read the purged index from storage, because the latest purge may not be written yet.
         let purged = self.context.engine.get(Family::Log, &key::raft_purged(self.shard));
         let purged = purged.map_err(|error| self.storage_error(error))?.map(codec::decode_log_id);
         let purged = purged.transpose().map_err(|error| self.decode_failed(&error))?;
@@ -214,8 +217,9 @@ impl ShardLog {
 
     /// Records the segments referenced by the first entries of a range, and returns the next index.
     ///
-    /// A failure does not mark the log as corrupt, because a suspended replica would never purge
-    /// the entry. Apply and replication detect the corruption themselves if they need the entry.
+    /// A failure does not mark the log as corrupt, because that would stop the replica before it
+    /// can purge the entry. Apply and replication detect the corruption themselves if they need the
+    /// entry.
     fn search(&self, indexes: &Range<u64>) -> std::io::Result<u64> {
         let mut next = indexes.end;
         for (_, row) in self.rows(indexes.start, indexes.end).map_err(crate::error::io)? {

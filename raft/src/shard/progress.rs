@@ -33,7 +33,8 @@ struct Leadership {
     leads: bool,
     /// The last term in which this replica stepped down. It never leads again in that term.
     resigned: Option<u64>,
-    /// The sender, term, and time of the newest heartbeat that was rejected during a stall.
+    /// The sender, term and time of the newest heartbeat that this replica rejected while its disk
+    /// was stalled.
     last_heartbeat: Option<(ReplicaId, u64, Instant)>,
 }
 
@@ -55,7 +56,8 @@ pub(crate) struct Progress {
     shard: ShardId,
     pub(crate) role: watch::Sender<Role>,
     leadership: Mutex<Leadership>,
-    /// Whether this replica has withdrawn because of a disk stall; see [`crate::stall`].
+    /// Whether this replica has stopped taking part in Raft because its disk is stalled; see
+    /// [`crate::stall`].
     withdrawn: AtomicBool,
     /// Whether requests from other replicas are rejected because of a disk stall.
     rejecting: AtomicBool,
@@ -64,14 +66,14 @@ pub(crate) struct Progress {
     /// The timestamp of the last applied command.
     applied_ms: AtomicI64,
     origin: Instant,
-    /// The last applied command's timestamp minus the time from `origin` until it was applied;
-    /// `i64::MIN` before the first command.
+    /// Offset of the shard's time from the time elapsed since `origin`, as of the last applied
+    /// command; `i64::MIN` before the first.
     ahead_ms: AtomicI64,
     generation: AtomicU32,
     failed: AtomicBool,
     /// Whether the failure is corruption, which affects only this replica and not the node.
     corrupt: AtomicBool,
-    /// The time of the failure, while the data may still be intact.
+    /// The time at which the replica failed, if the failure may be transient and its data intact.
     suspended: Mutex<Option<Instant>>,
     /// The last term in which this replica started a leadership transfer.
     lease_revoked_term: AtomicU64,
@@ -88,8 +90,8 @@ impl Progress {
     }
 
     pub(crate) fn set_applied_ms(&self, time_ms: i64) {
-        // Track the newest command, not the largest offset: a shard that is ahead slows down, and a
-        // new leader must not restore an earlier, larger offset.
+        // Derive the clock offset from the newest command, even if the offset shrinks: a shard
+        // whose time is ahead slows down, and a new leader must not undo that.
         if self.applied_ms.fetch_max(time_ms, Ordering::AcqRel) < time_ms {
             let ahead = time_ms.saturating_sub(self.elapsed_ms());
             self.ahead_ms.store(ahead, Ordering::Release);
@@ -168,7 +170,8 @@ impl Progress {
         });
     }
 
-    /// Sets the withdrawn flag. Returns whether this made the replica step down as leader.
+    /// Sets whether this replica stays out of Raft because its disk is stalled. Returns whether
+    /// this made it step down as leader.
     pub(crate) fn set_withdrawn(&self, withdrawn: bool) -> bool {
         self.withdrawn.store(withdrawn, Ordering::Release);
         let mut leadership = self.leadership();
@@ -193,7 +196,8 @@ impl Progress {
         self.rejecting.load(Ordering::Acquire)
     }
 
-    /// Records a rejected heartbeat, so that this node still forwards requests to the leader.
+    /// Records a heartbeat that was rejected during a disk stall, so that this node still knows the
+    /// leader to forward requests to.
     pub(crate) fn record_heartbeat(&self, leader: ReplicaId, term: u64) {
         let mut leadership = self.leadership();
         if leadership.last_heartbeat.is_none_or(|(_, known, _)| known <= term) {
@@ -202,7 +206,7 @@ impl Progress {
         }
     }
 
-    /// Returns the time of the last rejected heartbeat.
+    /// Returns the time of the last heartbeat that this replica rejected during a disk stall.
     pub(crate) fn last_heartbeat_at(&self) -> Option<Instant> {
         self.leadership().last_heartbeat.map(|(_, _, at)| at)
     }
@@ -234,12 +238,12 @@ impl Progress {
         }
         tracing::error!(shard = %self.shard, %error, "replica state machine stopped");
         self.failed.store(true, Ordering::Release);
-        // A separate statement: the borrow must end before the role is set.
+        // Read the term in its own statement: `set_leader` would deadlock while `role` is borrowed.
         let term = self.role.borrow().term;
         self.set_leader(None, term, false);
     }
 
-    /// Marks the failure that follows as possibly transient. An earlier failure takes precedence.
+    /// Marks the replica's next failure as possibly transient, unless it has already failed.
     pub(crate) fn suspend(&self) {
         if !self.has_failed() {
             self.set_suspended(Some(Instant::now()));

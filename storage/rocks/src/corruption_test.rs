@@ -26,7 +26,8 @@ struct CrashFixture {
     engine: Arc<RocksEngine>,
     options: Options,
     dir: PathBuf,
-    /// The durability mark as of the first commit; later updates are treated as unsynced.
+    /// Contents of the file that records how far writes are synced, as of the first commit. Later
+    /// updates count as unsynced.
     mark: Vec<u8>,
     /// The length of the WAL after each commit.
     ends: Vec<usize>,
@@ -98,7 +99,8 @@ fn manifest(dir: &Path) -> PathBuf {
 fn a_journal_bit_flip_before_the_last_commit_is_detected() {
     let (fixture, mut random) = (CrashFixture::new(64), SmallRng::seed_from_u64(1));
     assert_eq!(recovered(&fixture.power_cut()), Some(COMMITS));
-    // The first commit synced the WAL itself and wrote no journal frame.
+    // The first commit synced the WAL directly, so the journal has one frame fewer than there are
+    // commits.
     let last_frame = COMMITS as usize - 2;
     for byte in (0..40).chain((40..1000).step_by(97)) {
         let frame = [0, last_frame - 1, random.random_range(0..last_frame)][byte % 3];
@@ -194,7 +196,8 @@ fn a_truncated_older_wal_is_detected_before_a_torn_newer_one() {
 fn recovery_stops_at_a_gap_between_wal_files() {
     let fixture = CrashFixture::new(0);
     let older = newest_file(&fixture.dir, "log");
-    // Simulates a power cut before the older file was synced: the MANIFEST lacks its length.
+    // Copy the files now, to simulate a power cut before the MANIFEST records the older WAL file's
+    // length.
     let before = fixture.kill();
     put(&fixture.engine, COMMITS);
     flush(&fixture.engine, Family::Log);
@@ -245,8 +248,8 @@ fn a_corrupt_manifest_or_current_file_is_detected() {
 #[test]
 fn a_torn_commit_is_never_reported_as_corruption() {
     let mut random = SmallRng::seed_from_u64(3);
-    // A lap is one pass over the journal. With 39 blocks, the torn commit ends a lap and syncs the
-    // WAL; with 38, it starts a new lap.
+    // The journal is a circular copy of the WAL's tail. With 39 blocks, the torn commit fills it
+    // and syncs the WAL; with 38, the commit starts again at its beginning.
     for (journal_blocks, writes) in [(0, 50), (64, 9), (64, 50), (39, 3), (38, 9)] {
         let fixture = CrashFixture::new(journal_blocks);
         let before = fixture.kill();
@@ -281,8 +284,8 @@ fn a_torn_commit_is_never_reported_as_corruption() {
 fn recovery_stops_at_a_zeroed_gap_in_the_wal() {
     let fixture = CrashFixture::new(0);
     let synced = fixture.ends[COMMITS as usize - 1];
-    // This record fills its block, so the next block starts with a complete record, as it would
-    // after padding.
+    // This write ends exactly at a WAL block boundary, so that the next block starts with a
+    // complete record.
     let mut filler = WriteBatch::new();
     let overhead = 7 + 12 + 7 + 30;
     filler.put(Family::Log, vec![0], vec![1; 2 * LOG_BLOCK_BYTES - synced - overhead - 3]);

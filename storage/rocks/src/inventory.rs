@@ -1,12 +1,13 @@
-//! The inventory records the files that must exist when a store is reopened.
+//! The inventory: a record of the files that must exist when a RocksDB store is reopened.
 //!
-//! Without it, a lost journal would go undetected. Also, RocksDB treats a MANIFEST that is
-//! truncated, or has a corrupt length in its last block, as a torn write: it would drop SST files
-//! whose WAL it has already deleted.
+//! Without it, the loss of the journal (a durable copy of the WAL's tail) would go undetected.
+//! Also, RocksDB treats a MANIFEST that is truncated, or has a corrupt length in its last block, as
+//! a torn write: it would drop SST files whose WAL it has already deleted.
 //!
-//! The inventory is stored twice, in unused parts of the [durability mark](crate::mark)'s file. It
-//! is valid only while `CURRENT` names its MANIFEST. RocksDB starts a new MANIFEST whenever it
-//! opens a store, so an older release, which ignores the inventory, also invalidates it.
+//! The inventory is stored twice, in unused parts of [the file that records how far writes are
+//! synced](crate::mark). It is valid only while `CURRENT` names its MANIFEST. RocksDB starts a new
+//! MANIFEST whenever it opens a store, so an older release, which ignores the inventory, also
+//! invalidates it.
 //!
 //! | bytes | little-endian |
 //! |---|---|
@@ -37,7 +38,8 @@ struct InventoryRecord {
     has_journal: bool,
 }
 
-/// The inventory of an open store. The caller must hold the durability mark's file lock.
+/// The record of which files an open RocksDB store must have. The caller must hold the store's file
+/// lock.
 pub struct Inventory {
     dir: PathBuf,
     file: File,
@@ -45,7 +47,8 @@ pub struct Inventory {
 }
 
 impl Inventory {
-    /// Reads the inventory, and checks the MANIFEST against it.
+    /// Reads the record of which files the store must have, and checks RocksDB's MANIFEST against
+    /// it.
     pub fn open(dir: &Path, store_exists: bool) -> Result<Self, Error> {
         let path = dir.join(mark::FILE);
         let failed = |e| Error::io(format!("reading {}", path.display()), e);
@@ -58,12 +61,13 @@ impl Inventory {
         Ok(Self { dir: dir.to_owned(), file, entry })
     }
 
-    /// Whether the journal was in use, and so may hold the only copy of synced writes.
+    /// Whether the journal (a durable copy of the WAL's tail) was in use, and so may hold the only
+    /// copy of synced writes.
     pub fn has_journal(&self) -> bool {
         self.entry.has_journal
     }
 
-    /// Durably records whether the journal is in use.
+    /// Durably records whether the journal (a durable copy of the WAL's tail) is in use.
     pub fn set_journal(&mut self, has_journal: bool) -> io::Result<()> {
         self.store(InventoryRecord { has_journal, ..self.entry })
     }
@@ -95,8 +99,8 @@ impl Inventory {
     }
 }
 
-/// Verifies the current MANIFEST against `stored`. Returns an empty entry if `stored` describes
-/// another MANIFEST.
+/// Verifies RocksDB's current MANIFEST against the length and checksum in `stored`. Returns an
+/// empty record if `stored` describes another MANIFEST.
 fn verify_manifest(dir: &Path, stored: InventoryRecord) -> Result<InventoryRecord, Error> {
     let corrupt = |reason: String| Error::corrupt(dir.display().to_string(), reason);
     let failed = |e: io::Error| {

@@ -74,7 +74,7 @@ fn deleting_an_empty_range_writes_nothing() {
 
 #[test]
 fn a_range_deletion_covers_earlier_puts_of_its_batch_and_no_later_ones() {
-    // One case below and one above the limit for point deletions.
+    // A small range is deleted key by key and a large one with a range tombstone, so test both.
     for stored in [3, 1_000] {
         let dir = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(dir.path(), test_options()).unwrap();

@@ -1,5 +1,6 @@
-//! The key of a data shard's creation floor, which rejects delayed commands to create old
-//! partitions. Backups exclude it, because the old cluster's commands never reach a restored one.
+//! The key of a data shard's lowest creatable partition id, which is used to reject delayed
+//! commands to create old partitions. Backups exclude it, because the old cluster's commands never
+//! reach a restored one.
 
 use bytes::Bytes;
 

@@ -1,4 +1,5 @@
-//! Authorization of indirect routes: every setting that names a destination is checked here.
+//! Authorizes settings that make the cluster forward messages (routes), such as bindings and
+//! dead-letter destinations.
 //!
 //! The cluster forwards messages without a client, so permissions are checked when a route is
 //! created. Its creator needs `write` on the destination, as if sending there directly. `write` on
@@ -15,13 +16,16 @@ use super::caller::Caller;
 use super::{Protocol, Session};
 use crate::counters::Verb;
 
-/// Maximum number of messages scanned for their original queues before a redrive.
+/// Maximum number of dead letters scanned to find their original queues, when authorizing a move
+/// back to them.
 const ORIGINS_MESSAGES_MAX: usize = 100_000;
 
-/// The label in which the AMQP gateway keeps the arguments of a declaration.
+/// Key of the metadata entry in which the AMQP gateway stores the arguments of a queue or exchange
+/// declaration.
 const DECLARATION_LABEL: &str = "amqp.declared";
 
-/// The destination of a route. Names are native: they include any virtual host prefix.
+/// The queue, topic or exchange to which messages are forwarded. Names include any virtual host
+/// prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Destination<'a> {
     /// A queue.
@@ -53,9 +57,9 @@ impl<'a> Destination<'a> {
 /// The condition under which a permission check passes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Requirement {
-    /// An access rule or a virtual host permission must grant it.
+    /// The action is allowed only if an access rule or a virtual host permission grants it.
     Granted,
-    /// Another permission implies it, so it is enough that no rule denies it.
+    /// The action is allowed unless a rule denies it, because another permission implies it.
     NotDenied,
 }
 
@@ -73,7 +77,8 @@ impl Caller {
         self.authorize_for(verb, right, kind, name)
     }
 
-    /// Authorizes a routing key for the default exchange of `host`, or the native one if `None`.
+    /// Checks that the client may write to the queue or stream that `key` names in a default
+    /// exchange. `host` is the AMQP virtual host, if any.
     pub(super) fn check_routing_key(
         &self,
         node: &Node,
@@ -93,7 +98,8 @@ fn kind_of(node: &Node, name: &str) -> Option<Kind> {
 }
 
 impl Session {
-    /// Authorizes a route from a queue or exchange. Without a destination, nothing is checked.
+    /// Checks that the client may make a queue or exchange forward messages to `destination`, as by
+    /// dead-lettering. Passes if there is no destination.
     pub(super) fn check_route(
         &self,
         verb: Verb,
@@ -105,8 +111,8 @@ impl Session {
         self.check_write(verb, Requirement::Granted, destination)
     }
 
-    /// Checks label names. The cluster derives routes from the label of an AMQP declaration, so
-    /// only a declaration, whose routes are authorized, may set that label.
+    /// Lets only AMQP sessions and unrestricted clients set the metadata key [`DECLARATION_LABEL`].
+    /// Its value can name forwarding destinations, which only an AMQP declaration authorizes.
     pub(super) fn check_labels<'a>(
         &self,
         mut labels: impl Iterator<Item = &'a str>,
@@ -119,7 +125,8 @@ impl Session {
         Err(self.denied(format_args!("set the label {DECLARATION_LABEL}: declare it over AMQP")))
     }
 
-    /// Authorizes a policy's routes. As in RabbitMQ, permission to set policies implies them.
+    /// Checks that the client may set a policy's dead-letter and alternate exchanges. As in
+    /// RabbitMQ, permission to set policies suffices, unless a rule denies access.
     pub(super) fn check_policy_routes(&self, verb: Verb, policy: &Parameter) -> Result<(), Error> {
         if self.client().may_do_everything() {
             return Ok(());
@@ -130,7 +137,8 @@ impl Session {
         let key = field("dead-letter-routing-key").filter(|key| !key.is_empty());
         let routes = [
             (Kind::Queue, field("dead-letter-exchange"), key),
-            // A queue's own exchange overrides the policy's, and may be the default one.
+            // Also check the policy's routing key against the default exchange, which a queue may
+            // set as its own dead-letter exchange.
             (Kind::Queue, key.map(|_| ""), key),
             (Kind::Exchange, field("alternate-exchange"), None),
         ];
@@ -152,8 +160,9 @@ impl Session {
         Ok(())
     }
 
-    /// Authorizes the destinations of a redrive. Without a target, each message returns to its
-    /// original queue, which `read` on the source allows unless a rule denies it.
+    /// Checks that the client may move a queue's messages to the redrive's target. Without a
+    /// target, messages return to their original queues, which needs only `read` on the source
+    /// unless a rule denies it.
     pub(super) async fn check_redrive(&self, redrive: &Redrive) -> Result<(), Error> {
         let verb = Verb::Redrive;
         if !redrive.target.is_empty() {
@@ -205,7 +214,8 @@ impl Session {
                     .and_then(|()| require(Requirement::NotDenied, (Kind::Topic, name))),
             };
         }
-        // Publishers choose the keys, so messages can reach any queue or stream of the host.
+        // Publishers choose the routing keys, so messages can reach any queue or stream of the
+        // virtual host.
         let reaches_all = |kind| {
             !self.client().is_denied_any(Right::Write, kind, Some(&host))
                 && (need == Requirement::NotDenied

@@ -18,7 +18,8 @@ impl Policy {
         budget: &mut Budget,
     ) -> Result<bool, EvaluationError> {
         match message.json()? {
-            // An empty object does not match `"exists": false`, like a message without headers.
+            // An empty JSON body matches only an empty policy, not even `"exists": false`. Messages
+            // without headers are treated the same way.
             Value::Object(object) if object.is_empty() => Ok(self.clauses.is_empty()),
             Value::Object(object) => self.matches_object(Some(object), budget),
             Value::Null
@@ -92,7 +93,7 @@ impl Policy {
     }
 }
 
-/// Returns the value of the key `name`, and charges for the lookup.
+/// Returns the value of the key `name`, and counts the lookup against the evaluation's cost limit.
 fn find<'o>(
     object: Option<&'o Map<String, Value>>,
     name: &str,

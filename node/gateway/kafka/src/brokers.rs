@@ -74,7 +74,8 @@ impl Brokers {
         let is_lagging = |node: u32| {
             partition.leader != Some(node) && self.lagging.contains(&(partition.shard, node))
         };
-        // If the leader is not listed for this client, this node stands in and forwards.
+        // If the leader is not in the broker list sent to this client, report this node as the
+        // leader; it forwards the requests.
         let leader =
             partition.leader.map(|node| if self.is_listed(node) { node } else { self.local_node });
         PartitionReplicas {

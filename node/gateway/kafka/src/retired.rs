@@ -25,8 +25,8 @@ enum Field {
     Records,
 }
 
-/// The wire layout of a removed version. Each request and response is an array of topics, each with
-/// an array of partitions.
+/// The wire layout of an API version that Kafka 4 has removed. Each request and response is an
+/// array of topics, each with an array of partitions.
 #[derive(Default)]
 pub(crate) struct Layout {
     /// The request fields before the topics, and after each partition index.

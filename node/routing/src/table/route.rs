@@ -44,11 +44,11 @@ impl Table {
         self.route_where(exchange, keys, headers, output, |_| Verdict::Accepted)
     }
 
-    /// Like [`Table::route_keys`], but routes to a queue or through a gate only if `accept` accepts
-    /// it. A binding to a rejected candidate does not count as a match. A binding to an undecided
-    /// candidate counts as a match, so the alternate exchange is skipped, but is not followed: the
-    /// result is then provisional. `accept` is called once per matching binding and key, until it
-    /// accepts that candidate.
+    /// Like [`Table::route_keys`], but asks `accept` before routing to a queue or following a
+    /// conditional binding. A rejected binding does not count as a match. An undecided binding is
+    /// not followed but counts as a match, so the alternate exchange is skipped and the result is
+    /// provisional. `accept` is called once per matching binding and key, until it accepts that
+    /// destination.
     ///
     /// # Errors
     /// Same as [`Table::route`].

@@ -45,8 +45,8 @@ impl LoginFailures {
             entries.retain(|_, (_, last)| last.elapsed() < BACKOFF_MAX);
         }
         if entries.len() >= ENTRIES_MAX {
-            // Only a distributed attack fills the table. Password checks are still limited to one
-            // at a time.
+            // Only a distributed attack fills the table. Clearing it is acceptable, because
+            // password checks still run one at a time.
             entries.clear();
         }
         let now = Instant::now();

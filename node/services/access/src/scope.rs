@@ -3,7 +3,7 @@
 
 use kontiki_state::catalog::access::{Kind, ResourceNames, Rule};
 
-/// The subject of a cluster-wide right.
+/// The area that a cluster-wide permission covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     /// Nodes, shards, backups and the feature level.
@@ -44,7 +44,8 @@ impl Scope {
             }
             (Some(kind), ResourceNames::Exact(exact)) => kind == self.kind() && exact == name,
             (None, ResourceNames::Prefix(prefix)) => prefix.is_empty(),
-            // Honor such deny rules: ignoring them would grant more rights after an upgrade.
+            // A deny rule that gives this scope's name but no resource kind still applies: ignoring
+            // it would grant more rights after an upgrade.
             (None, ResourceNames::Exact(exact)) => !rule.allow && exact == name,
         }
     }

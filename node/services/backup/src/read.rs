@@ -1,4 +1,4 @@
-//! Streams the rows of a shard's copy, from this node or a peer.
+//! Streams the rows of a shard's backup snapshot, from this node or a peer.
 
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::snapshot_part::Row;
@@ -17,7 +17,7 @@ use crate::begin::{backup_id, status_error};
 /// Number of parts to read ahead of the consumer.
 const READ_AHEAD: usize = 2;
 
-/// A chunk of rows from a shard's copy.
+/// A chunk of rows from a shard's backup snapshot.
 #[derive(Debug, Clone)]
 pub struct BackupPart {
     /// The rows; empty in the last part.
@@ -28,7 +28,8 @@ pub struct BackupPart {
     pub last: bool,
 }
 
-/// The parts of a shard's copy, in order. If the stream ends without a last part, it is incomplete.
+/// The chunks of a shard's backup snapshot, in order. The snapshot is incomplete unless the final
+/// chunk has `last` set.
 pub type BackupPartStream = mpsc::Receiver<Result<BackupPart, Error>>;
 
 impl Backups {
@@ -37,8 +38,8 @@ impl Backups {
         peer.ok_or_else(|| Error::unreachable(node, "address unknown"))
     }
 
-    /// Streams `node`'s copy of `shard`, starting after the key `after`, or at the beginning if
-    /// that is empty.
+    /// Streams the backup snapshot of `shard` on `node`, starting after the key `after`, or at the
+    /// beginning if that is empty.
     ///
     /// # Errors
     /// The node has no such copy, or is unreachable.
@@ -103,7 +104,7 @@ impl Backups {
         Ok(parts)
     }
 
-    /// Streams a local copy for a peer's request.
+    /// Streams a local backup snapshot to the peer that requested it.
     ///
     /// # Errors
     /// This node has no such copy.
@@ -112,7 +113,7 @@ impl Backups {
     }
 }
 
-/// Sends the rows of a copy in parts, reading from disk on a blocking thread.
+/// Sends the rows of a backup snapshot in chunks, reading from disk on a blocking thread.
 async fn send_rows(
     shard: ShardId,
     copy: ShardCopy,
@@ -140,7 +141,7 @@ async fn send_rows(
     }
 }
 
-/// Converts a part or an error into the message sent to a peer.
+/// Converts a chunk of backup rows, or an error, into the message sent to a peer.
 #[must_use]
 pub fn part_to_wire(part: Result<BackupPart, Error>) -> CopyPart {
     match part {

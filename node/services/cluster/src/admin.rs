@@ -277,7 +277,8 @@ impl Cluster {
                     return Err(Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail));
                 }
                 let earlier = shard.status().learners.into_iter();
-                // Only followers are removed: a future voter may have been added a moment ago.
+                // Remove only the node's old permanent learners: any other learner may be about to
+                // become a voter.
                 let former =
                     |l: &ReplicaId| l.node() == replica.node() && *l != replica && is_follower(*l);
                 for former in earlier.filter(former) {

@@ -22,10 +22,9 @@ pub(super) struct PeerTracker {
 }
 
 impl PeerTracker {
-    /// Overrides peer addresses that may be stale. A node with a new address updates the catalog,
-    /// but cannot if all addresses changed while the cluster was down. So an unreachable node is
-    /// dialed alternately at its catalog address and at the address that it advertised to this node
-    /// or, failing that, its address in the initial members.
+    /// Replaces peer addresses that may be stale: if all addresses changed while the cluster was
+    /// down, no node can update the catalog. An unreachable node is dialed alternately at its
+    /// catalog address and at the one it advertised (or else its initially configured one).
     pub(super) fn override_addresses(
         &mut self,
         raft: &RaftNode,
@@ -92,9 +91,9 @@ impl Cluster {
         PeerClient::new(self.0.dialer.dial(address))
     }
 
-    /// The catalog rejects an address that it lists for another node, so nodes that have swapped
-    /// addresses would wait for each other forever. In that case, returns a record without the
-    /// `recorded` addresses, to be stored first.
+    /// If this node has swapped addresses with another, returns its catalog record with placeholder
+    /// addresses, to be stored first. Otherwise both would wait forever, because the catalog
+    /// rejects an address that it lists for another node.
     pub(super) async fn release_addresses(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
         match self.release_peer_address(recorded).await {
             Some(spec) => Some(spec),
@@ -107,8 +106,9 @@ impl Cluster {
         format!("node-{}.moving.invalid:{port}", self.0.node)
     }
 
-    /// Releases the old client address, but only if the member listed with the new address no
-    /// longer uses it: a node that is configured with a duplicate by mistake keeps its old address.
+    /// Returns this node's catalog record with a placeholder client address, if the member listed
+    /// with its new address no longer uses it. A node configured with a duplicate by mistake thus
+    /// keeps its old address.
     async fn release_client_address(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
         let (wanted, placeholder) = (&self.0.spec.client_address, self.placeholder(2));
         if recorded.client_address == *wanted || recorded.client_address == placeholder {
@@ -127,8 +127,8 @@ impl Cluster {
         has_left.then(|| NodeSpec { client_address: placeholder, ..recorded.clone() })
     }
 
-    /// Releases the old peer address, but only if another member responds at it. Also releases a
-    /// changed client address.
+    /// If another member now responds at this node's old peer address, returns this node's catalog
+    /// record with placeholders for its changed addresses.
     async fn release_peer_address(&self, recorded: &NodeSpec) -> Option<NodeSpec> {
         let mut spec = self.spec();
         let wanted = [&spec.peer_address, &spec.client_address];

@@ -1,4 +1,5 @@
-//! Buffers the calls for a queue while a command is in flight, to coalesce them into the next one.
+//! Buffers the requests to a queue while a Raft command is in flight, to combine them into the next
+//! one.
 //!
 //! There is no linger time: a call on an idle queue is proposed at once. Each queue has one command
 //! of each kind in flight, so a node proposes in call order even if some calls are rejected.
@@ -12,20 +13,20 @@ use std::sync::{Mutex, MutexGuard};
 
 use kontiki_storage::id::PartitionId;
 
-/// A call that can share a command with other calls of its kind.
+/// A request to a queue that can share a Raft command with other requests of its kind.
 pub(crate) trait BatchItem: Sized + Send + 'static {
-    /// Returns the call's size in messages and bytes.
+    /// Returns the request's size in messages and bytes.
     fn size(&self) -> Size;
 }
 
-/// The size of a call, or the size limit of a command.
+/// The size of a request, or the size limit of a Raft command that combines requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Size {
     pub(crate) messages: usize,
     pub(crate) bytes: usize,
 }
 
-/// Buffered calls, by queue.
+/// Requests that wait to be combined into a queue's next Raft command, by queue.
 pub(crate) struct PendingCalls<T>(Mutex<CallBuffer<T>>);
 
 pub(crate) struct CallBuffer<T> {
@@ -35,10 +36,10 @@ pub(crate) struct CallBuffer<T> {
     messages: usize,
 }
 
-/// The outcome of submitting a call.
+/// Whether a request to a queue is proposed now, buffered or rejected.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Admission<T> {
-    /// The queue has no command in flight: propose the call now.
+    /// The queue has no Raft command in flight, so propose this request now.
     Propose(T),
     Buffered,
     /// The buffer limit is reached.
@@ -66,7 +67,8 @@ impl<T: BatchItem> CallBuffer<T> {
         Admission::Buffered
     }
 
-    /// Takes as many calls as fit in one command. If there are none, marks the queue as idle.
+    /// Takes as many buffered requests as fit in one Raft command. If there are none, marks the
+    /// queue as idle.
     pub(crate) fn take(&mut self, queue: PartitionId, limit: Size) -> Vec<T> {
         let Some(waiting) = self.queues.get_mut(&queue) else { return Vec::new() };
         let count = fitting(waiting.iter().map(BatchItem::size), limit);
@@ -96,7 +98,7 @@ impl<T> PendingCalls<T> {
     }
 }
 
-/// Returns how many leading calls fit in one command; the first always fits.
+/// Returns how many of the first buffered requests fit in one Raft command; at least one.
 fn fitting(sizes: impl Iterator<Item = Size>, limit: Size) -> usize {
     let mut sum = Size::default();
     sizes

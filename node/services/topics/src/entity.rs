@@ -8,7 +8,7 @@ use kontiki_state::Rejection;
 use kontiki_state::catalog::Topic;
 use kontiki_storage::id::{PartitionId, TopicId};
 
-/// The subject of an error.
+/// Whether an error is about a topic or a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Entity {
     Topic,
@@ -33,7 +33,7 @@ impl Entity {
         Self::new(topic.queue.is_some())
     }
 
-    /// Adds the entity's name to an error that has only an id.
+    /// Adds the topic's or queue's name to an error that has only an id.
     pub(crate) fn named(self, name: &str, error: Error) -> Error {
         let deleted = [
             Rejection::UnknownTopic { topic: TopicId(0) }.code(),
@@ -46,7 +46,7 @@ impl Entity {
         error.about(format_args!("{self} {name}"))
     }
 
-    /// Replaces "topic" at the start of an error's text with this entity.
+    /// Replaces "topic" at the start of an error's text with "queue" if the error is about a queue.
     pub(crate) fn relabel(self, mut error: Error) -> Error {
         if let Some(rest) = error.detail.strip_prefix("topic ") {
             error.detail = format!("{self} {rest}");

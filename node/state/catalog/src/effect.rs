@@ -10,7 +10,7 @@ pub enum Effect {
         /// The version after the change.
         version: CatalogVersion,
     },
-    /// An exchange or binding was created, changed or deleted. This is not a mere hint: the routing
-    /// table must apply every such change, or be rebuilt.
+    /// An exchange or binding was created, changed or deleted. The routing table must apply every
+    /// such change, or be rebuilt.
     RoutingChanged(RoutingChange),
 }

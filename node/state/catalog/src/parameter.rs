@@ -15,7 +15,7 @@ pub const PARAMETERS_MAX: u32 = 20_000;
 /// Maximum size of a document, in bytes.
 pub const PARAMETER_BYTES_MAX: usize = 4_096;
 
-/// The type of a parameter.
+/// The type of a stored JSON document, such as a policy or a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Component {
@@ -42,16 +42,16 @@ pub enum Component {
     Global = 6,
 }
 
-/// Identifies a parameter.
+/// Identifies a stored JSON document, such as a virtual host's policy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct ParameterKey {
-    /// The parameter type.
+    /// The type of the stored document, such as a policy or a limit.
     #[n(0)]
     pub component: Component,
     /// The virtual host; 1 to 255 bytes.
     #[n(1)]
     pub host: String,
-    /// The parameter name; at most 255 bytes.
+    /// The name of the stored document, such as a policy's name; at most 255 bytes.
     #[n(2)]
     pub name: String,
 }
@@ -69,7 +69,7 @@ impl ParameterKey {
     }
 }
 
-/// A stored parameter.
+/// A stored JSON document, such as a virtual host's policy.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Parameter {
     /// The parameter's key.
@@ -80,7 +80,7 @@ pub struct Parameter {
     pub value: String,
 }
 
-/// All parameters.
+/// All stored virtual hosts and their permissions, policies and limits, as JSON documents.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Parameters(pub(super) BTreeMap<ParameterKey, Arc<Parameter>>);
 

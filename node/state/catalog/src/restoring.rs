@@ -18,7 +18,7 @@ use crate::codec;
 use crate::rejection::Rejection;
 use crate::restore::{Progress, RestoredRow, invalid_row};
 
-/// Codec version of the rows that hold staged parts.
+/// Codec version of the rows that hold the parts of a backup received so far.
 pub(super) const VERSION: u8 = 1;
 
 /// The state of a started restore. It is kept after the restore has finished.
@@ -125,7 +125,8 @@ impl BackupCatalog {
         }
     }
 
-    /// Whether all ids are unique and below the counters, so that none is allocated again.
+    /// Whether the backup's ids are unique and below its next-id counters, so that none is
+    /// allocated again.
     fn is_consistent(&self) -> bool {
         let Some(counters) = &self.counters else { return false };
         let placed = || self.topics.values().flat_map(|topic| &topic.partitions);

@@ -95,10 +95,11 @@ pub enum Command {
         #[n(2)]
         limit: u32,
     },
-    /// Expires idle producers and old deletion markers of partitions.
+    /// Removes idle producers, and old rows that mark partitions as deleted.
     #[n(6)]
     Expire {
-        /// Maximum number of producers and markers to remove in this command, at least 1.
+        /// Maximum number of idle producers and of rows marking deleted partitions to remove in
+        /// this command, at least 1.
         #[n(0)]
         limit: u32,
     },
@@ -116,9 +117,9 @@ pub enum Command {
         #[n(0)]
         level: FeatureLevel,
     },
-    /// Like [`Command::DeletePartition`], but a queue with messages in transit keeps its rows and
-    /// [drains](super::Phase::Draining); the caller retries later. Requires the feature level
-    /// [`DRAINING`](FeatureLevel::DRAINING).
+    /// Like [`Command::DeletePartition`], but a queue that is still moving messages to other queues
+    /// [keeps its rows](super::Phase::Draining); the caller retries later. Requires the feature
+    /// level [`DRAINING`](FeatureLevel::DRAINING).
     #[n(10)]
     DrainPartition {
         /// The partition to delete.
@@ -128,8 +129,8 @@ pub enum Command {
         #[n(1)]
         limit: u32,
     },
-    /// Like [`Command::Append`], for when the wall clocks differ from the cluster's time:
-    /// timestamps may be valid by either clock. Requires the feature level
+    /// Like [`Command::Append`], for when the wall clocks differ from the cluster's time: a
+    /// record's timestamp is accepted if it is valid by either. Requires the feature level
     /// [`WALL_TIME`](FeatureLevel::WALL_TIME).
     #[n(13)]
     AppendAt {
@@ -140,39 +141,40 @@ pub enum Command {
         #[n(1)]
         wall_ms: i64,
     },
-    /// Raises the shard's creation floor and removes the deletion markers below it. The floor
-    /// rejects late create commands for those partitions. The reply is the same as for
+    /// Forbids creating partitions below an id, so that late create commands are rejected, and
+    /// removes the rows that mark those partitions as deleted. The reply is the same as for
     /// [`Command::Expire`]. Requires the feature level
     /// [`DELETED_CLEANUP`](FeatureLevel::DELETED_CLEANUP).
     #[n(11)]
     RemoveMarkers {
-        /// The new floor. Each partition of this shard with a lower id must have been created here,
-        /// or deleted in the catalog.
+        /// Partitions with a lower id can no longer be created on this shard. Each of them must
+        /// already have been created here, or deleted in the catalog.
         #[cbor(n(0), with = "crate::codec::id")]
         below: PartitionId,
-        /// Maximum number of markers to remove in this command, at least 1. The floor stops at the
-        /// first remaining marker.
+        /// Maximum number of rows marking deleted partitions to remove, at least 1. The lowest id
+        /// that can still be created is not raised past a remaining row.
         #[n(1)]
         limit: u32,
     },
-    /// Removes the origin rows of source queues that can no longer transfer messages. The reply is
-    /// the same as for [`Command::Expire`]. Requires the feature level
+    /// Removes the rows that deduplicate messages moved from other queues, once those queues can
+    /// move no more. The reply is the same as for [`Command::Expire`]. Requires the feature level
     /// [`DELETED_CLEANUP`](FeatureLevel::DELETED_CLEANUP).
     #[n(12)]
     RemoveOrigins(#[n(0)] Vec<OriginRow>),
 }
 
-/// Identifies the row that a queue uses to deduplicate transfers from one source queue.
+/// Identifies the row with which a queue deduplicates the messages moved to it from one source
+/// queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct OriginRow {
-    /// The target queue, which owns the row.
+    /// The queue that receives the moved messages and stores the deduplication row.
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
-    /// The source queue of the transfers.
+    /// The queue from which messages are moved, for example by dead-lettering.
     #[cbor(n(1), with = "crate::codec::id")]
     pub source: PartitionId,
-    /// Whether the row tracks messages that were renumbered because they were first parked for a
-    /// different target.
+    /// Whether the row tracks messages that got new sequence numbers, because they first waited for
+    /// a different destination queue.
     #[n(2)]
     pub renumbered: bool,
 }
@@ -199,12 +201,12 @@ pub struct CommitPosition {
     /// The next offset to read. An offset past the log end is clamped to the log end.
     #[cbor(n(2), with = "crate::codec::id")]
     pub offset: Offset,
-    /// Whether the position may move backward. A reset applies once per generation, except in
-    /// generation 0.
+    /// Whether the position may move backward. This applies only once for each value of
+    /// `generation`, unless that is 0.
     #[n(3)]
     pub reset: bool,
-    /// The committing consumer's generation; newer consumers have higher ones. After a reset,
-    /// commits from older generations are ignored. 0 means unknown and is older than all others.
+    /// Fencing token of the committing consumer; newer consumers have higher ones, and 0 (unknown)
+    /// is the oldest. After a position is reset, commits with older tokens are ignored.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub generation: u64,
 }

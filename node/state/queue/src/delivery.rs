@@ -43,7 +43,7 @@ pub(super) struct DeliveryRow {
     pub base: Offset,
     #[n(2)]
     pub state: DeliveryState,
-    /// The id of the receive attempt that leased the message, and the time until which the attempt
+    /// The id of the receive request that leased the message, and the time until which that request
     /// can be retried.
     #[n(3)]
     pub attempt: Option<(u64, i64)>,

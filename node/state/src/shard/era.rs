@@ -1,5 +1,5 @@
-//! Moves the restored rows of a data shard into a new [era](crate::era), the period from one
-//! restore to the next.
+//! Adapts the rows of a data shard after a restore from a backup, so that clients of the old
+//! cluster cannot act on them. See [`crate::era`].
 
 use bytes::Bytes;
 use kontiki_state_core::merged::MergedView;
@@ -46,15 +46,16 @@ pub(super) fn enter(
     for_each_row(&rows, key::queue::queues(space), |row_key, value| {
         let mut state = QueueState::decode(shard, value)?;
         state.next_lease = state.next_lease.max(era.first_sequence());
-        // The demand refers to consumers and a Raft term of the old cluster.
+        // The stored demand of waiting consumers refers to consumers and a Raft term of the old
+        // cluster.
         state.demand = None;
         changed.push((row_key.clone(), state.encode()));
         Ok(())
     })?;
     for_each_row(&rows, key::all_positions(space), |row_key, value| {
-        // The generation contains a Raft term. Terms restart in this cluster, so the old generation
-        // would fence every new consumer. These rows were not validated during the restore, and a
-        // corrupt one must not stop the replicas.
+        // Clear the position's fencing token: it contains a Raft term of the old cluster, and would
+        // fence every new consumer. Skip corrupt rows, which the restore does not detect, so that
+        // they cannot stop the replicas.
         let position = Position::decode(shard, value).ok();
         if let Some(position) = position.filter(|position| position.generation != 0) {
             changed.push((row_key.clone(), Position { generation: 0, ..position }.encode()));
@@ -62,8 +63,8 @@ pub(super) fn enter(
         Ok(())
     })?;
     for_each_row(&rows, key::group::groups(space), |row_key, value| {
-        // A member that stayed in its group would continue at, and commit, offsets that now belong
-        // to other records. Joining again makes it resume at the restored offsets.
+        // Remove all group members, so that they rejoin at the restored offsets. Their old offsets
+        // may now belong to other records.
         let head = GroupSummary::decode(shard, value)?;
         if let Some(name) = key::group::name_of(row_key).filter(|_| head.members > 0) {
             let (kind, protocol) = (GroupKind::Offsets, String::new());

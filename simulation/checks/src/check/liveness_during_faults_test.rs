@@ -5,8 +5,8 @@ use crate::history::{Op, OpId, OpResponse, Outcome, PartitionName, Producer, Rec
 
 const WRITER: u32 = 1;
 
-/// Builds evidence in which node 1 is healthy from 100 to 400 ms and acknowledges writes at the
-/// given times.
+/// Builds the record of a run in which node 1 is healthy from 100 to 400 ms and acknowledges writes
+/// at the given times.
 fn evidence(acknowledged: &[Ms]) -> Evidence {
     let scenario = ScenarioRecord {
         name: "leader-stall".to_owned(),

@@ -17,7 +17,7 @@ use crate::workload::{Context, record};
 const IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A pause longer than the node's heartbeat timeout.
 const HEARTBEAT_GAP: Duration = Duration::from_secs(8);
-/// Maximum number of connections used to drain the queue.
+/// Maximum number of connections used to consume the queue's remaining messages.
 const DRAIN_CONNECTIONS_MAX: u32 = 100;
 
 pub(in crate::workload) async fn consume(mut context: Context) {

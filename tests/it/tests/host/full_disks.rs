@@ -94,7 +94,7 @@ pub async fn leader_with_full_disk_is_replaced() {
     fixture.stop_and_verify("a leader's full disk").await;
 }
 
-/// Returns one record for a topic that no ledger tracks.
+/// Returns one record for a topic whose contents the test does not verify.
 fn single_record(topic: &str) -> v1::PartitionRecords {
     let record = v1::Record { value: Some("x".into()), ..Default::default() };
     let set = v1::RecordSet { records: vec![record], ..Default::default() };

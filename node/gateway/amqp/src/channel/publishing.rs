@@ -25,8 +25,8 @@ pub(super) struct PublishPipeline {
     pending: VecDeque<PendingPublish>,
     /// The in-flight batch: its message count and the future that stores it.
     in_flight: Option<(usize, BoxFuture<'static, Vec<PendingPublish>>)>,
-    /// The last authorized publish of the next batch. Further publishes to its exchange skip the
-    /// check.
+    /// The last publish in the next batch that passed the permission check. Further publishes to
+    /// its exchange skip the check.
     checked: Option<Arc<basic::Publish>>,
     /// Sequence number of the last confirmed or nacked message; `None` outside confirm mode.
     pub(super) confirmed: Option<u64>,
@@ -74,7 +74,7 @@ impl PublishPipeline {
         self.pending.extend(entries);
     }
 
-    /// Starts storing the next batch, unless one is in flight.
+    /// Starts storing the next batch of publishes, unless one is in flight.
     pub(super) fn start(&mut self) {
         if self.in_flight.is_some() || self.pending.is_empty() {
             return;

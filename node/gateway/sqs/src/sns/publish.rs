@@ -29,7 +29,8 @@ const SUBJECT_CHARS_MAX: usize = 100;
 struct ValidatedMessage {
     id: Uuid,
     message: NewMessage,
-    /// The header that marks the message as a notification.
+    /// The header that makes the message arrive wrapped in an SNS notification, for subscriptions
+    /// without raw delivery.
     envelope_header: Header,
     bytes: usize,
 }

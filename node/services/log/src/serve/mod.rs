@@ -69,10 +69,10 @@ impl Log {
         select::positions(reading, positions).await
     }
 
-    /// Handles a consumer's request to attach to, or detach from, a durable subscription.
+    /// Handles a request to become, or stop being, the consumer of a durable subscription.
     ///
     /// # Errors
-    /// This node does not lead the catalog, or has not led it long enough to know the attached
+    /// This node does not lead the catalog, or has not led it long enough to know the current
     /// consumers.
     pub async fn serve_attach(
         &self,

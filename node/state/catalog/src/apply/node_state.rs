@@ -1,4 +1,4 @@
-//! Drains a node, cancels a drain, and removes a node that has no replicas.
+//! Starts or cancels moving all replicas off a node, and removes a node that has no replicas.
 
 use kontiki_storage::batch::WriteBatch;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -52,7 +52,8 @@ pub(super) fn remove(
     if existing.state == NodeState::Removed {
         return Ok(Reply::Done);
     }
-    // Lost replicas count too: they remain voters until the Raft group replaces them.
+    // Replicas that have lost their data count too: they remain voters until the Raft group
+    // replaces them.
     let shards: Vec<ShardId> = catalog
         .placements()
         .flat_map(|placement| {

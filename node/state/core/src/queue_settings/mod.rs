@@ -98,15 +98,15 @@ pub struct QueueSettings {
     /// years, -1 = never. A leased message is dropped when it returns to the queue.
     #[cbor(n(15), with = "crate::codec::unlimited", has_nil)]
     pub retention_ms: i64,
-    /// The division of deliveries between priorities.
+    /// How deliveries are divided among message priorities.
     #[cbor(n(16), with = "crate::codec::unset", has_nil)]
     pub priority_order: PriorityOrder,
     /// Whether to prefer messages whose group has the fewest messages in flight. Not allowed in
     /// FIFO queues.
     #[cbor(n(17), with = "crate::codec::unset", has_nil)]
     pub fair_groups: bool,
-    /// Retry policies by the error class that the consumer reports; at most 16. Other failures use
-    /// `backoff`.
+    /// Retry policies by the error category that a consumer reports with a failure; at most 16.
+    /// Other failures use `backoff`.
     #[cbor(n(18), with = "crate::codec::unset", has_nil)]
     pub backoff_classes: BTreeMap<String, Retry>,
     /// Whether only one consumer at a time receives messages, while the others stand by.
@@ -130,7 +130,7 @@ pub struct QueueSettings {
     /// The circuit breaker, which pauses delivery when too many attempts fail; `None` = disabled.
     #[n(25)]
     pub breaker: Option<Breaker>,
-    /// Free-form labels set by clients. They do not affect the queue's behavior.
+    /// Free-form key-value metadata set by clients. It does not affect the queue's behavior.
     #[cbor(n(30), with = "crate::codec::unset", has_nil)]
     pub labels: BTreeMap<String, String>,
     /// The scope in which deduplication ids must be unique.
@@ -165,7 +165,7 @@ pub struct QueueSettings {
     pub limit_scope: LimitScope,
 }
 
-/// The division of deliveries between priorities.
+/// How deliveries are divided among message priorities.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub enum PriorityOrder {
     /// A message is delivered only when no higher-priority message is available.
@@ -370,8 +370,8 @@ impl QueueSettings {
         self.length_max != UNLIMITED || self.bytes_max != UNLIMITED
     }
 
-    /// Whether the limits exempt messages that waiting consumers can receive immediately. FIFO
-    /// queues exempt none, because deliverability there depends on the message group.
+    /// Whether `length_max` and `bytes_max` ignore messages that waiting consumers can receive
+    /// immediately. Never in a FIFO queue, where that depends on the message group.
     pub fn exempts_demand(&self) -> bool {
         self.limit_scope == LimitScope::Ready && self.is_limited() && !self.fifo
     }
@@ -406,7 +406,7 @@ impl QueueSettings {
         check_range("delay_ms", self.delay_ms, 0, SPAN_MS_MAX)?;
         check_range_or_unlimited("time_to_live_ms", self.time_to_live_ms, 0, HORIZON_MS_MAX)?;
         check_range_or_unlimited("length_max", self.length_max, 0, i64::MAX)?;
-        // 0 is valid when only bodies count: a body can be empty, but a stored record cannot.
+        // `bytes_max` may be 0 only if it counts just message bodies, which can be empty.
         let bytes_min = i64::from(self.limit_scope == LimitScope::Stored);
         check_range_or_unlimited("bytes_max", self.bytes_max, bytes_min, i64::MAX)?;
         check_range("deduplication_window_ms", self.deduplication_window_ms, 1, WINDOW_MS_MAX)?;

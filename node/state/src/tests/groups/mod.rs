@@ -123,7 +123,8 @@ fn a_group_is_always_on_the_same_shard() {
     assert_eq!(shards, [ShardId(1), ShardId(1), ShardId(8)]);
 }
 
-/// Changing a line of the frozen file breaks existing data.
+/// Compares the encodings with a checked-in file. Changing a line of that file breaks existing
+/// data.
 #[test]
 fn rows_and_commands_are_frozen() {
     let mut shard = Shard::new(1);

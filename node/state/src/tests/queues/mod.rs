@@ -177,7 +177,7 @@ impl Fixture {
         Ok(settled[0])
     }
 
-    /// Releases a message as failed, with an error class and text.
+    /// Releases a message as failed, with an error category and text.
     fn fail(&mut self, grant: &Grant, class: &str, error: &str) -> SettleOutcome {
         let action = Action::Release { delay_ms: None, failed: true };
         self.settle_with(grant, action, vec![reason(class, error)]).unwrap()

@@ -116,7 +116,7 @@ fn a_group_is_unblocked_when_its_message_is_settled() {
     assert_eq!(fixture.offsets(9), [2]);
 }
 
-/// A message at the cursor must not overtake skipped messages of its group.
+/// A later message must not overtake messages of its group that were skipped earlier.
 #[test]
 fn a_group_stays_ordered_for_a_consumer_of_several_groups() {
     let settings = QueueSettings { fifo: true, ..QueueSettings::default() };
@@ -388,8 +388,8 @@ fn scheduled_messages_are_dropped_if_none_are_available() {
         fixture.send_with(delayed(delay)).unwrap();
         assert!(fixture.state().unsettled <= 3, "the length exceeds length_max");
     }
-    // The fourth send dropped the third message. The fourth is now due first, so it is dropped
-    // next.
+    // Sending the fourth message dropped the third. The fourth now has the earliest delivery time,
+    // so it is dropped next.
     fixture.send(1);
     assert_eq!((fixture.state().counts().available, fixture.state().scheduled), (1, 2));
     fixture.send(1);
@@ -459,7 +459,7 @@ fn messages_blocked_by_their_group_can_be_dropped() {
         send(&mut fixture, group);
     }
     let leased = fixture.receive(1);
-    // The cursor skips the blocked message of group 1.
+    // The second message of group 1 is skipped, because the first is still leased.
     let other = fixture.receive(9);
     assert_eq!((leased[0].offset, other[0].offset, other.len()), (Offset(0), Offset(2), 1));
     send(&mut fixture, 1);
