@@ -1,6 +1,6 @@
 //! Deliberate bugs that the simulation must detect, which proves that its checks can fail. Compiled
-//! only with the feature `mutants`, which no release build has; each is inactive until
-//! [armed](arm).
+//! only with the feature `mutants`, which no release build has. Each is inactive until [`arm`]
+//! enables it.
 
 #[cfg(not(feature = "mutants"))]
 pub(crate) use self::absent::{is, wall_clock_ms};
@@ -12,7 +12,7 @@ pub use self::armed::{arm, is};
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
-    /// Entries and votes are acknowledged before they are synced.
+    /// Log entries and votes are acknowledged before they are synced to disk.
     AckBeforeSync,
     /// A snapshot omits the producer state.
     ForgetProducersInSnapshot,
@@ -26,7 +26,8 @@ pub enum Mutant {
     LearnerInQuorum,
     /// State machines receive their node's wall clock time instead of the entry's timestamp.
     WallClockInApply,
-    /// A restarted follower votes immediately, ignoring its vote promise to the leader.
+    /// A restarted follower votes immediately, although it promised its leader not to vote for a
+    /// while.
     VoteAfterRestart,
     /// A leader keeps serving lease reads after it has started a leadership transfer.
     TransferWithinLease,
@@ -38,13 +39,14 @@ pub enum Mutant {
     PurgeDuringSnapshot,
     /// A leader whose syncs hang keeps its leadership.
     LeadWhileStalled,
-    /// Ticks fill openraft's notification channel while a sync hangs.
+    /// Timer ticks fill openraft's notification channel while a disk sync hangs.
     TicksFillChannel,
     /// Heartbeats time out after `heartbeat_ms`, whatever the round-trip time.
     ShortHeartbeatTimeout,
     /// A connection that leads to the wrong node is kept.
     KeepWrongConnection,
-    /// A leader without a quorum keeps renewing its lease on the followers that it reaches.
+    /// A leader without a quorum never pauses its heartbeats, so the followers that it reaches
+    /// never vote for another candidate.
     NoQuorumProbe,
     /// A failed read of stored data is not treated as corruption. Implemented only by the simulated
     /// disk.
@@ -111,15 +113,15 @@ mod armed {
 
     use super::Mutant;
 
-    /// The armed mutant's discriminant plus one; 0 if none is armed.
+    /// The discriminant of the active deliberate bug plus one; 0 if none is active.
     static ARMED: AtomicU8 = AtomicU8::new(0);
 
-    /// Activates a mutant for the whole process.
+    /// Activates a deliberate bug for the whole process.
     pub fn arm(mutant: Mutant) {
         ARMED.store(mutant as u8 + 1, Ordering::Relaxed);
     }
 
-    /// Whether the mutant is armed in this process.
+    /// Whether this deliberate bug is active in this process.
     #[must_use]
     pub fn is(mutant: Mutant) -> bool {
         ARMED.load(Ordering::Relaxed) == mutant as u8 + 1

@@ -41,8 +41,8 @@ pub(crate) async fn observe(shard: Shard, observers: (Supervisor, Arc<dyn Probe>
                     break;
                 }
             }
-            // A follower that needs a snapshot could never receive it from this replica. Another
-            // leader can send it, and this replica is rebuilt.
+            // This replica cannot read its own state, so it cannot send snapshots to followers.
+            // Stop it, so that another replica leads while this one recovers.
             () = shard.0.progress.unreadable.notified() => {
                 shard.suspend("failed to read the replica's state for a snapshot").await;
             }

@@ -2,7 +2,7 @@
 //!
 //! All code that needs the system time or random bytes (hash tables, Raft election timeouts, the
 //! HTTP `date` header, h2's stream expiry) calls the C library. This module replaces those C
-//! functions for the entire program. On a thread that is not [armed](arm), they behave normally.
+//! functions for the entire program. They behave normally on threads that have not called [`arm`].
 
 #![expect(unsafe_code, reason = "this module overrides C library functions")]
 
@@ -64,7 +64,8 @@ fn next() -> u64 {
     mix(state)
 }
 
-/// Fills `buffer` with deterministic random bytes. Returns false if this thread is not armed.
+/// Fills `buffer` with deterministic random bytes. Returns false if [`arm`] was not called on this
+/// thread.
 ///
 /// # Safety
 /// `buffer` must be writable for `length` bytes.

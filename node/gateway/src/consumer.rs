@@ -249,15 +249,16 @@ impl<Q: QueueOperations> Consumer<Q> {
         }
     }
 
-    /// Sends a heartbeat unless a receive is pending, and prunes expired receipts.
+    /// Sends a heartbeat unless a receive is in flight, and forgets messages whose leases have
+    /// expired.
     fn tick(&mut self) {
         let ConsumerConfig { queue, consumer, .. } = &self.config;
         self.next_tick = Instant::now() + self.queues.heartbeat_interval(queue);
         if self.receiving.is_none() && self.pending_heartbeat.is_none() {
             self.pending_heartbeat = Some(self.queues.heartbeat(queue, consumer));
         }
-        // Near the limit, drop receipts whose leases have expired by cluster time: those messages
-        // were settled elsewhere or not in time.
+        // Near the limit on unsettled messages, forget those whose leases have expired: they were
+        // settled elsewhere or not in time.
         if self.capacity() < RECEIVE_MESSAGES_MAX {
             let now_ms = self.queues.time_ms();
             self.unsettled.retain(|_, until_ms| *until_ms > now_ms);
@@ -334,7 +335,8 @@ impl<Q: QueueOperations> Consumer<Q> {
                 Err(error) if error.code == Code::LEASE_ENDED => {
                     self.unsettled.remove(&receipt);
                 }
-                // Keep the receipt: the client may retry, or the message is released at the end.
+                // Keep the receipt: the client may retry, and otherwise the message is released
+                // when the consumer closes.
                 Err(_) => {}
             }
             results.push((receipt, outcome));

@@ -33,7 +33,8 @@ pub trait QueueEvents: Send + Sync {
     /// Some queues of a shard have changed; `None`: the replica has no queues at all.
     fn queues_changed(&self, shard: ShardId, queues: Option<&Queues>, ids: BTreeSet<PartitionId>);
 
-    /// A command that may make messages available to receivers was submitted to a local leader.
+    /// A command that may make queue messages available to consumers was submitted to a leader on
+    /// this node.
     fn submitted(&self, replica: &Shard, brings: ConsumerWakeup);
 }
 
@@ -200,8 +201,9 @@ fn load(view: &dyn View, space: Space) -> Result<ShardMachine, Error> {
     check_level(&machine).map(|()| machine)
 }
 
-/// Fails at a feature level that this release does not support, where its state would diverge from
-/// its peers'. The error ends the process; it is not corruption, which would trigger a rebuild.
+/// Fails if this release does not support the shard's feature level, because its state would
+/// diverge from its peers'. The error ends the process instead of triggering a rebuild of the
+/// replica.
 fn check_level(machine: &ShardMachine) -> Result<(), Error> {
     let newest = FeatureLevel::NEWEST;
     let Some(level) = machine.feature_level().filter(|level| *level > newest) else {

@@ -1,9 +1,9 @@
 //! A leader without a quorum pauses its heartbeats, so that the other replicas can elect a new one.
 //!
 //! A follower that receives heartbeats votes for no other candidate. With four or more voters, a
-//! leader that reaches only a minority could thus withhold the deciding vote from a connected
-//! majority forever. Pauses alternate with probing periods, which detect a recovered quorum. Vote
-//! promises and leases are not affected: a pause is equivalent to lost messages.
+//! leader that reaches only a minority could thus block an election forever. So it alternates
+//! between pausing and sending heartbeats, which detects a recovered quorum. This is safe for
+//! leases, because a pause is equivalent to lost messages.
 //!
 //! openraft's `quorum_loss_probe_interval` does the same, but pauses as soon as the lease expires.
 //! The lease here lasts two heartbeats, so one late response would depose a healthy leader, even in
@@ -19,13 +19,14 @@ use super::Links;
 use crate::mutant::{self, Mutant};
 use crate::replica::Raft;
 
-/// The time without a quorum before the first pause, and between pauses, in lease durations.
+/// How long a leader without a quorum sends heartbeats before each pause, in lease durations.
 const PROBE_LEASES: u128 = 3;
-/// The length of a pause in lease durations. It covers the followers' lease, their election
-/// timeout, and additional voting rounds.
+/// How long a leader without a quorum pauses its heartbeats, in lease durations. Long enough for
+/// the followers' lease and election timeout to expire, and for several voting rounds.
 const PAUSE_LEASES: u128 = 6;
 
-/// Returns the time since a quorum last responded; zero in a group that needs no pauses.
+/// Returns the time since a quorum last responded. Always zero with three or fewer voters, where
+/// heartbeats are never paused.
 type QuorumAge = Box<dyn Fn() -> Duration + Send + Sync>;
 
 /// Decides when the leader of one shard pauses its heartbeats.
@@ -40,7 +41,8 @@ impl QuorumProbe {
         Self { lease, quorum_age: OnceLock::new() }
     }
 
-    /// Attaches the replica, which is created after its network.
+    /// Connects to the replica's Raft metrics. This is a separate step because the replica is
+    /// created after its network layer.
     pub(crate) fn attach(&self, raft: &Raft) {
         let receiver = raft.metrics();
         let _ = self.quorum_age.set(Box::new(move || {
@@ -52,10 +54,12 @@ impl QuorumProbe {
         }));
     }
 
-    /// Whether a replica that has led for `leading` must not send a heartbeat now.
+    /// Whether a leader without a quorum must skip its heartbeat now, to allow an election.
+    /// `leading` is the time since it became leader.
     pub(super) fn is_paused(&self, leading: Duration, links: &Links) -> bool {
         let age = self.quorum_age.get().map_or(Duration::ZERO, |age| age()).min(leading);
-        // Followers with longer timeouts need a longer pause.
+        // Scale the pause by the longest time for which any follower refuses to vote after a
+        // heartbeat.
         age > self.lease
             && is_pause(age, self.lease.max(links.longest_promise()))
             && !mutant::is(Mutant::NoQuorumProbe)

@@ -1,4 +1,4 @@
-//! Tests of the log tail: eviction, truncation, and purging.
+//! Tests of the in-memory cache of recent log entries: eviction, truncation, and purging.
 
 use super::*;
 use crate::types::{Command, EntryPayload, Payload, Proposal, log_id};

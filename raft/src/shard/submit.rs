@@ -43,7 +43,7 @@ pub struct Pending {
 impl Pending {
     fn rejected(error: ProposeError) -> Self {
         let (sender, outcome) = oneshot::channel();
-        // Cannot fail: the receiver is still in scope.
+        // This send cannot fail: the channel's receiver is still in scope.
         let _ = sender.send(Err(error));
         Self { outcome, accepted: None }
     }
@@ -181,10 +181,10 @@ struct CommandQueue {
     waiters: Vec<CommandWaiter>,
     bytes: usize,
     closed: bool,
-    /// The id and deadline of the current hold, during which no commands are proposed.
+    /// The id and deadline of the current pause, during which no commands are proposed.
     held: Option<(u64, Instant)>,
     holds: u64,
-    /// The callers of the in-flight entries, by the number of their [`InFlightEntry`].
+    /// The callers that wait for each proposed log entry, by the number of its [`InFlightEntry`].
     entries: Vec<(u64, Vec<CommandWaiter>)>,
     next_entry_id: u64,
 }
@@ -201,7 +201,7 @@ struct SubmitterInner {
     /// Notified when the last in-flight entry completes.
     idle: Notify,
     in_flight: AtomicUsize,
-    /// The number of followers with low disk space if there is no quorum without them; otherwise 0.
+    /// The number of followers that are low on disk space, or 0 if a quorum exists without them.
     full_followers: AtomicU32,
     limits: Limits,
 }
@@ -298,7 +298,8 @@ impl Submitter {
         self.0.wake.notify_one();
     }
 
-    /// Fails all queued and in-flight commands now, because a stalled disk would block them.
+    /// Fails all queued and in-flight commands immediately. Used when the disk has stalled and
+    /// would block them.
     pub(crate) fn abandon(&self) {
         let (queued, entries) = {
             let mut queue = self.lock();
@@ -315,7 +316,8 @@ impl Submitter {
     }
 
     /// Pauses proposals until `until` at most, and waits for the in-flight entries to complete.
-    /// Returns the hold's id; `None` if the deadline passed first or another hold is active.
+    /// Returns the id of the pause; `None` if the deadline passed first or proposals are already
+    /// paused.
     pub(crate) async fn hold(&self, until: Instant) -> Option<u64> {
         let hold = {
             let mut queue = self.lock();
@@ -326,7 +328,7 @@ impl Submitter {
             queue.held = Some((queue.holds, until));
             queue.holds
         };
-        // Wake the proposal loop, so that it waits for the hold's deadline.
+        // Wake the proposal loop, so that it sets a timer for the end of the pause.
         self.0.wake.notify_one();
         loop {
             let idle = self.0.idle.notified();
@@ -340,7 +342,8 @@ impl Submitter {
         }
     }
 
-    /// Resumes proposals. Returns whether the hold was still active, with nothing proposed since.
+    /// Ends the pause of proposals with id `hold`. Returns whether it was still in effect, so that
+    /// nothing was proposed during it.
     pub(crate) fn end_hold(&self, hold: u64) -> bool {
         let mut queue = self.lock();
         if queue.held.is_none_or(|(number, _)| number != hold) {
@@ -352,7 +355,7 @@ impl Submitter {
         true
     }
 
-    /// Returns the deadline of the active hold, and clears an expired one.
+    /// Returns the time until which proposals are paused, if they are. Clears an expired pause.
     fn hold_deadline(&self) -> Option<Instant> {
         let mut queue = self.lock();
         queue.held = queue.held.filter(|(_, until)| Instant::now() < *until);
@@ -370,7 +373,7 @@ impl Submitter {
         let number = queue.next_entry_id;
         queue.next_entry_id += 1;
         queue.entries.push((number, pending));
-        // Incremented under the lock, so that a concurrent `hold` sees the entry.
+        // Incremented under the lock, so that a concurrent call to `hold` waits for this log entry.
         self.0.in_flight.fetch_add(1, Ordering::AcqRel);
         Some((commands, InFlightEntry { submitter: self.clone(), number, accepted }))
     }
@@ -398,8 +401,8 @@ impl Submitter {
         (commands, pending)
     }
 
-    /// Proposes queued commands until the queue is closed. `free_bytes` checks the disk;
-    /// `replicated` records the latency of each entry.
+    /// Proposes queued commands until the queue is closed. `free_bytes` returns the free disk
+    /// space; `replicated` records the latency of each entry.
     pub(crate) async fn run(
         self,
         raft: Raft,
@@ -412,8 +415,9 @@ impl Submitter {
             if self.0.in_flight.load(Ordering::Acquire) < self.0.limits.in_flight
                 && let Some((commands, entry)) = self.take()
             {
-                // Recheck the disk: the value at admission may be a second old, and a command that
-                // followers reject for lack of space would have an unknown outcome.
+                // Recheck free disk space: the value seen when the command was queued may be a
+                // second old. If followers then rejected it for lack of space, its outcome would be
+                // unknown.
                 self.0.admission.set_free_bytes(free_bytes());
                 let has_payloads = commands.iter().any(|command| !command.payloads.is_empty());
                 if let Err(error) = self.0.admission.check_disk(has_payloads) {
@@ -430,7 +434,7 @@ impl Submitter {
             let woken = self.0.wake.notified();
             match held {
                 None => woken.await,
-                // A timeout only means that the hold has expired.
+                // A timeout only means that the pause of proposals has ended.
                 Some(until) => drop(tokio::time::timeout_at(until, woken).await),
             }
         }
@@ -453,7 +457,8 @@ async fn propose(
     });
     if raft.client_write_ff(proposal, Some(responder)).await.is_ok() {
         for sender in accepted {
-            // Most callers do not wait for acceptance.
+            // A send error is ignored: most callers wait only for the final result and have dropped
+            // this receiver.
             let _ = sender.send(());
         }
     }
@@ -467,7 +472,7 @@ struct InFlightEntry {
 }
 
 impl InFlightEntry {
-    /// Takes the entry's callers, unless they have already been notified.
+    /// Takes the callers that wait for this log entry, unless they have already been notified.
     fn take_waiters(&self) -> Option<Vec<CommandWaiter>> {
         let mut queue = self.submitter.lock();
         let at = queue.entries.iter().position(|(number, _)| *number == self.number)?;
@@ -528,8 +533,8 @@ impl super::Shard {
         self.0.submitter.submit(&self.0.progress, command, payloads)
     }
 
-    /// Sets the number of followers with low disk space if there is no quorum without them, or 0.
-    /// Unless it is 0, commands with payloads are rejected.
+    /// Records how many followers are low on disk space, or 0 if a quorum exists without them.
+    /// While it is nonzero, commands with payloads are rejected.
     pub fn set_full_followers(&self, nodes: u32) {
         self.0.submitter.0.full_followers.store(nodes, Ordering::Relaxed);
     }

@@ -11,12 +11,12 @@ use v1::cluster_client::ClusterClient;
 
 use crate::workload::DirectClient;
 
-/// An administrative command for the operator to execute.
+/// An admin command that the simulation runs against the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AdminCommand {
     /// Admits a node that is waiting to join.
     AddNode {
-        /// The node ID.
+        /// The ID of the node that the command applies to.
         node: u32,
         /// The node's address for clients.
         client_address: String,
@@ -25,19 +25,19 @@ pub enum AdminCommand {
     },
     /// Removes a node; completes when all its replicas have moved away.
     RemoveNode {
-        /// The node ID.
+        /// The ID of the node that the command applies to.
         node: u32,
     },
     /// Moves a shard's replicas to other nodes.
     MoveShard {
-        /// The shard ID.
+        /// The ID of the shard that the command applies to.
         shard: u32,
         /// The target nodes.
         nodes: Vec<u32>,
     },
     /// Transfers a shard's leadership.
     Transfer {
-        /// The shard ID.
+        /// The ID of the shard that the command applies to.
         shard: u32,
         /// The new leader's node.
         to: u32,
@@ -57,7 +57,8 @@ struct Inner {
     stopped: bool,
 }
 
-/// The operator's command queue and results, shared by all clones.
+/// The simulated cluster administrator: its queued commands and their results, shared by all
+/// clones.
 #[derive(Debug, Clone, Default)]
 pub struct Operator(Arc<Mutex<Inner>>);
 
@@ -90,7 +91,7 @@ impl Operator {
         self.lock().stopped = true;
     }
 
-    /// Executes commands until the operator is stopped.
+    /// Executes the queued admin commands until this simulated operator is stopped.
     pub async fn run(self, client: Client, direct: DirectClient) {
         loop {
             let command = {

@@ -1,5 +1,5 @@
-//! The names of profiles, fault kinds, checks and mutants, for the command line and the `list`
-//! command. No other runner module knows these names.
+//! The names of simulation profiles, fault kinds, checks and deliberate bugs (mutants), for the
+//! command line and the `list` command. No other runner module knows these names.
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
@@ -39,20 +39,21 @@ pub fn checks() -> Vec<NamedItem> {
     ALL.iter().map(|check| named(check.name, check.guarantee)).collect()
 }
 
-/// Returns the names of all mutants.
+/// Returns the names of all deliberate bugs that the simulation can enable.
 #[must_use]
 pub fn mutants() -> Vec<&'static str> {
     Bug::all().map(Bug::name).collect()
 }
 
-/// Returns the profile that detects a mutant soonest.
+/// Returns the simulation profile that detects the named deliberate bug soonest.
 #[must_use]
 pub fn profile_of(mutant: &str) -> &'static str {
     let bug = Bug::all().find(|bug| bug.name() == mutant);
     bug.map_or(Profile::Nemesis, Bug::profile).name()
 }
 
-/// Returns the states that a large batch with faults must reach to give meaningful coverage.
+/// Returns the states that a large batch of simulation runs with faults must reach to give
+/// meaningful coverage.
 #[must_use]
 pub fn required_states() -> &'static [&'static str] {
     &["replica became leader", "replica opened with state", "snapshot installed"]

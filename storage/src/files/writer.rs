@@ -20,7 +20,7 @@ struct ActiveSegment {
     id: SegmentId,
     file: Arc<File>,
     end: u64,
-    /// Size limit in bytes. The segment is sealed before it would grow beyond this.
+    /// Size limit in bytes. A new segment file is started before this one would exceed it.
     limit: u64,
     /// Whether the segment is listed in [`UnsyncedFiles`].
     dirty: bool,
@@ -35,7 +35,7 @@ pub struct UnsyncedFiles {
     pub directory: bool,
 }
 
-/// Appends to the newest segment and starts new ones.
+/// Appends payloads to the newest segment file, and starts a new file when it is full.
 #[derive(Debug)]
 pub struct Writer {
     active: Option<ActiveSegment>,
@@ -81,7 +81,8 @@ impl Writer {
         }
     }
 
-    /// Starts a segment with space for at least `frame` bytes, and seals the previous one.
+    /// Starts a segment file with space for at least `frame` bytes, and closes the previous one to
+    /// appends.
     pub fn start_segment(
         &mut self,
         directory: &Directory,
@@ -189,8 +190,8 @@ impl ActiveSegment {
     }
 }
 
-/// Returns the size of a new segment that must hold `required` bytes, given `room` usable bytes. It
-/// is smaller than `configured` on a nearly full disk, so that compaction can still free space.
+/// Returns the size of a new segment file: `configured`, capped at the `usable` disk space, but at
+/// least `required`. The cap lets compaction still free space on a nearly full disk.
 fn segment_bytes(configured: u64, required: u64, usable: u64) -> u64 {
     configured.min(usable).max(required)
 }

@@ -188,8 +188,8 @@ fn check(view: &dyn View, model: &Model) {
 }
 
 proptest! {
-    /// The model stores each version of the rows as a complete map. A crash may drop the newest
-    /// versions, down to the durable one.
+    /// Compares the engine with a model that keeps a complete map for each version of the rows. A
+    /// crash may drop the versions after the last durable one.
     #[test]
     fn property_rows_behave_like_a_map(steps in steps()) {
         let disk = Disk::new();

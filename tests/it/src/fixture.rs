@@ -30,7 +30,7 @@ impl Fixture {
     }
 
     /// Starts two writers on `cluster`: one with small batches, which are stored in the Raft log,
-    /// and one with large batches, which are stored in segments.
+    /// and one with large batches, which are stored in separate payload files.
     pub async fn with_cluster(cluster: Cluster) -> Self {
         cluster.create_topic(TOPIC, 1).await;
         let ledger = Arc::new(Ledger::new());
@@ -45,7 +45,7 @@ impl Fixture {
         fixture
     }
 
-    /// Waits until each writer has had 200 more records acknowledged.
+    /// Waits until each of the test's producers has had 200 more records acknowledged.
     pub async fn wait_for_progress(&mut self) {
         for writer in &mut self.writers {
             writer.wait_for_progress(200).await;
@@ -57,15 +57,16 @@ impl Fixture {
         self.cluster.leader(TOPIC, 0).await.1
     }
 
-    /// Reads the partition and checks it against the ledger while the writers keep running.
+    /// Checks the partition against the records that the writers have sent, while they keep
+    /// running.
     pub async fn verify_while_writing(&self) {
         let known = self.ledger.acknowledgements();
         let read = read_all(&self.cluster.any_node(), TOPIC, 0).await;
         self.ledger.check_against(&known, 0, &read);
     }
 
-    /// Stops the writers, checks the partition against the ledger and prints a summary labeled
-    /// `label`.
+    /// Stops the writers, checks the partition against the records that they sent, and prints a
+    /// summary labeled `label`.
     pub async fn stop_and_verify(mut self, label: &str) {
         let mut longest = Duration::ZERO;
         for writer in self.writers.drain(..) {

@@ -23,8 +23,8 @@ pub(crate) async fn find(
         Position::Latest => At::Latest(true),
         Position::Timestamp(ms) => At::TimestampMs(ms),
     };
-    // The end offset is the fallback if no record is as new as the timestamp. Reading it after the
-    // search would skip the records that arrived in between.
+    // If no record is as new as the timestamp, the end offset is used. Read it first: reading it
+    // after the search would skip records that arrive in between.
     let end = match at {
         At::TimestampMs(_) => query_offset(client, topic, partition, At::Latest(true)).await?,
         At::Earliest(_) | At::Latest(_) => None,

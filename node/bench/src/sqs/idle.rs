@@ -29,8 +29,8 @@ pub async fn run(args: &BenchArgs, cluster: &Cluster, polls: u32) -> anyhow::Res
     let without = watch("SQS: no long poll".to_owned(), WAIT / 4).await;
     let rss_before = cluster.cost().rss_bytes;
     let leader = addresses(cluster).await?.remove(0);
-    // Stagger the polls like independent consumers: polls that expire together would share their
-    // cost.
+    // Stagger the polls like independent consumers. Polls that time out together are cheaper to
+    // serve, which would understate the cost.
     let begin = |number| poll(leader.clone(), WAIT * number / polls);
     let mut consumers: JoinSet<_> = (0..polls).map(begin).collect();
     sleep(WAIT).await;

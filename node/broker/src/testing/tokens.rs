@@ -19,7 +19,8 @@ pub const SECOND: &str = "eyJhbGciOiJFZERTQSJ9.\
     eyJzdWIiOiJhbm4iLCJhdWQiOiJrb250aWtpIiwiZXhwIjo0MTAyNDQ4NDAwfQ.\
     tHqneEtGQiy3GlkwlNHaKrsKeEF-RNAP4qdbWFpfGkIdNe6hCC0H6XsmjD5v-J1dn1SHpqPzvK2LkkemuVFvDg";
 
-/// Returns the options of a node that accepts the tokens. Writes the file `jwks` to `directory`.
+/// Returns the options of a node that accepts this module's test tokens. Writes the file `jwks` to
+/// `directory`.
 ///
 /// # Panics
 /// The file cannot be written.

@@ -78,7 +78,7 @@ async fn tokens_and_open_logins_follow_a_step() {
     let [first, second] = [tokens::FIRST, tokens::SECOND].map(Credentials::Token);
     let entry = auth.authenticate(first, None).await.expect("the token is valid");
     let session = broker.session(Listener::unnamed(Protocol::Grpc), entry.client);
-    // The wait begins before the step, so its timer is set to the old expiry.
+    // Start waiting before the clock jumps, so that the timer is set from the old wall-clock time.
     let mut ended = Box::pin(session.ended());
     assert!(timeout(Duration::from_secs(1), &mut ended).await.is_err());
 

@@ -1,4 +1,5 @@
-//! Messages that fail processing: their failure headers, and dead-lettering.
+//! Tests of messages whose processing fails: the headers that describe the failure, and
+//! dead-lettering.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -132,14 +133,15 @@ async fn a_dead_letter_exchange_delivers_the_same_failure_headers_to_every_queue
     }
 }
 
-/// The failure headers can make a message too large for the links between nodes.
+/// The headers that describe a failed delivery can make a message too large to send between nodes.
 #[tokio::test(start_paused = true)]
 async fn an_oversized_dead_letter_is_moved_without_its_failure_headers() {
     let raft = kontiki_raft::Options { link_message_bytes_max: 4 << 20, ..Default::default() };
     let node = node_with_raft(raft).await;
     node.queue("dead", &[]).await;
     node.queue("jobs", &[("dead_letter", "dead"), ("message_bytes_max", "4194304")]).await;
-    // With this link limit, a command can be at most 3 MiB.
+    // With the message size limit between nodes that this test sets, a command can be at most 3
+    // MiB.
     let bytes = (3 << 20) - 300;
     node.send_one("jobs", vec![b'x'; bytes]).await;
     let message = node.receive_one("jobs").await;

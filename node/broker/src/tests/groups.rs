@@ -237,7 +237,8 @@ async fn connected_members_are_notified_of_changes_and_can_reconnect() {
     bob.linger();
     let owned = vec![("orders".to_owned(), 1 - kept)];
     let back = Join { member, epoch, owned, ..join_as("bob") };
-    // Bob's first attempt never reaches the coordinator, and must not end the second one.
+    // Bob's first reconnect is dropped before it reaches the coordinator. Its cleanup must not end
+    // his second connection.
     node.session.join_group(back.clone()).expect("bob rejoins").linger();
     let mut bob = node.session.join_group(back).expect("bob rejoins");
     assert_eq!(partitions(&assigned(&mut bob).await), [(1 - kept, None)]);
@@ -248,7 +249,7 @@ async fn connected_members_are_notified_of_changes_and_can_reconnect() {
     assert!(quiet.await.is_err(), "the assignments did not change");
     commit(bob.committer(), 1 - kept).await.expect("bob is a member");
 
-    // This time Bob does not reconnect.
+    // Bob's connection breaks, and this time he does not reconnect.
     bob.linger();
     let all = [0, 1].map(|at| (at, Some(7).filter(|_| at != kept)));
     assert_eq!(partitions(&assigned(&mut ann).await), all);

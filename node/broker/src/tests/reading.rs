@@ -218,7 +218,8 @@ async fn corruption_found_during_replay_fails_the_replica_but_not_the_node() {
     let leads =
         || node.broker.node().raft.shard(ShardId::CATALOG).is_some_and(|it| it.role().ready);
     eventually("the other shards keep running", leads).await;
-    // This is the only replica, so its data is kept even after the catalog records the loss.
+    // This is the shard's only replica, so its data is kept even after the catalog marks it as
+    // lost.
     let is_recorded = || {
         node.broker.node().catalog.read(|catalog| {
             let placement = catalog.placement(location.shard).expect("the shard has a placement");

@@ -75,7 +75,8 @@ async fn execute(
         rejects_early: true,
         timeout: Duration::from_millis(gateway.options.body_ms),
         memory_factor: 2,
-        // Receives and deletes must succeed even when the node is out of memory.
+        // Small requests bypass the memory limit, so that receives and deletes succeed even when it
+        // is reached.
         small_bytes: 4 << 10,
     };
     let body = read_body(body, &gateway.memory, limits).await;

@@ -200,7 +200,8 @@ impl Table {
         }
     }
 
-    /// Returns the target ID of a destination, allocating one for a new queue or gate.
+    /// Returns the ID of a binding destination, allocating one for a new queue or a new conditional
+    /// route to an exchange.
     fn find_or_create_target(&mut self, destination: Destination<'_>) -> u32 {
         match (self.find_target(destination), destination) {
             (Some(target), _) => target,

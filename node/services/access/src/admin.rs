@@ -240,8 +240,8 @@ impl Authenticator {
         self.access().user(name)?.password.clone()
     }
 
-    /// Hashes a password, but reuses `current` if it matches: a new salt would close the user's
-    /// connections, and provisioning tools set the same password on every run.
+    /// Hashes a password, but reuses `current` if it matches. Provisioning tools set the same
+    /// password on every run, and a new hash would close the user's connections.
     async fn hash_password(
         &self,
         text: &str,

@@ -107,8 +107,8 @@ impl AuditLog {
                 return;
             }
         }
-        // Also the fallback when the file's queue is full. Fields are passed as strings, so that
-        // every log format escapes them.
+        // Events also go here when the audit file's buffer is full. Fields are passed as strings,
+        // so that every log format escapes them.
         tracing::info!(
             target: AUDIT_TARGET,
             who, from, protocol, verb, kind, name, allowed, outcome, detail, "audit"

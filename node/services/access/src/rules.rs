@@ -32,7 +32,7 @@ fn pattern(names: &ResourceNames) -> String {
     }
 }
 
-/// Rejects a deny rule that cannot match anything. `exists` returns whether an existing resource
+/// Rejects a deny rule that cannot match anything. `exists` returns whether any existing resource
 /// matches the rule.
 pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result<(), Error> {
     let (ResourceNames::Exact(text) | ResourceNames::Prefix(text)) = &rule.names;
@@ -50,7 +50,8 @@ pub(crate) fn check_effect(rule: &Rule, exists: impl FnOnce() -> bool) -> Result
             "access to the default exchange is checked per queue; deny write on the queues instead"
                 .to_owned()
         }
-        // Names of queues, exchanges and streams may contain these characters, but rarely do.
+        // Wildcard characters are legal in names but rare, so accept them only if such a resource
+        // exists.
         None if has_wildcard(text) && !exists() => {
             format!("other wildcards and regular expressions are not supported; {SYNTAX}")
         }

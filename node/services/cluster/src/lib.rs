@@ -134,7 +134,8 @@ impl Options {
 
 /// The parameters of [`Cluster::new`].
 pub struct Start {
-    /// The node's specification. Its disk id is ignored: that comes from `identity`.
+    /// This node's description for the catalog. Its data directory id is ignored: that comes from
+    /// `identity`.
     pub spec: NodeSpec,
     /// The node's identity, read from its data directory.
     pub identity: Identity,
@@ -147,7 +148,7 @@ pub struct Start {
     pub options: Options,
     /// The node's replicas, and its copy of the catalog.
     pub shards: Arc<Node>,
-    /// The storage engine that holds the identity.
+    /// The storage engine that holds the node's identity.
     pub engine: Arc<dyn Engine>,
     /// Opens connections to other nodes.
     pub dialer: Arc<dyn Dialer>,
@@ -161,7 +162,8 @@ pub struct Cluster(Arc<Inner>);
 
 struct Inner {
     node: NodeId,
-    /// Lacks the current disk id; use [`Cluster::spec`].
+    /// This node's description, without the current id of its data directory. [`Cluster::spec`]
+    /// includes it.
     spec: NodeSpec,
     initial_members: BTreeMap<NodeId, String>,
     options: Options,
@@ -174,11 +176,12 @@ struct Inner {
     /// The cluster to which an operator has added this node.
     invited_to: Mutex<Option<String>>,
     shards: Arc<Node>,
-    /// Triggers a check round before the next interval.
+    /// Wakes the loop that compares the node's replicas with the catalog, before its next interval.
     wake: Notify,
     /// Raft groups with a running membership change task.
     busy: Mutex<std::collections::BTreeSet<ShardId>>,
-    /// Suspended replicas with a running resume task.
+    /// Shards whose local replica was stopped after a fault, and which a task is now trying to
+    /// restart.
     resuming: Mutex<std::collections::BTreeSet<ShardId>>,
     disks: disks::Disks,
     health: health::Health,
@@ -240,7 +243,8 @@ impl Cluster {
         }
     }
 
-    /// Runs the check loop of a member. Returns `true` if the node has to rejoin without its data.
+    /// Bootstraps or joins the cluster, then keeps this node in line with the catalog. Returns
+    /// `true` if the node has to rejoin without its data.
     async fn run_as_member(&self) -> Result<bool, Error> {
         self.bootstrap_or_join().await?;
         let mut version = self.0.shards.catalog.watch();
@@ -269,7 +273,8 @@ impl Cluster {
         }
     }
 
-    /// Runs one check round: peers, local replicas, and the Raft groups that this node leads.
+    /// Brings peers, local replicas, and the Raft groups that this node leads in line with the
+    /// catalog, once.
     async fn check(&self, peers: &mut peers::PeerTracker) {
         if self.0.shards.supports(FeatureLevel::JOURNAL) {
             self.0.engine.allow_journal();
@@ -280,7 +285,8 @@ impl Cluster {
         self.check_catalog_replica().await;
         Box::pin(self.check_suspended()).await;
         self.check_replicas().await;
-        // After a disk stall, leaderships return with the same delay as after a restart.
+        // Treat nodes with a stalled disk as unreachable, so that they regain leaderships only
+        // after the same delay as a restarted node.
         let mut nodes = self.known_nodes();
         nodes.retain(|node, _| !self.is_known_stalled(*node));
         peers.update(&self.0.raft, &nodes);
@@ -290,7 +296,7 @@ impl Cluster {
         self.announce().await;
     }
 
-    /// Triggers a check round immediately.
+    /// Makes the node compare its replicas with the catalog now, instead of at the next interval.
     pub fn wake(&self) {
         self.0.wake.notify_one();
     }
@@ -307,7 +313,7 @@ impl Cluster {
         self.identity().disk
     }
 
-    /// The node's specification, with its current disk id.
+    /// Returns this node's description for the catalog, with the current id of its data directory.
     fn spec(&self) -> NodeSpec {
         NodeSpec { disk: self.disk(), ..self.0.spec.clone() }
     }
@@ -332,8 +338,8 @@ impl Cluster {
     }
 }
 
-/// Returns a new id for a catalog replica that is a non-voting follower. Such ids cannot collide
-/// with those of voters, which count from 1, and are never reused.
+/// Returns a new, random id for a non-voting replica of the catalog. A flag bit keeps it distinct
+/// from the ids of voters.
 fn new_follower(node: NodeId, random: [u8; 16]) -> ReplicaId {
     let [a, b, c, d, ..] = random;
     ReplicaId::new(node, FOLLOWER_BIT | u32::from_be_bytes([a, b, c, d]))

@@ -50,9 +50,9 @@ struct PendingMember {
 enum Phase {
     #[default]
     Empty,
-    /// Waiting for members to join, until the rebalance deadline. The initial rebalance is also
-    /// delayed for more members: `initial_delay` holds the current and the latest end of that
-    /// delay.
+    /// Waiting for members to join, until the rebalance deadline. A group's first rebalance also
+    /// waits for more members: `initial_delay` holds when that wait ends, and how far it can be
+    /// extended.
     Joining {
         until: u64,
         initial_delay: Option<(u64, u64)>,
@@ -223,8 +223,8 @@ impl ClassicGroup {
         }
         *context.changed = true;
         if skips_rebalance {
-            // Report the previous member id as the leader, so that the client fetches its existing
-            // assignment and does not compute a new one.
+            // If this member was the group leader, report its old member id as the leader. The
+            // client then fetches its existing assignment instead of computing a new one.
             let joined = self.join_response(*context.epoch, &id);
             let leader = if was_leader { previous.to_owned() } else { joined.leader };
             return Some(CoordinatorResponse::Joined(JoinResponse {
@@ -254,7 +254,8 @@ impl ClassicGroup {
         let was_stable = self.phase == Phase::Stable;
         for member in self.members.values_mut() {
             if let Some(token) = member.syncing.take() {
-                // The member could not send heartbeats while its sync was pending.
+                // Renew the session: the member could not send heartbeats while it waited for its
+                // `SyncGroup` response.
                 member.renew_session(now);
                 context.respond(token, Err(GroupRejection::Rebalancing));
             }

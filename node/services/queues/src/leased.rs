@@ -1,5 +1,5 @@
-//! A guard for leases that have not reached a consumer yet. Dropping it releases them, so however a
-//! receive ends, undelivered messages become available at once and count no attempt.
+//! A guard for leases whose messages have not reached a consumer yet. Dropping it releases the
+//! messages immediately, without counting a delivery attempt.
 
 use std::fmt;
 use std::sync::Arc;

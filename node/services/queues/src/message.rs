@@ -4,19 +4,21 @@ use bytes::Bytes;
 use kontiki_records::{BatchBuilder, Header};
 use sha2::{Digest as _, Sha256};
 
-/// Headers that store a message's delivery options.
+/// Header with a message's group. It and the following headers store the message's delivery
+/// options.
 pub(crate) const GROUP: &str = "kontiki.group";
 pub(crate) const DEDUPLICATION: &str = "kontiki.dedup-id";
 pub(crate) const PRIORITY: &str = "kontiki.priority";
 pub(crate) const DELIVER_AT: &str = "kontiki.deliver-at";
 pub(crate) const EXPIRES_AT: &str = "kontiki.expires-at";
-/// The wall time of a send, only while it is ahead of the cluster's time. Receivers get it as
-/// `sent_ms`.
+/// Header with the wall-clock time of a send, set only if that is ahead of the cluster's time.
+/// Consumers see it as `sent_ms`.
 pub(crate) const SENT_AT: &str = "kontiki.sent-at";
 
 /// Upper bound on the size of a batch without its records.
 pub(crate) const BATCH_BYTES: usize = 128;
-/// Upper bound on the size of the headers above, excluding the group and deduplication id.
+/// Upper bound on the size of the headers that the broker adds to a message, excluding the group
+/// and deduplication id.
 const OWN_HEADERS_BYTES: usize = 192;
 
 /// A message to be sent.
@@ -68,8 +70,8 @@ pub(crate) fn digest(kind: &[u8], bytes: &[u8]) -> [u8; 16] {
     sha.finalize()[..16].try_into().expect("SHA-256 has 32 bytes")
 }
 
-/// Hashes a group name. A collision is harmless: the two groups are only ordered together, or split
-/// one fair share.
+/// Hashes a message group name. A collision is harmless: the two groups are then ordered and
+/// scheduled as one.
 pub(crate) fn group_hash(name: &str) -> u64 {
     let digest = digest(b"group", name.as_bytes());
     u64::from_be_bytes(digest[..8].try_into().expect("the slice has 8 bytes"))

@@ -1,4 +1,5 @@
-//! Finds the queues to which a redrive without a target would return messages.
+//! Finds the original queues of dead letters, to which a redrive without an explicit target returns
+//! them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,14 +13,15 @@ use crate::state::Queues;
 /// Number of messages to read per page.
 const PAGE: u32 = 200;
 
-/// The queue that a message was in before its first move.
+/// Returns the queue that a message was in before it was first dead-lettered or otherwise moved.
 pub(crate) fn origin(message: &Message) -> Option<String> {
     let header = message.headers.iter().rev().find(|one| one.name == ORIGINAL_QUEUE)?;
     Some(String::from_utf8_lossy(header.value.as_deref()?).into_owned())
 }
 
 impl Queues {
-    /// The origins of all unsettled messages of a queue; `None` if it has more than `messages_max`.
+    /// Returns the queues that a queue's unsettled messages originally came from; `None` if it has
+    /// more than `messages_max` messages.
     ///
     /// # Errors
     /// Unknown queue, or its leader does not respond in time.

@@ -1,8 +1,10 @@
-//! Background task that transfers messages between queues. Outboxes are scheduled per source queue;
-//! parked messages (set aside until their target accepts them) are scheduled per target.
+//! Background task that moves messages between queues, for example to dead-letter them. Each source
+//! queue's outbox (its pending moves) is scheduled separately. Messages that a target rejects are
+//! parked (set aside) and scheduled per target.
 //!
 //! A target that rejects messages is retried with exponential backoff, for one source at a time.
-//! Once it accepts, all sources take turns. The cost is independent of the number parked.
+//! Once it accepts, the sources are served round-robin. The cost is independent of the number of
+//! parked messages.
 //!
 //! Memory: about 100 bytes per paused outbox, and per pair of source and target with parked
 //! messages.
@@ -25,24 +27,25 @@ use crate::outbox::ParkedCursor;
 use crate::outbox::{MISSING_TARGET, Step, TRANSFER_BATCH_MAX};
 use crate::state::Queues;
 
-/// The longest pause between two scans.
+/// The longest pause between two scans for messages to move.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// Maximum number of queues per shard that one scan for parked messages reads.
+/// Maximum number of queues per shard that one scan examines for messages that their target queue
+/// rejected.
 const QUEUES_PER_SCAN: usize = 256;
-/// Page size for reading the targets of a queue's parked messages.
+/// Page size for listing the target queues for which a queue has rejected messages waiting.
 const TARGETS_PER_PAGE: usize = 1_000;
 
-/// One unit of transfer work.
+/// One unit of work in moving messages between queues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TransferJob {
-    /// The outbox of a queue.
+    /// The pending moves of a source queue to other queues.
     Outbox(PartitionId),
-    /// The messages that a source queue has parked for a target.
+    /// The messages of a source queue that were set aside because this target did not accept them.
     Parked(Target, PartitionId),
 }
 
-/// The target of parked messages: a queue, or `MISSING_TARGET` and the source that has no
-/// destination.
+/// Where waiting messages are to be moved: a queue, or, if they have no destination,
+/// `MISSING_TARGET` and their source queue.
 type Target = (PartitionId, Option<PartitionId>);
 
 type JobFuture<'a> = BoxFuture<'a, (TransferJob, Result<(Step, u64), Error>)>;
@@ -102,17 +105,18 @@ pub(super) async fn run(queues: &Arc<Queues>) {
     }
 }
 
-/// Scan state of a source queue with parked messages.
+/// What is known about a source queue that has messages waiting because their target rejected them.
 #[derive(Debug, Clone, Copy)]
 struct ParkedSource {
     shard: ShardId,
-    /// The term in which this node read the queue's targets; `None`: they must be read again.
+    /// The Raft term in which this node read which target queues this queue has messages waiting
+    /// for; `None`: they must be read again.
     term: Option<u64>,
-    /// Number of targets for which the queue has parked messages.
+    /// Number of target queues for which this queue has rejected messages waiting.
     targets: usize,
 }
 
-/// Backoff bounds for a target that rejected messages.
+/// Minimum and maximum delay before retrying a target queue that rejected moved messages.
 #[derive(Debug, Clone, Copy)]
 struct RetryBackoff {
     first: Duration,
@@ -121,13 +125,13 @@ struct RetryBackoff {
 
 #[derive(Debug)]
 struct TransferState {
-    /// Outboxes with a transfer in flight.
+    /// Source queues that have a move to another queue in flight.
     busy: HashSet<PartitionId>,
-    /// Paused outboxes, with the time at which each resumes.
+    /// Source queues whose outgoing moves are paused, with the time at which each resumes.
     paused: HashMap<PartitionId, Instant>,
-    /// The outbox served last on each shard, for round-robin order.
+    /// The source queue that was served last on each shard, for round-robin order.
     last: HashMap<ShardId, PartitionId>,
-    /// Round counter, so that each round starts with a different shard.
+    /// Counts scheduling rounds, so that each starts with a different shard.
     round: usize,
     known: HashMap<PartitionId, ParkedSource>,
     retries: ParkedTargets,
@@ -139,7 +143,8 @@ impl TransferState {
         Self { busy, paused, last, round: 0, known, retries: ParkedTargets::new(backoff) }
     }
 
-    /// Reads the targets of parked messages, for the queues where they may have changed.
+    /// For queues with messages that were set aside because their target rejected them, rereads
+    /// those targets if they may have changed.
     async fn find_parked(&mut self, queues: &Arc<Queues>, shard: &Shard) {
         let term = Some(shard.role().term);
         let changed =
@@ -168,7 +173,8 @@ impl TransferState {
 
     fn finish(&mut self, job: TransferJob, done: Result<(Step, u64), Error>, now: Instant) {
         let (TransferJob::Outbox(source) | TransferJob::Parked(_, source)) = job;
-        // The source's targets may have changed. A command that timed out may have been applied.
+        // Decide whether to reread which target queues this source has messages waiting for. Even a
+        // command that timed out may have changed that.
         let changed = match &done {
             Ok((step, _)) => step.parked || !step.more,
             Err(_) => matches!(job, TransferJob::Outbox(_)),
@@ -202,7 +208,8 @@ impl TransferState {
         }
     }
 
-    /// Decrements a source's target count, and removes its entry at zero.
+    /// Decrements the number of targets for which `source` has messages waiting, and forgets
+    /// `source` at zero.
     fn remove_target(&mut self, source: PartitionId) {
         let Some(known) = self.known.get_mut(&source) else { return };
         known.targets -= 1;
@@ -212,22 +219,23 @@ impl TransferState {
     }
 }
 
-/// The retry schedule of targets that have parked messages.
+/// The retry schedule of target queues that have rejected moved messages.
 #[derive(Debug)]
 struct ParkedTargets {
     backoff: RetryBackoff,
     queues: HashMap<Target, TargetState>,
-    /// The next retry time of each target, except those with an attempt in flight.
+    /// The next retry time of each target queue, except those with an attempt in flight.
     due: BTreeSet<(Instant, Target)>,
 }
 
 #[derive(Debug)]
 struct TargetState {
-    /// The sources with parked messages, each with the number of its next message.
+    /// The source queues with messages waiting for this target, each with the number of its next
+    /// message.
     sources: BTreeMap<PartitionId, u64>,
-    /// The source served last, for round-robin order.
+    /// The source queue that was served last, for round-robin order.
     last: PartitionId,
-    /// Number of messages to offer in the next attempt.
+    /// Number of messages to send to the target queue in the next attempt.
     batch_size: usize,
     pause: Duration,
 }
@@ -238,11 +246,12 @@ impl ParkedTargets {
         Self { backoff, queues, due }
     }
 
-    /// Records that a source has parked messages for a target. Returns whether the pair is new.
+    /// Records that `source` has messages waiting because `target` did not accept them. Returns
+    /// whether this pair is new.
     fn add(&mut self, target: Target, source: PartitionId) -> bool {
         let Self { backoff: RetryBackoff { first, .. }, queues, due } = self;
         let queue = queues.entry(target).or_insert_with(|| {
-            // Start with a pause: the target has probably just rejected a transfer.
+            // Delay the first retry: the target queue has probably just rejected these messages.
             due.insert((Instant::now() + *first, target));
             let (sources, last) = (BTreeMap::new(), PartitionId(0));
             TargetState { sources, last, batch_size: 1, pause: *first }
@@ -252,12 +261,13 @@ impl ParkedTargets {
         is_new
     }
 
-    /// Whether the limit on in-flight attempts is reached.
+    /// Whether the limit on concurrent retries of rejected moves is reached.
     fn is_busy(&self) -> bool {
         self.queues.len() - self.due.len() >= PROPOSALS_MAX
     }
 
-    /// Starts the next attempt, if a target is due and the in-flight limit allows it.
+    /// Picks the next source and target queue for which to retry moving messages, if a retry is due
+    /// and the in-flight limit allows it.
     fn next(&mut self, now: Instant) -> Option<(Target, PartitionId, ParkedCursor)> {
         if self.is_busy() {
             return None;
@@ -276,8 +286,9 @@ impl ParkedTargets {
         self.due.first().filter(|_| !self.is_busy()).map(|(at, _)| *at)
     }
 
-    /// Records an attempt's result: the next message number, `None` if no messages remain, or an
-    /// error if the target rejected them. Returns whether the source was removed.
+    /// Records the result of retrying a move from `source` to `target`. `done` is the number of the
+    /// next waiting message, `None` if none remain, or an error if the target rejected them.
+    /// Returns whether `source` was removed from the schedule.
     fn finish(
         &mut self,
         target: Target,

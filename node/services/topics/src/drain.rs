@@ -1,8 +1,8 @@
-//! Draining: a deleted queue keeps transferring its messages in transit to their targets, until it
-//! stalls for too long.
+//! Draining: a deleted queue finishes moving its messages to other queues (such as dead letters),
+//! unless it makes no progress for too long.
 //!
-//! The timeouts count the time during which this leader has seen no progress, not the time since
-//! the deletion, so that an outage or the age of a restored backup does not count against them.
+//! The timeouts count only the time during which this leader has seen no progress. So an outage, or
+//! the age of a restored backup, does not cause messages to be discarded.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -19,8 +19,8 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-/// Returns the command that deletes a partition. It drains messages in transit first if the
-/// cluster's feature level supports that.
+/// Returns the command that deletes a partition. If the cluster's feature level allows, the
+/// partition first finishes moving messages to other queues.
 pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
     let limit = node.options.timers.purge_rows;
     if node.supports(FeatureLevel::DRAINING) && !mutant::is(Mutant::DeleteDropsOutbox) {
@@ -30,49 +30,55 @@ pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
     }
 }
 
-/// The next step for a deleted partition.
+/// The next step in removing a deleted partition, which may still have messages to move to other
+/// queues.
 pub(crate) enum DrainStep {
     /// The partition's rows are removed, and it cannot be created again.
     Done,
     Delete,
-    /// Messages are still in transit.
+    /// The deleted queue still has messages to move to other queues.
     Wait,
-    /// Discard this many messages: the drain timed out, or too many queues are draining.
+    /// Discard this many messages that the deleted queue has not moved yet: it timed out, or too
+    /// many deleted queues are waiting.
     Discard(u64),
 }
 
-/// The last progress of a draining queue.
+/// The last observed progress of a deleted queue that is still moving messages to other queues.
 #[derive(Debug, Clone, Copy)]
 struct Progress {
     moving: u64,
-    /// Whether all its messages are addressed to a queue or exchange that does not exist.
+    /// Whether all messages that the deleted queue still has to move are addressed to a missing
+    /// queue or exchange.
     is_target_missing: bool,
     at: Instant,
-    /// Whether the queue is beyond its shard's share of `drain_queues_max`.
+    /// Whether this deleted queue's messages are to be discarded because its shard exceeds its part
+    /// of `drain_queues_max`.
     is_excess: bool,
 }
 
-/// The draining queues of the shards that this node leads.
+/// The deleted queues that are still moving messages to other queues, on the shards that this node
+/// leads.
 #[derive(Debug, Default)]
 pub(crate) struct Drains {
     progress: Mutex<BTreeMap<(ShardId, PartitionId), Progress>>,
-    /// Number of messages discarded from draining queues.
+    /// Number of messages discarded because their deleted source queue could not finish moving
+    /// them.
     pub(crate) discarded: Counter,
 }
 
 impl Drains {
-    /// Stops tracking the queues of shards for which `keep` returns false.
+    /// Keeps tracking deleted queues only on the shards for which `keep` returns true.
     pub(crate) fn retain(&self, keep: impl Fn(&ShardId) -> bool) {
         self.lock().retain(|(shard, _), _| keep(shard));
     }
 
-    /// Whether a queue was last seen with messages in transit.
+    /// Whether a deleted queue still had messages to move to other queues when it was last checked.
     pub(crate) fn is_tracked(&self, shard: ShardId, queue: PartitionId) -> bool {
         self.lock().contains_key(&(shard, queue))
     }
 
-    /// Returns a shard's draining queues. If they exceed the shard's share of `drain_queues_max`,
-    /// marks those stalled longest for discarding.
+    /// Returns a shard's deleted queues that are still moving messages. If there are more than
+    /// `drain_queues_max` divided by the shard count, marks those stalled longest for discarding.
     pub(crate) fn poll(&self, node: &Node, shard: ShardId) -> Vec<PartitionId> {
         let shards = node.catalog.read(|catalog| catalog.cluster().map_or(1, |it| it.shard_count));
         let share = (node.options.timers.drain_queues_max / shards.max(1)).max(1);
@@ -127,7 +133,7 @@ impl Drains {
         Ok(DrainStep::Discard(moving))
     }
 
-    /// Deletes a queue and discards its messages in transit.
+    /// Deletes a queue and discards the messages that it was still moving to other queues.
     pub(crate) async fn discard(
         &self,
         node: &Node,

@@ -72,7 +72,8 @@ impl Router {
                     Retries::Unsafe => self.outcome_unknown(shard),
                 }),
             };
-            // A stopping node returns the error, so that its client moves to another node.
+            // Do not retry on a stopping node: returning the error makes the client move to another
+            // node.
             let retry = failed.error.is_failover() && failed.error.code != Code::STOPPING;
             if !retry || options.routing == Routing::LeaderOnly {
                 return Err(failed.error);
@@ -86,7 +87,8 @@ impl Router {
                 self.record_rejection(shard, node, &error);
             }
             round += 1;
-            // Never skip the backoff twice in a row: two nodes may each name the other as leader.
+            // Retry at once if another node now leads, but never twice in a row: two nodes may each
+            // name the other as leader.
             let next = self.leader(shard);
             skip_backoff = !skip_backoff && tried.is_some() && next.is_some() && next != tried;
             if skip_backoff {
@@ -126,8 +128,8 @@ impl Router {
         if options.routing == Routing::LeaderOnly {
             return Err(failed(Error::not_leader(&format!("shard {shard}"), Some(node))));
         }
-        // An unreachable node could not report the outcome, so do not try it while the shard has no
-        // quorum.
+        // Do not send a non-idempotent read to an unreachable node while the shard has no quorum:
+        // its outcome would stay unknown.
         let is_unreachable = !self.0.raft.reachable(node) && self.shortfall(shard).is_some();
         if options.retries == Retries::Unsafe && is_unreachable {
             return Err(failed(Error::unreachable(node, "the connection is down")));

@@ -71,7 +71,7 @@ pub struct Topic {
     /// Set if the topic is a queue, which has exactly one partition.
     #[cbor(n(8), with = "crate::codec::shared", has_nil)]
     pub queue: Option<Arc<QueueSettings>>,
-    /// The first offset of each era (period between restores). Set only for queues in a restored
+    /// The first offset stored after each restore from a backup. Set only for queues in a restored
     /// cluster.
     #[cbor(n(9), with = "crate::codec::shared", has_nil)]
     pub eras: Option<Arc<EraStarts>>,

@@ -1,8 +1,8 @@
 //! The partitions of a data shard: logs of record batches with dense offsets.
 //!
-//! [`Partitions`] is the state machine. It holds every partition's row in memory, but no batches
-//! and only a bounded cache of producer sequences. Readers use [`read`], which works directly on
-//! rows and never waits for the state machine.
+//! [`Partitions`] is the state machine. It holds every partition's metadata in memory, but no
+//! batches and only a bounded cache of producer sequences. Readers use [`read`], which works
+//! directly on rows and never waits for the state machine.
 
 mod apply;
 mod command;

@@ -1,4 +1,5 @@
-//! Reads rows through the unwritten changes of a write batch, for commands that read many rows.
+//! Reads rows as they will be after a pending write batch is written. For commands that read many
+//! rows.
 //!
 //! Unlike `overlay`, this module sorts the batch's changes once instead of on every lookup.
 
@@ -26,7 +27,8 @@ fn contains(range: &KeyRange, key: &[u8]) -> bool {
 }
 
 impl BatchIndex {
-    /// Must be called before each command, because `batch` may have been written and cleared.
+    /// Resets the index if `batch` is empty. Must be called before each command, because `batch`
+    /// may have been written and cleared.
     pub(super) fn begin(&mut self, batch: &WriteBatch) {
         if batch.is_empty() {
             *self = Self::default();
@@ -91,7 +93,7 @@ impl BatchIndex {
         self.catch_up(batch);
         let mut found = Vec::new();
         let mut rest = range.clone();
-        // The first key whose changes are not merged yet.
+        // The write batch's changes from this key on are not merged into the result yet.
         let mut from = range.start.clone();
         loop {
             let limit = ScanLimit { rows, bytes: SCAN_BYTES_MAX };
@@ -133,10 +135,10 @@ impl BatchIndex {
         self.catch_up(batch);
         let newest = self.changed.range(range.start.clone()..range.end.clone()).rev();
         let newest = newest.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).next();
-        // Skip stored rows below the last changed key: they are irrelevant and may all be
-        // tombstones.
+        // Only stored rows after the batch's last written key can be the result. Skipping the
+        // others avoids scanning tombstones.
         let mut rest = newest.as_ref().map_or_else(|| range.clone(), |(key, _)| range.after(key));
-        // Read a single row first: many tombstones may precede it, and each costs as much as a row.
+        // Ask for a single row first: reaching each further row may mean skipping many tombstones.
         let mut rows = 1;
         loop {
             let limit = ScanLimit { rows, bytes: SCAN_BYTES_MAX };

@@ -24,7 +24,8 @@ pub(super) struct Membership<'e> {
     pub(super) eviction: Option<Eviction<'e>>,
     /// The member's fetch operations.
     reads: Vec<&'e Op>,
-    /// Whether a resume with an unknown outcome may still displace the member's next connection.
+    /// Whether an earlier reconnect attempt with an unknown outcome may still arrive and replace
+    /// the member's next connection.
     has_pending_resume: bool,
 }
 
@@ -59,8 +60,8 @@ pub(super) struct Commit<'e> {
 pub(super) struct Eviction<'e> {
     pub(super) op: &'e Op,
     pub(super) at: Ms,
-    /// Whether the eviction was justified: the member had not released a revoked partition, or one
-    /// of its own connections may have displaced this one.
+    /// Whether the removal from the group was justified: the member had not released a revoked
+    /// partition, or another of its own connections may have replaced this one.
     pub(super) is_justified: bool,
 }
 

@@ -26,7 +26,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         seen.extend(deliveries.iter().filter_map(|recv| Some((queue, recv.delivery.message?))));
     }
     let is_in = |queue: &str, message: RecordName| {
-        // The message may have been dead-lettered after deliveries whose responses were all lost.
+        // The message may have been dead-lettered without any client seeing it, if every delivery
+        // response was lost.
         let moved = queue == FAILING && seen.contains(&(FAILED[0], message));
         moved || seen.contains(&(queue, message))
     };
@@ -87,7 +88,8 @@ mod tests {
     fn one_of_the_possible_routes_must_be_complete() {
         let mut sample = Sample::new();
         sample.publish("by-topic", "moving.3.b", 0, 2);
-        // The key matches a temporary binding, but that binding was never created.
+        // The routing key would match a binding that the workload sometimes creates, but this
+        // history never created it.
         assert!(run(&sample.0).unwrap_err().text.contains("was confirmed for 2 queues"));
         let (exchange, key) = ("by-topic".to_owned(), "moving.3.#".to_owned());
         let binding = BindingSpec { exchange, key, queue: "routed-c".to_owned() };

@@ -1,4 +1,4 @@
-//! The fault lane of the timeline: a bar per planned fault, and ticks for their consequences.
+//! The timeline's fault section: a bar per planned fault, and tick marks for their consequences.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,8 @@ const ROW_HEIGHT: f64 = 15.0;
 const BAR_HEIGHT: f64 = 12.0;
 /// Approximate width of a character, in pixels.
 const CHAR_WIDTH: f64 = 6.2;
-/// Maximum number of ticks; more would be indistinguishable and bloat the page.
+/// Maximum number of tick marks on the timeline; more would be indistinguishable and bloat the
+/// page.
 const TICKS_MAX: usize = 1_500;
 
 pub(super) fn draw(canvas: &mut Canvas, finished: &RunResult, shown: &[TimedEvent]) {
@@ -60,7 +61,8 @@ pub(super) fn draw(canvas: &mut Canvas, finished: &RunResult, shown: &[TimedEven
     draw_ticks(canvas, shown);
 }
 
-/// Draws ticks for the fault events that are not in the plan, such as node starts and repairs.
+/// Draws a tick mark for each fault event that was not planned in advance, such as a node start or
+/// a repair.
 fn draw_ticks(canvas: &mut Canvas, shown: &[TimedEvent]) {
     canvas.label("consequences");
     let ticks = shown.iter().filter_map(|timed| match &timed.event {
@@ -80,7 +82,7 @@ fn draw_ticks(canvas: &mut Canvas, shown: &[TimedEvent]) {
     canvas.y += ROW_HEIGHT;
 }
 
-/// The actual start and end times of faults, which may be later than planned.
+/// The actual start and end times of injected faults, which may be later than planned.
 struct FaultTimes<'a>(BTreeMap<usize, Vec<(Ms, &'a str)>>);
 
 impl<'a> FaultTimes<'a> {
@@ -106,7 +108,7 @@ impl<'a> FaultTimes<'a> {
         (from, until.max(from))
     }
 
-    /// Whether the fault was skipped because it exceeded the fault budget, and never started later.
+    /// Whether the fault was skipped because it could not start within its planned period.
     fn was_skipped(&self, fault: &PlannedFault) -> bool {
         let left_out = self.first_event(fault, |name| name.ends_with("left out")).is_some();
         left_out && self.first_event(fault, |name| name == fault.name).is_none()

@@ -54,7 +54,7 @@ pub(super) struct Unacked {
     conn: Arc<ConnectionContext>,
     last_tag: u64,
     deliveries: BTreeMap<u64, UnackedDelivery>,
-    /// Deliveries that the client has settled, but that are not committed yet.
+    /// Deliveries that the client has acked or rejected in a transaction that is not committed yet.
     staged: Vec<(u64, UnackedDelivery, Action)>,
     renewed_at: Instant,
     _memory: Option<Share>,
@@ -111,7 +111,8 @@ impl Unacked {
         Ok(())
     }
 
-    /// Commits the staged settlements, and calls `on_settled` with the consumer of each delivery.
+    /// Commits the acks and rejects of an AMQP transaction, and calls `on_settled` with the
+    /// consumer of each delivery.
     pub(super) fn commit(&mut self, mut on_settled: impl FnMut(u64)) {
         for (_, UnackedDelivery { origin, receipt, .. }, action) in self.staged.drain(..) {
             self.settler.add(&origin.native, receipt, action);

@@ -17,7 +17,8 @@ pub(super) fn entries(
 ) -> Vec<(&'static str, AMQPValue)> {
     let deaths = deaths(headers);
     let Some(last) = deaths.first() else { return Vec::new() };
-    // A retry loop moves the first death to the front of the list, so look it up by queue name.
+    // After repeated dead-lettering, the oldest `x-death` entry may not be last in the list, so
+    // find it by queue name.
     let original = headers.iter().find(|header| header.name == "kontiki.dlq.original-queue");
     let original = original.and_then(|header| header.value.as_deref());
     let first = deaths.iter().rposition(|death| Some(death.queue.as_bytes()) == original);

@@ -26,7 +26,8 @@ const RESPONSES_MAX: usize = 2;
 
 type ResponseSender = mpsc::Sender<Result<v1::FetchStreamResponse, Status>>;
 
-/// The control half of a reader: opens and closes partitions, and adds credit.
+/// Controls the task that reads records for a fetch stream: opens and closes partitions, and adds
+/// credit.
 trait Control: Send {
     fn open(&self, partition: FetchPartition) -> Result<(), Error>;
     fn close(&self, topic: &str, partition: u32);
@@ -47,7 +48,8 @@ impl Control for ReaderControl {
     }
 }
 
-/// The output half of a reader. Yields `None` once the control half is dropped or the node stops.
+/// The records that are read for a fetch stream. Yields `None` once the matching [`Control`] is
+/// dropped or the node stops.
 trait Output: Send {
     fn next(&mut self) -> impl Future<Output = Option<(FetchedPartition, u32)>> + Send;
 }
@@ -85,9 +87,8 @@ impl Service {
     }
 }
 
-/// The offset at which the client opened each partition; earlier records of a batch are skipped.
-/// Reads do not advance it, because an in-flight read may belong to the position before the client
-/// reopened the partition.
+/// The offset at which the client opened each partition, used to skip earlier records of a batch.
+/// It is not advanced by reads, because a read in flight may predate the client's latest seek.
 #[derive(Debug, Default)]
 struct StartOffsets(Mutex<HashMap<(String, u32), u64>>);
 
@@ -174,7 +175,8 @@ impl<W: Fn(Error) -> v1::Error> FetchStreamState<W> {
         tokio::pin!(applied, sent);
         tokio::select! {
             () = self.responses.closed() => Ok(()),
-            // The reader ended before the client did, so the node is stopping.
+            // Record reading ended while the client was still connected, which means that the node
+            // is stopping.
             () = &mut sent => Err(end_status(Error::stopping(), &self.wire)),
             applied = &mut applied => {
                 applied?;
@@ -195,7 +197,7 @@ impl<W: Fn(Error) -> v1::Error> FetchStreamState<W> {
         requests: impl Stream<Item = Result<v1::FetchStreamRequest, Status>> + Send,
         control: impl Control,
     ) -> Result<(), Status> {
-        // The first message may contain only the format.
+        // The first request of the stream may contain only the record format.
         if let Some(first) = first {
             self.apply_request(first, &control).await?;
         }
@@ -258,7 +260,8 @@ impl<W: Fn(Error) -> v1::Error> FetchStreamState<W> {
             let Some(permit) = permits.next() else { return };
             drop(permits);
             let Some((fetched, credit_used)) = output.next().await else { return };
-            // The reader has advanced past these records, so all of them must be sent now.
+            // The read position has already moved past these records, so all of them must be sent
+            // now.
             let mut parts = self.split_responses(fetched, credit_used).into_iter();
             if let Some(first) = parts.next() {
                 permit.send(Ok(first));

@@ -40,7 +40,8 @@ pub(super) struct Method {
     pub(super) streams: bool,
 }
 
-/// The decoded size of a message type, and the cost of its fields by field number.
+/// The in-memory size of a decoded protobuf message type, and the extra bytes of each field, by
+/// field number.
 #[derive(Debug, Default)]
 struct MessageLayout {
     bytes: usize,
@@ -49,12 +50,12 @@ struct MessageLayout {
 
 #[derive(Debug, Clone, Copy, Default)]
 enum Field {
-    /// Included in the size of the containing message.
+    /// The field adds no bytes: it is included in the size of the containing message.
     #[default]
     Inline,
-    /// Each occurrence costs this many bytes.
+    /// Each occurrence of the field adds this many bytes to the decoded size.
     Item(usize),
-    /// Each occurrence is a message of the type with this index.
+    /// Each occurrence of the field is a nested message of the type with this index.
     Message(usize),
 }
 
@@ -88,7 +89,7 @@ impl DecodeCosts {
         Self { methods, layouts }
     }
 
-    /// Returns the method with this HTTP path.
+    /// Returns the gRPC method with this HTTP path.
     pub(super) fn method(&self, path: &str) -> Option<Method> {
         self.methods.get(path).copied()
     }
@@ -169,18 +170,18 @@ pub(super) struct SizeScanner {
 
 #[derive(Debug, Clone, Copy)]
 enum ScanState {
-    /// A field number and wire type.
+    /// The scanner expects a protobuf tag: a field number and wire type.
     Tag,
-    /// A varint value, which adds no cost.
+    /// The scanner expects a varint value, which adds nothing to the decoded size.
     Number,
-    /// The length prefix of a field.
+    /// The scanner expects the length prefix of a field.
     Length(Field),
-    /// This many bytes to skip.
+    /// The scanner must skip this many more bytes.
     Skip(u64),
 }
 
 impl SizeScanner {
-    /// Starts scanning a request of `length` bytes whose type has the index `shape`.
+    /// Starts scanning a request of `length` bytes whose message type has the index `layout`.
     pub(super) fn new(layout: usize, length: u64) -> Self {
         let enclosing = vec![(layout, length)];
         Self { enclosing, at: 0, state: ScanState::Tag, value: 0, shift: 0, decoded_bytes: 0 }

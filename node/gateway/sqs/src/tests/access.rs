@@ -134,7 +134,8 @@ async fn a_move_task_returns_nothing_to_a_queue_whose_policy_denies_sending() {
     for (queue, settings) in [
         ("dead", vec![]),
         ("jobs", vec![("time_to_live_ms", "20"), ("dead_letter", "dead")]),
-        // An invalid policy denies everyone, but no dead letter originates from this queue.
+        // This invalid policy denies everyone. It must not block the move task, because no dead
+        // letter came from this queue.
         ("other", vec![("label.sqs.Policy", "{")]),
     ] {
         let settings = settings.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned()));

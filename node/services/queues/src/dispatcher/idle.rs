@@ -1,4 +1,5 @@
-//! The dispatcher's idle state: waits for messages at low cost, even with many pending receives.
+//! The idle state of the task that serves a queue's receive requests: it waits for messages
+//! cheaply, even with many requests waiting.
 
 use std::task::Poll;
 use std::time::Duration;
@@ -16,24 +17,27 @@ use crate::waiter::ReceiveWaiter;
 
 /// Fallback polling interval, in case a change notification is missed.
 const FALLBACK_POLL: Duration = Duration::from_secs(2);
-/// The polling interval grows by its base value for each this many dispatchers on the node.
+/// The polling interval is extended by its base value for every this many queues that the node
+/// serves receive requests for.
 const DISPATCHERS_PER_STEP: usize = 50;
 
-/// An event that wakes an idle dispatcher.
+/// An event that wakes the idle task that serves a queue's receive requests.
 pub(super) enum WakeEvent {
-    /// The prepared lease command was submitted after a command that may make messages available.
+    /// The command that leases messages to waiting consumers was submitted, right after one that
+    /// may make messages available.
     Submitted(Pending),
     /// The queue changed, a caller disconnected, or the timer fired.
     Changed,
-    /// A new receive arrived; `None`: the channel is closed.
+    /// A new receive request arrived; `None`: the request channel is closed.
     Receiver(Option<ReceiveWaiter>),
     /// The replica's role changed, or the node is stopping.
     RoleChanged,
 }
 
 impl Dispatcher {
-    /// Waits for a change or a timer while no pending receive can be served. Meanwhile, a prepared
-    /// command leases messages for the receives as soon as any arrive.
+    /// Waits for a queue change or a timer while no waiting receive request can be served.
+    /// Meanwhile, a command is kept ready that leases messages for those requests as soon as
+    /// messages arrive.
     pub(super) async fn idle(
         &mut self,
         watch: &PartitionWatch,
@@ -42,7 +46,8 @@ impl Dispatcher {
     ) {
         let recheck_at = Instant::now() + self.poll_interval();
         let recheck_at = plan.recheck_at.map_or(recheck_at, |sooner| sooner.min(recheck_at));
-        // Prepare no command while delivery is blocked or capped: the plan must be rechecked first.
+        // Do not prepare a lease command in advance while delivery is blocked or limited: those
+        // conditions must be rechecked first.
         let may_prepare = !self.blocked && plan.at_most.is_none();
         let mut order = may_prepare.then(|| self.lease_batch(plan, &snapshot));
         let mut prepared = None;
@@ -68,7 +73,8 @@ impl Dispatcher {
             (event, None) => (None, event),
         };
         drop(prepared);
-        // Do this before admitting new receives: the batch refers to receives by index.
+        // Do this before adding new receive requests: `order` refers to the waiting requests by
+        // index.
         let batched = match (&submitted, order) {
             (Some(_), Some(order)) => self.take_batched(&order),
             _ => Vec::new(),
@@ -83,8 +89,8 @@ impl Dispatcher {
         if let Some(pending) = submitted {
             match pending.await {
                 Err(error) if error != ProposeError::Unknown => {
-                    // The command was not applied. Requeue the receives; a persistent error
-                    // surfaces on the next attempt.
+                    // The command was not applied, so let its receive requests wait again. A
+                    // persistent error is reported on the next attempt.
                     self.requeue(batched);
                     self.empty_at = None;
                 }
@@ -100,13 +106,13 @@ impl Dispatcher {
                 .expect("bounded by the number of receives")
     }
 
-    /// Whether more receives are pending than one command serves.
+    /// Whether more receive requests are waiting than one Raft command can serve.
     pub(super) fn has_backlog(&self) -> bool {
         self.waiting.len() > RECEIVES_PER_COMMAND
     }
 
-    /// Waits while appending new receives to a large backlog without replanning, whose cost is
-    /// linear in the size of the backlog.
+    /// Waits while many receive requests are queued. New ones are appended without recomputing the
+    /// delivery plan, which takes time linear in their number.
     async fn wait_with_backlog(
         &mut self,
         watch: &PartitionWatch,
@@ -125,7 +131,8 @@ impl Dispatcher {
         }
     }
 
-    /// Waits until the queue changes, a receive arrives, a caller disconnects, or `until`.
+    /// Waits until the queue changes, a receive request arrives, a caller disconnects, or the time
+    /// `until` is reached.
     pub(super) async fn wait(
         &mut self,
         watch: &PartitionWatch,
@@ -140,7 +147,8 @@ impl Dispatcher {
                 None => std::future::pending().await,
             }
         };
-        // Skip disconnect detection for a large backlog: unclaimed leases are released uncounted.
+        // With many waiting requests, do not watch for disconnects. Messages leased to a
+        // disconnected caller are released without counting an attempt.
         let watched = if self.has_backlog() { 0 } else { self.waiting.len() };
         let waiting = &mut self.waiting;
         let disconnected = poll_fn(|context| {

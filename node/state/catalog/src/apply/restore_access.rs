@@ -40,9 +40,9 @@ impl AccessRows {
         Ok(access)
     }
 
-    /// Renumbers each existing rule whose number identifies a different rule in the backup.
-    /// [`add_to`](Self::add_to) renumbers the backup's rule too, so deleting by the ambiguous
-    /// number deletes neither.
+    /// Renumbers each existing access rule whose number belongs to a different rule in the backup.
+    /// [`add_to`](Self::add_to) renumbers the backup's rule too, so that a delete by the old number
+    /// cannot hit the wrong rule.
     fn retire_ambiguous_numbers(&self, catalog: &mut Catalog, batch: &mut WriteBatch) {
         for row in &self.rules {
             let existing = catalog
@@ -78,8 +78,8 @@ impl AccessRows {
         let is_new = |row: &RuleRow| existing.values().all(|known| known.rule != row.rule);
         for mut row in self.rules.into_iter().filter(is_new) {
             if existing.contains_key(&row.number) {
-                // Rule numbers are catalog versions. The current version is at least as high as
-                // every rule number of the cluster and of the backup.
+                // Take the next catalog version as the new rule number. Rule numbers are catalog
+                // versions, so no rule of the cluster or the backup has it yet.
                 catalog.counters.version.0 += 1;
                 row.number = catalog.counters.version.0;
             }

@@ -1,7 +1,7 @@
 //! Finds batches by timestamp.
 //!
-//! The running maximum timestamp never decreases along the log, which allows a binary search. The
-//! maximum may come from a removed batch, so a linear scan follows the search.
+//! Each batch stores the highest timestamp up to and including itself. This never decreases, which
+//! allows a binary search. The value may come from a deleted batch, so a linear scan follows.
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{Offset, PartitionId};
@@ -71,9 +71,9 @@ pub fn batch_at_timestamp(
     Ok(TimestampSearch::None)
 }
 
-/// Returns the first batch with the highest timestamp. If the highest timestamp ever written was in
-/// a removed batch, only the last `rows_max` batches (at least one) are compared. Returns `None`
-/// for a log without timestamps.
+/// Returns the first batch with the highest timestamp, or `None` for a log without timestamps. If
+/// the batch with the all-time highest timestamp was deleted, only the last `rows_max` batches (at
+/// least one) are searched.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -115,7 +115,7 @@ pub fn batch_of_max_timestamp(
     Ok(best)
 }
 
-/// Returns an offset in the first readable batch whose running maximum timestamp is at least
+/// Returns an offset in the first readable batch at which the highest timestamp so far reaches
 /// `timestamp`.
 fn bisect(
     view: &dyn View,
@@ -124,8 +124,8 @@ fn bisect(
     state: &PartitionState,
     timestamp: i64,
 ) -> Result<Offset, Error> {
-    // Invariant: the running maximum is too low in batches that end below `low`, and high enough in
-    // the batch that contains `high`.
+    // Invariant: the highest timestamp so far is below the wanted one in batches that end below
+    // `low`, and reaches it in the batch that contains `high`.
     let (mut low, mut high) = (state.log_start_offset.0, state.log_end_offset.0 - 1);
     while low < high {
         let middle = low + (high - low) / 2;

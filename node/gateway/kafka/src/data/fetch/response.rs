@@ -220,7 +220,8 @@ mod tests {
         FetchResult { throttle_ms: 3, endpoints: vec![endpoint], topics, ..FetchResult::default() }
     }
 
-    /// The equivalent response, built with the `kafka-protocol` types.
+    /// Builds the expected response with the `kafka-protocol` crate, to compare with the
+    /// hand-written encoding.
     fn reference_response(version: i16) -> FetchResponse {
         let records = [&[1; 5_000][..], b"small"].concat();
         let partition = |index: i32, error| {
