@@ -148,8 +148,9 @@ impl PubSub for Node {
     }
 }
 
-/// Returns a subscription whose stream broke after three records of `t` were acknowledged, and
-/// which has resumed at the positions `start_positions` and received three more.
+/// Returns a subscription that has reconnected once. Its first stream broke when three records of
+/// topic `t` were acknowledged. Its second stream started at `start_positions` and delivered three
+/// more.
 async fn resumed_subscription(
     start_positions: &[(&'static str, u64)],
 ) -> (FakeServer, Subscription) {

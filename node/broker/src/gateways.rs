@@ -1,5 +1,5 @@
-//! Requests from a gateway to the same gateway on every node, for node-local state such as
-//! connections. The requesting gateway checks the client's permissions.
+//! Lets a gateway query its counterparts on all nodes for node-local state, such as connections.
+//! The querying gateway checks the client's permissions.
 
 use std::time::Duration;
 

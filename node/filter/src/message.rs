@@ -9,9 +9,9 @@ use serde_json::Value;
 use crate::error::EvaluationError;
 use crate::limits::BODY_BYTES_MAX;
 
-/// Steps charged for parsing and dropping one JSON value of a body.
+/// Filter evaluation cost of parsing and freeing one JSON value in a message body.
 const STEPS_PER_VALUE: usize = 1;
-/// Bytes of a body parsed per step.
+/// Number of body bytes that can be parsed for one unit of filter evaluation cost.
 const BYTES_PER_STEP: usize = 16;
 
 /// The headers of a message, in order.

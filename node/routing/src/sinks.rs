@@ -1,16 +1,18 @@
-//! The destinations of the bindings under one index entry: usually one, rarely many.
+//! The destinations of the bindings that share one entry, such as a routing key, in an exchange's
+//! index: usually one, rarely many.
 
 /// The destination of a binding, as stored in an exchange's index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sink {
-    /// Target ID of the destination queue, exchange or gate.
+    /// Id of the destination: a queue, an exchange, or a content filter in front of one.
     pub(crate) target: u32,
-    /// ID of the entry that owns this sink: a binding or, in a headers index, a matcher.
+    /// Id of the binding (or, in a headers exchange, the header rule) that routes to this
+    /// destination.
     pub(crate) owner: u32,
 }
 
-/// A list of sinks. Insertion and removal take constant time because each owner stores its
-/// position. A single sink, the common case, needs no heap allocation.
+/// A list of binding destinations. Insertion and removal take constant time, because each binding
+/// stores its position. A single destination, the common case, needs no heap allocation.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Sinks {
     #[default]
@@ -32,7 +34,7 @@ impl Sinks {
         matches!(self, Self::Empty)
     }
 
-    /// Appends a sink and returns its position.
+    /// Appends a binding's destination and returns its position.
     pub(crate) fn push(&mut self, sink: Sink) -> u32 {
         match self {
             Self::Empty => {
@@ -50,8 +52,8 @@ impl Sinks {
         }
     }
 
-    /// Removes the sink of `owner` at `position`. Returns the owner of the sink that was moved into
-    /// that position, if any.
+    /// Removes the destination at `position`, which belongs to `owner`. If another destination is
+    /// moved into that position, returns its owner.
     pub(crate) fn remove(&mut self, position: u32, owner: u32) -> Option<u32> {
         let at = position as usize;
         let actual_owner = self.as_slice().get(at).map(|sink| sink.owner);

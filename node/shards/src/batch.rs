@@ -59,9 +59,9 @@ pub fn build_for_topic<'a>(
     build(records, limits(options, settings)).map_err(|error| explain_too_large(error, settings))
 }
 
-/// Builds a batch of records that a queue has already accepted, for transfer to another queue.
-/// Producer limits do not apply: the records cannot be resent differently, and nodes have added
-/// headers to them.
+/// Builds a batch of records that move from one queue to another, such as dead letters. Producer
+/// size limits do not apply: the records were already accepted, and the broker has added headers
+/// since.
 ///
 /// # Errors
 /// The batch exceeds the absolute size limit.

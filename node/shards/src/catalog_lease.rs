@@ -1,9 +1,9 @@
 //! Leases that guarantee to a node that its catalog copy has every acknowledged change.
 //!
-//! A node renews its lease in the background with a read barrier at the catalog's leader, and
-//! reports its applied index with each request. A change is acknowledged only when every node has
-//! reported it or its lease has expired. A request that relies on the absence of a binding, a queue
-//! or a rule therefore needs a clock reading instead of a round trip.
+//! A node renews its lease in the background with a linearizable read at the catalog's leader, and
+//! reports its applied index each time. A change is acknowledged only when every node has applied
+//! it or lost its lease. So a node with a valid lease knows, without a round trip, that a binding,
+//! queue or rule does not exist.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,10 +17,12 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::error::Error;
 use crate::node::Node;
 
-/// The length of a lease, from the moment its request is sent. It outlasts an election, and bounds
-/// how long changes wait after a node has failed. Not configurable: all nodes must agree on it.
+/// Duration of a node's lease on its catalog copy, counted from when the request is sent. It
+/// outlasts an election, and limits how long a failed node delays catalog changes. Not
+/// configurable: all nodes must agree on it.
 pub(crate) const LEASE: Duration = Duration::from_secs(2);
-/// The part of a lease that its holder uses; the rest allows for clock drift.
+/// How long a node relies on its catalog lease. Shorter than the lease itself, to allow for clock
+/// drift.
 const LEASE_USED: Duration = Duration::from_millis(1_800);
 /// The time between renewals while the catalog does not change.
 const RENEW_INTERVAL: Duration = Duration::from_millis(400);
@@ -36,14 +38,15 @@ struct Grants {
 }
 
 struct Holder {
-    /// The holder's applied index. It is committed, so every later lease covers it, even after a
-    /// restart.
+    /// The catalog index that the lease holder last reported as applied. Its later leases always
+    /// include this index, even after it restarts.
     applied: u64,
     expires: Instant,
 }
 
 impl Grants {
-    /// The time until which one of `nodes` may use a copy that lacks `index`.
+    /// Returns the time until which one of `nodes` may use a copy of the catalog that lacks the
+    /// entry `index`.
     fn stale_until(&self, nodes: &[NodeId], index: u64) -> Option<Instant> {
         let inherited = self.inherited.map(|(_, expires)| expires);
         let until = |node: &NodeId| match self.holders.get(node) {
@@ -59,7 +62,8 @@ impl LeaseTable {
         Self(watch::Sender::default())
     }
 
-    /// Records a lease. Must precede its barrier, or a change committed in between would miss it.
+    /// Records a node's lease on its catalog copy. Call it before reading the commit index for that
+    /// node, or a change committed in between would not wait for the node.
     pub(crate) fn grant(&self, lease: CatalogLease) {
         let expires = Instant::now() + LEASE;
         self.0.send_modify(|grants| {
@@ -69,7 +73,8 @@ impl LeaseTable {
         });
     }
 
-    /// Records that this node leads in `term`. Earlier leaders' grants are unknown here.
+    /// Records that this node leads the catalog in `term`. Leases granted by earlier leaders are
+    /// unknown, so they are assumed to last one more lease period.
     pub(crate) fn observe_term(&self, term: u64) {
         self.0.send_if_modified(|grants| {
             let is_new = grants.inherited.is_none_or(|(known, _)| known < term);
@@ -80,9 +85,10 @@ impl LeaseTable {
         });
     }
 
-    /// Waits until no node holds a lease on a copy that lacks the committed `index`.
+    /// Waits until every node in `nodes` has applied the catalog entry `index`, or its lease on its
+    /// catalog copy has expired.
     pub(crate) async fn wait_for_holders(&self, nodes: &[NodeId], index: u64) {
-        // Leases granted from now on cover the index.
+        // Wait at most one lease period: any lease granted from now on already includes `index`.
         let limit = Instant::now() + LEASE;
         let mut grants = self.0.subscribe();
         loop {
@@ -124,7 +130,8 @@ impl Node {
         let lease = Some(CatalogLease { node: self.id.0, applied_index });
         let request = BarrierRequest { lease, ..BarrierRequest::default() };
         let index = self.catalog_index(request, sent + LEASE).await?;
-        // A stuck replica must not request further leases: each would delay every change.
+        // Do not request another lease until this replica has caught up. Each lease held by a stuck
+        // replica delays every catalog change.
         loop {
             let reached = timeout(RENEW_INTERVAL, replica.wait_applied(LogIndex(index))).await;
             self.is_catalog_replica(&replica).then_some(())?;
@@ -133,14 +140,16 @@ impl Node {
             }
         }
         self.catalog.extend_lease(sent + LEASE_USED);
-        // A change is reported at once, because its acknowledgement waits for the report.
+        // Renew the lease as soon as a catalog change is applied. The renewal reports the change to
+        // the leader, which waits for that before it acknowledges the change.
         let changed = replica.wait_applied(LogIndex(applied_index + 1));
         let _ = timeout_at(sent + RENEW_INTERVAL, changed).await;
         Some(())
     }
 
     fn is_catalog_replica(&self, replica: &Shard) -> bool {
-        // A replica that is resumed keeps its id, but has a new handle.
+        // Also check for failure: a replica that is restarted after a failure keeps its id, but
+        // this handle to it is dead.
         !replica.has_failed()
             && self
                 .raft

@@ -19,7 +19,7 @@ impl Shard {
         if self.is_withdrawn() || self.0.promise.is_some_and(|promise| !promise.is_expired()) {
             return;
         }
-        // The observer reports a replica that has stopped.
+        // This fails only if the replica has stopped, which another task reports.
         let _ = self.0.raft.trigger().elect(true).await;
     }
 
@@ -30,7 +30,8 @@ impl Shard {
         pre: bool,
     ) -> Result<VoteResponse, RaftError<Types>> {
         if let Some(promise) = self.0.promise.filter(|promise| promise.forbids(&request)) {
-            // Delay instead of rejecting: a rejected candidate waits a full election timeout.
+            // The vote may be granted only after the leader lease expires. Wait instead of
+            // rejecting, since a rejected candidate waits a full election timeout.
             promise.wait_expired().await;
         }
         let raft = &self.0.raft;
@@ -80,8 +81,8 @@ impl Shard {
     }
 
     /// Checks that this replica is still a member, and returns a precondition that the membership
-    /// is unchanged. A removed leader stays in office until it is replaced, and openraft would
-    /// accept further membership changes from it and then fail an assertion.
+    /// is unchanged. A removed leader keeps leading until it is replaced, and a membership change
+    /// by it would fail an assertion in openraft.
     fn membership_precondition(&self) -> Result<Precondition<Types>, ControlError> {
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();
@@ -92,9 +93,9 @@ impl Shard {
         Ok(Precondition::LastMembershipLogId { last_membership_log_id: *members.log_id() })
     }
 
-    /// Whether the membership is a joint configuration and `voters` is neither of its sets.
-    /// openraft then moves from the second set to `voters` in two steps: a leader in neither of
-    /// those would be removed by the first step and fail an assertion in the second.
+    /// Whether the membership is a joint configuration and `voters` is neither of its two sets.
+    /// openraft needs two steps for such a change, and fails an assertion if the first step removes
+    /// the leader.
     fn is_outside_joint_config(&self, voters: &BTreeSet<u64>) -> bool {
         let receiver = self.0.raft.metrics();
         let metrics = receiver.borrow_watched();

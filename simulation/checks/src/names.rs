@@ -37,7 +37,7 @@ pub const AGAIN: &str = "again";
 pub const AGAIN_DEAD: &str = "again-dead";
 /// A queue with a single active consumer.
 pub const SINGLE: &str = "single";
-/// A queue with fair groups.
+/// A queue that delivers fairly across message groups.
 pub const FAIR: &str = "fair";
 /// A queue with messages of widely varying sizes, consumed over streams.
 pub const BULKY: &str = "bulky";

@@ -111,7 +111,7 @@ pub const BOOTSTRAP_DISK_LOST: FaultKind = FaultKind {
 
 struct LostDisk {
     rng: SmallRng,
-    /// The victim, if it is not chosen at random.
+    /// The node whose disk is hit; `None` picks one at random.
     fixed_node: Option<u32>,
     node: u32,
 }

@@ -29,8 +29,8 @@ fn finished(seed: u64, faults: &[usize]) -> RunResult {
     }
 }
 
-/// Returns a fake program that fails if faults 2 and 3 are both present. Any range of three of the
-/// six faults (such as 0-2) contains one of them.
+/// Returns a fake simulator that fails only if faults 2 and 3 are both injected. It passes whenever
+/// a range of faults is dropped, because every such range includes 2 or 3.
 fn program() -> Spawner {
     let json = |finished| serde_json::to_string(&finished).expect("the result serializes");
     let passed = RunResult { seed: 8, ..RunResult::default() };

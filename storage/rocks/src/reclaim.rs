@@ -25,8 +25,8 @@ use crate::wal;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Write rate above which a store counts as busy. Reclaim passes are then `BUSY_INTERVAL` apart,
-/// and each slice is followed by a pause of `BUSY_PAUSE_FACTOR` times the time it took.
+/// Write rate above which a store counts as busy. Disk space is then reclaimed only every
+/// `BUSY_INTERVAL`, and each step is followed by a pause `BUSY_PAUSE_FACTOR` times as long.
 const BUSY_BYTES_PER_SECOND: f64 = 16_384.0;
 const BUSY_INTERVAL: Duration = Duration::from_secs(60);
 const BUSY_PAUSE_FACTOR: u32 = 20;
@@ -34,24 +34,25 @@ const BUSY_PAUSE_FACTOR: u32 = 20;
 /// Shortest pause; long enough to measure whether the store is busy.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
-/// A WAL or column family smaller than this is not worth a reclaim pass.
+/// Disk space is not reclaimed from a WAL or column family smaller than this.
 const SLACK_BYTES: u64 = 16 << 20;
 
 /// Free space below which nothing is flushed or compacted. A compaction must leave at least half of
 /// this amount free.
 pub const FREE_BYTES_MIN: u64 = 128 << 20;
 
-/// Minimum size of a slice. Slices end at SST file boundaries.
+/// Minimum size of a key range that is compacted as a unit. Ranges end at SST file boundaries.
 const SLICE_BYTES: u64 = 32 << 20;
 
 /// Assumed size of a row that is deleted without being read: the largest inline payload.
 pub const ROW_BYTES: u64 = 4 << 10;
 
-/// Bytes assumed to be deleted when a store is opened. SST files don't record how much their range
-/// tombstones cover, and above this size (`max_bytes_for_level_base`) RocksDB compacts them itself.
+/// Bytes assumed to be deleted when a store is opened, since SST files do not record how much their
+/// range tombstones cover. RocksDB compacts larger amounts (above `max_bytes_for_level_base`) by
+/// itself.
 const INITIAL_DELETED_BYTES: u64 = 256 << 20;
 
-/// An estimate of the bytes deleted in each column family since its last reclaim pass.
+/// An estimate of the bytes deleted in each column family since its disk space was last reclaimed.
 #[derive(Default)]
 pub struct DeletedBytes {
     log: AtomicU64,
@@ -74,8 +75,8 @@ impl DeletedBytes {
         }
     }
 
-    /// Counts all bytes written since the last call as deleted: any write may have overwritten a
-    /// row, or may have been covered by a range tombstone before it reached an SST file.
+    /// Counts all bytes written since the last call as deleted. This is an upper bound: any write
+    /// may have overwritten a row, or been deleted before it reached an SST file.
     pub fn add_written(&self, total: u64) {
         let bytes = total.saturating_sub(self.written.swap(total, Ordering::Relaxed));
         for family in Family::ALL {
@@ -113,14 +114,15 @@ impl Drop for Reclaimer {
         // The send and the join fail only if the thread panicked, which was already reported.
         let _ = self.stop.send(());
         if self.in_pass.load(Ordering::SeqCst) {
-            // Only this interrupts a running compaction. Reads and the final sync still work.
+            // This call is the only way to interrupt a running compaction. Reads and the final sync
+            // still work afterwards.
             self.store.db.cancel_all_background_work(false);
         }
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
 
-/// Reason why a reclaim pass ended early.
+/// Reason why an attempt to reclaim disk space ended early.
 #[derive(Debug, thiserror::Error)]
 pub enum ReclaimError {
     #[error("the store is closing")]
@@ -180,7 +182,8 @@ fn run(store: &Store, stopped: &Receiver<()>, in_pass: &AtomicBool) {
 /// Throttling callback, called with the duration of each step.
 type Pause<'a> = &'a dyn Fn(Duration) -> Result<(), ReclaimError>;
 
-/// Runs one reclaim pass: flushes and compacts where worthwhile and `free` disk space allows.
+/// Reclaims disk space once: flushes and compacts where worthwhile and where `free` disk space
+/// allows.
 pub fn run_pass(
     store: &Store,
     free: &dyn Fn() -> u64,
@@ -211,8 +214,9 @@ pub fn run_pass(
     result
 }
 
-/// Compacts the sparse slices, emptiest first, which frees space for the others. If a slice was
-/// skipped for a transient reason, returns that error after processing the rest.
+/// Compacts the key ranges with much dead data. The emptiest go first, to free disk space for the
+/// others. If a range was skipped for a transient reason, returns that error after processing the
+/// rest.
 fn shrink(
     store: &Store,
     family: Family,
@@ -266,8 +270,9 @@ fn shrink(
     result
 }
 
-/// Returns the files that compacting the slice rewrites: those that overlap the slice, and those
-/// that they overlap in the next level. Level 0 files overlap each other, so all are included.
+/// Returns the SST files that compacting the key range `slice` rewrites: those that overlap it, and
+/// the files that they overlap in the next level. Level 0 files overlap each other, so all are
+/// included.
 fn inputs(files: &[LiveFile], slice: &Slice) -> Vec<LiveFile> {
     let has_level_0 = files.iter().any(|file| file.level == 0 && slice.overlaps(file));
     let is_own = |file: &LiveFile| slice.overlaps(file) || (has_level_0 && file.level == 0);
@@ -279,8 +284,8 @@ fn inputs(files: &[LiveFile], slice: &Slice) -> Vec<LiveFile> {
     files.iter().filter(|file| is_own(file) || is_below_own(file)).cloned().collect()
 }
 
-/// Whether a family needs a reclaim pass. After a pass, two thirds of its bytes are live, and more
-/// than half stay live until an eighth is deleted.
+/// Whether enough was deleted from a column family to compact it. Compaction leaves at least two
+/// thirds of the bytes live; waiting until an eighth is deleted still keeps more than half live.
 fn is_due(store: &Store, family: Family) -> bool {
     let size =
         store.db.property_int_value_cf(store.handle(family), properties::LIVE_SST_FILES_SIZE);
@@ -295,16 +300,19 @@ fn files(store: &Store, family: Family) -> Result<Vec<LiveFile>, rocksdb::Error>
     Ok(files)
 }
 
-/// A key range from `first` to `last`, both inclusive, as RocksDB's manual compaction expects.
+/// A key range that is measured and compacted as a unit. `first` and `last` are both inclusive, as
+/// RocksDB's manual compaction expects.
 #[derive(Default)]
 struct Slice {
     first: Bytes,
     last: Bytes,
-    /// Whether live rows account for less than two thirds of the slice's size in SST files.
+    /// Whether live rows account for less than two thirds of this key range's size in SST files.
     is_sparse: bool,
-    /// Size of the live rows if the slice is sparse, otherwise its total size in SST files.
+    /// Size of the live rows if this key range is mostly dead data, otherwise its total size in SST
+    /// files.
     live_bytes: u64,
-    /// Result of reading all blocks of the slice, once that check has run.
+    /// Result of verifying that all SST blocks in this key range are readable, once that check has
+    /// run.
     checked: OnceCell<Result<(), rocksdb::Error>>,
 }
 
@@ -333,8 +341,8 @@ impl Slice {
         }
     }
 
-    /// Checks that all blocks are readable, including deleted ranges, which compaction also reads.
-    /// After a replica is rebuilt, its corrupt rows lie in such a range.
+    /// Checks that all SST blocks in this key range are readable. Includes deleted rows, because
+    /// compaction reads them too, and a rebuilt replica leaves its corrupt rows there.
     #[expect(deprecated, reason = "no other option reads the blocks of deleted ranges")]
     fn check(&self, store: &Store, family: Family) -> Result<(), rocksdb::Error> {
         let mut read = ReadOptions::default();
@@ -342,7 +350,7 @@ impl Slice {
         self.read(store, family, read, u64::MAX).map(|_| ())
     }
 
-    /// Sums the sizes of the slice's rows, stopping once the sum reaches `enough`.
+    /// Sums the sizes of the rows in this key range, stopping once the sum reaches `enough`.
     fn read(
         &self,
         store: &Store,
@@ -382,7 +390,8 @@ fn slices(store: &Store, family: Family) -> Result<Vec<Slice>, rocksdb::Error> {
     Ok(slices)
 }
 
-/// Compacts a slice. A failure becomes RocksDB's background error, which the next write reports.
+/// Compacts a key range. A failure becomes RocksDB's background error, which the next write
+/// reports.
 fn compact(store: &Store, family: Family, slice: &Slice) {
     let mut options = CompactOptions::default();
     options.set_exclusive_manual_compaction(false);

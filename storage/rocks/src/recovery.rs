@@ -1,5 +1,5 @@
-//! Checks that run before RocksDB opens a store, and the thread that syncs the durability mark and
-//! the inventory on which they rely.
+//! Checks for lost data before RocksDB opens a store. A background thread persists what they rely
+//! on: the highest synced sequence number and the list of required files.
 
 use std::io;
 use std::path::Path;
@@ -17,12 +17,12 @@ use crate::{journal, wal, wal_links};
 
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// After this many consecutive failed syncs, the durability mark is too stale to detect lost
-/// writes.
+/// After this many consecutive failures to persist the highest synced sequence number, the store
+/// stops: it could no longer detect lost writes.
 const FAILURES_MAX: u32 = 3;
 
-/// Restores the WAL from the journal, and advances the durability mark to the highest sequence
-/// number known to have been synced. RocksDB must recover at least up to that number.
+/// Restores the end of the WAL from its copy in the journal file, and records in `mark` the highest
+/// sequence number known to be synced. RocksDB must recover at least up to that number.
 pub fn prepare(
     dir: &Path,
     mark: &mut DurabilityMark,
@@ -36,16 +36,16 @@ pub fn prepare(
     journal::restore(dir, &copies)?;
     if let Some(markers) = SyncMarkers::load(dir)? {
         let synced = markers.scan_logs(dir)?.max(markers.highest_in(&copies));
-        // Persist the mark now: RocksDB deletes the WAL with its sync markers, and a corrupt store
-        // must also fail to open next time.
+        // Persist the highest synced sequence number now. RocksDB is about to delete the WAL, the
+        // only other evidence of it, and lost writes must still be detected at the next open.
         mark.advance(synced).and_then(|()| mark.sync()).map_err(failed)?;
     }
     wal_links::link(dir);
     inventory.set_journal(false).and_then(|()| journal::remove(dir)).map_err(failed)
 }
 
-/// Syncs the durability mark and refreshes the inventory periodically, so that no commit waits for
-/// them. Dropping this value stops the thread.
+/// A thread that periodically persists the highest synced sequence number and the list of required
+/// files, so that commits need not wait for that. Dropping this value stops the thread.
 pub struct BackgroundSync {
     stop: SyncSender<()>,
     thread: Option<JoinHandle<()>>,
@@ -68,7 +68,7 @@ impl BackgroundSync {
                 if let Err(error) = &synced
                     && failures >= FAILURES_MAX
                 {
-                    // Only the first cause is recorded.
+                    // `set` fails if an earlier fatal error is already recorded; keep that one.
                     let _ = poison.set(format!("repeatedly failed to sync durable.mark: {error}"));
                     return;
                 }

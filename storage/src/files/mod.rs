@@ -104,7 +104,7 @@ impl Files {
 
     fn poison_with(&self, error: Error) -> Error {
         if !error.is_full() {
-            // Only the first cause is recorded.
+            // `set` fails if an earlier write error is already recorded; keep that one.
             let _ = self.poison.set(error.to_string());
         }
         error
@@ -148,7 +148,8 @@ impl Files {
     fn remove_blocking(&self, id: SegmentId) -> Result<bool, Error> {
         self.check_not_poisoned()?;
         let Some(segment) = self.table.take(id) else { return Ok(false) };
-        // Sync the newest segment's directory entry first, so that a crash can't cause id reuse.
+        // Sync the directory first, so that the newest segment file survives a crash. Otherwise the
+        // id of the removed segment could be reused.
         let removed = if self.writer().take_directory_dirty() {
             self.directory.sync().map_err(|error| self.poison_with(error))
         } else {
@@ -164,7 +165,8 @@ impl Files {
 
 impl Payloads for Files {
     fn append(&self, shard: ShardId, payloads: &[Bytes]) -> Result<Vec<PayloadLocation>, Error> {
-        // Frames start below 1 GiB and must end below 4 GiB.
+        // A payload starts within the first 1 GiB of its segment file, and its end offset must fit
+        // in 32 bits.
         let limit = u64::from(u32::MAX) - (1 << 30);
         if let Some(large) = payloads.iter().find(|payload| payload.len() as u64 > limit) {
             return Err(Error::TooLarge { what: "payload", size: large.len() as u64, limit });
@@ -186,7 +188,8 @@ impl Payloads for Files {
 
     fn read(&self, at: PayloadLocation) -> Result<Bytes, Error> {
         self.read_frame(at).inspect_err(|error| {
-            // The rebuilt replica must not be written to a file that may also be affected.
+            // Start a new segment file, so that the data of a rebuilt replica is not written to a
+            // file that may be damaged.
             if error.is_unreadable() && self.table.mark_unreadable(at.segment) {
                 self.writer().end_segment();
             }

@@ -118,8 +118,8 @@ impl SegmentTable {
         }
     }
 
-    /// Closes the file after a failed read, since the next attempt may need a new descriptor.
-    /// Returns whether this is the segment's first failure.
+    /// Closes a segment's file after a failed read, so that the next read reopens it. Returns
+    /// whether this is the segment's first failure.
     pub fn mark_unreadable(&self, id: SegmentId) -> bool {
         let mut inner = self.lock();
         let Some(segment) = inner.segments.get_mut(&id) else { return false };

@@ -15,8 +15,8 @@ use crate::wait;
 /// nextest.
 static CLUSTERS: Semaphore = Semaphore::const_new(3);
 
-/// Long election timeouts: only a stall longer than the sum of both triggers an election. The first
-/// election also takes that long.
+/// Settings with long election timeouts. Only a stall longer than the minimum plus the maximum
+/// timeout triggers an election. The first election also takes that long.
 const STABLE_LEADERS: &str =
     "[raft]\nelection_timeout_ms_min = 2000\nelection_timeout_ms_max = 2200\n";
 
@@ -38,7 +38,8 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     launch: LaunchConfig,
     members: String,
-    // Declared before the permit, so that the files are removed before the next cluster starts.
+    // Declared before `_permit`, so that this directory is removed before the next test cluster may
+    // start.
     scratch: ScratchDir,
     _permit: SemaphorePermit<'static>,
 }

@@ -115,7 +115,7 @@ async fn records_sent_right_after_a_response_share_a_batch() {
     assert!(accumulator.push(now, value(b"c")).unwrap().wake, "all expected records arrived");
     let mut batch = accumulator.take(now, true).unwrap();
     assert_eq!(records(&mut batch), [b"a", b"b", b"c"]);
-    // In the next round, one of the expected records does not arrive.
+    // After the next response, the producer waits for three records, but only two arrive.
     accumulator.on_completed(now, 3);
     let _ = accumulator.push(now, value(b"d")).unwrap();
     let _ = accumulator.push(now, value(b"e")).unwrap();
@@ -123,7 +123,7 @@ async fn records_sent_right_after_a_response_share_a_batch() {
     assert!(due > now && due < now + LINGER);
     assert!(accumulator.take(due - Duration::from_micros(1), true).is_none());
     assert_eq!(records(&mut accumulator.take(due, true).unwrap()), [b"d", b"e"]);
-    // After that miss, the next response is not followed by a wait.
+    // Because that wait timed out, the next record is sent without waiting.
     accumulator.on_completed(due, 2);
     let _ = accumulator.push(due, value(b"f")).unwrap();
     assert!(accumulator.take(due, true).is_some());

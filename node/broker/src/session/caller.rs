@@ -30,7 +30,8 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Counts a completed request that has no [`Call`], because it outlives the session's borrow.
+    /// Counts a completed request in the metrics. For requests that outlive the borrow of their
+    /// session, and so cannot use a [`Call`].
     pub(super) fn count(&self, verb: Verb, failure: Option<&Error>) {
         debug_assert!(verb.changed_kind().is_none(), "{verb:?} must end through its audited call");
         self.record_outcome(verb, failure);
@@ -63,7 +64,7 @@ impl Caller {
         self.start_with(verb, name, String::new)
     }
 
-    /// Like [`may`](Self::may), for a change whose arguments belong in the audit log.
+    /// Like [`start`](Self::start), for a change whose arguments are written to the audit log.
     pub(super) fn start_with(
         &self,
         verb: Verb,
@@ -73,7 +74,7 @@ impl Caller {
         Call::new(self, verb, name, detail).ensure(self.check(verb, name))
     }
 
-    /// Runs the checks of [`may`](Self::may) without creating a [`Call`].
+    /// Checks the login, rate limit and permission for a request, without creating a [`Call`].
     pub(super) fn check(&self, verb: Verb, name: &str) -> Result<(), Error> {
         self.admit()?;
         self.authorize_verb(verb, name)
@@ -81,7 +82,8 @@ impl Caller {
 
     /// Admits a request without checking permissions: applies the login check and the rate limit.
     pub(super) fn admit(&self) -> Result<(), Error> {
-        // A gRPC call is authenticated by its headers, but its messages may arrive much later.
+        // A gRPC call is authenticated when it starts, but its requests may arrive much later.
+        // Check that the login is still valid.
         if self.protocol == Protocol::Grpc && !self.client.is_current() {
             return Err(Error::permissions_changed());
         }
@@ -94,7 +96,8 @@ impl Caller {
         }
     }
 
-    /// Checks the permission that `verb` requires on the object `name`.
+    /// Checks that the client has the permission that the request type `verb` requires on the
+    /// object `name`.
     pub(super) fn authorize_verb(&self, verb: Verb, name: &str) -> Result<(), Error> {
         match verb.permission() {
             Some((right, kind)) => self.authorize_for(verb, right, kind, name),
@@ -111,7 +114,8 @@ impl Caller {
         name: &str,
     ) -> Result<(), Error> {
         match verb.changed_kind() {
-            // The `Call` audits the denial, with the object and the arguments.
+            // For a change, the `Call` writes the denial to the audit log, with the object and the
+            // arguments.
             Some(_) => self.client.may(right, kind, name),
             None => self.authorize(verb.name(), right, kind, name),
         }

@@ -26,8 +26,9 @@ impl Session {
         self.declare_exchange(create, alternate.as_deref()).await
     }
 
-    /// Creates an exchange whose alternate exchange may come from a policy, which was authorized
-    /// when it was set. Only `requested`, the alternate that the client named, is checked.
+    /// Creates an exchange. Checks the client's permission only for `requested`, the alternate
+    /// exchange that the client named. One that comes from a policy was authorized when the policy
+    /// was set.
     ///
     /// # Errors
     /// As [`Session::create_exchange`].
@@ -183,7 +184,8 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// Like [`Session::publish`], but the order of the call is fixed before its future is polled.
+    /// Like [`Session::publish`], but messages are stored in call order, whenever the futures are
+    /// polled.
     pub fn publish(
         &self,
         publish: Publish,

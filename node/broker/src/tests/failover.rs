@@ -26,7 +26,8 @@ async fn soon<T>(description: &str, future: impl Future<Output = T>) -> T {
 }
 
 impl TestNode {
-    /// Produces one record, idempotently if `sequence` is set. Its order is fixed on return.
+    /// Produces one record, idempotently if `sequence` is set. Records are written in call order,
+    /// even if the futures are polled later.
     fn write_one(
         &self,
         sequence: Option<i32>,
@@ -144,7 +145,8 @@ async fn without_a_quorum_every_call_fails_with_no_quorum() {
     let core = node.broker.node();
     let shard_ids =
         ["t", "q"].map(|name| core.catalog.locate(name, 0).expect("created above").shard);
-    // A leader may serve reads until its lease expires.
+    // A leader without a quorum may still serve reads until its leader lease expires, so wait for
+    // that too.
     let leads = |shard| core.raft.shard(shard).is_some_and(|replica| replica.lease_holds());
     let is_detected = || {
         let mut shards = shard_ids.into_iter().chain([ShardId::CATALOG]);

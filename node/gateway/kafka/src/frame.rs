@@ -71,8 +71,8 @@ pub(crate) struct EncodedResponse {
 }
 
 impl EncodedResponse {
-    /// Creates a size-prefixed frame without a header, as used for SASL tokens after
-    /// `SaslHandshake` version 0.
+    /// Creates a size-prefixed frame without a header, as used for SASL tokens after version 0 of
+    /// `SaslHandshake`.
     pub(crate) fn raw(bytes: &[u8]) -> Self {
         let mut frame = Frame { parts: VecDeque::new(), tail: BytesMut::new() };
         frame.tail.put_u32(0);

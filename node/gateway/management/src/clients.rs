@@ -29,7 +29,8 @@ struct ClientQuery {
     rows: RowKind,
     /// If set, only this user's connections match.
     user: Option<String>,
-    /// Pairs of a JSON pointer and the string that a row must have there.
+    /// Conditions that each result must meet, as a JSON pointer and the string expected at that
+    /// location.
     filter: Vec<(String, String)>,
     /// If set, the matching connections are closed with this reason.
     close: Option<String>,

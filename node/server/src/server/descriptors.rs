@@ -41,8 +41,9 @@ impl DescriptorBudget {
     pub fn of(config: &Config, limit: usize) -> Self {
         let rows = (config.storage.open_files_max as usize).min((limit / 8).max(32));
         let segments = config.segments.open_files_max.min((limit / 16).max(8));
-        // Each peer opens five connections, one more per 1,000 waiting consumers, and one per
-        // snapshot. If this budget is exhausted, the Raft connection is rejected too.
+        // Each peer opens five connections, plus one per 1,000 waiting consumers and one per
+        // snapshot. The minimum must be generous, because Raft's connections count toward this
+        // limit too.
         let peers = config.server.peer.connections_max.min((limit / 8).max(32));
         let http = config.server.http.connections_max.min((limit / 32).max(16));
         let reserved = rows + segments + peers + peers.min(DIALED_MAX) + http + OTHER;

@@ -93,7 +93,8 @@ impl Groups {
             let requests = self.task_sender(shard, &group);
             match requests.send(queued).await {
                 Ok(()) => return,
-                // The task has just ended: the next iteration starts a new one.
+                // The group's task has just ended. The next iteration starts a new one and resends
+                // the request.
                 Err(mpsc::error::SendError(back)) => queued = back,
             }
         }
@@ -145,8 +146,8 @@ impl Groups {
             }
             Err(error) => Some(error),
         };
-        // Unregister before closing the channel. Otherwise this could remove a successor task of
-        // the same term.
+        // Unregister this task before closing its channel. Once it is closed, a new task may
+        // register for the group, and this code would remove that one.
         let mut tasks = self.tasks.lock().expect("the lock is not poisoned");
         if tasks.get(&key).is_some_and(|known| known.term == term) {
             tasks.remove(&key);
@@ -364,7 +365,8 @@ impl GroupTask {
                 return Ok(());
             }
         };
-        // The command is already ordered, so other requests need not wait for its result.
+        // `call_group` fixes the command's order at once, so its result can be awaited in the
+        // background while other requests are handled.
         let node = &self.groups.node;
         let done = node.call_group(self.shard.id(), command, node.default_deadline());
         let shard = self.shard.clone();

@@ -11,9 +11,11 @@ use kontiki_records::Header;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 pub(super) const PATH: &str = "kontiki.dlq.path";
-/// Maximum number of steps kept. Longer cycles are not detected.
+/// Maximum number of (queue, reason) entries in a message's dead-letter path. Longer cycles are not
+/// detected.
 const STEPS_MAX: usize = 32;
-/// Reasons that involve a consumer. A loop with such a step is not treated as a cycle.
+/// Dead-letter reasons that involve a consumer. A loop that includes one is a retry loop, not an
+/// endless cycle.
 const CONSUMER_REASONS: [&str; 2] = ["rejected", "delivery_limit"];
 
 /// The queues that have dead-lettered a message, most recent first.
@@ -102,7 +104,8 @@ mod tests {
             assert!(!path(&[("a", reason), ("b", "expired")]).is_cycle("a"), "{reason}");
             assert!(!path(&[("a", "expired"), ("b", reason)]).is_cycle("a"), "{reason}");
         }
-        // Steps before that queue are kept, but do not affect its cycle check.
+        // The rejection in `x` precedes `a` in the path, so it affects only the cycle check for
+        // `x`.
         let later = path(&[("x", "rejected"), ("a", "expired"), ("b", "expired")]);
         assert!(later.is_cycle("a"));
         assert!(!later.is_cycle("x"));

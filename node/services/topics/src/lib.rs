@@ -7,7 +7,7 @@
 //! * `create`, `alter`, `delete`: changes; `describe`, `list`: queries
 //! * [`settings`], [`queue_settings`], `error_classes`: parsing and formatting of settings
 //! * [`metadata`]: nodes, topics, partitions and their leaders
-//! * `drain`: deleted queues that still have messages in transit
+//! * `drain`: deleted queues that are still moving messages to other queues
 //! * `entity`: rewords errors to say "topic" or "queue"
 //! * `cleanup`: removes the last rows that refer to deleted partitions
 //! * `sizes`: offsets and sizes of partitions
@@ -152,7 +152,8 @@ impl Topics {
         sizes::serve(reading, partitions).await
     }
 
-    /// Registers the retention and drain metrics.
+    /// Registers the metrics for retention, and for deleted queues that are still moving messages
+    /// to other queues.
     pub fn register(&self, broker: &mut Registry) {
         let help = "Record batches deleted by retention in the shards that this node leads";
         broker.register("retained_batches", help, self.retained_batches.clone());

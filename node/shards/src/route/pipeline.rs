@@ -1,8 +1,8 @@
 //! Keeps the proposals of one shard in order across leader changes.
 //!
-//! The caller holds each proposal's future; the pipeline tracks their order. While proposals are in
-//! flight, a task watches for leader changes, and recalls the proposals that the former leader does
-//! not respond to.
+//! The caller holds each proposal's future; this module tracks their order. While proposals are in
+//! flight, a task watches for leader changes, and stops waiting for a former leader that does not
+//! respond.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -38,10 +38,10 @@ pub(super) struct Pipeline {
 struct State {
     /// The sequence number of the next proposal.
     next: u64,
-    /// Incremented when proposals go to another leader; responses from earlier rounds are not
-    /// counted.
+    /// Incremented when proposals start going to another leader, so that late responses from the
+    /// previous one do not change `in_flight`.
     round: u64,
-    /// The number of in-flight proposals of this round.
+    /// Number of proposals in flight to the current leader.
     in_flight: usize,
     /// The leader that the in-flight proposals were sent to.
     leader: Option<NodeId>,
@@ -51,7 +51,8 @@ struct State {
     draining: bool,
     /// Whether a task is watching for leader changes.
     watched: bool,
-    /// The node that last rejected a proposal, and when. It is not retried immediately.
+    /// The node that last rejected a proposal, and when. Proposals are not sent to that node again
+    /// immediately.
     last_rejection: Option<(NodeId, Instant)>,
 }
 
@@ -61,7 +62,7 @@ struct QueuedProposal {
     responder: Responder,
 }
 
-/// The next step for a draining pipeline.
+/// The next step of the task that sends queued proposals to the leader.
 enum DrainStep {
     /// No proposal is waiting.
     Done,
@@ -106,7 +107,8 @@ impl Pipeline {
         let number = state.next;
         state.next += 1;
         let moved = state.leader != leader && state.in_flight > 0;
-        // Without a quorum, keep the proposal out of the log: then it is definitely not applied.
+        // If the shard has no quorum, do not send the proposal. The caller can then be told that it
+        // was definitely not applied.
         let can_send = !state.draining && !moved && router.shortfall(self.shard).is_none();
         let Some(leader) = leader.filter(|_| can_send) else {
             return self.enqueue(router, &mut state, number, request);
@@ -256,7 +258,8 @@ impl Pipeline {
     /// Waits for the in-flight proposals, then sends the waiting ones to the current leader.
     async fn drain(self: Arc<Self>, router: Router) {
         let mut attempt = 0;
-        // The candidate leader for which the in-flight proposals have already been waited for.
+        // The prospective new leader, once the wait for proposals in flight to the old leader is
+        // over.
         let mut waited_for = None;
         loop {
             self.expire(&router);
@@ -305,11 +308,12 @@ impl Pipeline {
         DrainStep::SendTo(leader)
     }
 
-    /// Waits for responses to the in-flight proposals. If the leader has changed, the remaining
-    /// ones then fail with an unknown outcome; idempotent ones are queued again.
+    /// Waits a limited time for responses to the in-flight proposals. If the leader has changed,
+    /// unanswered proposals are then queued again if idempotent, and otherwise fail with an unknown
+    /// outcome.
     async fn wait_for_former_leader(&self, router: &Router, former: Option<NodeId>) {
         let link = former.and_then(|former| router.known_link(former));
-        // Time for which the former leader has already been unresponsive counts toward the wait.
+        // Shorten the wait by the time for which the former leader has already been unresponsive.
         let unresponsive_for = link.as_ref().map_or(Duration::ZERO, |link| link.unresponsive_for());
         if self.wait_in_flight(router.failover_grace().saturating_sub(unresponsive_for)).await {
             return;

@@ -107,7 +107,8 @@ impl Router {
             return;
         }
         let now = Instant::now();
-        // Trust a remote leader: it may reach nodes that this node cannot.
+        // Skip shards with a working leader on another node: that leader may reach nodes that this
+        // node cannot.
         lacking.retain(|shortfall| !self.is_led_elsewhere(shortfall.shard, now));
         quorums.any.store(!lacking.is_empty(), Ordering::Relaxed);
         quorums.by_shard.send_if_modified(|by_shard| {

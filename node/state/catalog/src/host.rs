@@ -1,32 +1,33 @@
-//! Virtual hosts as namespaces. Queue `jobs` in virtual host `shop` has the native name
-//! `vhost:shop:jobs`; names in the virtual host `/` have no prefix.
+//! Virtual hosts as namespaces. Queue `jobs` in virtual host `shop` has the native
+//! (broker-internal) name `vhost:shop:jobs`; names in the virtual host `/` have no prefix.
 //!
-//! The mapping is one-to-one: each name in a virtual host has its own native name.
+//! The mapping is one-to-one: each name in a virtual host has its own broker-internal name.
 
 use std::borrow::Cow;
 
 /// The default virtual host, which always exists.
 pub const DEFAULT: &str = "/";
-/// The prefix of native names that include a virtual host.
+/// The prefix of the broker-internal names of queues and exchanges in a virtual host.
 pub const NATIVE_PREFIX: &str = "vhost:";
 
-/// Returns the prefix of all native names in a virtual host other than `/`.
+/// Returns the prefix of all broker-internal names in a virtual host other than `/`.
 pub fn prefix(host: &str) -> String {
     format!("{NATIVE_PREFIX}{}:", host.replace('%', "%25").replace(':', "%3A"))
 }
 
-/// Returns the native name of a queue or exchange. The empty name denotes the virtual host's
-/// default exchange.
+/// Returns the broker-internal name of a queue or exchange in a virtual host. The empty name
+/// denotes the virtual host's default exchange.
 pub fn native<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
-    // The native default exchange routes to the queues of every virtual host, so `/` needs a
-    // separate default exchange.
+    // The internal exchange "" routes to the queues of every virtual host. So the default exchange
+    // of `/` gets a prefixed name, to keep the two apart.
     if host == DEFAULT && !name.is_empty() && !name.starts_with(NATIVE_PREFIX) {
         return Cow::Borrowed(name);
     }
     Cow::Owned(prefix(host) + name)
 }
 
-/// Splits a native name into its virtual host and its local name.
+/// Splits a broker-internal name, such as `vhost:shop:jobs`, into the virtual host and the name
+/// within it.
 pub fn split(native: &str) -> (Cow<'_, str>, &str) {
     match native.strip_prefix(NATIVE_PREFIX).and_then(|rest| rest.split_once(':')) {
         Some((host, name)) if host.contains('%') => {
@@ -42,7 +43,8 @@ pub fn local(native: &str) -> &str {
     split(native).1
 }
 
-/// Returns the virtual host whose default exchange has this native name.
+/// If `native` is the broker-internal name of a virtual host's default exchange, returns that
+/// virtual host.
 pub fn of_default_exchange(native: &str) -> Option<Cow<'_, str>> {
     let (host, name) = split(native);
     (name.is_empty() && !native.is_empty()).then_some(host)

@@ -80,9 +80,9 @@ pub struct Catalog {
     names: BTreeMap<String, TopicId>,
     /// The active topics by [`collision_key`], which treats `.` and `_` as equal.
     collisions: BTreeSet<(String, TopicId)>,
-    /// Total size of the labels of all active queues.
+    /// Total size of the labels (client-defined metadata) of all active queues, in bytes.
     pub(super) label_bytes: usize,
-    /// Number of queues that are deleted but not purged yet.
+    /// Number of deleted queues whose data is not removed yet.
     pub(super) deleted_queues: u32,
     /// Number of active queues per virtual host; no entry if zero.
     host_queues: BTreeMap<String, usize>,
@@ -92,7 +92,7 @@ pub struct Catalog {
     hosted: BTreeMap<ShardId, u32>,
     /// Boxed, so that the catalog is not much larger than a data shard's state machine.
     pub(super) routes: Box<Routes>,
-    /// Shared with the authorization code.
+    /// Users, roles and rules. In an `Arc`, because the authorization code shares them.
     pub(super) access: Arc<Access>,
     pub(super) parameters: Box<Parameters>,
     /// Exchange and binding changes made by the command being applied.
@@ -131,13 +131,13 @@ impl Catalog {
         }
     }
 
-    /// Returns an empty catalog with the same space (shard and generation).
+    /// Returns an empty catalog that stores its rows under the same key prefix.
     #[must_use]
     pub fn emptied(&self) -> Self {
         Self::empty(self.space)
     }
 
-    /// Returns the shard and generation of this state.
+    /// Returns the key prefix under which this catalog's rows are stored.
     pub fn space(&self) -> Space {
         self.space
     }
@@ -212,8 +212,8 @@ impl Catalog {
         self.topic_changes.since(version).filter(|_| version <= self.version())
     }
 
-    /// Returns a version that changes when a durable subscription or a topic other than a queue
-    /// changes, and when the catalog is loaded. It may differ between replicas.
+    /// Returns a version number that changes whenever a durable subscription or a topic (but not a
+    /// queue) changes, or the catalog is reloaded. It may differ between replicas.
     pub fn streams_version(&self) -> CatalogVersion {
         self.topic_changes.streams
     }
@@ -228,13 +228,14 @@ impl Catalog {
         self.counters.next_partition
     }
 
-    /// Whether a partition has been purged. Unlike a failed lookup, a `true` result is reliable
-    /// even in a stale copy of the catalog.
+    /// Whether a partition was deleted and its data removed. A `true` result is reliable even in a
+    /// stale copy of the catalog, whereas a failed lookup may mean that the partition is new.
     pub fn is_purged(&self, partition: PartitionId) -> bool {
         partition < self.next_partition() && !self.partitions.contains_key(&partition)
     }
 
-    /// Returns the partitions from the id `first` on, including those awaiting purge, in id order.
+    /// Returns the partitions from the id `first` on, in id order. Includes deleted ones whose data
+    /// is not removed yet.
     pub fn partitions_from(
         &self,
         first: PartitionId,
@@ -277,7 +278,8 @@ impl Catalog {
         names.filter_map(|(_, topic)| self.topics.get(topic))
     }
 
-    /// Returns the topic and shard of a partition, even one that awaits purge.
+    /// Returns the topic and shard of a partition. Also finds deleted partitions whose data is not
+    /// removed yet.
     pub fn partition(&self, partition: PartitionId) -> Option<PartitionRef> {
         self.partitions.get(&partition).copied()
     }
@@ -305,12 +307,14 @@ impl Catalog {
         self.placements.values()
     }
 
-    /// Returns the number of partitions on a shard, including those awaiting purge.
+    /// Returns the number of partitions on a shard, including deleted ones whose data is not
+    /// removed yet.
     pub fn partitions_on(&self, shard: ShardId) -> u32 {
         self.hosted.get(&shard).copied().unwrap_or(0)
     }
 
-    /// Returns the total number of partitions, including those awaiting purge.
+    /// Returns the total number of partitions, including deleted ones whose data is not removed
+    /// yet.
     pub fn partitions_count(&self) -> u32 {
         u32::try_from(self.partitions.len()).expect("bounded by partitions_max, a u32")
     }

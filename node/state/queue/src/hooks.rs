@@ -1,4 +1,4 @@
-//! The queue side of partition commands: create, alter, drain, delete, and raise the feature level.
+//! Applies partition commands to queue state: create, alter, delete, and raise the feature level.
 
 use kontiki_state_core::apply::Context;
 use kontiki_storage::engine::KeyRange;
@@ -10,7 +10,8 @@ use crate::level::FeatureLevel;
 use crate::machine::{Machine, Queue, Queues};
 use crate::partition::{Partitions, QueueHooks};
 
-/// A range with fewer rows is deleted row by row: a range tombstone slows every later read.
+/// A key range with fewer rows than this is deleted row by row, because a range tombstone slows
+/// every later read.
 const POINT_DELETES_MAX: usize = 256;
 /// A queue that has stored more messages than this may have too many tombstones to scan, so its
 /// rows are deleted by range.
@@ -52,7 +53,8 @@ impl QueueHooks for Queues {
 
     fn must_drain(&self, queue: PartitionId, since_ms: i64, has_dead_letter: bool) -> bool {
         self.get(queue).is_some_and(|queue| {
-            // A late tick may still dead-letter messages that expired before the deletion.
+            // Messages that expired before the deletion may still have to be dead-lettered, if the
+            // queue's timer is overdue.
             let is_due = queue.due_ms.is_some_and(|due_ms| due_ms <= since_ms);
             queue.moving() > 0 || (is_due && has_dead_letter)
         })

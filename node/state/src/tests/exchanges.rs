@@ -333,7 +333,7 @@ fn suspended_subscriptions_are_tracked_separately_and_reported_at_the_limit() {
     assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(1) }), (1, 0));
     let rejection = rejection_of(&mut shard, to_queue("direct", 3, "a")).to_string();
     assert!(rejection.contains("2 bindings (1 of them are SNS subscriptions"), "{rejection}");
-    // A topic of the same name does not resume the subscription; nor does a queue with a policy.
+    // The SNS subscription resumes only for a new queue of the same name, not for a topic.
     assert_eq!(counts_after(&mut shard, topic("jobs", None)), (1, 1));
     assert_eq!(counts_after(&mut shard, Command::DeleteTopic { topic: TopicId(4) }), (1, 0));
     assert_eq!(counts_after(&mut shard, topic("jobs", Some(QueueSettings::default()))), (2, 0));

@@ -88,8 +88,8 @@ impl<'e> Resets<'e> {
         Self { all, sent }
     }
 
-    /// Whether a record may have been skipped by time `by`, because a consumer reset the
-    /// subscription to the latest offset and the record may have been stored before that reset.
+    /// Whether the subscription may legitimately have skipped a record by time `by`. That is so if
+    /// a consumer reset it to the latest offset, possibly after the record was stored.
     pub(super) fn may_skip(&self, partition: u32, offset: u64, by: Ms) -> bool {
         let sent = self.sent.get(&(partition, offset)).copied().unwrap_or(0);
         self.all.iter().any(|(op, reset)| {
@@ -102,9 +102,9 @@ impl<'e> Resets<'e> {
         })
     }
 
-    /// Whether a reset may have undone, by time `by`, the commit that a consumer made when it
-    /// closed. A commit that follows another consumer's reset is not stored; the consumer's own
-    /// reset was complete before its commit.
+    /// Whether records may legitimately be redelivered by time `by` despite `commit`, because
+    /// another consumer's reset may have overridden it. The committing consumer's own reset does
+    /// not count: it completed before the commit.
     pub(super) fn may_repeat(&self, commit: &CloseCommit<'_>, by: Ms) -> bool {
         let opened = commit.opening.map_or(0, |opening| opening.invoked);
         self.all.iter().any(|(op, _)| {

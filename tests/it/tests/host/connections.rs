@@ -6,7 +6,8 @@ use tokio::net::TcpStream;
 
 /// Number of connections to one node.
 const CONNECTIONS: usize = 10_000;
-/// Both sides need a descriptor for each connection; the nodes inherit the limit.
+/// Minimum open file limit for the test. The test process and the node, which inherits the limit,
+/// each need one descriptor per connection.
 pub const OPEN_FILES_MIN: u64 = CONNECTIONS as u64 + 2_000;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]

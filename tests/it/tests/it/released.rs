@@ -11,8 +11,8 @@ use serde_json::Value;
 use crate::command_line::kontiki;
 
 const RELEASES: [&str; 2] = ["e62d41a", "2a7ad36"];
-/// Releases whose data is checked here. Later data needs Kafka, AMQP and SQS clients, so
-/// `tests/released/open_data.py` checks it.
+/// Releases whose stored data this test checks. Data of later releases needs Kafka, AMQP and SQS
+/// clients, so `tests/released/open_data.py` checks it.
 const RELEASES_READ_HERE: [&str; 1] = ["e62d41a"];
 
 fn release_dir(release: &str) -> PathBuf {

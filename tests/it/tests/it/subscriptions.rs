@@ -48,9 +48,9 @@ async fn write(client: &Client, topics: &[&str], numbers: std::ops::Range<u64>) 
     producer.close().await.unwrap();
 }
 
-/// Like [`write`], but in the background while the caller kills a node. The last numbers, some for
-/// each partition, are held back until the returned sender fires, so that only a stream to a live
-/// node can deliver them.
+/// Like [`write`], but in the background while the caller kills a node. The last records of each
+/// partition are written only when the returned sender fires, so they must be delivered through a
+/// surviving node.
 fn write_across_kill(
     client: &Client,
     topics: &'static [&str],

@@ -1,4 +1,4 @@
-//! Converts a native message to its AMQP form. Any client may have written its headers, so they are
+//! Converts a stored message to its AMQP form. Any client may have written its headers, so they are
 //! untrusted.
 
 use std::collections::BTreeMap;
@@ -28,7 +28,8 @@ pub(crate) struct OutboundMessage {
     pub(crate) redelivered: bool,
     /// Receipt of the message's lease, if it is leased.
     pub(crate) receipt: Option<String>,
-    /// Per-delivery headers: the counts of earlier deliveries, or the stream offset.
+    /// Numeric headers added to each delivery: the counts of earlier deliveries, or the stream
+    /// offset.
     pub(crate) counters: [Option<(&'static str, i64)>; 2],
 }
 
@@ -45,7 +46,7 @@ pub(crate) struct MessageView<'a> {
     message: &'a OutboundMessage,
     pub(crate) exchange: &'a str,
     pub(crate) routing_key: Option<&'a str>,
-    /// The properties, as text.
+    /// The message's AMQP properties, as the text stored in its reserved headers.
     texts: Properties<'a>,
     /// Reply address of a requester that uses another protocol.
     requester: Option<&'a str>,
@@ -124,7 +125,8 @@ impl MessageView<'_> {
 
     fn table(&self) -> Vec<u8> {
         let types = self.texts[HEADERS].filter(|types| fields::check(b'F', types, 1).is_ok());
-        // Match by name and text, so that a header modified by a redrive is delivered as a string.
+        // Restore a header's AMQP type only if its name and value are unchanged. A header that a
+        // redrive has modified is delivered as a string.
         let typed: BTreeMap<_, _> = fields::entries(types.unwrap_or_default())
             .map(|(name, value)| ((name.as_bytes(), header_text(&value.decode())), value))
             .collect();

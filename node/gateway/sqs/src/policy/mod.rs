@@ -1,7 +1,7 @@
 //! Queue policies, which allow or deny actions in addition to the cluster's access rules.
 //!
-//! A policy is stored as a label of its queue. `parse` compiles it and rejects every element that
-//! is not evaluated here.
+//! A policy is stored in a label (free-form metadata) of its queue. `parse` compiles it and rejects
+//! unsupported elements.
 
 mod parse;
 #[cfg(test)]
@@ -16,7 +16,7 @@ pub(crate) use self::parse::one_or_many;
 use crate::action::Sqs;
 use crate::options::Options;
 
-/// The label that holds a queue's policy.
+/// Key of the queue label (free-form metadata) that stores the queue's policy.
 pub(crate) const LABEL: &str = kontiki_broker::exchanges::sns::POLICY_LABEL;
 /// Maximum number of cached compiled policies.
 const CACHED_MAX: usize = 1_024;
@@ -54,7 +54,8 @@ struct Statement {
 #[derive(Debug)]
 enum Principal {
     Any,
-    /// The queue's own account. As in AWS, allowing it defers to the account's own rules.
+    /// The queue's own account. As in AWS, allowing it grants nothing by itself: the cluster's
+    /// access rules decide.
     OwnAccount,
     User(String),
     Role(String),
@@ -104,7 +105,7 @@ impl Statement {
 
 impl Condition {
     fn holds(&self, request: &AccessRequest<'_>) -> bool {
-        // Only messages from a topic have a source.
+        // Conditions test the source topic or account, which only requests from an SNS topic have.
         let Some(topic) = request.topic else { return false };
         let actual = match self.key {
             ConditionKey::SourceArn => topic,
@@ -156,7 +157,8 @@ impl PolicyCache {
         if let Some(cached) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
             return Some(Arc::clone(cached));
         }
-        // Other protocols can set the label without validation. Fail closed.
+        // Clients of other protocols can store a policy without validation, so it may be invalid.
+        // Fail closed in that case.
         let policy = Arc::new(Policy::parse(text, &queue.name, options).unwrap_or_else(|why| {
             tracing::warn!(
                 queue = queue.name,

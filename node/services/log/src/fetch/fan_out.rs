@@ -1,8 +1,7 @@
 //! Fans a fetch of several partitions out to the leaders of their shards, concurrently.
 //!
-//! With one shard, its leader does the waiting. With several, all are first read without waiting.
-//! If that yields less than `min_bytes`, each shard is long-polled for more until the total is
-//! reached.
+//! If all partitions are on one shard, its leader waits for `min_bytes`. Otherwise all shards are
+//! first read without waiting, and then long-polled until the total reaches `min_bytes`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use super::{ByteBudget, FetchedRecords, Request};
 use crate::Log;
 use crate::serve::PartitionBatches;
 
-/// Additional time that the remaining shards get once one shard has responded.
+/// Once one shard has responded to a fetch, the other shards get this much more time.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn fetch(
@@ -206,8 +205,8 @@ impl<'a> FanOut<'a> {
                     if failed {
                         return;
                     }
-                    // A shard that responds early with nothing new is shutting down; do not poll it
-                    // again.
+                    // Poll the shard again only if it returned new records. An early response
+                    // without any means that it is shutting down.
                     let buffered = self.buffered_bytes(at);
                     let full = buffered >= u64::from(self.shard_fetches[at].max_bytes);
                     if buffered > before && !full && self.should_wait() {

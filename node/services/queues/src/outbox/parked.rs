@@ -18,18 +18,20 @@ use crate::outbox::{
 };
 use crate::state::Queues;
 
-/// A position in the messages that a queue has parked for one target.
+/// A position in the list of messages that a queue has set aside because one target queue did not
+/// accept them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ParkedCursor {
-    /// The target that the messages are parked for.
+    /// The target queue that did not accept the messages.
     pub(crate) target: PartitionId,
-    /// Lower bound on the numbers of the remaining messages.
+    /// The sequence number at which to resume. No remaining message has a lower one.
     pub(crate) number: u64,
     /// Number of messages to try in one attempt.
     pub(crate) batch_size: usize,
 }
 
-/// Transfers the first messages parked for a target. Also returns the number to resume from.
+/// Retries moving the oldest messages that were set aside because their target queue did not accept
+/// them. Also returns the sequence number to resume from.
 ///
 /// # Errors
 /// The target does not accept the messages yet.
@@ -58,7 +60,7 @@ pub(crate) async fn retry_parked(
         return Ok((Step::done(), number + 1));
     };
     let MessageGroup { goal, edits, messages, kind: (is_manual, renumbered, shared) } = same;
-    // Messages parked for their own queue are being returned to it.
+    // If the target is the source queue itself, the messages are being put back into it.
     let goal = if from.target == queue { TransferGoal::Back } else { goal };
     let parked = Some(from.target);
     let route = TransferRoute { goal, parked, renumbered, shared, edits };
@@ -99,7 +101,8 @@ pub(crate) async fn retry_parked(
 }
 
 impl Source<'_> {
-    /// Drops a parked dead letter after its queue's dead-letter destination was unset.
+    /// Drops a dead letter that was waiting for a retry, after its queue's dead-letter destination
+    /// was unset.
     async fn drop_parked(
         &self,
         queues: &Arc<Queues>,

@@ -74,8 +74,8 @@ pub(super) fn bind(
     Ok(Reply::RoutingUpdated { changed: true, unbound: 0 })
 }
 
-/// Returns the word "bindings" for the limit error. Mentions suspended bindings, which are easy to
-/// overlook.
+/// Returns the word "bindings" for the limit error, with the number of SNS subscriptions of deleted
+/// queues. Those count toward the limit and are easy to overlook.
 fn describe_bindings(catalog: &Catalog) -> String {
     match catalog.routes.suspended_count() {
         0 => "bindings".to_owned(),

@@ -1,4 +1,5 @@
-//! Detailed reasons carried by some rejections. Their variant numbers are append-only too.
+//! Detailed reasons why a command was rejected. Variant numbers are stored, so new ones may only be
+//! appended.
 
 use std::fmt;
 
@@ -29,7 +30,7 @@ pub enum BatchFault {
         /// The payload index in the command.
         #[n(0)]
         payload: u16,
-        /// Number of payloads in the entry.
+        /// Number of payloads that the Raft log entry has.
         #[n(1)]
         payloads: u32,
     },
@@ -121,7 +122,7 @@ pub enum Policy {
         /// The time of the append.
         #[n(1)]
         now: i64,
-        /// `timestamp_ahead_ms_max`.
+        /// The topic's `timestamp_ahead_ms_max` setting.
         #[n(2)]
         limit_ms: i64,
     },
@@ -134,7 +135,7 @@ pub enum Policy {
         /// The time of the append.
         #[n(1)]
         now: i64,
-        /// `timestamp_behind_ms_max`.
+        /// The topic's `timestamp_behind_ms_max` setting.
         #[n(2)]
         limit_ms: i64,
     },

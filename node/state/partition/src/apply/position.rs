@@ -6,8 +6,9 @@ use super::{ApplyError, Context};
 use crate::rejection::Rejection;
 use crate::{CommitPosition, POSITIONS_MAX, Partitions, Position, PositionKey, Reply, overlay};
 
-/// Commits positions. Only a reset moves a position backward, so repeated or late commits have no
-/// effect. Commits from consumers older than the last reset are ignored.
+/// Commits the read positions of durable subscriptions. Only a reset moves a position backward, so
+/// repeated or late commits have no effect. Ignores commits from consumers that attached before the
+/// last reset.
 pub(super) fn commit(
     machine: &Partitions,
     context: Context<'_>,

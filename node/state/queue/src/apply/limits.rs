@@ -2,12 +2,13 @@
 //! the result. Used from the feature level
 //! [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
 //!
-//! A batch is rejected if any of its messages would be rejected when sent individually. The
-//! proposer then sends separately the parts that may succeed. Leased messages are never dropped,
-//! and messages in transit to another queue do not count.
+//! A batch is rejected if any of its messages would be rejected when sent individually. The node
+//! that proposed it then retries smaller parts. Leased messages are never dropped, and messages
+//! being moved to another queue do not count.
 //!
-//! With [`LimitScope::Ready`], messages covered by a [`Demand`] do not count either. They are at
-//! the head of the queue, so dropping is deferred until they are leased or the demand is withdrawn.
+//! With [`LimitScope::Ready`], messages that waiting consumers are about to take (see [`Demand`])
+//! do not count either. They are at the head of the queue, so dropping waits until they are leased
+//! or the consumers stop waiting.
 
 use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
@@ -22,10 +23,11 @@ use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 use crate::search::Detached;
 use crate::{Demand, LengthCounted, LimitScope, QueueState, Reply};
 
-/// Maximum number of messages that one command drops in addition to the number it adds. Ticks drop
-/// the rest.
+/// Maximum number of messages that one command drops in addition to the number it adds. Later timer
+/// commands drop the rest.
 pub(super) const DROPPED_MAX: u32 = 4_096;
-/// Interval at which a tick rechecks a queue that is over its limit while consumers receive.
+/// Interval between checks of a queue that is over its limit, while dropping is postponed because
+/// consumers are about to take messages.
 const RECHECK_MS: i64 = 1_000;
 
 /// The messages and bytes that count toward a queue's limits.
@@ -48,7 +50,7 @@ impl Usage {
         usage
     }
 
-    /// Returns the usage with one more message of `size` bytes.
+    /// Returns these message and byte totals plus one message of `size` bytes.
     fn plus(self, size: u64) -> Self {
         Self { messages: self.messages + 1, bytes: self.bytes + size }
     }
@@ -66,7 +68,8 @@ fn is_ready_scope(update: &QueueUpdate<'_>) -> bool {
     update.settings.limit_scope == LimitScope::Ready
 }
 
-/// Returns the consumer demand that can be met now, and the number of available messages.
+/// Returns the credit of waiting consumers and the number of available messages; `None` if that
+/// credit does not currently exempt messages from the limits.
 fn demand(update: &QueueUpdate<'_>) -> Option<(Demand, u64)> {
     let (stamp, settings) = (update.ctx.stamp, &update.settings);
     let demand = update.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms))?;
@@ -77,8 +80,9 @@ fn demand(update: &QueueUpdate<'_>) -> Option<(Demand, u64)> {
 
 /// Checks that each message of a batch would be accepted if sent individually, in order.
 ///
-/// `is_moved_alone` means that the batch is a single message from another queue. Such a message is
-/// accepted even if it exceeds `bytes_max`, or it would block later transfers forever.
+/// `is_moved_alone` means that the batch is a single message moved from another queue. It is
+/// accepted even if it exceeds `bytes_max`; otherwise it would block the messages behind it
+/// forever.
 pub(super) fn check(
     update: &QueueUpdate<'_>,
     arrivals: impl Iterator<Item = IncomingMessage> + Clone,
@@ -90,7 +94,8 @@ pub(super) fn check(
     let (state, settings, queue) = (&update.queue.state, &update.settings, update.ctx.id);
     let evicts = settings.overflow.evicts();
     let before = Usage::of(update);
-    // Only messages that can be neither dropped nor delivered can cause a rejection.
+    // Count only messages that must stay in the queue. Those that can be dropped, or that a waiting
+    // consumer takes at once, never cause a rejection.
     let (mut usage, mut credit) = (before, 0);
     if evicts {
         let counts_leased = settings.length_counted == LengthCounted::All;
@@ -138,7 +143,8 @@ pub(super) struct Admission {
 }
 
 impl Admission {
-    /// Returns `None` if no limits apply.
+    /// Starts enforcing the queue's limits for a batch of `messages` messages. Returns `None` if no
+    /// limits apply.
     pub(super) fn begin(update: &QueueUpdate<'_>, messages: u64) -> Option<Self> {
         let dropped_left = u32::try_from(messages).unwrap_or(u32::MAX).saturating_add(DROPPED_MAX);
         let applies = update.ctx.has_sizes() && update.settings.is_limited();
@@ -173,7 +179,8 @@ impl Admission {
         })
     }
 
-    /// Drops the remaining excess, which may include the new message.
+    /// After a message is added, drops messages until the queue is within its limits. This may drop
+    /// the new message.
     pub(super) fn after(&mut self, update: &mut QueueUpdate<'_>) -> Result<(), Error> {
         if is_deferred(update) {
             recheck_later(update);
@@ -197,7 +204,8 @@ impl Admission {
     }
 }
 
-/// Drops or dead-letters messages from the head. Returns whether a tick has to continue.
+/// Drops or dead-letters messages from the head of the queue. Returns whether more remain for a
+/// later command.
 fn drop_while(
     update: &mut QueueUpdate<'_>,
     finder: &mut EvictionFinder,
@@ -223,7 +231,8 @@ fn is_deferred(update: &QueueUpdate<'_>) -> bool {
 /// Whether the queue already exceeds its limits and must drop messages.
 fn has_excess(update: &QueueUpdate<'_>) -> bool {
     let (usage, state) = (Usage::of(update), &update.queue.state);
-    // Keep the last message: it may be a transferred one that exceeds `bytes_max` by itself.
+    // Keep the last message: one that was moved from another queue may exceed `bytes_max` by
+    // itself.
     let keeps_last =
         !is_ready_scope(update) && state.unsettled - state.moving() - state.leased <= 1;
     update.settings.overflow.evicts()
@@ -236,8 +245,8 @@ fn recheck_later(update: &mut QueueUpdate<'_>) {
     }
 }
 
-/// Drops the messages that exceed a queue's limits. Returns the time at which a tick must continue,
-/// if any.
+/// Drops the messages that exceed a queue's limits. If some remain to be dropped, returns the time
+/// at which to continue.
 pub(super) fn trim(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<Option<i64>, Error> {
     let now_ms = update.ctx.stamp.time_ms;
     if !has_excess(update) {
@@ -250,7 +259,8 @@ pub(super) fn trim(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<Optio
     Ok(drop_while(update, &mut finder, left, has_excess)?.then_some(now_ms))
 }
 
-/// Trims a queue with `limit_scope=ready`, whose usage can also grow without a send.
+/// Drops the excess messages of a queue with `limit_scope=ready`. Such a queue can exceed its
+/// limits without a send, for example when a message is requeued.
 pub(super) fn trim_ready(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error> {
     if update.ctx.has_sizes()
         && is_ready_scope(update)
@@ -261,14 +271,14 @@ pub(super) fn trim_ready(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result
     Ok(())
 }
 
-/// Restores the demand for a leased message that was returned because it did not fit into the
-/// response. The consumer still has the credit and is about to receive again.
+/// Gives a waiting consumer its credit back when a leased message did not fit into the response and
+/// was requeued. The consumer is about to receive again.
 pub(super) fn restore_demand(update: &mut QueueUpdate<'_>, next: &Detached) -> Result<(), Error> {
     if !update.ctx.has_sizes() || !update.settings.exempts_demand() {
         return Ok(());
     }
     let (size, stamp) = (update.size(next)?, update.ctx.stamp);
-    // Expire soon, because there may be no dispatcher left to withdraw the demand.
+    // Let this consumer credit expire soon: the task that would withdraw it may already have ended.
     let until_ms = stamp.time_ms.saturating_add(RECHECK_MS);
     let known = update.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms));
     let mut demand = known.unwrap_or(Demand { messages: 0, bytes: 0, term: stamp.term, until_ms });
@@ -278,7 +288,7 @@ pub(super) fn restore_demand(update: &mut QueueUpdate<'_>, next: &Detached) -> R
     Ok(())
 }
 
-/// Reduces the demand after a waiting consumer has leased a message of `size` bytes.
+/// Reduces the recorded credit of waiting consumers after one has leased a message of `size` bytes.
 pub(super) fn meet_demand(state: &mut QueueState, size: u64) {
     state.demand = state.demand.filter(|demand| demand.messages > 1).map(|demand| Demand {
         messages: demand.messages - 1,
@@ -307,8 +317,8 @@ pub(super) fn set_demand(
 }
 
 impl Machine<'_> {
-    /// Applies the overflow policy to excess messages that a queue being deleted had reserved for
-    /// consumers.
+    /// Before a queue is deleted, applies its overflow policy to messages that exceed its limits
+    /// but were kept for waiting consumers.
     pub(crate) fn overflow_deferred(
         &mut self,
         context: Context<'_>,

@@ -1,5 +1,5 @@
-//! Parks messages whose target queue does not accept them: moves them out of the outbox (the
-//! messages in transit) into a separate ordered list for each target.
+//! Parks (sets aside) messages whose target queue does not accept them. They move from the list of
+//! messages in transit to a separate ordered list for each target.
 
 use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
@@ -17,7 +17,8 @@ pub(super) fn apply(
     park: &Park,
 ) -> Result<Reply, ApplyError> {
     let mut update = QueueUpdate::of_source(machine, context, park.queue)?;
-    // Each message needs one row per target.
+    // Each message that is set aside needs one row per target queue, so divide the row limit among
+    // them.
     let limit = LIST_MAX / park.targets.len();
     let messages = match park.from {
         None => park_from_outbox(&mut update, park, limit)?,
@@ -28,8 +29,8 @@ pub(super) fn apply(
     Ok(Reply::Diverted { messages })
 }
 
-/// Parks messages from the front of the outbox. A stale command, which expects a different first
-/// sequence, has no effect.
+/// Sets aside the oldest messages in transit to another queue. Does nothing if the command is
+/// stale, that is, if it expects a different first sequence number.
 fn park_from_outbox(update: &mut QueueUpdate<'_>, park: &Park, limit: usize) -> Result<u64, Error> {
     let mut messages = 0;
     while messages < limit as u64
@@ -87,8 +88,8 @@ fn park_message(
     Ok(())
 }
 
-/// Updates how many targets, beyond the first, have yet to receive a parked message. Returns the
-/// previous count.
+/// Updates how many target queues, beyond the first, have yet to receive a message that was set
+/// aside. Returns the previous count.
 fn update_extra_targets(
     update: &mut QueueUpdate<'_>,
     offset: Offset,
@@ -110,8 +111,8 @@ fn update_extra_targets(
     Ok(extra_targets)
 }
 
-/// Removes parked messages that reached their target. Returns how many left the queue; messages
-/// with other pending targets stay.
+/// Removes set-aside messages that their target queue has now accepted. Returns how many left the
+/// source queue; messages that still have other targets stay.
 pub(super) fn complete(
     update: &mut QueueUpdate<'_>,
     parked: ParkedRange,
