@@ -1,9 +1,9 @@
 //! Point-in-time copies of all shards, for a backup.
 //!
-//! Each leader [holds](RaftNode::hold) its shard: it stops proposing commands, waits until the
+//! Each leader [pauses](RaftNode::hold) its shard: it stops proposing commands, waits until the
 //! proposed ones are applied, and takes an engine snapshot. Once all shards of the cluster are
-//! held, they are [released](HeldShard::release). All copies then show the same moment, unless a
-//! hold expired or the leader changed in between. The release detects both cases.
+//! paused, they are [resumed](HeldShard::release). All copies then show the same moment. Resuming
+//! fails if a pause expired or the leader changed in between.
 
 use std::sync::Arc;
 
@@ -22,11 +22,10 @@ use crate::snapshot::{LiveSnapshot, RowReader};
 /// The reason why a shard could not be copied.
 #[derive(Debug, thiserror::Error)]
 pub enum HoldError {
-    /// The local replica is not the leader, or lost leadership during the hold.
+    /// The local replica is not the leader, or lost leadership while writes were paused.
     #[error(transparent)]
     Leader(#[from] ReadError),
-    /// The hold expired before the shard's commands were applied or all shards were held, or
-    /// another copy is in progress.
+    /// The write pause expired before the copy was complete, or another copy is in progress.
     #[error(
         "failed to pause writes to shard {0} long enough: it is overloaded or already being copied"
     )]
@@ -78,17 +77,17 @@ impl RaftNode {
 }
 
 impl HeldShard {
-    /// Returns the id of the held shard.
+    /// Returns the id of the shard whose writes are paused.
     #[must_use]
     pub fn shard(&self) -> ShardId {
         self.shard.id()
     }
 
-    /// Resumes proposals immediately. The returned copy is the shard's state between the end of
-    /// [`hold`](RaftNode::hold) and this call.
+    /// Resumes proposals immediately. Returns the copy of the shard's state that was taken while
+    /// they were [paused](RaftNode::hold).
     ///
     /// # Errors
-    /// The hold expired or leadership was lost, so the copy may be out of date.
+    /// The pause expired or leadership was lost, so the copy may be out of date.
     pub async fn release(self) -> Result<ShardCopy, HoldError> {
         let Self { shard, term, hold, copy } = self;
         if !hold.submitter.end_hold(hold.number) {
@@ -112,8 +111,8 @@ pub struct ShardCopy {
 }
 
 impl ShardCopy {
-    /// Returns the rows after the key `after`, or all rows if `after` is empty. Keys omit the space
-    /// prefix (shard and generation).
+    /// Returns the rows after the key `after`, or all rows if `after` is empty. Keys omit the
+    /// shard's key prefix.
     #[must_use]
     pub fn rows(&self, after: &[u8]) -> CopyRows {
         let rows = RowReader::new(self.live.clone(), Arc::clone(&self.payloads), self.part_bytes);

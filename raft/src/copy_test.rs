@@ -98,7 +98,7 @@ async fn copy_contains_only_commands_applied_before_the_hold() {
 async fn expired_hold_resumes_commands_and_invalidates_the_copy() {
     let (node, shard) = leader().await;
     let held = node.hold(SHARD, Instant::now() + Duration::from_millis(50)).await.unwrap();
-    // The command proceeds when the hold expires.
+    // The command proceeds when the write pause expires.
     submit(&shard, 1).await.unwrap();
     assert!(matches!(held.release().await, Err(HoldError::Timeout(SHARD))));
 }

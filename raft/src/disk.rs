@@ -19,7 +19,8 @@ use crate::syncs;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The engine's space reserve is maintained once per this many checks.
+/// The disk space that the storage engine keeps in reserve is adjusted once per this many free
+/// space checks.
 const RESERVE_CHECKS: u32 = 4;
 
 /// Free space on the disk of a node.
@@ -31,7 +32,7 @@ pub struct Disk {
     pub limit: u64,
     /// Whether free space is below the limit. Stays set until it reaches 125% of the limit.
     pub low: bool,
-    /// Whether free space is below twice the limit, which logs a warning.
+    /// Whether free space is below twice `limit`. A warning is logged when this becomes true.
     pub filling: bool,
 }
 
@@ -87,7 +88,7 @@ impl RaftNode {
         now
     }
 
-    /// Subscribes to the result of the last check. Receivers are notified when `low` changes.
+    /// Subscribes to the free disk space. Receivers are notified when `low` changes.
     #[must_use]
     pub fn watch_disk(&self) -> watch::Receiver<Disk> {
         self.0.disk.disk.subscribe()
@@ -99,22 +100,23 @@ impl RaftNode {
         self.0.syncs.is_stalled()
     }
 
-    /// Whether a recent sync was fast enough for an election. On an idle node, call
-    /// [`probe_disk`](Self::probe_disk) first.
+    /// Whether a recent disk sync was fast enough for this node to stand for election. On an idle
+    /// node, call [`probe_disk`](Self::probe_disk) first.
     #[must_use]
     pub fn is_disk_responsive(&self) -> bool {
         self.0.syncs.is_responsive()
     }
 
-    /// Starts a sync, unless one is in progress or the disk is known to be stalled.
+    /// Starts a disk sync to measure its latency, unless one is in progress or the disk is known to
+    /// be stalled.
     pub fn probe_disk(&self) {
         if self.0.syncs.is_idle() && !self.is_disk_stalled() {
             self.commits().probe();
         }
     }
 
-    /// Sets the peers whose disks are responsive. While this node's disk is stalled, it withdraws
-    /// from every shard that has a quorum on those peers.
+    /// Sets the peers whose disks are responsive. While this node's disk is stalled, it stops
+    /// taking part in shards that have a quorum on those peers.
     pub fn set_responsive_peers(&self, peers: BTreeSet<NodeId>) {
         self.0.syncs.set_responsive_peers(peers);
     }

@@ -21,7 +21,7 @@ impl Bug {
         raft.chain(StateMutant::ALL.into_iter().map(Self::Queues))
     }
 
-    /// Returns the mutant's name on the command line.
+    /// Returns the bug's name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -30,12 +30,12 @@ impl Bug {
         }
     }
 
-    /// Returns the profile that detects this mutant soonest.
+    /// Returns the simulation profile that detects this deliberate bug soonest.
     #[must_use]
     pub fn profile(self) -> Profile {
         let lease_mutants = [RaftMutant::VoteAfterRestart, RaftMutant::TransferWithinLease];
         match self {
-            // Only frequent power losses expose this mutant.
+            // Only frequent power losses expose this bug.
             Self::Raft(RaftMutant::AckBeforeSync) => Profile::Disk,
             Self::Raft(RaftMutant::TrustOlderDisk) | Self::Queues(StateMutant::FoundsAgain) => {
                 Profile::Identity
@@ -62,7 +62,7 @@ impl Bug {
         }
     }
 
-    /// Enables this mutant for the rest of the process's lifetime.
+    /// Enables this deliberate bug for the rest of the process's lifetime.
     pub fn arm(self) {
         match self {
             Self::Raft(bug) => raft_mutant::arm(bug),

@@ -1,5 +1,5 @@
-//! Lists the backups in a target and selects one. A corrupt backup is never skipped in favor of an
-//! older one: restoring the older one would silently lose everything in between.
+//! Lists the backups in a directory or bucket and selects one. A corrupt backup is never skipped in
+//! favor of an older one, which would silently lose the data in between.
 
 use futures_util::stream::{self, StreamExt as _};
 
@@ -9,10 +9,10 @@ use crate::{Error, Manifest, Target};
 
 /// Number of manifests that are read concurrently.
 const READ_CONCURRENCY: usize = 8;
-/// Exists in the root of many file systems, where only root can read it.
+/// A directory in the root of many file systems that only the root user can read.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// A directory in a target, which may or may not hold a complete backup.
+/// A directory in the backup location, which may or may not hold a complete backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedBackup {
     /// Name of the directory.
@@ -82,7 +82,7 @@ async fn inspect_backup(target: &Target, name: String) -> ListedBackup {
     ListedBackup { name, state }
 }
 
-/// Lists all backups in a target, oldest first, including incomplete and corrupt ones.
+/// Lists all backups in a directory or bucket, oldest first, including incomplete and corrupt ones.
 ///
 /// # Errors
 /// The target can't be listed.

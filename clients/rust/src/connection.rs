@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// Shared by the pool, the channels and the open calls of a connection.
+/// The state of a connection, shared by the pool, its channels and its open calls.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) transport: tonic::transport::Channel,

@@ -161,7 +161,8 @@ const COLUMNS: [Column; 11] = [
     ("RSS MiB", 0, |report| report.rss_mb_max),
 ];
 
-/// Metrics that few workloads have. They are shown in the notes column, each followed by its text.
+/// Metrics that few workloads have. The notes column shows each as its value followed by the suffix
+/// given here.
 const NOTES: [Column; 4] = [
     ("% of one core", 1, |report| report.cluster_cpu_share.map(|share| share * 100.0)),
     ("x the CPU of gRPC", 2, |report| report.cpu_of_grpc),

@@ -151,7 +151,8 @@ impl ReadContext<'_> {
                 return Ok(states.collect());
             }
             match &watch {
-                // Reads once more, to see changes from before the watch was created.
+                // Start watching, then read again at once to see changes made before the watch
+                // began.
                 None => watch = Some(self.watch(ids.iter().copied())),
                 Some(watch) => self.wait(watch, Instant::now() + RECHECK_INTERVAL).await,
             }
@@ -199,7 +200,8 @@ impl ReadContext<'_> {
         };
         let batch = match batch.header().timestamp_type {
             TimestampType::Create => batch,
-            // After the wall clocks jump ahead, only `max_timestamp` has the wall time.
+            // `append_time` can lag behind the wall clock after a clock jump; `max_timestamp` then
+            // holds the wall time.
             TimestampType::LogAppend => {
                 batch.with_log_append_time(row.append_time.max(row.max_timestamp))
             }
@@ -214,12 +216,13 @@ fn live(state: PartitionState) -> Result<PartitionState, Error> {
     if state.is_live() { Ok(state) } else { Err(deleted_error()) }
 }
 
-/// Whether a partition is purged: it has no row and can never get one.
+/// Whether a partition is permanently gone: it has no row, and its id can no longer be created.
 ///
 /// # Errors
 /// Storage fails.
 pub fn is_purged(view: &dyn View, space: Space, id: PartitionId) -> StorageResult<bool> {
-    // The floor is read first: a partition may be created, and the floor raised, between two reads.
+    // Read the lowest creatable id first. In the other order, a partition created between the two
+    // reads could look purged.
     Ok(id < read::floor(view, space)? && read::partition(view, space, id)?.is_none())
 }
 

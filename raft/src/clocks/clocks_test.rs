@@ -52,7 +52,7 @@ async fn rolling_restart_does_not_adopt_wrong_wall_clocks() {
         nodes.exchange_readings().await;
         nodes.advance(1_000).await;
     }
-    // The cluster time slews toward the wall clocks and does not step.
+    // The cluster time moves gradually toward the wall clocks instead of jumping.
     assert!(max_error(&nodes) <= 6 * 130 + 10, "{:?}", nodes.time_errors());
 }
 
@@ -61,7 +61,7 @@ async fn starting_cluster_needs_agreeing_clocks() {
     let nodes = TestClocks::with_offsets(&[0, HOUR, 8 * DAY]);
     nodes.exchange_readings().await;
     assert!(nodes.time_errors().values().all(Option::is_none));
-    // Correcting one clock creates an agreeing quorum.
+    // Once one clock is corrected, a majority of the clocks agree.
     nodes.step_clock(2, -8 * DAY);
     nodes.exchange_readings().await;
     assert!(max_error(&nodes) <= 2, "{:?}", nodes.time_errors());

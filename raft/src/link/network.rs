@@ -69,9 +69,10 @@ pub(crate) struct Network {
     factory: NetworkFactory,
     target: ReplicaId,
     acknowledged: Arc<FollowerAck>,
-    /// Whether this client sends heartbeats, which are unary calls so they bypass queued entries.
+    /// Whether this client sends heartbeats. They use unary calls, so they do not wait behind
+    /// queued entries.
     heartbeat: bool,
-    /// For a heartbeat client, the time at which this replica became the target's leader.
+    /// For a heartbeat client, the time at which this replica became the follower's leader.
     created: Instant,
 }
 
@@ -156,7 +157,8 @@ impl Network {
         rpc_error(&super::client::Unreachable { node: self.target.node(), reason })
     }
 
-    /// Turns a conflict at an acknowledged entry into an error; see [`crate::reversion`].
+    /// Returns an error if the follower lacks an entry that it had acknowledged; see
+    /// [`crate::reversion`].
     async fn check_reversion(
         &self,
         vote: Vote,
@@ -168,7 +170,8 @@ impl Network {
                 if self.acknowledged.includes(vote, missing)
                     && !mutant::is(Mutant::TrustOlderDisk) =>
             {
-                // Only a heartbeat reveals the loss to the follower; appends look like log probing.
+                // Send a heartbeat so that the follower notices that it lost entries. It would take
+                // a conflicting append for normal log matching.
                 let heartbeat = AppendRequest {
                     vote,
                     prev_log_id: Some(missing),
@@ -224,10 +227,9 @@ impl Network {
 
 /// Tracks in-flight requests, and responses that are withheld from openraft.
 ///
-/// openraft treats a response as also acknowledging the empty requests that follow its request,
-/// because they name the same entry, and starts the leader lease at the send time of the last one.
-/// Those requests may have been sent much later and may never arrive, so a response is withheld
-/// until they have responses too.
+/// openraft assumes that a response also acknowledges the empty requests sent after its request,
+/// and starts the leader lease at the send time of the last one. Those requests may never arrive,
+/// so a response is withheld until they have responses too.
 #[derive(Default)]
 struct InFlightAppends {
     /// For each in-flight request, whether it carries entries.
@@ -245,7 +247,8 @@ impl InFlightAppends {
         self.responses.push_back(response);
     }
 
-    /// Returns the next response that is safe to pass to openraft.
+    /// Returns the next response for openraft, unless it must wait for the responses to later empty
+    /// requests.
     fn pop_response(&mut self) -> Option<AppendResult> {
         let covers_more = self.requests.front() == Some(&false);
         let rejected = self.responses.back().is_some_and(Result::is_err);
@@ -253,12 +256,11 @@ impl InFlightAppends {
     }
 }
 
-/// The ordered AppendEntries requests of one session.
+/// The ordered AppendEntries requests of one replication stream to a follower.
 ///
-/// openraft creates an empty request for every commit index change. With sequential writes, that
-/// would be every second message. The pipeline therefore polls openraft for a request only when
-/// there are entries to send or after an idle period, so the commit index is piggybacked on
-/// entries.
+/// openraft creates an empty request for every commit index change, which would double the messages
+/// for sequential writes. So it is polled only when there are entries to send or after an idle
+/// period, and the commit index travels with the entries.
 struct Pipeline<'s, S> {
     network: &'s Network,
     session: AppendSession,
@@ -269,7 +271,7 @@ struct Pipeline<'s, S> {
     timer: Pin<Box<Sleep>>,
     sequence: u64,
     sent_at: Instant,
-    /// The index of the last entry that was sent or probed.
+    /// The index of the last entry that was sent, or that a request named as its previous entry.
     sent_index: u64,
     /// The last entry that was sent.
     last: Option<LogId>,
@@ -301,8 +303,8 @@ where
             let linger_until = self.sent_at + factory.commit_linger;
             let polls_input = open && (self.has_entries() || linger_until <= Instant::now());
             let wake_at = if open && !polls_input { linger_until.min(deadline) } else { deadline };
-            // Resetting a timer is costly, so one that fires too early is only rearmed when it
-            // fires.
+            // Resetting a timer is costly, so a timer that is set too early is left to fire and
+            // rearmed then.
             if self.timer.is_elapsed() || wake_at < self.timer.deadline() {
                 self.timer.as_mut().reset(wake_at);
             }
@@ -314,7 +316,8 @@ where
                             self.in_flight.on_response(response);
                             deadline = Instant::now() + factory.timeout;
                         }
-                        // Withheld responses are dropped with the session; openraft retries them.
+                        // Responses not yet passed to openraft are dropped with the stream;
+                        // openraft resends their requests.
                         Err(error) => return Some(Err(error)),
                     }
                 }
@@ -338,8 +341,8 @@ where
         }
     }
 
-    /// Whether there may be entries to send. Always true for the first two requests of a session,
-    /// because only openraft knows whether the session has more.
+    /// Whether there may be entries to send. Always true for the first two requests of a stream,
+    /// when only openraft knows what remains to be sent.
     fn has_entries(&mut self) -> bool {
         self.sequence < 2 || *self.appended.borrow_and_update() > self.sent_index
     }
@@ -484,8 +487,9 @@ impl RaftNetworkV2<Types> for Network {
         request: TransferRequest,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
-        // A replica that receives this request votes without waiting for the lease to expire, so
-        // give up the lease first. This also covers transfers that openraft starts by itself.
+        // The replica that receives this request votes without waiting for the leader lease to
+        // expire, so give up the lease first. This also covers leadership transfers that openraft
+        // starts by itself.
         if !mutant::is(Mutant::TransferWithinLease) {
             self.factory.progress.revoke_lease(request.from_leader().leader_id.term);
         }

@@ -55,13 +55,14 @@ impl Addresses {
         self.lock().stale.remove(&node);
     }
 
-    /// Returns the number of dials of an address that no longer resolved to its original node.
+    /// Returns the number of connection attempts to an address that no longer resolved to its
+    /// original node.
     #[must_use]
     pub fn redirected_dials(&self) -> u64 {
         self.lock().redirected_dials
     }
 
-    /// Returns the listener that a dial of `address` reaches.
+    /// Returns the listener that a connection to `address` reaches.
     pub(super) fn resolve(&self, address: &str) -> String {
         let mut table = self.lock();
         let stale = table.stale.iter().map(|(node, to)| (*node, *to));

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::names::{mutant_parser, profile_parser};
 use super::numbers::FaultNumbers;
 
-/// The settings shared by all runs of a batch.
+/// The settings shared by all simulation runs over a range of seeds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct RunTemplate {
     /// Profile that selects the faults, their rate and the workloads.
@@ -25,7 +25,7 @@ pub struct RunTemplate {
 }
 
 impl RunTemplate {
-    /// Returns the configuration for one seed of the batch.
+    /// Returns the run configuration with these settings and the given seed.
     #[must_use]
     pub fn with_seed(&self, seed: u64) -> RunConfig {
         RunConfig {

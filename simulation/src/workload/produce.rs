@@ -21,7 +21,8 @@ pub(super) async fn run(mut context: Context, idempotent: bool) {
     }
 }
 
-/// Creates a producer and runs one session with it. Returns the number of sessions run: 0 or 1.
+/// Creates a producer and sends records with it until it is replaced. Returns 1, or 0 if no
+/// producer could be created.
 pub(super) async fn send(
     context: &mut Context,
     idempotent: bool,

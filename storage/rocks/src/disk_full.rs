@@ -1,4 +1,4 @@
-//! Blocks writes while the disk is full and the disk reserve is exhausted.
+//! Blocks writes while the disk is full and no reserved space is left to free.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ const RECOVERY_BYTES: u64 = 64 << 20;
 
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Number of pauses after which a blocked write is logged. Normally part of the reserve is released
-/// within a second.
+/// Number of pauses after which a write blocked by a full disk is logged. Normally reserved disk
+/// space is freed within a second.
 const WARN_AFTER_PAUSES: u32 = 40;
 
 /// Whether RocksDB recovers from this error once space is free. It does if only an SST file could

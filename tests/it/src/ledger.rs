@@ -50,12 +50,12 @@ struct WriterHistory {
 /// The sent and acknowledged records of one topic. Shared between the tasks of a test.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// Keyed by partition and writer.
+    /// The sent and acknowledged records, by partition and writer.
     written: Mutex<BTreeMap<(u32, u32), WriterHistory>>,
 }
 
 impl Ledger {
-    /// Creates an empty ledger.
+    /// Creates a tracker with no sent records.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

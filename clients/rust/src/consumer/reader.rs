@@ -1,8 +1,8 @@
 //! The fetch stream to one node, shared by all partitions that are read from that node.
 //!
-//! The reader reserves a slot in the prefetch queue before it reads a response, so a full queue
-//! never blocks command handling. When the stream ends, the reader reports the next offset of each
-//! of its partitions and exits.
+//! The task reserves room in the prefetch buffer before it reads a response, so a full buffer never
+//! blocks command handling. When the stream ends, it reports the next offset of each of its
+//! partitions and exits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::{Client, Error};
 
 /// Capacity of the channel of outgoing stream requests.
 const REQUESTS_MAX: usize = 256;
-/// Capacity of a reader's command channel.
+/// Capacity of the command channel of a node's fetch task.
 pub(crate) const READER_COMMANDS_MAX: usize = 256;
 
-/// A command from the driver to a reader.
+/// A command from the consumer's background task to a node's fetch task.
 #[derive(Debug)]
 pub(crate) enum ReaderCommand {
     /// Start fetching a partition at an offset.
@@ -32,7 +32,7 @@ pub(crate) enum ReaderCommand {
     Close { key: PartitionKey, generation: u64 },
 }
 
-/// An event from a reader to the driver.
+/// An event from a node's fetch task to the consumer's background task.
 #[derive(Debug)]
 pub(crate) enum ReaderEvent {
     /// The reader has stopped fetching a partition.
@@ -88,7 +88,8 @@ impl Reader {
         // Drain queued commands, so that their partitions are reported too.
         self.commands.close();
         while let Some(command) = self.commands.recv().await {
-            // A close removes the partition from the session, so the loop below would miss it.
+            // Send the event now: a close command removes its partition from `positions`, so the
+            // loop below would miss it.
             if let Some(event) = session.handle_command(command).event
                 && self.events.send(event).await.is_err()
             {
@@ -133,7 +134,8 @@ impl Reader {
                 command = self.commands.recv(), if has_capacity => {
                     let Some(command) = command else { return Ok(()) };
                     let effects = session.handle_command(command);
-                    // Capacity was checked. If the channel is closed, the response stream ends too.
+                    // The channel has room (`has_capacity`). If it is closed, the response stream
+                    // ends too and reports the error.
                     effects.request.into_iter().for_each(|next| drop(requests.try_send(next)));
                     if let Some(event) = effects.event {
                         let _ = self.events.send(event).await;
@@ -211,8 +213,8 @@ impl FetchSession {
         v1::FetchStreamRequest { request, format: format.into() }
     }
 
-    /// Returns a credit request once a quarter of the prefetch window has been consumed. Less than
-    /// a quarter is ever withheld, so the node does not run out of credit.
+    /// Returns a request that grants more credit, once a quarter of the prefetch window has been
+    /// consumed. The node has the other three quarters meanwhile.
     fn grant_freed(&self) -> Option<v1::FetchStreamRequest> {
         let bytes = self.freed_credit.bytes.load(Ordering::Acquire);
         if bytes == 0 || bytes < u64::from(self.credit_bytes / 4) {

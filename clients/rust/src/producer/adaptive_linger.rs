@@ -14,15 +14,16 @@ use tokio::time::Instant;
 
 /// Maximum time to wait for the expected records.
 const WAIT_MAX: Duration = Duration::from_millis(1);
-/// Maximum number of responses to skip after a wait that timed out. The number starts at one and
-/// doubles with each timeout.
+/// After a wait for more records times out, waiting is skipped for some responses. Their number
+/// starts at one and doubles with each timeout, up to this maximum.
 const SKIP_MAX: u32 = 64;
 
 /// Predicts how many records will follow a response.
 #[derive(Debug)]
 pub(crate) struct AdaptiveLinger {
     expected: Option<Expectation>,
-    /// The number of responses to skip before waiting again.
+    /// The number of responses after which the next batch is still sent without waiting for more
+    /// records.
     skip: u32,
     next_skip: u32,
 }
@@ -35,7 +36,7 @@ struct Expectation {
 }
 
 impl AdaptiveLinger {
-    /// Creates a state that waits after the first response.
+    /// Creates the initial state, in which waiting for more records is enabled.
     pub(crate) fn new() -> Self {
         Self { expected: None, skip: 0, next_skip: 1 }
     }
@@ -61,8 +62,8 @@ impl AdaptiveLinger {
         self.expected.is_some_and(|expected| records == expected.records)
     }
 
-    /// Reports that a batch of `records` records is sent, and backs off if it is smaller than
-    /// expected.
+    /// Reports that a batch of `records` records is sent. If it is smaller than expected, the next
+    /// batches do not wait for more records.
     pub(crate) fn on_sent(&mut self, records: usize) {
         let Some(expected) = self.expected.take() else { return };
         if records >= expected.records {
@@ -73,7 +74,7 @@ impl AdaptiveLinger {
         }
     }
 
-    /// Clears the expectation without counting it as met or missed.
+    /// Stops waiting for more records, without counting the wait as a success or a timeout.
     pub(crate) fn clear(&mut self) {
         self.expected = None;
     }

@@ -16,7 +16,7 @@ use crate::{Client, Error};
 const AVOID_DURATION: Duration = Duration::from_secs(5);
 /// Maximum age of the metadata while batches are forwarded through a node other than the leader.
 const AGE_WITHOUT_LEADER: Duration = Duration::from_secs(1);
-/// Metadata younger than this is not refreshed after a failure.
+/// After a failure, metadata is refreshed only if it is older than this.
 const AGE_FRESH: Duration = Duration::from_millis(100);
 
 /// The routing state of one partition.
@@ -73,7 +73,8 @@ impl Router {
         let cache = client.cache();
         match error.kind {
             ErrorKind::NotLeader => {
-                // Unless the hint names another address, the connection may lead to the wrong node.
+                // Unless the leader hint names another address, this connection may be reaching the
+                // wrong node.
                 let hint = error.leader.as_ref().map_or("", |leader| leader.address.as_str());
                 if hint.is_empty() || hint == &*address {
                     client.pool().redial(&address);

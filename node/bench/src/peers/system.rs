@@ -1,4 +1,5 @@
-//! The client-side interface that Kontiki and every peer implement for the workloads.
+//! The client-side interface that the workloads use for Kontiki and for each broker that it is
+//! compared with.
 
 mod amqp;
 mod kontiki;
@@ -112,7 +113,8 @@ pub trait Reader: Send + 'static {
     fn read(&mut self) -> impl Future<Output = anyhow::Result<Vec<Duration>>> + Send;
 }
 
-/// Peers have no batch send: publish every message first, then wait for the acknowledgements.
+/// The other brokers have no batch send: publish every message first, then wait for the
+/// acknowledgements.
 impl<P: Producer> Sender for P {
     async fn send_all(&self, bodies: Vec<Bytes>) -> anyhow::Result<()> {
         let mut confirms = Vec::with_capacity(bodies.len());

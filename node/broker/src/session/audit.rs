@@ -1,4 +1,5 @@
-//! Audit logging of session calls: which verbs make changes, and how their entries are written.
+//! Audit logging of session calls: which operations make changes, and how their entries are
+//! written.
 //!
 //! Every session method that checks a permission gets a [`Call`] and passes its result through it.
 //! A call that makes a change is logged exactly once, with its outcome, even if it is rejected or
@@ -14,7 +15,7 @@ use super::caller::{Caller, ItemResults, first_failure};
 use crate::counters::Verb;
 
 impl Verb {
-    /// Returns the kind of object that the verb changes; `None` for reads and message traffic.
+    /// Returns the kind of object that the operation changes; `None` for reads and message traffic.
     #[rustfmt::skip]
     pub(crate) fn changed_kind(self) -> Option<&'static str> {
         match self {
@@ -71,12 +72,13 @@ impl Verb {
     }
 }
 
-/// A request in progress. [`finish`](Self::finish) counts it, and writes its audit entries.
+/// A request in progress. [`finish`](Self::finish) counts it in the metrics and writes its audit
+/// entries.
 #[must_use = "the outcome of a call is counted and audited"]
 pub(super) struct Call<'a> {
     caller: &'a Caller,
     verb: Verb,
-    /// Entries that are not written yet.
+    /// Audit entries that are not written yet.
     entries: Vec<AuditEntry>,
 }
 
@@ -101,7 +103,7 @@ impl<'a> Call<'a> {
         call
     }
 
-    /// Starts a call that changes several objects, with one entry per (name, detail) pair.
+    /// Starts a call that changes several objects, with one audit entry per (name, detail) pair.
     pub(super) fn for_objects<'n>(
         caller: &'a Caller,
         verb: Verb,
@@ -113,24 +115,26 @@ impl<'a> Call<'a> {
         call
     }
 
-    /// Adds an entry, for a verb that changes something only with certain arguments.
+    /// Adds an audit entry, for an operation that changes something only with certain arguments.
     pub(super) fn add(&mut self, kind: &'static str, name: &str, detail: impl FnOnce() -> String) {
         if self.caller.auth.is_audited() {
             self.entries.push(AuditEntry { kind, name: name.to_owned(), detail: detail() });
         }
     }
 
-    /// Sets the object name in the entries, for a name that the cluster generated.
+    /// Sets the object name in the call's audit entries, for a name that the cluster generated.
     pub(super) fn set_name(&mut self, name: impl ToString) {
         self.entries.iter_mut().for_each(|entry| entry.name = name.to_string());
     }
 
-    /// Sets the detail of the entries, for information that is only in the result.
+    /// Sets the detail text of the call's audit entries, for information that is known only from
+    /// the result.
     pub(super) fn set_detail(&mut self, detail: &str) {
         self.entries.iter_mut().for_each(|entry| detail.clone_into(&mut entry.detail));
     }
 
-    /// Returns the call if `checked` is `Ok`; otherwise counts and audits it as rejected.
+    /// Returns the call if `checked` is `Ok`; otherwise records it as rejected in the metrics and
+    /// the audit log.
     pub(super) fn ensure(mut self, checked: Result<(), Error>) -> Result<Self, Error> {
         let Err(error) = checked else { return Ok(self) };
         self.write(|_| (false, Some(&error)));
@@ -138,7 +142,7 @@ impl<'a> Call<'a> {
         Err(error)
     }
 
-    /// Counts and audits the call, and returns `result` unchanged.
+    /// Records the call in the metrics and the audit log, and returns `result` unchanged.
     pub(super) fn finish<T>(mut self, result: Result<T, Error>) -> Result<T, Error> {
         let failure = result.as_ref().err();
         self.write(|_| audit_outcome(failure));
@@ -157,7 +161,7 @@ impl<'a> Call<'a> {
         results
     }
 
-    /// Writes the entries. `outcome` maps an entry's index to (allowed, error).
+    /// Writes the call's audit entries. `outcome` maps an entry's index to (allowed, error).
     fn write<'e>(&mut self, outcome: impl Fn(usize) -> (bool, Option<&'e Error>)) {
         for (index, mut entry) in self.entries.drain(..).enumerate() {
             let (allowed, failure) = outcome(index);
@@ -178,7 +182,8 @@ fn audit_outcome(failure: Option<&Error>) -> (bool, Option<&Error>) {
 }
 
 impl Drop for Call<'_> {
-    /// Logs an unknown outcome: the client canceled, but its proposal may still be applied.
+    /// Logs an unfinished call with an unknown outcome: the client canceled, but its proposal may
+    /// still be applied.
     fn drop(&mut self) {
         for AuditEntry { kind, name, detail } in &self.entries {
             let outcome = ErrorKind::Unknown.name();
@@ -188,7 +193,7 @@ impl Drop for Call<'_> {
 }
 
 impl Caller {
-    /// Audits a denial that is not covered by a [`Call`].
+    /// Writes an audit entry for a denial that happens outside of a [`Call`].
     pub(super) fn audit_denial(&self, verb: &str, kind: &str, name: &str) {
         self.audit(verb, (kind, name), false, ErrorKind::Denied.name(), "");
     }
@@ -213,7 +218,8 @@ impl Caller {
     }
 }
 
-/// Auditing of checks and changes that a gateway makes itself. `verb` is the name to log.
+/// Audit logging for permission checks and changes that a gateway makes itself. `verb` is the
+/// operation name to log.
 impl Session {
     /// Checks a permission, and audits a denial.
     ///
@@ -242,7 +248,7 @@ pub(super) fn settings(
     reset: &[String],
     validate_only: bool,
 ) -> String {
-    // Labels are the longest values, so they come last and are truncated first.
+    // `label.*` settings have the longest values, so they come last and are truncated first.
     let (labels, others): (Vec<_>, Vec<_>) = set.iter().partition(|it| it.0.starts_with("label."));
     let pair = |(name, value): (&String, &String)| format!("{name:?}={value:?}");
     let mut parts = Vec::from_iter(validate_only.then(|| "validate_only".to_owned()));

@@ -8,7 +8,7 @@ use super::pattern::Pattern;
 pub(crate) enum Node {
     Constant(Constant),
     Variable(Variable),
-    /// A comprehension variable, identified by its slot.
+    /// A comprehension variable, identified by its index among the local variables.
     Local(usize),
     List(Vec<Node>),
     Map(Vec<(Node, Node)>),
@@ -34,9 +34,9 @@ pub(crate) enum Node {
 #[derive(Debug)]
 pub(crate) struct Fold {
     pub(crate) range: Node,
-    /// Slot of the loop variable.
+    /// Index of the local variable that holds the current element.
     pub(crate) element: usize,
-    /// Slot of the accumulator.
+    /// Index of the local variable that holds the comprehension's accumulator.
     pub(crate) result: usize,
     pub(crate) initial: Node,
     /// Loop condition: iteration stops when it is false.
@@ -48,10 +48,10 @@ pub(crate) struct Fold {
 /// The update of a comprehension's accumulator for each element.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// Replaces the accumulator with the value of this node.
+    /// Replaces the comprehension's accumulator with the value of this node.
     Replace(Node),
-    /// Appends the value of the second node to the accumulator, unless the optional condition is
-    /// false.
+    /// Appends the value of the second node to the comprehension's accumulator, unless the optional
+    /// condition is false.
     Append(Option<Node>, Node),
 }
 

@@ -39,13 +39,13 @@ pub(crate) struct Output {
 pub(crate) struct HeartbeatSchedule {
     /// Maximum idle time before a heartbeat is sent.
     pub(crate) interval: Duration,
-    /// Reference time for alignment, shared by all connections.
+    /// The instant from which heartbeat times are rounded, shared by all connections.
     pub(crate) epoch: Instant,
 }
 
 impl HeartbeatSchedule {
-    /// Returns the idle time until the next heartbeat. It is rounded down to the grid, so that the
-    /// heartbeats of many connections share one wakeup.
+    /// Returns the idle time until the next heartbeat. The deadline is rounded down to a multiple
+    /// of `HEARTBEAT_GRID_MS`, so that many connections share one wakeup.
     fn idle_timeout(self) -> Duration {
         let late_ms = self.epoch.elapsed().subsec_millis() % HEARTBEAT_GRID_MS;
         self.interval.saturating_sub(Duration::from_millis(late_ms.into()))

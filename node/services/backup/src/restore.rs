@@ -152,8 +152,8 @@ impl Backups {
             RestoreCommand::Finish { backup, parts: catalog_parts, era },
         )
         .await?;
-        // Read the era (id epoch) back from the catalog: an earlier, interrupted call may have set
-        // it.
+        // Read the restore's era (the number that keeps its new ids unique) from the catalog: an
+        // earlier, interrupted call may have set it.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let era = self.node.catalog.read(|catalog| Some(catalog.cluster()?.lineage.as_ref()?.era));
         let finish = |(shard, parts): (&ShardId, &u64)| {

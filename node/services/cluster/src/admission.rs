@@ -30,8 +30,8 @@ impl Cluster {
     }
 
     /// Fails if this node bootstrapped a single-node cluster, but another cluster expects it as a
-    /// member. Deletes nothing, because only the operator knows which cluster is the right one. A
-    /// leftover node of a cluster without a quorum does not stop a node that has data.
+    /// member. Deletes nothing: only the operator knows which cluster is the right one. If this
+    /// node has data, the other cluster counts only if it has a quorum.
     pub(super) async fn check_second_cluster(&self) -> Result<(), Error> {
         let mut callers = self.0.raft.foreign_callers().take_recent();
         let Some(own) = self.cluster_id() else { return Ok(()) };
@@ -67,7 +67,8 @@ impl Cluster {
         shards.any(|shard| shard.shard == ShardId::CATALOG.0 && shard.role() == Role::Leader)
     }
 
-    /// Rejects an invitation if a member with the same node id is running at another address.
+    /// Rejects an operator's request to add a node if a member with the same id is running at
+    /// another address.
     pub(super) async fn check_invitation(&self, node: NodeId, address: &str) -> Result<(), Error> {
         let member = self.member(node).filter(|member| member.peer_address != address);
         let Some(member) = member else { return Ok(()) };
@@ -116,8 +117,8 @@ fn rejection(member: &NodeSpec, reason: &str) -> Error {
     Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail)
 }
 
-/// Whether a caller shows that another cluster exists. Initial members do not count: they are
-/// queried directly before a bootstrap, which gives more recent information.
+/// Whether a node that contacted this one shows that another cluster exists. Initial members are
+/// ignored, because they are queried directly before a bootstrap.
 fn indicates_other_cluster(
     caller: &ForeignCaller,
     bootstrapping: Option<&str>,
@@ -129,14 +130,14 @@ fn indicates_other_cluster(
     !is_initial_member && Some(caller.cluster_id.as_str()) != bootstrapping
 }
 
-/// The process at a member's peer address.
+/// The kind of process found at a cluster member's peer address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Occupant {
-    /// The member itself.
+    /// The existing cluster member is running there.
     Member,
-    /// A node with the member's id and no data.
+    /// A node that has the member's id but no data.
     Empty,
-    /// No response, or an unrelated node.
+    /// Nothing responds at the address, or an unrelated node does.
     Unknown,
 }
 
@@ -150,10 +151,9 @@ impl Occupant {
     }
 }
 
-/// Checks whether a new node may replace a member. An unreachable member is not enough: a
-/// misconfigured node retries forever, and would take over at the member's next restart. Only an
-/// empty node at the member's own address, or an operator's invitation, shows that the data is
-/// lost.
+/// Checks whether a new node may replace a member. That needs evidence that the member's data is
+/// lost: an empty node at its address, or an operator's request. If being unreachable sufficed, a
+/// misconfigured node could take over during the member's restart.
 fn may_replace(occupant: Occupant, same_address: bool, invited: bool) -> Result<(), &'static str> {
     match occupant {
         Occupant::Member => {

@@ -23,7 +23,7 @@ pub struct Identity {
     #[n(2)]
     pub membership: Option<Membership>,
     /// The key layout version or, from [`FeatureLevel::DIRECTORY_FORMAT`] on, the feature level.
-    /// They share a field because older releases reject any layout but their own.
+    /// Storing the level here makes older releases reject the directory as an unknown layout.
     #[n(3)]
     format: u32,
     /// The id of the cluster that this node has started to bootstrap with others. Only this
@@ -49,13 +49,12 @@ pub struct Membership {
     /// previous replica is dropped, so that no id is ever reused.
     #[n(3)]
     pub catalog_replica: u64,
-    /// The newest catalog version based on which this node has created or dropped a replica. The
-    /// node must not act on an older copy, such as one being rebuilt: it lists replicas that no
-    /// longer exist.
+    /// The newest catalog version on which this node has acted by creating or dropping a replica.
+    /// The node must not act on an older version, which may list replicas that no longer exist.
     #[n(4)]
     pub acted_at: u64,
-    /// The last catalog replica that this node has dropped, among those whose id the catalog
-    /// assigned. The catalog may still list it, but it must not be recreated.
+    /// The id of the last catalog replica that the catalog assigned to this node and that the node
+    /// has dropped. It must not be recreated, even if the catalog still lists it.
     #[n(5)]
     pub dropped_replica: Option<u64>,
 }
@@ -80,9 +79,9 @@ pub enum IdentityError {
          {supported}"
     )]
     Layout {
-        /// The layout of the directory.
+        /// The key layout version found in the data directory.
         found: u32,
-        /// The layout that this release supports.
+        /// The key layout version that this release supports.
         supported: u8,
     },
     /// The directory was written by a newer release.

@@ -1,10 +1,10 @@
 //! Reconciles this node's replicas with its copy of the catalog.
 //!
-//! A replica id is assigned only once. A replica is dropped when the catalog no longer lists it, or
-//! lists it as lost, unless too few others remain to rebuild it. A listed replica that is missing
-//! locally is created empty: it never existed here, because a replica's row is synced before it
-//! takes part in Raft. The exception is a node started from an older copy of its disk: a voter that
-//! it is known to have hosted is reported as lost, not recreated.
+//! A replica is dropped when the catalog no longer lists it or lists it as lost, unless too few
+//! others remain to rebuild it. A listed replica that is missing locally is created empty. That is
+//! safe because replica ids are never reused, and a replica is synced to disk before it takes part
+//! in Raft. If the missing replica is known to have been a voter, the node has started from an
+//! older disk, and reports it as lost instead.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,8 @@ use super::peers::PeerTracker;
 use super::suspended::works_without;
 use super::{Cluster, is_follower, new_follower};
 
-/// The version of a placement whose Raft group is bootstrapped and has not changed since.
+/// The version of a shard's replica placement after its Raft group is bootstrapped and before any
+/// change.
 const BOOTSTRAPPED: PlacementVersion = PlacementVersion(2);
 
 /// The next reconciliation step for one data shard.
@@ -58,7 +59,8 @@ fn step(
             (!placement.initialized).then(|| Step::Initialize(placement.voters.clone()))
         }
         (Some((here, false)), Some(wanted)) if is_later(here, wanted) => None,
-        // Even if it has not failed: after a restart, its corruption is not detected at once.
+        // Keep the replica even if it looks healthy: after a restart, corruption is not detected at
+        // once.
         (Some((here, _)), None) if placement.is_some_and(|it| is_needed_for_recovery(it, here)) => {
             None
         }
@@ -71,9 +73,9 @@ fn is_presumed_lost(placement: &Placement, replica: ReplicaId) -> bool {
     if !placement.initialized || !placement.voters.contains(&replica) {
         return false;
     }
-    // Only a shard's initial voters become voters without having caught up. Once the placement has
-    // changed, they are indistinguishable from other replicas of incarnation 1; rebuilding one that
-    // is merely late is harmless while the rest form a majority.
+    // A later voter (incarnation > 1) had to catch up first, so it existed here. An initial voter
+    // may only be late in starting. After a membership change the two can look alike, so presume a
+    // loss if the other voters form a majority.
     let healthy =
         placement.voters.iter().filter(|it| **it != replica && !placement.lost.contains(it));
     let is_dispensable = healthy.count() * 2 > placement.voters.len();
@@ -88,9 +90,8 @@ fn is_needed_for_recovery(placement: &Placement, here: ReplicaId) -> bool {
     voters.contains(&here) && (voters.len() - lost) * 2 <= voters.len()
 }
 
-/// Whether a step drops a replica that may be needed to recover the shard. The catalog plans a
-/// replacement even then. The catalog's voters may be stale, so the reports in `others` can show
-/// that the drop is safe.
+/// Whether a step drops a replica that may be needed to recover a shard without a quorum. False if
+/// the reports in `others` show that the shard works without it.
 fn drops_needed_replica(
     placement: &Placement,
     step: &Step,
@@ -147,8 +148,8 @@ impl Cluster {
         }
     }
 
-    /// Reconciles the local catalog replica: a voter if the placement has one on this node,
-    /// otherwise a non-voting follower.
+    /// Makes the local catalog replica a voter if the catalog assigns one to this node, and a
+    /// non-voting follower otherwise.
     pub(super) async fn check_catalog_replica(&self) {
         let raft = &self.0.raft;
         let node = self.0.node;
@@ -182,7 +183,8 @@ impl Cluster {
         let Some(placement) = placement.filter(|_| self.catalog_is_current()) else { return };
         let version = self.with_catalog(|catalog| catalog.version().0);
         let wanted = placement.replica_on(node);
-        // A copy that is catching up may not know yet that a replica has become a voter.
+        // A stale catalog copy may not list a replica as a voter yet, so also consult the leader
+        // and this node's identity.
         let dropped = self.identity().membership.and_then(|it| it.dropped_replica);
         let is_used = |replica: ReplicaId| {
             dropped == Some(replica.0)
@@ -195,8 +197,8 @@ impl Cluster {
             Some(wanted) if is_follower(here) && is_used(wanted) => {
                 let (shard, replica) = (ShardId::CATALOG, wanted);
                 let _ = self.propose(Command::MarkReplicaLost { shard, replica }).await;
-                // Until the loss is recorded, the catalog's leader considers this follower
-                // unnecessary, and may have removed it without the follower noticing.
+                // Register as a follower again: until the loss is recorded, the catalog's leader
+                // may remove this follower without telling it.
                 let _ = self.request_follow(here).await;
                 return;
             }
@@ -215,9 +217,9 @@ impl Cluster {
         }
     }
 
-    /// Whether the catalog's Raft group has replaced this replica with another one on this node, as
-    /// on a disk from before a rebuild. No leader sends it entries, so its own log cannot show
-    /// this.
+    /// Whether the catalog's Raft group has replaced this replica with another on this node, as
+    /// when the node starts from an old disk. This needs the leader's report, because a replaced
+    /// replica gets no more entries.
     fn is_superseded(&self, own: &Status) -> bool {
         let here = own.replica;
         let was_member = own.voters.contains(&here) || own.learners.contains(&here);
@@ -281,13 +283,15 @@ impl Cluster {
             return (Vec::new(), 0);
         }
         let raft = &self.0.raft;
-        // Read before `failed`, so that a replica that resumes in between is not reported as lost.
+        // Read the resuming replicas before the failed ones, so that a replica that resumes in
+        // between is not reported as lost.
         let mut suspended = self.resuming().clone();
         let mut here: BTreeMap<ShardId, (ReplicaId, bool)> =
             raft.shards().iter().map(|shard| (shard.id(), (shard.replica(), false))).collect();
         here.extend(raft.failed().into_iter().map(|(shard, replica)| (shard, (replica, true))));
         here.remove(&ShardId::CATALOG);
-        // Read after `failed`, so that a replica that fails in between is not missed.
+        // Read the suspended replicas after the failed ones, so that a replica that fails in
+        // between is not missed.
         suspended.extend(raft.suspended().iter().map(|it| it.shard));
         self.with_catalog(|catalog| {
             let mut steps = Vec::new();
@@ -308,7 +312,8 @@ impl Cluster {
         let is_creation = |(_, step): &(ShardId, Step)| matches!(step, Step::Create(..));
         let (mut steps, mut version) = self.steps();
         if steps.iter().any(is_creation) {
-            // The catalog on an older disk may list a replica as new that has since become a voter.
+            // Catch up on the catalog first: a stale copy may list a replica as new although it has
+            // since become a voter.
             let deadline = Instant::now() + self.0.options.call_timeout();
             match self.0.shards.catalog_barrier(deadline).await {
                 Ok(()) => (steps, version) = self.steps(),

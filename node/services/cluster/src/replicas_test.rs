@@ -57,7 +57,8 @@ fn every_combination_has_its_step() {
                 (None, None) => None,
                 // An unwanted replica is dropped, whether it has failed or not.
                 (None, Some((replica, _))) => Some(Step::Drop(replica)),
-                // A voter of a later incarnation has caught up once, so it existed on this node.
+                // A voter added after bootstrap had to catch up first, so it once existed here and
+                // is now lost.
                 (Some(wanted), None) if bootstrapped && what == "a voter" => {
                     Some(Step::Report(wanted))
                 }
@@ -87,10 +88,12 @@ fn no_step_loses_data_or_splits_a_group() {
     // A group is never bootstrapped twice, even by an empty replica.
     let first = placement(true, &[former, id(2, 1), id(3, 1)]);
     assert_eq!(step(Some(&first), NODE, None), Some(Step::Create(former, None)));
-    // A voter that is missing on an older disk is not recreated with an empty log.
+    // If a node starts from an older disk that lacks its voter, the voter is reported as lost
+    // instead of being recreated empty.
     assert_eq!(step(Some(&old), NODE, None), Some(Step::Report(mine)));
     assert_eq!(step(Some(&old), NODE, Some((mine, false))), None);
-    // Neither is a voter that was moved here, unless the shard has no majority without it.
+    // A missing voter that was moved here is also reported as lost, unless the shard needs it for a
+    // majority.
     let moved = Placement { version: PlacementVersion(4), ..first };
     assert_eq!(step(Some(&moved), NODE, None), Some(Step::Report(former)));
     let needed = Placement { lost: vec![id(2, 1)], ..moved };
@@ -98,7 +101,8 @@ fn no_step_loses_data_or_splits_a_group() {
     // A replica created just before a crash bootstraps its group after the restart.
     let bootstraps = Some(Step::Initialize(voters.to_vec()));
     assert_eq!(step(Some(&young), NODE, Some((mine, false))), bootstraps);
-    // A failed replica keeps its id until the catalog assigns another, and never votes again.
+    // A failed replica is reported as lost and never votes again. It is dropped once the catalog
+    // records the loss.
     assert_eq!(step(Some(&old), NODE, Some((mine, true))), Some(Step::Report(mine)));
     assert_eq!(step(Some(&young), NODE, Some((mine, true))), Some(Step::Report(mine)));
     let lost = Placement { lost: vec![mine], ..old.clone() };
@@ -117,8 +121,8 @@ fn no_step_loses_data_or_splits_a_group() {
     assert_eq!(step(Some(&old), NODE, Some((former, true))), Some(Step::Drop(former)));
 }
 
-/// While a replica is replaced on the same node, both ids are in the placement: the newer one is
-/// wanted.
+/// While a replica is replaced on the same node, the catalog lists both ids, and the node should
+/// run the newer one.
 #[test]
 fn of_two_replicas_on_a_node_the_newer_is_wanted() {
     let (former, newer) = (id(1, 1), id(1, 2));

@@ -1,4 +1,4 @@
-//! Decides whether a replica that was suspended after a failed read is rebuilt or resumed.
+//! Decides whether a replica that was stopped after a failed read is rebuilt or restarted.
 //!
 //! Read errors may be transient, and a shared disk array causes them on all nodes at once. So a
 //! replica is discarded only if the shard works without it. The other nodes are polled after the
@@ -16,8 +16,8 @@ use kontiki_storage::id::{ReplicaId, ShardId};
 
 use crate::Cluster;
 
-/// The time that the other replicas get to elect a leader, and the interval between resume
-/// attempts.
+/// How long a replica stays stopped after a failed read before each restart attempt. The other
+/// replicas can elect a leader meanwhile.
 const RESUME_AFTER: Duration = Duration::from_secs(5);
 
 impl Cluster {
@@ -32,7 +32,8 @@ impl Cluster {
         let others = self.poll_remote_replicas().await;
         for Suspension { shard, replica, since } in suspended {
             let lost = self.with_catalog(|it| it.placement(shard).map(|it| it.lost.clone()));
-            // The catalog replica is excluded: it is replaced only after the others commit that.
+            // A catalog replica is not rebuilt here: the other nodes must first commit its
+            // replacement.
             let is_replaceable = shard != ShardId::CATALOG
                 && self.catalog_is_current()
                 && lost.is_some_and(|lost| works_without(shard, &lost, &others));
@@ -48,7 +49,8 @@ impl Cluster {
         }
     }
 
-    /// Resuming waits for the disk, which may hang, and must not be cancelled by a timeout.
+    /// Restarts a replica that stopped after a failed read. Runs in its own task, because the disk
+    /// may hang and a timeout must not cancel the restart.
     fn spawn_resume(&self, shard: ShardId) {
         self.resuming().insert(shard);
         let cluster = self.clone();

@@ -35,7 +35,7 @@ pub(crate) fn find(
 pub(crate) struct Destination {
     pub(crate) name: String,
     pub(crate) location: PartitionLocation,
-    /// `None` for a stream.
+    /// The queue's settings; `None` if the destination is a stream.
     pub(crate) settings: Option<Arc<QueueSettings>>,
     /// Maximum size of a batch, in bytes.
     pub(crate) bytes_max: usize,

@@ -90,7 +90,8 @@ impl Queues {
     ) -> Result<(), Error> {
         let (location, settings) = self.queue(queue)?;
         if settings.auto_delete && self.node.is_stopping() {
-            // A restart must not delete messages: the consumer may reconnect to another node.
+            // A node shutdown must not auto-delete the queue: its consumer may reconnect to another
+            // node.
             return Err(Error::stopping());
         }
         let cancels = permanent && self.node.supports(FeatureLevel::SQS_AMQP);
@@ -181,7 +182,8 @@ pub(crate) async fn apply_presence(
             ConsumerEvent::Declared => registry.record_declare(now),
         }
     }
-    // Only a detach changes which consumers the dispatcher may serve.
+    // Wake waiting receives only when a consumer leaves, because only then may another consumer
+    // take over.
     if matches!(presence, ConsumerEvent::Disconnected | ConsumerEvent::Cancelled) {
         queues.node.hub.changed(queue);
     }

@@ -15,8 +15,8 @@ impl FeatureLevel {
     pub const OLDEST: Self = Self(1);
     /// Allows filters on bindings between exchanges. Older nodes would ignore such filters.
     pub const EXCHANGE_FILTERS: Self = Self(2);
-    /// Parks (sets aside) messages that their target queue does not accept, so that they do not
-    /// block later transfers.
+    /// Parks (sets aside) dead-lettered or redriven messages that their target queue does not
+    /// accept, so that they do not block later ones.
     pub const PARKING: Self = Self(3);
     /// Applies a queue's current settings to all its messages, instead of per-message copies of
     /// some settings, and gives new queues a default backoff.
@@ -25,7 +25,8 @@ impl FeatureLevel {
     pub const ACCESS: Self = Self(4);
     /// Enables restoring backups.
     pub const RESTORE: Self = Self(4);
-    /// Makes each restore start an [era](crate::era).
+    /// Makes each restore start a new [era](crate::era): a range of ids that cannot collide with
+    /// those issued before the restore.
     pub const RESTORE_ERAS: Self = Self(8);
     /// Enables consumer groups.
     pub const GROUPS: Self = Self(5);
@@ -42,14 +43,15 @@ impl FeatureLevel {
     /// Applies queue limits to each message by its own size, regardless of batching, and enables
     /// the queue setting `limit_scope`.
     pub const MESSAGE_LIMITS: Self = Self(8);
-    /// Lets nodes sync small writes to a journal, which older releases would ignore.
+    /// Lets nodes make small writes durable in a journal file instead of the WAL. Older releases
+    /// would ignore that file.
     pub const JOURNAL: Self = Self(7);
     /// Makes all nodes hold leases on their copies of the catalog.
     pub const CATALOG_LEASES: Self = Self(8);
     /// Makes shards immediately remove the tombstones of deleted partitions, and the rows that
     /// queues keep about deleted source queues.
     pub const DELETED_CLEANUP: Self = Self(8);
-    /// Lets a deleted queue finish its pending transfers to other queues.
+    /// Lets a deleted queue finish moving its dead-lettered and redriven messages to other queues.
     pub const DRAINING: Self = Self(8);
     /// Lets SNS subscriptions outlive their queues, and gives each FIFO topic its own deduplication
     /// ids.

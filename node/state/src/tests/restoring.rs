@@ -61,8 +61,8 @@ fn restore_status(outcome: Outcome) -> RestoreStatus {
 }
 
 impl Shard {
-    /// Restores a backup of this shard into `new`. With `reload`, `new` is reloaded from its rows
-    /// after every part; otherwise its batch is never written.
+    /// Restores a backup of this shard into `new`. With `reload`, `new` is reloaded from storage
+    /// after every part; otherwise the restored rows stay in its pending write batch.
     pub(crate) fn restored_into(&mut self, new: Self, reload: bool) -> Self {
         self.restored_in_era(new, reload, None)
     }

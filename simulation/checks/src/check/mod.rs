@@ -105,7 +105,7 @@ pub enum ReplicaEvent {
     },
 }
 
-/// A replica event with its time and origin.
+/// A replica event, with its time and the replica that it occurred in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
     /// Time of the event.

@@ -104,7 +104,7 @@ pub(super) fn is_settled(op: &Op) -> bool {
 
 fn check_not_lost(evidence: &Evidence) -> Result<(), Violation> {
     if evidence.end.whole_at.is_none() {
-        // The queues were not drained; the liveness check reports why.
+        // The queues were not emptied at the end of the run; the liveness check reports why.
         return Ok(());
     }
     let all = received(evidence);
@@ -217,7 +217,8 @@ fn check_sent_once(evidence: &Evidence) -> Result<(), Violation> {
             _ => {}
         }
     }
-    // A redriven message gets a new id each time; `redriven_once` checks those queues.
+    // Skip the queues of the redrive workload, where a message gets a new id each time.
+    // `redriven_once` checks them.
     ids.retain(|(queue, _), _| *queue != AGAIN && *queue != AGAIN_DEAD);
     for ((queue, message), known) in &ids {
         let mut stored: Vec<(i64, &str, OpId)> =
@@ -281,9 +282,8 @@ fn check_group_order(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Checks that a delivery follows the last delivery of an earlier message in its group, or is in
-/// the same batch as one of them. Messages of one response may be settled in any order, but
-/// redeliveries must be in order.
+/// Checks FIFO order: a delivery must come after the last delivery of an earlier message in its
+/// group, unless the two were once delivered in the same batch.
 fn check_follows(
     before: &[ReceivedDelivery<'_>],
     recv: &ReceivedDelivery<'_>,

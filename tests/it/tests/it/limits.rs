@@ -135,7 +135,8 @@ async fn byte_quota_throttles_only_its_user() {
         producer.flush().await.expect("the records are stored");
         started.elapsed()
     };
-    // At the limit, 32 MiB would take more than two minutes.
+    // If this user were throttled by the other user's quota, 32 MiB would take more than two
+    // minutes.
     let calm = tokio::time::timeout(wait::TIMEOUT, produce("calm", 1_024));
     let (busy, calm) = tokio::join!(produce("busy", 24), calm);
     // One second of quota is available as a burst; the rest takes two seconds.

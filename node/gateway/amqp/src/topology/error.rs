@@ -96,7 +96,7 @@ impl From<Error> for AmqpError {
             // the channel is closed.
             Kind::Throttled if error.code.is_state_machine_code() => Self::PRECONDITION_FAILED,
             Kind::Throttled => Self::RESOURCE_ERROR,
-            // On this code, clients reconnect and redeclare.
+            // Clients respond to `CONNECTION_FORCED` by reconnecting and redeclaring.
             Kind::NotLeader | Kind::Unavailable | Kind::Unknown => Self::CONNECTION_FORCED,
             Kind::Internal => Self::INTERNAL_ERROR,
         };

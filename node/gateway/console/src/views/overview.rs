@@ -17,7 +17,7 @@ const CLOCK_OFFSET_MS_MIN: u64 = 1_000;
 
 #[derive(Serialize)]
 struct Overview {
-    /// Null if the user may not describe the cluster.
+    /// The cluster summary; null if the user may not describe the cluster.
     cluster: Option<Cluster>,
     topics: Topics,
     queues: Queues,
@@ -74,7 +74,7 @@ struct Topics {
 struct Queues {
     count: usize,
     flow: Option<Rates>,
-    /// Null if no queue has statistics.
+    /// Total number of available messages; null if no queue has statistics.
     available: Option<u64>,
     leased: Option<u64>,
     scheduled: Option<u64>,

@@ -282,7 +282,8 @@ async fn a_node_that_stops_does_not_wait_for_a_client_that_does_not_read() {
     std::mem::replace(&mut fixture.stop, other).send(()).expect("the receiver is alive");
     (&mut fixture.shutdown_guard).await.expect_err("the guard is dropped");
     let settled = fixture.fake.with_state(|state| state.settled.clone());
-    // Only the one message that the client has not read was received.
+    // The stream took only one message from the queue, which the client never read, and released
+    // it.
     assert_eq!(settled, [(1, release_action(false))]);
 }
 

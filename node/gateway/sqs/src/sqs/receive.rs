@@ -163,7 +163,7 @@ impl MessageWriter<'_> {
 }
 
 /// Returns a `kontiki.dlq.*` header of a dead-lettered message. Returns `None` after a redrive,
-/// which removes the path header and makes the message count as new.
+/// which removes `kontiki.dlq.path` so that the message counts as new.
 fn dead_letter_header<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
     header(&message.headers, "kontiki.dlq.path").and_then(|_| header(&message.headers, name))
 }

@@ -53,8 +53,8 @@ pub(super) fn leaders(reports: &Reports) -> Leaders<'_> {
     statuses.into_iter().map(|(shard, statuses)| (shard, leadership(&statuses))).collect()
 }
 
-/// Picks the replica that reports itself as leader in the highest term. A leader that others report
-/// in a later term takes precedence, if its own report predates that term.
+/// Picks the replica that reports itself as leader in the highest term. If others report a leader
+/// in a later term, that one wins, provided that its own report is from before that term.
 fn leadership<'a>(statuses: &[ReplicaReport<'a>]) -> Leadership<'a> {
     let term = statuses.iter().map(|(_, status)| status.term).max().unwrap_or(0);
     let leading = statuses.iter().filter(|(_, status)| leads(status));

@@ -38,7 +38,7 @@ impl Queues {
         Ok(changed.is_new)
     }
 
-    /// Replaces the alternate exchange and the labels of an exchange.
+    /// Replaces the alternate exchange and the labels (client-defined metadata) of an exchange.
     ///
     /// # Errors
     /// Unknown exchange, invalid value, or catalog unavailable.
@@ -59,7 +59,7 @@ impl Queues {
         })
     }
 
-    /// Rejects a command that nodes of earlier releases would apply differently.
+    /// Rejects an AMQP or SQS feature until the cluster's feature level enables it.
     ///
     /// # Errors
     /// The cluster's feature level is too low for `what`.

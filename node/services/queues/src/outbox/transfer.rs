@@ -1,5 +1,5 @@
-//! Transfers messages to all their targets, then removes them from the source. Messages that a
-//! target rejects are parked: set aside for a later retry.
+//! Moves messages from a source queue to all their target queues, for example to dead-letter them.
+//! Messages that a target rejects are parked: set aside for a later retry.
 
 use std::sync::Arc;
 
@@ -23,13 +23,15 @@ use crate::requests::caller_deadline;
 use crate::send::{may_be_message_error, priority_and_group};
 use crate::state::Queues;
 
-/// How long the outbox retries an unreachable target before it parks the messages.
+/// How long an unreachable target queue is retried before its messages are set aside for later.
 const PARK_AFTER_MS: i64 = 5_000;
 
-/// A target that did not get the messages. `None`: skipped, since it has earlier parked messages.
+/// A target queue that did not get the messages, and the error. `None`: it was skipped because
+/// earlier messages for it await a retry.
 type TargetFailure = (PartitionId, Option<Error>);
 
-/// Transfers all messages or only the first, or parks them for the targets that reject them.
+/// Moves a batch of messages to their target queues; after a failure, possibly only the first
+/// message. Messages that a target rejects are set aside for a later retry.
 pub(super) async fn deliver(
     queues: &Arc<Queues>,
     source: &Source<'_>,
@@ -45,7 +47,7 @@ pub(super) async fn deliver(
         let others = run.messages.split_off(1);
         let again = send_to_targets(queues, source, route, &run, is_queue).await?;
         if failures.iter().all(|(queue, _)| again.iter().any(|(other, _)| other == queue)) {
-            // The same targets reject even one message, so handle the whole batch together.
+            // The targets rejected a single message too, so splitting the batch does not help.
             run.messages.extend(others);
         }
         failures = again;
@@ -60,7 +62,8 @@ pub(super) async fn deliver(
         let (_, error) = failures.swap_remove(at);
         return Err(error.unwrap_or_else(|| Error::internal("transfer rejected without an error")));
     }
-    // Streams do not deduplicate, so write to them last, once no queue can force a retry.
+    // Streams do not deduplicate, so write to them last, when a failed target queue can no longer
+    // cause a retry.
     for failure in send_to_targets(queues, source, route, &run, |target| target.is_stream).await? {
         match failure {
             (_, Some(error)) if !parks => return Err(error),
@@ -83,7 +86,8 @@ pub(super) async fn deliver(
     source.park(queues, route, &messages, failed, shared).await
 }
 
-/// Whether to park messages after this error. If they did arrive, the target deduplicates them.
+/// Whether to set messages aside for a later retry after this error. If they did arrive, the target
+/// queue deduplicates the retry.
 fn should_park(error: &Error, waited_ms: i64) -> bool {
     let is_full = error.kind == Kind::Throttled && error.code.is_state_machine_code();
     is_full || error.is_retryable() && waited_ms > PARK_AFTER_MS
@@ -118,8 +122,8 @@ async fn send_to_targets(
     Ok(failures)
 }
 
-/// Whether messages stay in the source until a `Transferred` command. Otherwise, if the target is
-/// on the same shard, the command that enqueues them also removes them from the source.
+/// Whether a separate `Transferred` command removes the messages from the source queue. Otherwise a
+/// target on the same shard removes them as it enqueues them.
 fn stays_in_source(route: &TransferRoute, run: &TransferBatch) -> Option<Shared> {
     let has_stream = run.targets.iter().any(|target| target.is_stream);
     (has_stream || run.targets.len() > 1 || route.parked.is_some()).then_some(Shared::Yes)
@@ -191,15 +195,15 @@ async fn send_to_target(
     let PartitionLocation { partition, shard, .. } = target.location;
     for (number, (message, record)) in (0..).zip(&run.messages) {
         let own = &message.outgoing.message;
-        // Read the headers: the source may not have stored a priority or group that the target
-        // uses.
+        // Take priority and group from the headers: the source queue stores them only if it uses
+        // them itself.
         let (priority, group) = priority_and_group(&record.headers);
         let priority = priority.unwrap_or(u8::MAX - own.class);
         let group = group.or(own.group).filter(|_| target.grouped);
-        // Only a message that returns to its own queue keeps its expiry time.
+        // A moved message loses its expiry time, unless it returns to the same queue.
         let expires_at_ms = match message.outgoing.transfer.explicit_target() {
             _ if partition == source.queue => own.expires_ms,
-            // A redriven request expires at its caller's deadline.
+            // A redriven request/reply message expires when its caller stops waiting.
             Some(_) => {
                 caller_deadline(&record.headers).map(|at| queues.node.raft.time_at_wall_ms(at))
             }

@@ -94,7 +94,7 @@ impl Queues {
         let send = Send { queue: queue.clone(), messages: vec![message], timeout };
         // If the caller cancels, the guard withdraws the message so that no worker processes it.
         let mut guard = RequestGuard::new(self, at, Box::pin(self.send(send)));
-        // The send's error, if its outcome is unknown.
+        // Set if sending the request's message failed with an unknown outcome.
         let mut unknown = None;
         let mut sent = false;
         loop {
@@ -175,7 +175,7 @@ impl Queues {
         if node == self.node.id {
             return self.callers.complete(token, reply_message);
         }
-        // If the node has left the cluster, its callers are gone too.
+        // If the caller's node has left the cluster, the caller is no longer waiting.
         let mut peer = self.node.router.peer(node).ok_or_else(callers::no_caller)?;
         let timeout = Duration::from_millis(self.node.options.route.timeout_ms);
         let mut request = tonic::Request::new(callers::forward_request(token, reply_message));

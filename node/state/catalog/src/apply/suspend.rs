@@ -9,11 +9,12 @@ use crate::{
     Binding, BindingId, Catalog, Destination, FeatureLevel, Reply, Route, Topic, host, sns,
 };
 
-/// Name prefixes of queues whose subscriptions are not suspended: queues in virtual hosts have no
-/// ARN, and generated names are never reused.
+/// Name prefixes of queues whose SNS subscriptions do not outlive them: queues in virtual hosts
+/// have no ARN, and generated names are never reused.
 const EXCLUDED_PREFIXES: [&str; 3] = [host::NATIVE_PREFIX, "amq.gen-", "kontiki.gen-"];
 
-/// Suspends the SNS subscriptions of a deleted queue. Call before removing its other bindings.
+/// Marks the SNS subscriptions of a deleted queue as inactive instead of removing them. Call before
+/// removing its other bindings.
 pub(super) fn suspend_all(catalog: &mut Catalog, queue: &Topic, batch: &mut WriteBatch) {
     let is_enabled =
         catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::SNS_TOPICS);
@@ -31,7 +32,8 @@ pub(super) fn suspend_all(catalog: &mut Catalog, queue: &Topic, batch: &mut Writ
     redirect_all(catalog, &from, &to, is_subscription, batch);
 }
 
-/// Resumes the suspended subscriptions of a new queue, except those that need a policy check.
+/// Reactivates the SNS subscriptions of a recreated queue, except those that need a check against a
+/// queue policy.
 pub(super) fn resume_all(catalog: &mut Catalog, queue: &Topic, batch: &mut WriteBatch) {
     if queue.queue.as_ref().is_none_or(|it| it.labels.contains_key(sns::POLICY_LABEL)) {
         return;
@@ -59,8 +61,8 @@ pub(super) fn resume(
     Ok(Reply::RoutingUpdated { changed, unbound: 0 })
 }
 
-/// Returns the same subscription in the opposite state: the suspended binding for an active route,
-/// and vice versa. Clients cannot distinguish the two, so at most one exists.
+/// Returns the same SNS subscription in the opposite state: suspended (its queue was deleted) if
+/// `route` is active, and vice versa. Clients see the two as one, so at most one exists.
 pub(super) fn counterpart(catalog: &Catalog, route: &Route) -> Option<BindingId> {
     let destination = match &route.destination {
         Destination::Queue(topic) => Destination::Suspended(catalog.topic(*topic)?.name.clone()),

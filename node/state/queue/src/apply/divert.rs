@@ -1,5 +1,4 @@
-//! Moves messages to another queue at an operator's request, by adding them to the outbox (the
-//! messages in transit).
+//! Moves messages to another queue at an operator's request, by marking them as in transit to it.
 
 use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::Error;
@@ -33,7 +32,7 @@ pub(super) fn apply(
     Ok(Reply::Diverted { messages })
 }
 
-/// Detaches a message if it is available or scheduled.
+/// Takes a message out of the queue's delivery state, if it is available or scheduled.
 pub(super) fn detach_unleased(
     update: &mut QueueUpdate<'_>,
     offset: Offset,

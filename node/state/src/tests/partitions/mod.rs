@@ -1,4 +1,4 @@
-//! Partition tests, most of them golden scripts in `scripts/`.
+//! Partition tests. Most are scripts in `scripts/` that are compared with their expected output.
 
 mod any_order;
 mod reads;

@@ -1,4 +1,5 @@
-//! Tests of byte limits by message size, limits on available messages only, and consumer demand.
+//! Tests of queue limits: byte limits by message size, limits on available messages only, and
+//! exemption of messages that waiting consumers can take.
 
 use kontiki_storage::payload::PayloadRef;
 
