@@ -100,7 +100,7 @@ pub mod snapshot_part {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Row {
-        /// Row key, without the prefix that identifies the shard and its storage generation.
+        /// Row key, without the prefix that identifies the local copy of the shard's state.
         #[prost(bytes = "bytes", tag = "1")]
         pub key: ::prost::bytes::Bytes,
         #[prost(bytes = "bytes", tag = "2")]
@@ -132,7 +132,7 @@ pub struct IdentifyResponse {
     /// Digest of the configured initial members and shard count, which must match on all nodes.
     #[prost(string, tag = "4")]
     pub founding: ::prost::alloc::string::String,
-    /// Whether the node is a member of a cluster that is not known to be still bootstrapping.
+    /// Whether the node is a member of a cluster that, as far as it knows, has finished bootstrapping.
     #[prost(bool, tag = "5")]
     pub founded: bool,
     /// Configured client address, which may differ from the catalog's. Empty in older releases.
@@ -230,21 +230,22 @@ pub struct ProposeRequest {
     /// 0: respond once the command is applied. 1: respond once it is in the leader's log.
     #[prost(uint32, tag = "6")]
     pub ack: u32,
-    /// Hint that the command may make messages of a queue deliverable, so that the leader proposes the
-    /// pending receive directly after it. Without the hint, consumers are served one commit later.
+    /// Hint that the command may make messages of a queue deliverable. The leader then proposes the
+    /// receive for waiting consumers right after it, instead of one commit later.
     #[prost(oneof = "propose_request::Brings", tags = "7, 8")]
     pub brings: ::core::option::Option<propose_request::Brings>,
 }
 /// Nested message and enum types in `ProposeRequest`.
 pub mod propose_request {
-    /// Hint that the command may make messages of a queue deliverable, so that the leader proposes the
-    /// pending receive directly after it. Without the hint, consumers are served one commit later.
+    /// Hint that the command may make messages of a queue deliverable. The leader then proposes the
+    /// receive for waiting consumers right after it, instead of one commit later.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Brings {
         /// Partition id of the queue to which the command adds messages.
         #[prost(uint64, tag = "7")]
         Messages(u64),
-        /// Partition id of the queue in which the command unblocks messages by settling others.
+        /// Partition id of the queue in which the command settles messages, which may unblock later
+        /// ones.
         #[prost(uint64, tag = "8")]
         Turns(u64),
     }
@@ -284,10 +285,11 @@ pub struct BarrierRequest {
     pub shard: u32,
     #[prost(uint32, tag = "2")]
     pub timeout_ms: u32,
-    /// Requests a lease on the sender's copy of the catalog.
+    /// Requests a lease: a period in which the sender may treat its copy of the catalog as up to date.
     #[prost(message, optional, tag = "3")]
     pub lease: ::core::option::Option<CatalogLease>,
-    /// Respond only when no node holds a lease on a copy that lacks the returned index.
+    /// Respond only once every node with a lease to read its local catalog copy has applied the
+    /// returned index, or its lease has expired.
     #[prost(bool, tag = "4")]
     pub wait_for_leases: bool,
 }
@@ -544,11 +546,12 @@ pub struct DiskState {
     /// Whether disk space is low: the node rejects new records and avoids leading shards.
     #[prost(bool, tag = "3")]
     pub low: bool,
-    /// Whether syncs take longer than `raft.sync_stall_ms`. If set in a request, the receiver times a
-    /// sync of its own.
+    /// Whether disk syncs take longer than `raft.sync_stall_ms`. If set in a request, the receiver
+    /// measures its own sync latency.
     #[prost(bool, tag = "4")]
     pub stalled: bool,
-    /// Whether a recent sync was fast, so that the node can take over from a stalled one.
+    /// Whether a recent disk sync was fast, so that this node can take over leadership from a node
+    /// with a stalled disk.
     #[prost(bool, tag = "5")]
     pub responsive: bool,
 }
@@ -558,7 +561,8 @@ pub struct HoldShardsRequest {
     pub backup: ::prost::bytes::Bytes,
     #[prost(uint32, repeated, tag = "2")]
     pub shards: ::prost::alloc::vec::Vec<u32>,
-    /// Timeout after which the shards resume automatically and the copies are discarded.
+    /// Timeout after which the shards paused for a backup resume automatically and their copies are
+    /// discarded.
     #[prost(uint32, tag = "3")]
     pub hold_ms: u32,
 }
@@ -576,7 +580,7 @@ pub struct ReleaseShardsRequest {
 pub struct ReleaseShardsResponse {
     #[prost(message, optional, tag = "1")]
     pub failure: ::core::option::Option<Failure>,
-    /// Time for which the shards were paused.
+    /// Time for which the shards were paused for the backup, in milliseconds.
     #[prost(uint32, tag = "2")]
     pub held_ms: u32,
 }
@@ -584,7 +588,7 @@ pub struct ReleaseShardsResponse {
 pub struct KeepCopiesRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub backup: ::prost::bytes::Bytes,
-    /// Whether to delete the copies instead of renewing them.
+    /// Whether to delete the shard copies taken for the backup, instead of extending their lifetime.
     #[prost(bool, tag = "2")]
     pub end: bool,
 }
@@ -629,7 +633,8 @@ pub struct ActivityPart {
     /// Names of the durable subscriptions whose consumers are connected to this node.
     #[prost(string, repeated, tag = "4")]
     pub attached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Time spent building this part. The console polls a node less often if this is high.
+    /// Time spent building this response, in microseconds. The console polls a node less often if this
+    /// is high.
     #[prost(uint32, tag = "5")]
     pub busy_us: u32,
 }
@@ -1238,7 +1243,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Identify"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes the receiver a member of a cluster that is bootstrapping.
+        /// Makes the receiving node a member of a cluster that is bootstrapping.
         pub async fn found(
             &mut self,
             request: impl tonic::IntoRequest<super::FoundRequest>,
@@ -1566,7 +1571,8 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("kontiki.node.v1.Peer", "HoldShards"));
             self.inner.unary(req, path, codec).await
         }
-        /// Resumes the paused shards. The copies are consistent if no node reports a failure.
+        /// Resumes the shards that were paused for a backup. The backup is consistent if no node reports a
+        /// failure.
         pub async fn release_shards(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseShardsRequest>,
@@ -1689,7 +1695,7 @@ pub mod peer_server {
             tonic::Response<super::IdentifyResponse>,
             tonic::Status,
         >;
-        /// Makes the receiver a member of a cluster that is bootstrapping.
+        /// Makes the receiving node a member of a cluster that is bootstrapping.
         async fn found(
             &self,
             request: tonic::Request<super::FoundRequest>,
@@ -1781,7 +1787,8 @@ pub mod peer_server {
             tonic::Response<super::HoldShardsResponse>,
             tonic::Status,
         >;
-        /// Resumes the paused shards. The copies are consistent if no node reports a failure.
+        /// Resumes the shards that were paused for a backup. The backup is consistent if no node reports a
+        /// failure.
         async fn release_shards(
             &self,
             request: tonic::Request<super::ReleaseShardsRequest>,

@@ -35,7 +35,7 @@ pub struct BackupShard {
 pub struct KeepBackupRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub backup_id: ::prost::bytes::Bytes,
-    /// The nodes that hold copies.
+    /// The nodes that hold the backup's shard copies.
     #[prost(uint32, repeated, tag = "2")]
     pub node_ids: ::prost::alloc::vec::Vec<u32>,
 }
@@ -45,7 +45,7 @@ pub struct KeepBackupResponse {}
 pub struct EndBackupRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub backup_id: ::prost::bytes::Bytes,
-    /// The nodes that hold copies.
+    /// The nodes that hold the backup's shard copies.
     #[prost(uint32, repeated, tag = "2")]
     pub node_ids: ::prost::alloc::vec::Vec<u32>,
 }
@@ -253,8 +253,8 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "BeginBackup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Renews the copies of a backup. Fails with NOT_FOUND (code 1081) if a node has lost its copies,
-        /// in which case the backup cannot be completed.
+        /// Keeps the shard copies of a backup from expiring. Fails with NOT_FOUND (code 1081) if a node
+        /// has lost its copies, in which case the backup cannot be completed.
         pub async fn keep_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::KeepBackupRequest>,
@@ -304,7 +304,7 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("kontiki.v1.Backup", "ReadBackup"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Deletes the copies of a backup from the nodes.
+        /// Deletes the point-in-time shard copies that the nodes keep for a backup.
         pub async fn end_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::EndBackupRequest>,
@@ -432,8 +432,8 @@ pub mod backup_server {
             tonic::Response<super::BeginBackupResponse>,
             tonic::Status,
         >;
-        /// Renews the copies of a backup. Fails with NOT_FOUND (code 1081) if a node has lost its copies,
-        /// in which case the backup cannot be completed.
+        /// Keeps the shard copies of a backup from expiring. Fails with NOT_FOUND (code 1081) if a node
+        /// has lost its copies, in which case the backup cannot be completed.
         async fn keep_backup(
             &self,
             request: tonic::Request<super::KeepBackupRequest>,
@@ -452,7 +452,7 @@ pub mod backup_server {
             &self,
             request: tonic::Request<super::ReadBackupRequest>,
         ) -> std::result::Result<tonic::Response<Self::ReadBackupStream>, tonic::Status>;
-        /// Deletes the copies of a backup from the nodes.
+        /// Deletes the point-in-time shard copies that the nodes keep for a backup.
         async fn end_backup(
             &self,
             request: tonic::Request<super::EndBackupRequest>,
@@ -8835,7 +8835,7 @@ pub mod requests_server {
 /// producers_max       Maximum number of idempotent producers tracked per partition, 1 to 50,000;
 /// the oldest are evicted first. Default 5,000.
 /// compression         Required codec: producer (any codec; the default) | none | gzip | snappy |
-/// lz4 | zstd. Batches with a different codec are rejected.
+/// lz4 | zstd. Batches with a different codec are recompressed.
 /// timestamp_ahead_ms_max, timestamp_behind_ms_max
 /// Reject records whose timestamp differs from the node's time by more than
 /// this; -1: unlimited. Default 3,600,000 ahead, -1 behind.
