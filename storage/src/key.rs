@@ -66,9 +66,7 @@ pub use self::local::{
     identity, payload_ref, payload_ref_of, payload_refs, promise, replica, replica_shard, replicas,
     segment_live, segment_live_of, segments_live,
 };
-pub use self::log::{
-    entry_index, raft_entries, raft_entry, raft_purged, raft_reverted, raft_rows, raft_vote,
-};
+pub use self::log::{raft_entries, raft_entry, raft_purged, raft_reverted, raft_rows, raft_vote};
 pub use self::partition::{
     all_positions, all_producers, batch, batch_offset, batches, is_producer_key, partition,
     partition_of, partitions, position, position_of, positions, producer, producer_of, producers,

@@ -3,7 +3,7 @@
 use bytes::{BufMut as _, Bytes, BytesMut};
 
 use crate::engine::KeyRange;
-use crate::id::{LogIndex, ShardId};
+use crate::id::ShardId;
 
 const VOTE: u8 = 1;
 const PURGED: u8 = 2;

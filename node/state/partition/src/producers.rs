@@ -52,7 +52,6 @@ pub(super) struct Producers {
     space: Space,
     /// Each partition's producers by last append time, which is the eviction order.
     by_last_append: BTreeMap<PartitionId, BTreeSet<(i64, ProducerId)>>,
-    count: usize,
     cache: Cache,
     cached_max: usize,
     /// Whether the write batch may hold producer rows that are in neither the cache nor the engine.
@@ -64,7 +63,6 @@ impl Producers {
         let mut producers = Self {
             space,
             by_last_append: BTreeMap::new(),
-            count: 0,
             cache: Cache::default(),
             cached_max: CACHED_MAX,
             must_check_batch: false,
@@ -99,11 +97,6 @@ impl Producers {
     /// that are not yet written.
     pub(super) fn enable_batch_lookups(&mut self) {
         self.must_check_batch = true;
-    }
-
-    /// Returns the number of producers across all partitions.
-    pub(super) fn count(&self) -> usize {
-        self.count
     }
 
     /// Returns the number of producers in a partition.
@@ -184,7 +177,6 @@ impl Producers {
     fn index(&mut self, partition: PartitionId, age: (i64, ProducerId)) {
         let fresh = self.by_last_append.entry(partition).or_default().insert(age);
         assert!(fresh, "producer {} is indexed twice in partition {partition}", age.1);
-        self.count += 1;
     }
 
     fn unindex(&mut self, partition: PartitionId, age: (i64, ProducerId)) {
@@ -199,12 +191,11 @@ impl Producers {
         if by_last_append.is_empty() {
             self.by_last_append.remove(&partition);
         }
-        self.count -= 1;
     }
 
     /// Whether both track the same producers and append times, ignoring the cache.
     pub(super) fn same_state(&self, other: &Self) -> bool {
-        self.by_last_append == other.by_last_append && self.count == other.count
+        self.by_last_append == other.by_last_append
     }
 
     /// Sets the cache capacity, so that tests can exercise eviction.

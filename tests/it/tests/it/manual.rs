@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use kontiki_it::scratch::Scratch;
+use kontiki_it::scratch::ScratchDir;
 use kontiki_it::{Cluster, process};
 
 /// Lower bound on the pages with `sh` blocks, so that the test cannot pass by finding none.
@@ -83,14 +83,14 @@ fn run_page(page: &Path, cluster: &Cluster, path: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_command_of_the_manual_works() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let bin = Scratch::new("bin");
+    let bin = ScratchDir::new("bin");
     std::os::unix::fs::symlink(process::binary(), bin.path().join("kontiki")).unwrap();
     let path = format!("{}:{}", bin.path().display(), std::env::var("PATH").unwrap());
     let mut pages = pages_under(&root.join("docs"));
     assert!(pages.len() >= PAGES_MIN, "too few pages have commands: {pages:?}");
     // The second pass reverses the order, which fails if one page depends on another.
     for _ in 0..2 {
-        let cluster = Cluster::stable("manual").await;
+        let cluster = Cluster::start_stable("manual").await;
         run_page(&root.join("README.md"), &cluster, &path);
         for page in &pages {
             run_page(page, &cluster, &path);
