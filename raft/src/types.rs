@@ -6,7 +6,8 @@ use bytes::Bytes;
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use openraft::impls::{EmptyNode, leader_id_std};
 
-/// The openraft type configuration of a shard. `leader_id_std` allows at most one leader per term.
+/// The openraft type configuration of a shard. As in standard Raft, each term has at most one
+/// leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Types {}
 
@@ -50,8 +51,8 @@ pub(crate) type TransferRequest = openraft::raft::TransferLeaderRequest<Types>;
 /// The data of one Raft entry: a batch of commands and the leader's timestamp.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Proposal {
-    /// The leader's time when it proposed the entry, in milliseconds since the Unix epoch. If it is
-    /// earlier than the previous entry's time, that time is used instead.
+    /// The leader's time when it proposed the entry, in milliseconds since the Unix epoch. When the
+    /// entry is applied, a time earlier than the previous entry's is raised to that time.
     pub(crate) time_ms: i64,
     pub(crate) commands: Vec<Command>,
 }
@@ -66,8 +67,8 @@ pub(crate) struct Command {
 /// A command's payload: in memory, in a segment of this node, or both.
 #[derive(Clone, Debug)]
 pub(crate) struct Payload {
-    /// The payload's bytes, if in memory: while the entry is among the cached recent log entries,
-    /// or after it was loaded for a follower.
+    /// The payload's bytes, if they are in memory. They are kept for recent log entries, and loaded
+    /// from disk for sending to a follower.
     pub(crate) bytes: Option<Bytes>,
     /// The location in this node's segments; `None` if the payload is inline in the log row.
     pub(crate) location: Option<PayloadLocation>,
@@ -86,7 +87,8 @@ impl Payload {
         }
     }
 
-    /// Returns the reference to this payload that the state machine stores.
+    /// Returns what the state machine stores for this payload: its location in a segment file or,
+    /// if it has none, its bytes.
     pub(crate) fn reference(&self) -> PayloadRef {
         match (&self.location, &self.bytes) {
             (Some(location), _) => PayloadRef::Stored(*location),
@@ -107,7 +109,7 @@ impl PartialEq for Payload {
 }
 
 impl Proposal {
-    /// Returns the bytes of the commands and payloads, as counted against limits.
+    /// Returns the total size of the commands and their payloads, in bytes.
     pub(crate) fn size(&self) -> usize {
         self.commands.iter().map(Command::size).sum()
     }
@@ -148,11 +150,11 @@ pub(crate) fn inline_size(entry: &Entry) -> usize {
 /// disk rejects them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SpaceNeed {
-    /// Almost no space. Such entries are accepted even on a nearly full disk, because a new leader
-    /// must commit one to serve reads.
+    /// The entry needs almost no disk space. It is accepted even on a nearly full disk, because a
+    /// new leader must commit such an entry before it can serve reads.
     Minimal,
-    /// Space for a few rows, without record payloads. Commands that free disk space are in this
-    /// class.
+    /// Disk space for a few rows, but no record payloads. Commands that free disk space need only
+    /// this much.
     Rows,
     /// Space for record payloads.
     Payloads,
@@ -160,9 +162,9 @@ pub(crate) enum SpaceNeed {
 
 /// Returns the disk space that a follower needs to accept an AppendEntries request.
 ///
-/// Until a new leader has committed an entry of its own term, it can serve nothing. Its uncommitted
-/// entries are therefore accepted even on a nearly full disk; the limit on in-flight entries keeps
-/// them few.
+/// A new leader can serve nothing until it commits an entry of its own term. Until then, followers
+/// accept its uncommitted entries even on a nearly full disk. Only a limited number of these can be
+/// in flight.
 pub(crate) fn append_need(request: &AppendRequest) -> SpaceNeed {
     let AppendRequest { vote, entries, leader_commit, .. } = request;
     if leader_commit.is_some_and(|id| id.leader_id.term == vote.leader_id.term) {
@@ -172,7 +174,7 @@ pub(crate) fn append_need(request: &AppendRequest) -> SpaceNeed {
     space_need(&entries[..committed])
 }
 
-/// Returns the largest space need among the entries.
+/// Returns the kind of disk space that the most demanding of the entries needs.
 fn space_need(entries: &[Entry]) -> SpaceNeed {
     let of = |entry: &Entry| match &entry.payload {
         EntryPayload::Blank | EntryPayload::Membership(_) => SpaceNeed::Minimal,

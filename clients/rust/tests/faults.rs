@@ -339,8 +339,9 @@ async fn unreachable_nodes_are_reported_as_unavailable() {
     assert!(error.message.contains(&address), "{error}");
 }
 
-/// Puts a TCP relay in front of node 1. Each new connection goes to the node whose index is in the
-/// returned channel; `None` freezes all connections without closing them.
+/// Replaces node 1's advertised address with that of a TCP relay. The returned sender selects the
+/// node to which new connections are relayed. Sending `None` freezes all connections without
+/// closing them.
 async fn relay_before_first_node(cluster: &Cluster, node: usize) -> watch::Sender<Option<usize>> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let nodes = cluster.bootstrap();
@@ -372,8 +373,8 @@ async fn a_call_leaves_an_unresponsive_node_without_waiting_for_the_keepalive() 
         bootstrap: cluster.bootstrap(),
         keepalive_ms: 3_600_000,
         request_timeout_ms: 60_000,
-        // Retries end before the request timeout, so the test fails if the client waits for that
-        // timeout.
+        // Shorter than the request timeout, so that the test fails if the client waits for a
+        // request to time out.
         retry_timeout_ms: 50_000,
         ..Options::default()
     };

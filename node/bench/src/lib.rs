@@ -83,8 +83,8 @@ pub struct BenchArgs {
     /// Another kontiki binary to measure instead of this one.
     #[arg(long, global = true)]
     binary: Option<PathBuf>,
-    /// Compare with another kontiki binary, or with another security mode (plain, tls, users). The
-    /// variants run alternately, and ratios are computed per repetition. May be repeated.
+    /// Also measure another kontiki binary, or another security mode (plain, tls, users), and
+    /// report the ratios between the results. The variants run alternately. May be repeated.
     #[arg(long, global = true, value_name = "OTHER_BINARY|CONNECTIONS")]
     compare: Vec<PathBuf>,
     /// Number of repetitions. Results show the median and the range. Default: 3 with --compare and
@@ -103,7 +103,8 @@ pub struct BenchArgs {
     /// Enable TLS, authentication and permission checks. Use --tls for TLS only.
     #[arg(long, global = true)]
     users: bool,
-    /// The security mode, derived from `--tls` and `--users`.
+    /// Whether the benchmark uses plain connections, TLS, or TLS with authentication. Derived from
+    /// `--tls` and `--users`.
     #[arg(skip)]
     connections: SecurityMode,
     /// The function that checks whether a node is ready. [`run`] copies it from the
@@ -163,7 +164,7 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
     };
     #[cfg(feature = "peers")]
     if let Workload::Peers(params) = &args.workload {
-        // `peers` prints its own table.
+        // The benchmark against other brokers prints its own results.
         anyhow::ensure!(
             args.compare.is_empty() && args.connections == SecurityMode::Plain,
             "bench peers does not support --compare, --tls or --users"
@@ -255,7 +256,8 @@ impl BenchArgs {
         Cluster::start(&binary, &self.dir, self.nodes, config, self.connections, probe).await
     }
 
-    /// Returns the configurations to measure: this one, then one for each `--compare`.
+    /// Returns the benchmark configurations to run: `self`, followed by one for each `--compare`
+    /// argument.
     fn systems(&self) -> Vec<Self> {
         let other = |other: &PathBuf| match other.to_str().and_then(SecurityMode::from_name) {
             Some(connections) => Self { connections, ..self.clone() },

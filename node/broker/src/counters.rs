@@ -125,7 +125,8 @@ impl Verb {
         VERBS[self as usize]
     }
 
-    /// Returns the permission required on the named object; `None` if any client is allowed.
+    /// Returns the permission that this request type requires on the resource it names; `None` if
+    /// any client is allowed.
     pub(crate) fn permission(self) -> Option<(Right, Kind)> {
         RIGHTS[self as usize].first().copied()
     }

@@ -27,8 +27,8 @@ impl Node {
         self.catalog.read(level).unwrap_or(FeatureLevel::OLDEST)
     }
 
-    /// The feature level that data shards should adopt. `None` while the level is so low that nodes
-    /// may run a release that does not support the `RaiseLevel` command.
+    /// Returns the cluster's feature level, for data shards to adopt. Returns `None` if some nodes
+    /// may be too old to understand the `RaiseLevel` command.
     #[must_use]
     pub fn shard_level(&self) -> Option<FeatureLevel> {
         Some(self.feature_level()).filter(|level| *level >= FeatureLevel::QUEUE_SETTINGS)
@@ -81,8 +81,8 @@ impl Node {
     ) -> Result<catalog::Reply, Error> {
         let options = ProposeOptions::applied_by(deadline).fail_fast();
         let reply = self.call_catalog_with(command, options).await;
-        // After "already exists", a client may use the object on any node, so wait until all nodes
-        // know it.
+        // A client that is told "already exists" may use that topic or other resource through any
+        // node next. So wait until all nodes know it.
         if reply.as_ref().is_err_and(|error| error.kind == Kind::Exists) {
             Box::pin(self.sync_catalog_all()).await;
         }
@@ -196,7 +196,8 @@ impl Node {
         }
     }
 
-    /// Returns the end offsets of a shard's queues, once all parts of a backup are restored.
+    /// Returns the end offset of each queue in a shard. Call it after the whole backup has been
+    /// restored.
     ///
     /// # Errors
     /// No leader responded in time.
@@ -253,8 +254,8 @@ fn retry_safety(command: &partition::Command) -> Retries {
         | Command::RemoveMarkers { .. }
         | Command::RemoveOrigins(_)
         | Command::RaiseLevel { .. } => Retries::Safe,
-        // Committing positions is idempotent because they only increase. A reset is idempotent only
-        // if it has a generation, the number that detects a repeat.
+        // Committing an offset is idempotent, because offsets only increase. Resetting one is
+        // idempotent only with a nonzero `generation`, by which the shard detects a retry.
         Command::CommitPositions(positions) => {
             let is_plain_reset =
                 |position: &partition::CommitPosition| position.reset && position.generation == 0;

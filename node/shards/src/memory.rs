@@ -1,9 +1,8 @@
 //! The node-wide budget for memory that is used on behalf of clients.
 //!
-//! Requests, fetched records, unsent responses, streams and connections each reserve a [`Share`]
-//! before they allocate, and release it on drop. [`Purpose`] decides which are rejected first when
-//! memory is low. If a reservation fails, responses that their clients have stopped reading are
-//! aborted: see [`UnreadResponse`].
+//! Requests, responses, streams and connections each reserve memory (a [`Share`]) before they
+//! allocate it. When memory is low, their [`Purpose`] decides which are rejected first, and
+//! responses that clients have stopped reading are aborted.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,22 +21,22 @@ use crate::options::MemoryOptions;
 
 /// The budget if none is configured. The server always configures one.
 const CLIENT_BYTES_DEFAULT: usize = 1 << 30;
-/// The smallest read size that a reader is limited to.
+/// When memory is low, the size of a consumer's reads is reduced, but not below this many bytes.
 const READ_SIZE_MIN: usize = 64 << 10;
-/// One read is limited to the free memory divided by this number.
+/// A single read for a consumer may use at most the free memory divided by this number.
 const READ_SIZE_DIVISOR: usize = 8;
 /// The minimum interval between scans for unread responses.
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The use of a reservation. Each purpose may fill the budget only up to its own limit, so that
-/// consumers continue while producers wait, and the process does not run out of memory.
+/// The kind of work for which memory is reserved. Each kind may use a different fraction of the
+/// memory budget, so that producers are blocked before consumers are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
     /// Requests that carry records or messages; may use half of the budget.
     Write,
     /// New connections and streams; may use three quarters of the budget.
     Open,
-    /// Records read for consumers; may use the whole budget.
+    /// Records read for consumers. These may use the node's whole memory budget for clients.
     Read,
     /// Small requests without records, such as acknowledgments: never rejected.
     Small,
@@ -67,7 +66,7 @@ pub trait UnreadResponse: Send + Sync {
     /// Returns the buffered bytes and the time since which the client has read none; `None` if
     /// nothing is buffered.
     fn pending(&self) -> Option<(usize, Instant)>;
-    /// Aborts the call and releases its memory.
+    /// Aborts the client call that this response belongs to, and frees the response's memory.
     fn abort(&self);
 }
 
@@ -85,7 +84,7 @@ pub struct Memory {
 
 struct UnreadResponses {
     all: Vec<Weak<dyn UnreadResponse>>,
-    /// When `all` reaches this length, finished responses are removed from it.
+    /// When the list of responses reaches this length, finished responses are removed from it.
     sweep_at: usize,
     scanned_at: Option<Instant>,
 }
@@ -176,8 +175,8 @@ impl Memory {
         }
     }
 
-    /// Reserves `bytes` if they fit. A read reserves at most half of the budget, so that even an
-    /// oversized batch can be returned.
+    /// Reserves `bytes` if they fit into the memory budget. For a read, the amount is capped at
+    /// half of the budget, so that even a huge batch can be read.
     #[must_use]
     pub fn try_reserve(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Option<Share> {
         let bytes = match purpose {
@@ -203,7 +202,8 @@ impl Memory {
     /// memory.
     ///
     /// # Errors
-    /// Throttled on timeout; invalid if the reservation can never fit.
+    /// A throttling error on timeout, or an invalid-request error if `bytes` is too large to ever
+    /// fit.
     pub async fn reserve(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Result<Share, Error> {
         if let Some(share) = self.try_reserve(bytes, purpose) {
             return Ok(share);
@@ -216,14 +216,14 @@ impl Memory {
         loop {
             let freed = self.freed.notified();
             tokio::pin!(freed);
-            // Register for notifications before trying to reserve, so that no release of memory is
-            // missed.
+            // Start listening before trying to reserve, so that memory that is freed in between
+            // still wakes this task.
             freed.as_mut().enable();
             if let Some(share) = self.try_reserve(bytes, purpose) {
                 return Ok(share);
             }
-            // Also poll: no notification is sent when a response has been unread long enough to be
-            // aborted.
+            // Also retry periodically: memory can be freed by aborting responses that clients have
+            // left unread for too long, and no notification signals that.
             let again = until.min(Instant::now() + SCAN_INTERVAL * 2);
             tokio::select! {
                 () = freed => {}
@@ -236,7 +236,8 @@ impl Memory {
         }
     }
 
-    /// Whether a reservation can never fit, given that some memory is always in use.
+    /// Whether `bytes` is too large to ever be reserved. A sixteenth of the limit is assumed to be
+    /// always in use.
     fn never_fits(&self, bytes: usize, purpose: Purpose) -> bool {
         bytes > purpose.limit_within(self.limit()) / 16 * 15
     }
@@ -264,8 +265,8 @@ impl Memory {
         Error { retry_after_ms, ..Error::new(Kind::Throttled, Code::THROTTLED, detail) }
     }
 
-    /// Whether more than a quarter of the budget is in use. New responses should then be
-    /// registered, so that they can be aborted if their client stops reading.
+    /// Whether more than a quarter of the memory budget is in use. If so, pass new responses to
+    /// [`watch`](Self::watch), so that they can be aborted if their client stops reading.
     #[must_use]
     pub fn is_under_pressure(&self) -> bool {
         self.used() > self.limit() / 4
@@ -275,8 +276,8 @@ impl Memory {
     /// is low.
     #[must_use]
     pub fn read_size(&self, requested: u32) -> u32 {
-        // Size reads to stay within half of the budget: above that, producers cannot reserve
-        // memory.
+        // Count only the first half of the memory budget as free, because producers are blocked
+        // once more than half is in use.
         let free = (self.limit() / 2).saturating_sub(self.used());
         let read_size = (free / READ_SIZE_DIVISOR).max(READ_SIZE_MIN);
         requested.min(u32::try_from(read_size).unwrap_or(u32::MAX))
@@ -292,8 +293,8 @@ impl Memory {
         unread.all.push(response);
     }
 
-    /// Aborts responses that have been unread for too long, oldest first, until an eighth of the
-    /// budget has been released. Returns whether any memory was released.
+    /// Frees memory by aborting responses that clients have left unread for too long, oldest first.
+    /// Stops once an eighth of the memory budget is freed. Returns whether any memory was freed.
     fn abort_unread(&self) -> bool {
         let now = Instant::now();
         let all: Vec<Arc<dyn UnreadResponse>> = {

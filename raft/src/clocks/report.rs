@@ -26,8 +26,9 @@ pub(super) enum ClockEvent {
 }
 
 impl ClockReporter {
-    /// Returns the clock problems that began or ended since the last call. `offsets` are relative
-    /// to the cluster time if it is `known`, otherwise to this node's clock.
+    /// Returns the clock problems that began or ended since the last call. `known` tells whether a
+    /// quorum of clocks agrees on the time. If so, `offsets` are relative to that time, otherwise
+    /// to this node's clock.
     pub(super) fn check(
         &mut self,
         offsets: &[ClockOffset],
@@ -36,8 +37,7 @@ impl ClockReporter {
         apart_ms_max: i64,
     ) -> Vec<ClockEvent> {
         if !known {
-            // Too few readings only mean that the node has not reached its peers yet, not that the
-            // clocks disagree.
+            // Report that the clocks disagree only once the clocks of enough nodes have been read.
             let no_quorum = offsets.len() >= quorum.max(2);
             let before = std::mem::replace(&mut self.no_quorum, no_quorum);
             let new = no_quorum && !before;

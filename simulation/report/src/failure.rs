@@ -15,21 +15,23 @@ use super::outcome::RunResult;
 pub struct Failure {
     /// The run's result, with the faults that remain after shrinking.
     pub finished: RunResult,
-    /// The violated guarantee; empty if the failure is not that of a known check.
+    /// Description of the guarantee that the run violated; empty if the run failed in another way,
+    /// such as a panic.
     pub promise: String,
     /// The command that reproduces the failure.
     pub replay: String,
-    /// The number of faults before shrinking.
+    /// The number of injected faults in the original run, before those not needed for the failure
+    /// were removed.
     pub found_faults: usize,
-    /// The number of runs spent on shrinking.
+    /// The number of reruns spent on finding a smaller set of faults that still causes the failure.
     pub trials: usize,
     /// Whether each remaining fault is needed to reproduce the failure.
     pub is_minimal: bool,
-    /// Whether a rerun did not reproduce the failure.
+    /// Whether the failure disappeared when the same seed was run again.
     pub is_unsteady: bool,
     /// Whether an earlier seed failed in the same way, so that this one was not analyzed.
     pub is_repetition: bool,
-    /// The files that contain further details.
+    /// The files to which further details of the failure were written.
     pub written: Vec<PathBuf>,
     /// The events that were recorded during the failed run.
     #[serde(skip)]

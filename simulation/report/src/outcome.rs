@@ -9,7 +9,7 @@ use kontiki_checks::check::Violation;
 /// One fault of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedFault {
-    /// The fault's number, as used by `--drop`.
+    /// The fault's number. Passing it to `--drop` disables the fault.
     pub number: usize,
     /// Start time, in simulated milliseconds.
     pub at: u64,
@@ -17,7 +17,7 @@ pub struct PlannedFault {
     pub until: u64,
     /// The kind of fault, such as `crash` or `partition`.
     pub name: String,
-    /// The fault's target and parameters.
+    /// Text that describes what the injected fault affects, and its parameters.
     pub detail: String,
 }
 
@@ -30,7 +30,8 @@ pub struct Plan {
     pub clients: u32,
     /// The enabled kinds of faults.
     pub kinds: Vec<String>,
-    /// The faults in order of their numbers, without those that were dropped.
+    /// The faults to inject, sorted by number. Faults that were disabled, for example with
+    /// `--drop`, are omitted.
     pub faults: Vec<PlannedFault>,
 }
 
@@ -39,15 +40,15 @@ pub struct Plan {
 pub struct RunResult {
     /// The seed.
     pub seed: u64,
-    /// The profile's name.
+    /// The name of the simulation profile, which selects the faults and workloads.
     pub profile: String,
     /// The enabled mutant (deliberate bug), if any.
     pub mutant: Option<String>,
     /// The plan derived from the seed.
     pub plan: Plan,
-    /// The hash of the trace.
+    /// The hash of the run's event trace. It is the same whenever the run is repeated exactly.
     pub hash: u64,
-    /// The number of events in the trace.
+    /// The number of events that the simulation run recorded.
     pub events: u64,
     /// Simulated duration in milliseconds.
     pub simulated_ms: u64,
@@ -55,8 +56,8 @@ pub struct RunResult {
     pub real_ms: u64,
     /// Counts of client operations by kind and outcome, such as `produce ok` or `fetch unknown`.
     pub operations: BTreeMap<String, u64>,
-    /// Coverage counters: faults that took effect, and rare states that were reached (`snapshot
-    /// installed`, `leader changed`).
+    /// How often each notable event happened in the run, such as an injected fault, `snapshot
+    /// installed` or `leader changed`.
     pub seen: BTreeMap<String, u64>,
     /// The first violated guarantee, if any.
     pub violation: Option<Violation>,

@@ -26,7 +26,8 @@ pub(super) async fn run(mut context: Context) {
         if let Some(OpResponse::Fetched { high_watermark, log_start, .. }) = response {
             bounds.insert(at, (log_start, high_watermark));
         } else {
-            // The offset may have been out of range, so discard the cached bounds.
+            // The fetch may have been out of range, so forget the partition's cached start and end
+            // offsets.
             bounds.remove(&at);
         }
         context.pause().await;

@@ -1,7 +1,6 @@
-//! Sends batches of messages of all sizes, and receives them over credit-based streams and with
-//! unary requests to random nodes, most of which are not the leader. Consumers settle on the stream
-//! or with separate requests, and stop with unsettled messages by closing, dropping or ignoring
-//! their stream.
+//! Queue workload that sends batches of messages and receives them from random nodes, both over
+//! streams and with single requests. Consumers also close, drop or stop reading their streams while
+//! messages are unsettled.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -129,7 +128,8 @@ async fn receive_unary(context: &mut Context) {
     let Some(OpResponse::Received(deliveries)) = done else { return };
     for (delivery, receipt) in deliveries.into_iter().zip(receipts) {
         if let Some(action) = random_action(context) {
-            // The dead-letter queue has no dead-letter queue of its own, so acknowledge instead.
+            // Acknowledge instead of rejecting a message in the dead-letter queue, which has
+            // nowhere to move it.
             let is_last = queue == BULKY_DEAD && action == Action::Reject;
             let action = if is_last { Action::Acknowledge } else { action };
             settle(context, queue, &delivery, receipt, action).await;
@@ -170,7 +170,8 @@ struct Session {
     responses: Streaming<v1::StreamingReceiveResponse>,
     /// Number of messages that the node may still deliver.
     credit: u32,
-    /// Unsettled messages with their receipts.
+    /// Received messages that are not yet acked, released or rejected, each with the receipt needed
+    /// to do so.
     unsettled: Vec<(Delivery, String)>,
     /// Acks, releases and rejects that await a result, oldest first.
     pending: VecDeque<PendingSettlement>,
@@ -190,8 +191,8 @@ fn receive_call(max: u32) -> Call {
 }
 
 impl Session {
-    /// Opens a stream. Recorded as a receive, because a failed attempt may have leased messages
-    /// that the client never saw.
+    /// Opens a receive stream. The attempt is recorded in the history as a receive, because it may
+    /// lease messages even if it fails.
     async fn open(context: &Context, node: u32, credit: u32) -> Option<Self> {
         let op = context.invoke(receive_call(credit));
         match Self::open_at(context, node, credit).await {
@@ -244,8 +245,8 @@ impl Session {
             }
             Ok(Err(status)) => {
                 self.has_failed = true;
-                // The broker delivers only against credit, so messages can be lost in transit only
-                // if credit was outstanding.
+                // The broker sends messages only while the client has credit. So if credit remains,
+                // messages may have been leased and lost in transit.
                 let unseen = Outcome::Unknown(direct::error(&status).to_string());
                 context.complete(op, if self.credit > 0 { unseen } else { nothing() });
                 return Ok(false);
@@ -264,7 +265,8 @@ impl Session {
         Ok(true)
     }
 
-    /// Records the result of an ack, release or reject. It must belong to the oldest one in flight.
+    /// Records the result of an ack, release or reject in the history. Fails unless it answers the
+    /// oldest pending one.
     fn handle_result(
         &mut self,
         context: &Context,
@@ -307,7 +309,8 @@ impl Session {
                 continue;
             };
             if context.rng.random_bool(0.1) {
-                // Settle with a separate request; the stream still tracks the message as unsettled.
+                // Settle the message with a separate request. The stream does not learn of this, so
+                // it still counts the message as unsettled.
                 settle(context, BULKY, &delivery, receipt.clone(), action).await;
                 self.unsettled.push((delivery, receipt));
                 continue;
@@ -363,9 +366,9 @@ impl Session {
         self.record_end(context);
     }
 
-    /// Records that the node may release the unsettled messages when the stream ends. This counts
-    /// as a failed delivery unless the node ended the stream, which the client cannot tell from a
-    /// broken connection.
+    /// Records in the history that the node may release the unsettled messages when the stream
+    /// ends. Whether a release counts as a failed delivery depends on which side ended the stream,
+    /// so both are recorded after an error.
     fn record_end(self, context: &Context) {
         let mut unsettled = self.unsettled;
         let unknown = || Outcome::Unknown("the stream ended".to_owned());

@@ -25,7 +25,8 @@ pub struct Segment {
     unreadable: bool,
     /// The cached file handle, if the file is open for reads.
     file: Option<Arc<File>>,
-    /// Value of the table's read counter at the last access, for LRU eviction.
+    /// A counter value that shows how recently this segment was read. The least recently read file
+    /// is closed first.
     last_used: u64,
 }
 

@@ -8,7 +8,7 @@ use super::{
 use crate::engine::KeyRange;
 use crate::id::{NodeId, ShardId, SubscriptionId, TopicId};
 
-/// Key of the cluster row.
+/// Key of the catalog row that holds cluster-wide metadata.
 #[must_use]
 pub fn cluster(space: Space) -> Bytes {
     state_key(space, CLUSTER, 0).freeze()

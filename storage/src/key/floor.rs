@@ -1,6 +1,6 @@
-//! The key of a data shard's lowest creatable partition id, which is used to reject delayed
-//! commands to create old partitions. Backups exclude it, because the old cluster's commands never
-//! reach a restored one.
+//! Key of the lowest partition id that a shard may still create. It lets the shard reject create
+//! commands that arrive late. Backups omit it, because such commands cannot reach a restored
+//! cluster.
 
 use bytes::Bytes;
 

@@ -343,7 +343,7 @@ fn line_of(text: &str, dependency: &str) -> usize {
     position.map_or(1, |index| index + 1)
 }
 
-/// Finds entries of [`ALLOWED`] that have no manifest or that allow a dependency cycle.
+/// Finds crates in [`ALLOWED`] that do not exist, or whose allowed dependencies could form a cycle.
 #[must_use]
 pub fn stale_entries(manifests: &[&TextFile]) -> Vec<String> {
     let names: BTreeSet<String> = manifests

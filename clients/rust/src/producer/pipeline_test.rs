@@ -281,7 +281,8 @@ fn run(seed: u64, batches: u32) -> (Vec<u32>, Vec<(u32, BatchOutcome)>) {
             PipelineStep::Drain => {}
             PipelineStep::Stop => panic!("no other producer can fence this one (seed {seed})"),
         }
-        // Batches arrive in order. The request may be lost or rejected, or the response lost.
+        // Deliver the oldest batch in flight to the partition. At random, lose or reject the
+        // request, or lose the response.
         let Some((key, number, batch_id)) = in_flight.pop_front() else { continue };
         let result = match rng.below(12) {
             0 => AttemptResult::NotStored,

@@ -5,21 +5,24 @@ use serde::Serialize;
 
 use crate::stats::{Spread, markdown};
 
-/// One metric, measured for a baseline and for the case that is compared with it.
+/// One line of the benchmark's report: a metric with its baseline value and the value that is
+/// compared with it.
 #[derive(Debug, Clone, Serialize)]
 pub struct Row {
     figure: String,
-    /// The baseline value: from the fresh cluster, or from the aged cluster without idle consumers.
+    /// The reference value for the comparison. It is measured on a fresh cluster or, when idle
+    /// consumers are tested, before they connect.
     baseline: Option<Spread>,
-    /// The value that is compared with the baseline: from the cluster aged by long use, or from
-    /// that cluster with idle consumers.
+    /// The value that is compared with the baseline. It is measured after heavy use of the cluster,
+    /// in some cases with idle consumers connected.
     compared: Option<Spread>,
-    /// `compared / baseline`, computed per round. `None` for counts.
+    /// The ratio `compared / baseline`, computed separately for each repetition of the benchmark.
+    /// `None` if the metric is a count.
     ratio: Option<Spread>,
-    /// The target for the ratio of the compared value to the baseline. Exceeding it is not an
-    /// error, because timings vary.
+    /// The desired upper bound for `compared / baseline`. Exceeding it does not fail the benchmark,
+    /// because timings vary.
     target: Option<f64>,
-    /// The highest allowed count. Exceeding it fails the run.
+    /// If this metric is a count, its highest allowed value. A higher count fails the benchmark.
     limit: Option<u64>,
     #[serde(skip)]
     digits: usize,

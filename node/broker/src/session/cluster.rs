@@ -28,8 +28,8 @@ impl Session {
         self.services.node.raft.reachable(NodeId(node))
     }
 
-    /// Returns (shard, node) for each replica that was catching up about a second ago. Like
-    /// metadata, this needs no permission.
+    /// Returns (shard, node) for each replica that is catching up with its leader. The data may be
+    /// about a second old. Any client may call this.
     #[must_use]
     pub fn lagging_replicas(&self) -> BTreeSet<(u32, u32)> {
         let mut lagging = BTreeSet::new();

@@ -26,9 +26,9 @@ impl Session {
         self.declare_exchange(create, alternate.as_deref()).await
     }
 
-    /// Creates an exchange. Checks the client's permission only for `requested`, the alternate
-    /// exchange that the client named. One that comes from a policy was authorized when the policy
-    /// was set.
+    /// Creates an exchange. `requested` is the alternate exchange that the client itself named, for
+    /// which it needs permission. An alternate exchange that comes from a policy was authorized
+    /// when the policy was set.
     ///
     /// # Errors
     /// As [`Session::create_exchange`].
@@ -149,7 +149,8 @@ impl Session {
         self.caller.finish_all(Verb::Publish, published)
     }
 
-    /// Starts a bind or unbind call, which requires reading the source and writing the destination.
+    /// Starts a bind or unbind call. The client needs read permission on the source exchange and
+    /// write permission on the destination.
     pub(super) fn start_bind(&self, verb: Verb, binding: &BindingSpec) -> Result<Call<'_>, Error> {
         let (kind, name, destination) = match &binding.to {
             BindingTarget::Queue(name) => (Kind::Queue, name, Destination::Queue(name)),
@@ -161,7 +162,8 @@ impl Session {
         call.ensure(self.check_route(verb, (Kind::Exchange, &binding.source), Some(destination)))
     }
 
-    /// Returns a publisher that preserves call order with many calls in flight.
+    /// Returns a publisher whose messages are stored in the order of its calls, even if many calls
+    /// are in flight.
     pub fn publisher(&self) -> Publisher {
         Publisher {
             publisher: self.services.queues.publisher(),
@@ -184,8 +186,8 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// Like [`Session::publish`], but messages are stored in call order, whenever the futures are
-    /// polled.
+    /// Like [`Session::publish`], but messages are stored in the order of the calls, regardless of
+    /// the order in which the futures are polled.
     pub fn publish(
         &self,
         publish: Publish,
@@ -203,7 +205,8 @@ impl Publisher {
     }
 }
 
-/// Checks a publish. Publishing to a default exchange is authorized like sending to each queue.
+/// Checks that the caller may publish. For a default exchange, permission to send to each target
+/// queue is sufficient.
 fn check_publish(node: &Node, caller: &Caller, publish: &Publish) -> Result<(), Error> {
     caller.admit()?;
     caller.client.require_current_rights()?;

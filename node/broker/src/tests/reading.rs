@@ -42,7 +42,7 @@ async fn produced_records_are_fetched_with_their_offsets() {
 async fn a_long_poll_returns_when_a_record_arrives() {
     let node = node().await;
     node.create("t", 4, Overrides::default()).await;
-    // The partitions span two shards; a record on either one ends the wait.
+    // The four partitions are on two shards. A record on either shard must end the long poll.
     let wanted = [(0, 0), (1, 0), (2, 0), (3, 0)];
     let wait = node.fetch("t", &wanted, LONG);
     let write = async {
@@ -81,7 +81,7 @@ async fn readers_get_the_append_time_if_the_topic_is_configured_for_it() {
     let produced = node.produce("t", 0, vec![written]).await.expect("write succeeds");
     let fetched = node.fetch("t", &[(0, 0)], NO_WAIT).await.remove(0).expect("fetched");
     assert_eq!(records(&fetched.batches)[0].1, produced.append_time_ms);
-    // The timestamp comes from the node's clock, not from the record.
+    // The append time must come from the node's clock, not from the record's own timestamp.
     let at = BEGIN_MS..BEGIN_MS + 60_000;
     assert!(at.contains(&produced.append_time_ms), "{}", produced.append_time_ms);
 }
@@ -137,7 +137,7 @@ async fn a_stream_reads_partitions_round_robin_within_its_credit() {
     control.open(at("t", 0, 0)).expect("open");
     control.open(at("t", 1, 1)).expect("open");
     assert!(tokio::time::timeout(Duration::from_millis(50), output.next()).await.is_err());
-    // With credit for less than a batch, one batch is sent and uses up the credit.
+    // Even if the credit is smaller than a batch, one whole batch is sent. No more follow.
     control.credit(10).expect("credit");
     let (first, used) = output.next().await.expect("open");
     let fetched = first.outcome.expect("read");
@@ -161,7 +161,7 @@ async fn a_stream_reads_partitions_round_robin_within_its_credit() {
         node.produce("t", 1, vec![record(b"late")]).await.expect("write succeeds");
     };
     assert_eq!(tokio::join!(more, write).0, (1, 4));
-    // A permanent error is reported once.
+    // Reading from an offset that is out of range yields the error only once.
     control.open(at("t", 0, 99)).expect("open");
     let (failed, _) = output.next().await.expect("open");
     assert_eq!(failed.outcome.expect_err("out of range").code, Code::OFFSET_OUT_OF_RANGE);
@@ -208,7 +208,8 @@ async fn corruption_found_during_replay_fails_the_replica_but_not_the_node() {
     let location = node.broker.node().catalog.locate("t", 0).expect("t exists");
     let shard = node.broker.node().raft.shard(location.shard).expect("the shard is local");
     corrupt_first(&node, &shard, location.partition);
-    // The crash loses the applied rows but not the log, which is replayed with its payloads.
+    // The crash loses the unsynced state but keeps the Raft log. Replaying the log on restart reads
+    // the corrupt payload.
     let disk = node.disk.clone();
     disk.faults().crash(CrashRetention::SYNCED);
     let node = node_on(disk, Options::default()).await;
@@ -218,8 +219,8 @@ async fn corruption_found_during_replay_fails_the_replica_but_not_the_node() {
     let leads =
         || node.broker.node().raft.shard(ShardId::CATALOG).is_some_and(|it| it.role().ready);
     eventually("the other shards keep running", leads).await;
-    // This is the shard's only replica, so its data is kept even after the catalog marks it as
-    // lost.
+    // The failed replica is the shard's only one, so its data must be kept even after the catalog
+    // marks the replica as lost.
     let is_recorded = || {
         node.broker.node().catalog.read(|catalog| {
             let placement = catalog.placement(location.shard).expect("the shard has a placement");

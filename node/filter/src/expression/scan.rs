@@ -1,8 +1,8 @@
 //! Length, depth and lexical checks that run before an expression is parsed.
 //!
-//! The parser, compiler and interpreter are recursive, so this non-recursive scan bounds the
-//! nesting depth first. It is stricter than the parser's lexer and rejects any input that the two
-//! could read differently, so deep nesting cannot hide inside what looks like a string.
+//! The parser, compiler and interpreter are recursive, so this scan first limits the nesting depth,
+//! without recursion. It also rejects input that the parser might split into different tokens,
+//! which could hide deep nesting.
 
 use std::iter::Peekable;
 use std::str::CharIndices;
@@ -18,8 +18,8 @@ struct Level {
     /// Length of the current chain of binary operators, as in `a + b + c`. Each one adds a level to
     /// the syntax tree.
     chain: usize,
-    /// Number of conditional operators (`? :`) in the current chain. Each one adds a level to the
-    /// syntax tree.
+    /// Number of chained conditional operators, as in `a ? b : c ? d : e`. Each one adds a level to
+    /// the syntax tree.
     conditions: usize,
 }
 

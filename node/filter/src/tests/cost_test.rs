@@ -11,7 +11,7 @@ fn cel_on_body(text: &str, body: &str) -> Result<bool, EvaluationError> {
     Filter::cel(text).unwrap().evaluate(&message)
 }
 
-/// Returns a JSON body with a list `l` of `count` ones and the string `s`.
+/// Returns a JSON body whose field `l` is a list of `count` ones, and whose field `s` is `text`.
 fn body_with_ones(count: usize, text: &str) -> String {
     format!("{{\"l\":[{}],\"s\":\"{text}\"}}", vec!["1"; count].join(","))
 }
@@ -74,7 +74,8 @@ fn long_numbers_are_charged() {
         assert_eq!(cel_on_body(&text, &body), TOO_COSTLY, "{text}");
     }
     assert_eq!(cel_on_body("int(body.s) == 0 && uint(body.s) == 0u", &body), Ok(true));
-    // Each numeric rule of a policy parses the header value again.
+    // A filter policy parses the header once for each number that it lists, so 1,000 numbers exceed
+    // the cost limit.
     let rules = vec!["-1"; 1_000].join(",");
     let policy = Filter::policy(&format!("{{\"a\":[{rules}]}}"), Scope::Attributes).unwrap();
     let headers = [("a", "0".repeat(4_000))];

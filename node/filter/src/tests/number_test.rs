@@ -3,8 +3,8 @@
 use super::META;
 use crate::{Filter, Message, Scope};
 
-/// Returns, for each kind of filter on the number `expected`, whether it matches a message that
-/// contains `sent`.
+/// Builds six kinds of filters that test for the number `expected`. Returns whether each matches a
+/// message with the number `sent`.
 fn matches(expected: &str, suffix: &str, sent: &str) -> [bool; 6] {
     let headers = vec![("x", sent.to_owned()), ("list", format!("[{sent}]"))];
     let body = format!(r#"{{"x":{sent}}}"#);

@@ -124,8 +124,8 @@ fn policies_on_bodies() {
         (r#"{"customer": [{"exists": true}]}"#, false),
         (r#"{"customer": {"name": [{"exists": true}]}}"#, true),
         (r#"{"customer": [{"anything-but": "x"}]}"#, false),
-        // An array matches if an element at any depth matches. In an array of objects, a single
-        // object must match all keys.
+        // An array matches if any element matches, even in a nested array. In an array of objects,
+        // one object must match all keys of the policy.
         (r#"{"tags": ["b"]}"#, true),
         (r#"{"tags": ["c"]}"#, true),
         (r#"{"tags": ["d"]}"#, false),

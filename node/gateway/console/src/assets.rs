@@ -1,5 +1,5 @@
-//! Static files of the console: the HTML layout and pages, the style sheet and the script. Data is
-//! loaded separately from the views, so no user-supplied text is put into HTML here.
+//! Static files of the web console: HTML pages, the style sheet and the script. Pages load their
+//! data with separate requests, so these files contain no user-supplied text.
 
 use std::fmt::Write as _;
 
@@ -11,7 +11,7 @@ pub(crate) struct Page {
     pub(crate) path: &'static str,
     /// Page title.
     pub(crate) title: &'static str,
-    /// Name of the page's view, served at `/api/NAME`.
+    /// Name of the endpoint from which the page loads its data: `/api/NAME`.
     pub(crate) view: &'static str,
     pub(crate) content: &'static str,
 }

@@ -62,7 +62,7 @@ struct Gateway {
 }
 
 /// Accepts and serves connections until `stop` is true, then waits for the open ones to close.
-/// `listener` is `None` for the default listener.
+/// `listener` is the name of the configured listener, or `None` for the default one.
 pub async fn serve(
     broker: Broker,
     options: &Options,

@@ -73,7 +73,8 @@ pub(crate) fn limits(call: &RequestContext, host: Option<&str>) -> Result<Vec<Va
 /// Lists limits and operator policies in the format of RabbitMQ's runtime parameters.
 pub(crate) fn runtime(call: &RequestContext, host: Option<&str>) -> Result<Vec<Value>> {
     call.require_tag(Tag::Policymaker)?;
-    // Called first, because it also checks the virtual host and that the catalog is current.
+    // `limits` comes first, because it also validates the virtual host and fails if this node's
+    // catalog is stale.
     let of_hosts = limits(call, host)?;
     let named = |one| merged(one, json!({ "component": "vhost-limits", "name": "limits" }));
     let policies =
@@ -125,8 +126,8 @@ pub(crate) async fn put(
     body: &Value,
 ) -> Result {
     let key = ParameterKey::new(component, host, name);
-    // With a stale catalog, outdated values would overwrite the virtual host fields that the
-    // request omits.
+    // Fields that the request omits are copied from this node's catalog, so the catalog must be up
+    // to date.
     call.require_current()?;
     let before = call.session.parameter(&key);
     let value = match component {
@@ -179,7 +180,8 @@ pub(crate) fn policy(component: Component, body: &Value) -> Result<Value> {
     Ok(json!(policy))
 }
 
-/// Applies a policy change, so that it is in effect when the response is sent.
+/// If a policy was changed, applies the virtual host's policies now, so that they are in effect
+/// before the response is sent.
 async fn apply(call: &RequestContext, component: Component, host: &str) -> Result<()> {
     if matches!(component, Component::Policy | Component::OperatorPolicy) {
         Box::pin(call.host(host)?.apply_policies()).await.map_err(|error| {

@@ -33,8 +33,8 @@ macro_rules! codes {
     };
 }
 
-// Columns: code, HTTP status, and any differing names: the `sqs` or `sns` error code, and the JSON
-// `shape`.
+// Each line has an error code and its HTTP status. `sqs`, `sns` and `shape` give its name in SQS,
+// in SNS and in the JSON `__type` field, where that differs.
 codes! {
     AccessDenied 403 shape "AccessDeniedException" sns "AuthorizationError",
     BadDigest 400,

@@ -75,8 +75,8 @@ async fn execute(
         rejects_early: true,
         timeout: Duration::from_millis(gateway.options.body_ms),
         memory_factor: 2,
-        // Small requests bypass the memory limit, so that receives and deletes succeed even when it
-        // is reached.
+        // Requests up to this size are exempt from the memory limit, so that consumers can still
+        // receive and delete messages when memory is low.
         small_bytes: 4 << 10,
     };
     let body = read_body(body, &gateway.memory, limits).await;

@@ -53,7 +53,8 @@ fn owned_binding() -> impl Strategy<Value = OwnedBinding> {
         1 => name().prop_map(OwnedDestination::Exchange),
         1 => (0..GATES, name()).prop_map(|(gate, name)| OwnedDestination::Gate(gate, name)),
     ];
-    // Keys for every exchange type. Some are valid as a word, a pattern and a weight.
+    // Binding keys for all exchange types. Some serve at once as a literal key, a topic pattern and
+    // a consistent-hash weight.
     let key = select(&["1", "2", "3", "*.1", "#", "#.2", "a.#.b", "*", "a", "a.b", ">", "a.>"][..]);
     let argument = select(&["h", "i", "x-h", "x-i"][..]).prop_map(str::to_owned);
     let arguments =
@@ -136,7 +137,8 @@ fn apply_step(table: &mut Table, model: &mut Model, step: &Step) {
 fn bind(table: &mut Table, model: &mut Model, owned: &OwnedBinding) {
     let result = owned.with_binding(|binding| table.bind(binding));
     let source = model.exchanges.get(&owned.source);
-    // Pattern syntax distinguishes two bindings only in a topic exchange.
+    // Only topic exchanges use the pattern syntax (AMQP or NATS), so normalize it for other
+    // exchanges before comparing bindings.
     let mut owned = owned.clone();
     if source.is_some_and(|source| source.kind != Kind::Topic) {
         owned.syntax = Syntax::Amqp;
@@ -161,8 +163,8 @@ fn message() -> impl Strategy<Value = (String, HeaderList)> {
     (key.prop_map(str::to_owned), prop::collection::vec((header, value()), 0..4))
 }
 
-/// Routes a message and returns its sorted queue IDs. A conditional binding matches only if its
-/// condition's ID is below `open`.
+/// Routes a message and returns the sorted IDs of its target queues. Each conditional binding has a
+/// numbered condition; those numbered below `open` count as true.
 fn route_with_open_gates<H: Headers + ?Sized>(
     table: &Table,
     exchange: &str,

@@ -59,7 +59,8 @@ impl From<StartError> for Failure {
     }
 }
 
-/// The remedy for an I/O error, which may be transient and may affect all nodes at once.
+/// Advice for the operator after an I/O error. It is cautious, because the error may be transient
+/// or may affect all nodes.
 const UNREADABLE: &str = "Stored data is unreadable: check the disk (dmesg, SMART) and restart \
                           this node. If the error persists and the other nodes are ready, move the \
                           data directory away before restarting: the node then copies its data \
@@ -93,7 +94,8 @@ pub struct Storage {
     pub engine: Arc<dyn Engine>,
     /// The payload store.
     pub payloads: Arc<dyn Payloads>,
-    /// The same engine as its concrete type, to query it for corruption after a failure.
+    /// The same store as `engine`, with its concrete type, so that it can be asked about corruption
+    /// after a failure.
     rocks: Weak<RocksEngine>,
 }
 
@@ -107,8 +109,8 @@ impl Storage {
         let (row_options, segment_options) = (config.storage.clone(), config.segments.clone());
         let opened =
             tokio::task::spawn_blocking(move || -> Result<Self, kontiki_storage::Error> {
-                // The key-value store is created before any payload segment. If only segments
-                // exist, data was lost, and the node must not start as if it were new.
+                // A new node creates its key-value store before any segment file. Segments without
+                // a store therefore mean that data was lost, so refuse to start.
                 let failed =
                     |e| kontiki_storage::Error::io(format!("reading {}", segments.display()), e);
                 if !rows.join(mark::FILE).exists() && has_file(&segments).map_err(failed)? {
@@ -154,7 +156,8 @@ pub async fn broker(
     let members = config.node.initial_members.0.iter();
     let initial_members: BTreeMap<NodeId, String> =
         members.map(|(node, address)| (NodeId(*node), address.clone())).collect();
-    // Peers are assumed to allow as many streams on a connection as this node does.
+    // Limit the concurrent reads on a peer connection to this node's own stream limit, assuming
+    // that peers use the same limit.
     let mut options = config.broker.clone();
     let streams_max = config.server.peer.streams_max as usize;
     options.route.connection_reads_max = options.route.connection_reads_max.min(streams_max);
@@ -187,7 +190,8 @@ fn spec(config: &Config, kafka_listen: Option<&str>) -> NodeSpec {
     let kafka = kafka.map(|address| (KAFKA_LISTENER.to_owned(), address));
     NodeSpec {
         node: NodeId(node.id),
-        // A placeholder: the broker replaces it with the id of the data directory.
+        // A placeholder id: at startup, the broker replaces it with the id of the node's data
+        // directory.
         disk: DiskId([0; 16]),
         peer_address: node.peer_address(),
         client_address: node.client_address(),
@@ -198,9 +202,9 @@ fn spec(config: &Config, kafka_listen: Option<&str>) -> NodeSpec {
     }
 }
 
-/// Runs the Raft log writer on its own thread, where it can block on disk I/O. The returned future
-/// notifies the callers of finished writes. The thread signals that future through a socket,
-/// because an ordinary task wake-up would wake two Tokio workers instead of one.
+/// Runs the Raft log writer on its own thread, where it may block on disk I/O. The returned future
+/// reports finished writes to their callers. It is woken through a socket, which wakes one Tokio
+/// worker where a normal waker would wake two.
 ///
 /// # Errors
 /// The thread or the socket pair cannot be created.
@@ -261,9 +265,10 @@ fn random() -> [u8; 16] {
     bytes
 }
 
-/// Exits the process, because continuing could violate durability guarantees.
+/// Logs a storage or Raft failure and exits the process, because continuing could violate
+/// durability guarantees.
 fn fatal(error: &FatalError, rocks: &Weak<RocksEngine>) {
-    // Check the engine for corruption: the first writer to fail may report only a secondary error.
+    // Ask RocksDB whether it found corruption, because `error` may be only a consequence of that.
     if let Some(corruption) = rocks.upgrade().and_then(|rocks| rocks.corruption().cloned()) {
         let failure = Failure::from(StartError::Storage(corruption));
         tracing::error!(error = %failure, status = failure.status, "fatal error, exiting");

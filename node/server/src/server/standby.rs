@@ -1,9 +1,9 @@
-//! Keeps a light load on one worker thread.
+//! Under light load, runs all tasks on a single Tokio worker thread to save CPU time.
 //!
-//! Tokio wakes another worker whenever two tasks are ready, which happens several times per commit.
-//! These tasks take less time than the wake-up. So while one worker is enough, each of the others
-//! is paused ("on standby") by a blocking task. They resume within two [`CHECK`]s if the active
-//! worker is never idle, or after a [`WINDOW`] in which it was too busy.
+//! Tokio wakes another worker whenever two tasks are ready, and for short tasks the wake-up costs
+//! more than the work. So while one worker is enough, the others are paused ("on standby") by
+//! blocking tasks. They resume within two [`CHECK`] intervals if the active worker is never idle,
+//! or after a [`WINDOW`] in which it was too busy.
 
 use std::convert::Infallible;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -13,16 +13,16 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-/// The time over which the load is measured.
+/// The period over which the load on Tokio's worker threads is measured.
 const WINDOW: Duration = Duration::from_millis(50);
-/// How often the only active worker thread is checked. If it was never idle in an interval, the
-/// paused workers resume.
+/// Interval at which the one running Tokio worker is checked while the others are paused. If it was
+/// busy for a whole interval, the others resume.
 const CHECK: Duration = Duration::from_millis(5);
-/// Workers are paused only if they go idle at least this often per second. Below this rate,
-/// monitoring costs more than pausing saves.
+/// Minimum number of times per second that Tokio workers must go idle before surplus workers are
+/// paused. At lower rates, pausing saves too little CPU time.
 const PARKS_MIN: f64 = 1_000.0;
-/// Maximum fraction of its time that one worker thread may be busy before the paused workers are
-/// resumed.
+/// The paused Tokio workers resume if the one running worker is busy for more than this fraction of
+/// the time.
 const BUSY_MAX: f64 = 0.75;
 
 /// Handle of the thread that pauses surplus Tokio workers under light load. Dropping it resumes all
@@ -31,7 +31,8 @@ pub struct Standby {
     _stop: mpsc::SyncSender<Infallible>,
 }
 
-/// Tokio metrics summed over all worker threads. A paused worker reports nothing until it resumes.
+/// A reading of Tokio's load metrics, summed over all worker threads. A paused worker's metrics are
+/// updated only when it resumes.
 #[derive(Clone, Copy)]
 struct Sample {
     at: Instant,
@@ -47,8 +48,8 @@ impl Sample {
             && self.busy.saturating_sub(before.busy).as_secs_f64() <= BUSY_MAX * seconds
     }
 
-    /// Whether the paused workers must resume, given the samples from the last check and from the
-    /// start of the measurement window.
+    /// Whether the load is high enough that the paused Tokio workers must resume. `last` is the
+    /// previous sample, and `window` the first sample of the measurement period.
     fn ends_standby(self, last: Self, window: Self) -> bool {
         self.parks == last.parks || self.at - window.at >= WINDOW && !self.is_light_since(window)
     }
@@ -95,8 +96,8 @@ impl LoadMonitor {
 
     fn run(&self) -> Option<Infallible> {
         loop {
-            // Wait before the first sample, so that the time for which workers were paused is not
-            // measured.
+            // Wait before taking the first sample, so that the load measurement excludes the period
+            // in which workers were paused.
             let mut before = self.sample_after(CHECK)?;
             let mut now = self.sample_after(WINDOW)?;
             while !now.is_light_since(before) {

@@ -63,12 +63,12 @@ pub struct AuthenticatedClient {
 /// Key of the identity cache: a user name, and the roles listed in its token.
 type IdentityKey = (String, Vec<String>);
 
-/// Key of the login cache: the client's address and the hash of its credentials. The address is
-/// included because a cache hit skips the backoff after failed logins, which would help password
-/// guessing from other addresses.
+/// Key of the login cache: the client's IP address and the hash of its credentials. A cache hit
+/// bypasses the throttling of failed logins, so it must not be usable from other addresses.
 type LoginKey = (Option<IpAddr>, [u8; 32]);
 
-/// A cached value, and the value of the access-change counter for which it is valid.
+/// A cached value, with the version of the users, roles and access rules from which it was
+/// computed.
 type Cached<T> = (u64, Arc<T>);
 
 /// Authenticates clients of all protocols. Cheap to clone.
@@ -188,8 +188,8 @@ impl Authenticator {
                     }
                 }
                 _ = files.tick(), if self.has_files() => {
-                    // Connections sleep until their tokens expire, so wake them if the wall clock
-                    // has jumped.
+                    // Token expiry timers do not follow a jump of the wall clock. After a jump,
+                    // make all connections recheck their logins.
                     let before = std::mem::replace(&mut skew_ms, self.0.node.raft.clock_skew_ms());
                     if u128::from(skew_ms.abs_diff(before)) > FILE_POLL_INTERVAL.as_millis() {
                         self.invalidate_caches();
@@ -347,7 +347,8 @@ impl Authenticator {
         name: &str,
         from: Option<IpAddr>,
     ) -> Result<T, Error> {
-        // The user or the password may be newer than this node's catalog.
+        // This node's catalog may not contain a new user or password yet, so return a temporary
+        // error instead of rejecting the login.
         if checked.is_err() && !name.is_empty() && !self.is_catalog_current() {
             return Err(Error::not_caught_up());
         }
@@ -377,7 +378,8 @@ impl Authenticator {
         Err(Error { retry_after_ms, ..error })
     }
 
-    /// Completes a password attempt. `verified` is the matching credential, or `None` on failure.
+    /// Records the outcome of a password check, and logs the client in if it succeeded. `verified`
+    /// is the matching credential, or `None` on failure.
     pub(crate) fn finish_attempt(
         &self,
         name: &str,
@@ -395,7 +397,8 @@ impl Authenticator {
         Ok(self.authenticated_client(login, from))
     }
 
-    /// Returns unpredictable bytes that are stable for `name`: the SCRAM salt of an unknown user.
+    /// Returns a fake SCRAM salt for a user that does not exist. It is unpredictable, but the same
+    /// each time for the same `name`.
     pub(crate) fn fake_salt(&self, name: &str) -> Vec<u8> {
         hmac::sign(&self.0.key, name.as_bytes()).as_ref().to_vec()
     }
@@ -432,7 +435,8 @@ impl Authenticator {
                 self.0.failures.reset(from, name);
                 self.log_in(&owner, &[], credential)
             }
-            // The user may be newer than this node's catalog, so do not count a failure.
+            // This node's catalog may not contain a new user yet, so do not count this as a failed
+            // login.
             None if !self.is_catalog_current() && !self.has_user_or_key(name) => {
                 Err(Error::not_caught_up())
             }
@@ -479,12 +483,14 @@ impl Authenticator {
         }
         let permit = self.0.hashing.acquire().await;
         let _permit = permit.expect("the semaphore is never closed");
-        // Another connection may have verified the same credentials during the wait.
+        // While this task waited for its turn to hash, another connection may have verified the
+        // same credentials.
         if let Some(login) = self.cached_login(credentials, from) {
             let owner = login.identity.principal.name().to_owned();
             return Ok(Some((owner, Arc::clone(&login.credential))));
         }
-        // Check the backoff again: concurrent guesses have all passed the first check.
+        // Check again whether logins are throttled: concurrent password guesses may have failed
+        // while this one waited.
         self.check_backoff(name, from)?;
         let stored_user = access.user(name).cloned();
         let (text, iterations) = (password.to_owned(), self.0.options.password_iterations);

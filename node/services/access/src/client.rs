@@ -17,7 +17,7 @@ use crate::grants::Grants;
 pub enum Principal {
     /// An unauthenticated client, when authentication is disabled.
     Anonymous,
-    /// A user of the cluster, or a user identified by a certificate or token.
+    /// A named user. It is either defined in the cluster, or identified by a certificate or token.
     User(Arc<str>),
 }
 
@@ -42,11 +42,11 @@ impl fmt::Display for Principal {
 #[derive(Debug, Clone)]
 pub(crate) struct Identity {
     pub(crate) principal: Principal,
-    /// Creation time of the user, if it exists in the catalog.
+    /// The time at which the user was created; `None` if the user is not defined in the catalog.
     pub(crate) created_ms: Option<i64>,
     /// Roles listed in the client's token, as opposed to roles assigned in the catalog.
     pub(crate) token_roles: Vec<String>,
-    /// All effective roles.
+    /// All of the user's roles, whether listed in its token or assigned in the catalog.
     pub(crate) roles: Vec<String>,
     pub(crate) grants: Grants,
     pub(crate) usage: Option<Arc<Usage>>,
@@ -57,10 +57,11 @@ pub(crate) struct Identity {
 pub struct Client {
     pub(crate) identity: Arc<Identity>,
     pub(crate) from: Option<IpAddr>,
-    /// The authenticator that admitted the client, or `None` if authentication is disabled.
+    /// The authenticator that verified the client's credentials, or `None` if authentication is
+    /// disabled.
     pub(crate) auth: Option<Authenticator>,
-    /// The client's login; `None` if it is anonymous. Excludes the rights added by
-    /// [`Client::with_right`].
+    /// The client's credential and permissions as of its login, unaffected by
+    /// [`Client::with_right`]. `None` for an anonymous client.
     pub(crate) login: Option<Arc<Login>>,
 }
 
@@ -128,7 +129,8 @@ impl Client {
     /// Permission is denied, or this node's copy of the catalog may be stale.
     pub fn may(&self, right: Right, kind: Kind, name: &str) -> Result<(), Error> {
         if self.allowed(right, kind, name) {
-            // Allowed even with a stale catalog: operators need to inspect a partitioned node.
+            // Describing the cluster is allowed even with a stale catalog, so that operators can
+            // inspect a node during a network partition.
             let is_diagnosis = (right, kind) == (Right::Describe, Kind::Cluster);
             return if is_diagnosis { Ok(()) } else { self.require_current_rights() };
         }
@@ -163,7 +165,8 @@ impl Client {
         }
     }
 
-    /// Completes when [`require_current_rights`](Self::require_current_rights) begins to fail.
+    /// Completes when this node's copy of the catalog may be stale, so that the client's
+    /// permissions may have changed unnoticed.
     pub async fn rights_unknown(&self) {
         match &self.auth {
             Some(auth) if !self.is_file_administrator() => {
@@ -173,14 +176,14 @@ impl Client {
         }
     }
 
-    /// Whether the client is an administrator defined in a file, whose rights do not depend on the
+    /// Whether the client is an administrator defined in a file on this node rather than in the
     /// catalog.
     fn is_file_administrator(&self) -> bool {
         matches!(self.credential(), Some(Credential::FilePassword(_)))
     }
 
-    /// Returns a copy of the client for one request, with an additional right granted by the
-    /// resource's own policy. Deny rules still take precedence.
+    /// Returns a copy of the client with one additional permission, such as one that an SQS queue
+    /// policy grants for a single request. Deny rules still take precedence.
     #[must_use]
     pub fn with_right(&self, right: Right, kind: Kind, name: &str) -> Self {
         let mut identity = Identity::clone(&self.identity);
@@ -203,7 +206,8 @@ impl Client {
     /// Checks that the client may create a password or access key for `user`. These never expire.
     ///
     /// # Errors
-    /// Permission is denied if the client is `user` and logged in with a credential that expires.
+    /// Permission is denied if `user` is the client itself and it logged in with an expiring
+    /// credential, such as a token.
     pub fn may_create_credentials(&self, user: &str) -> Result<(), Error> {
         if user != self.identity.principal.name() {
             return Ok(());
@@ -230,8 +234,8 @@ impl Client {
         self.login.as_ref().map(|login| &*login.credential)
     }
 
-    /// Whether the login is still valid, with the same rights. Cheap while no user, role or rule
-    /// changes.
+    /// Whether the client's login is still valid and its permissions are unchanged. The check is
+    /// cheap unless users, roles or access rules have changed.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.auth.as_ref().is_none_or(|auth| auth.is_current(self))
@@ -245,7 +249,8 @@ impl Client {
         self.auth.as_ref().map_or_else(|| Ok(self.clone()), |auth| auth.refreshed(self))
     }
 
-    /// Resolves when [`Client::is_current`] becomes false. The client's streams must then end.
+    /// Completes when the client's login becomes invalid or its permissions change. The client's
+    /// streams must then end.
     pub async fn changed(&self) {
         match &self.auth {
             Some(auth) => auth.changed(self).await,

@@ -58,7 +58,8 @@ impl Cluster {
         let request = InviteRequest { cluster_id, node_id: node.0, members };
         let result = self.with_timeout(self.peer(peer_address).invite(self.request(request))).await;
         if result.as_ref().is_ok_and(|response| response.failure.is_some()) {
-            // The next attempt must not reuse a connection to the wrong node.
+            // The invitation was refused, perhaps by the wrong node. Drop the connection, so that a
+            // retry connects anew.
             self.0.dialer.evict(peer_address);
         }
         let response = result.map_err(|reason| {
@@ -277,14 +278,15 @@ impl Cluster {
                     return Err(Error::new(Kind::Conflict, Code::CHANGE_REFUSED, detail));
                 }
                 let earlier = shard.status().learners.into_iter();
-                // Remove only the node's old permanent learners: any other learner may be about to
-                // become a voter.
+                // Remove the node's earlier non-voting catalog replicas. Keep any other learner,
+                // because it may be about to become a voter.
                 let former =
                     |l: &ReplicaId| l.node() == replica.node() && *l != replica && is_follower(*l);
                 for former in earlier.filter(former) {
                     shard.remove_learner(former).await.map_err(failed)?;
                 }
-                // The requesting node replaces its corrupt replica only after this is committed.
+                // A node with a corrupt catalog replica waits for this change to commit before it
+                // replaces that replica.
                 shard.add_learner(replica).await.map_err(failed)
             }
             Ok(Action::FollowCatalog | Action::Unspecified) | Err(_) => Err(Error::invalid(

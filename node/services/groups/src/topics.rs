@@ -24,17 +24,17 @@ pub(crate) struct CatalogTopics<'a> {
     pub(crate) index: &'a Mutex<TopicIndex>,
 }
 
-/// Cache of topics (excluding queues) and pattern matches, shared by all groups of a node. Only
-/// catalog changes to topics or permissions invalidate it.
+/// Caches the list of topics (without queues) and which of them match each pattern. All consumer
+/// groups on a node share it. It is invalidated when topics or permissions change.
 #[derive(Default)]
 pub(crate) struct TopicIndex {
     catalog_version: u64,
-    /// Topics with a lower id have already been indexed.
+    /// All topics with an id below this one have already been added to this cache.
     next_topic: u64,
     /// The number of partitions of each topic.
     topics: BTreeMap<TopicId, u32>,
     access: Arc<Access>,
-    /// Increases when `topics` or `access` changes.
+    /// Increases whenever the cached topics or permissions change.
     version: u64,
     matches: HashMap<Pattern, Vec<(TopicId, u32)>>,
 }

@@ -133,13 +133,14 @@ impl TopicCounters {
         }
     }
 
-    /// Updates and returns the topic's activity score.
+    /// Updates and returns the topic's activity score: its recent traffic in bytes, with
+    /// exponential decay.
     fn update_activity(&self) -> u64 {
         let bytes = [&self.produced_bytes, &self.fetched_bytes];
         let total: u64 = bytes.iter().map(|count| count.load(Ordering::Relaxed)).sum();
         let new = total.saturating_sub(self.scraped_bytes.swap(total, Ordering::Relaxed));
-        // Decay slowly, so that a topic that pauses briefly stays among the busiest topics in
-        // `/metrics`.
+        // Reduce the old score by only an eighth, so that a briefly idle topic is still listed
+        // among the busiest in `/metrics`.
         let before = self.activity.load(Ordering::Relaxed);
         let activity = new.saturating_add(before - before / 8);
         self.activity.store(activity, Ordering::Relaxed);

@@ -1,8 +1,8 @@
 //! Draining: a deleted queue finishes moving its messages to other queues (such as dead letters),
 //! unless it makes no progress for too long.
 //!
-//! The timeouts count only the time during which this leader has seen no progress. So an outage, or
-//! the age of a restored backup, does not cause messages to be discarded.
+//! Only the time for which the current leader has seen no progress counts toward that timeout. An
+//! outage or a restore from an old backup therefore does not cause messages to be discarded.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -19,8 +19,8 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
-/// Returns the command that deletes a partition. If the cluster's feature level allows, the
-/// partition first finishes moving messages to other queues.
+/// Returns the command that deletes a partition. If the cluster's feature level supports it, a
+/// deleted queue first finishes moving messages (such as dead letters) to other queues.
 pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
     let limit = node.options.timers.purge_rows;
     if node.supports(FeatureLevel::DRAINING) && !mutant::is(Mutant::DeleteDropsOutbox) {
@@ -38,8 +38,8 @@ pub(crate) enum DrainStep {
     Delete,
     /// The deleted queue still has messages to move to other queues.
     Wait,
-    /// Discard this many messages that the deleted queue has not moved yet: it timed out, or too
-    /// many deleted queues are waiting.
+    /// Discard the messages (this many) that the deleted queue has yet to move to other queues.
+    /// Either it timed out, or too many deleted queues are in this state.
     Discard(u64),
 }
 
@@ -47,12 +47,12 @@ pub(crate) enum DrainStep {
 #[derive(Debug, Clone, Copy)]
 struct Progress {
     moving: u64,
-    /// Whether all messages that the deleted queue still has to move are addressed to a missing
-    /// queue or exchange.
+    /// Whether the target queue or exchange is missing for every message that this deleted queue
+    /// still has to move.
     is_target_missing: bool,
     at: Instant,
-    /// Whether this deleted queue's messages are to be discarded because its shard exceeds its part
-    /// of `drain_queues_max`.
+    /// Whether this queue's messages must be discarded because its shard has too many deleted
+    /// queues that are still moving messages (see `drain_queues_max`).
     is_excess: bool,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct Drains {
 }
 
 impl Drains {
-    /// Keeps tracking deleted queues only on the shards for which `keep` returns true.
+    /// Stops tracking the deleted queues of every shard for which `keep` returns false.
     pub(crate) fn retain(&self, keep: impl Fn(&ShardId) -> bool) {
         self.lock().retain(|(shard, _), _| keep(shard));
     }
@@ -77,8 +77,9 @@ impl Drains {
         self.lock().contains_key(&(shard, queue))
     }
 
-    /// Returns a shard's deleted queues that are still moving messages. If there are more than
-    /// `drain_queues_max` divided by the shard count, marks those stalled longest for discarding.
+    /// Returns a shard's deleted queues that are still moving messages to other queues. If the
+    /// shard has too many (`drain_queues_max` / number of shards), those stalled longest are marked
+    /// to discard their messages.
     pub(crate) fn poll(&self, node: &Node, shard: ShardId) -> Vec<PartitionId> {
         let shards = node.catalog.read(|catalog| catalog.cluster().map_or(1, |it| it.shard_count));
         let share = (node.options.timers.drain_queues_max / shards.max(1)).max(1);
@@ -93,8 +94,8 @@ impl Drains {
         waiting.into_iter().map(|(queue, _)| queue).collect()
     }
 
-    /// Returns the next step for a deleted partition. Only reads rows, so waiting costs no Raft
-    /// commands.
+    /// Decides whether to remove a deleted partition, wait for it to move its remaining messages to
+    /// other queues, or discard those messages. Proposes no Raft command.
     pub(crate) fn next_step(
         &self,
         node: &Node,

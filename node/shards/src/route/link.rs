@@ -30,13 +30,14 @@ pub(super) struct Link {
 struct State {
     address: String,
     queue: Option<mpsc::Sender<ProposeRequest>>,
-    /// Sequence number of the current stream to the peer, so that a failing older stream cannot
-    /// fail this stream's proposals.
+    /// Number of the current stream to the peer. When a stream fails, only the proposals that were
+    /// queued under its number fail.
     stream: u64,
     next: u64,
-    /// The total size of the in-flight proposals.
+    /// The total size of the proposals that await a response from the peer, in bytes.
     bytes: usize,
-    /// The time of the last response, or of the first in-flight proposal if that was sent later.
+    /// The time since which the peer has owed a response: that of its last response or, if later,
+    /// of the first proposal after an idle period.
     last_response: Option<Instant>,
     in_flight: HashMap<u64, InFlightProposal>,
 }
@@ -53,7 +54,8 @@ struct InFlightProposal {
 }
 
 impl InFlightProposal {
-    /// Returns the error for a proposal that will get no response.
+    /// Returns the error for a proposal that will get no response: "outcome unknown" if it was
+    /// sent, otherwise "unreachable".
     fn abandon_error(&self, node: NodeId, reason: &str) -> Error {
         if self.sent {
             Error::outcome_unknown(&format!("node {node}"))
@@ -153,8 +155,9 @@ impl Link {
         last_response.map_or(Duration::ZERO, |last_response| last_response.elapsed())
     }
 
-    /// Fails a shard's pending proposals to this peer, which is unresponsive and no longer leads
-    /// the shard. Those already sent have an unknown outcome; the others will not be sent.
+    /// Fails the pending proposals for `shard` that were forwarded to this peer. Called when the
+    /// peer is unresponsive and no longer leads the shard. Proposals that were already sent have an
+    /// unknown outcome.
     pub(super) fn abandon(&self, shard: ShardId) {
         self.fail_matching(
             |open| open.shard == shard,
@@ -176,7 +179,7 @@ impl Link {
         };
         for open in ended {
             let error = reason(&open);
-            // The caller may have dropped the receiver.
+            // Ignore the error: the caller may have stopped waiting for the result.
             let _ = open.responder.send(Err(error));
         }
     }
@@ -203,7 +206,7 @@ impl Link {
             None => Ok(response.reply),
             Some(failure) => Err(failure.into()),
         };
-        // The caller may have dropped the receiver.
+        // Ignore the error: the caller may have stopped waiting for the result.
         let _ = open.responder.send(result);
     }
 }
@@ -227,7 +230,8 @@ impl StreamTask {
             Ok((sender, responses)) => self.forward(&mut queue, sender, responses).await,
             Err(reason) => reason,
         };
-        // Close the send queue, so that the next proposal opens a new stream.
+        // Close this stream's channel of outgoing proposals, so that the next proposal opens a new
+        // stream.
         queue.close();
         let node = self.link.node;
         tracing::debug!(%node, reason = reason.message(), "proposal stream closed");

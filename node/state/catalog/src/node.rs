@@ -58,7 +58,7 @@ pub struct Node {
     /// Whether the node is active, draining or removed.
     #[n(1)]
     pub state: NodeState,
-    /// Number of data directories that the node has had, starting at 1.
+    /// Starts at 1, and increases each time the node rejoins with an empty data directory.
     #[n(2)]
     pub incarnation: u32,
     /// Time of the first join, in milliseconds since the Unix epoch.
@@ -111,9 +111,8 @@ impl NodeSpec {
         Ok(())
     }
 
-    /// Returns this node's address for clients that connected through the named listener of any
-    /// node. Falls back to the client address if this node has no such listener, or if `listener`
-    /// is `None`.
+    /// Returns the address of this node's listener named `listener`. Falls back to the node's
+    /// default client address if it has no such listener, or if `listener` is `None`.
     #[must_use]
     pub fn client_address_at(&self, listener: Option<&str>) -> &str {
         listener.and_then(|name| self.listeners.get(name)).unwrap_or(&self.client_address)
@@ -132,7 +131,7 @@ impl NodeSpec {
         [&self.peer_address, &self.client_address]
     }
 
-    /// Returns an address that both nodes use, if any.
+    /// Returns a peer or client address that this node and `other` both use, if any.
     pub(crate) fn shared_address(&self, other: &Self) -> Option<&str> {
         self.addresses().into_iter().find(|address| other.addresses().contains(address))
     }

@@ -14,8 +14,8 @@ use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 
-/// A decoding failure. It omits the CBOR library's message, so that rejections derived from it are
-/// identical on every replica, whichever library version it runs.
+/// A decoding failure. It omits the CBOR library's error text, which may differ between releases,
+/// because all replicas must produce identical errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "cannot decode {bytes} bytes of version {version} (this release supports version {supported}): \
@@ -57,8 +57,8 @@ pub fn decode<'b, T: Decode<'b, ()>>(version: u8, bytes: &'b [u8]) -> Result<T, 
     if decoder.position() == body.len() { Ok(value) } else { Err(undecodable(found)) }
 }
 
-/// Encoding for ids and collections of ids, which are defined in the storage crate and so cannot
-/// derive it. Used as `#[cbor(n(0), with = "crate::codec::id")]`.
+/// CBOR encoding for id types and collections of ids. The crate that defines the ids does not
+/// derive one. Used as `#[cbor(n(0), with = "crate::codec::id")]`.
 pub trait IdWire: Sized {
     /// Writes the ids as plain CBOR integers.
     fn write<W: Write>(&self, e: &mut Encoder<W>) -> Result<(), EncodeError<W::Error>>;
@@ -165,8 +165,9 @@ pub mod id {
     }
 }
 
-/// Field codec for a field that was added later and is omitted while it has its default value:
-/// `#[cbor(n(0), with = "crate::codec::unset", has_nil)]`. Older data decodes to the default.
+/// Codec that omits a field while it has its default value, and decodes a missing field as the
+/// default. Use it when adding a field to a stored type: `#[cbor(n(0), with =
+/// "crate::codec::unset", has_nil)]`.
 #[allow(missing_docs, reason = "minicbor requires these signatures")]
 pub mod unset {
     use minicbor::data::Type;
@@ -203,7 +204,8 @@ pub mod unset {
     }
 }
 
-/// Like [`unset`], for numbers whose default is [`crate::settings::UNLIMITED`].
+/// Codec that omits a number while it equals [`crate::settings::UNLIMITED`], and decodes a missing
+/// field as that value.
 #[allow(missing_docs, reason = "minicbor requires these signatures")]
 pub mod unlimited {
     use minicbor::data::Type;

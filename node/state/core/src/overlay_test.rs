@@ -38,7 +38,8 @@ fn batch(changes: &[Change]) -> WriteBatch {
                 batch.delete_range(Family::State, KeyRange::new(key(from), key(to)));
             }
         }
-        // The same key in another family must not affect state rows.
+        // A write to the same key in another column family must not affect reads of the `State`
+        // family.
         batch.put(Family::Log, key(3), vec![1]);
     }
     batch

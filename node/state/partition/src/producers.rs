@@ -1,9 +1,9 @@
 //! Tracks the idempotent producers of a shard's partitions: the last append time of every producer,
 //! and a cache of the sequence state of recently active ones.
 //!
-//! Memory: about 30 bytes per producer and partition, bounded by `producers_max`, and about 200
-//! bytes for each of the [`CACHED_MAX`] cache entries. A cache miss reads the row, so the cache
-//! never affects a result.
+//! Memory: about 30 bytes for each producer of each partition (limited by `producers_max`), plus
+//! about 200 bytes for each of up to [`CACHED_MAX`] cache entries. On a cache miss, the state is
+//! read from storage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +22,11 @@ const LOAD_ROWS: usize = 4_096;
 
 type ProducerKey = (PartitionId, ProducerId);
 
-/// A cache in two halves: when the recent half is full, the older half is evicted.
+/// A cache of producer states in two maps. When `recent` is full, it replaces `older`, whose
+/// entries are evicted.
 #[derive(Debug, Clone, Default)]
 struct Cache {
-    /// A value of `None` means that the producer has no row.
+    /// Recently used producer states. `None` caches the fact that the producer has no stored state.
     recent: BTreeMap<ProducerKey, Option<ProducerState>>,
     older: BTreeMap<ProducerKey, Option<ProducerState>>,
 }
@@ -46,15 +47,17 @@ impl Cache {
     }
 }
 
-/// The producer index and cache of one shard.
+/// Tracks the idempotent producers of one shard's partitions, and caches their sequence state.
 #[derive(Debug, Clone)]
 pub(super) struct Producers {
     space: Space,
-    /// Each partition's producers by last append time, which is the eviction order.
+    /// The producers of each partition, sorted by the time of their last append. The oldest is
+    /// evicted first.
     by_last_append: BTreeMap<PartitionId, BTreeSet<(i64, ProducerId)>>,
     cache: Cache,
     cached_max: usize,
-    /// Whether the write batch may hold producer rows that are in neither the cache nor the engine.
+    /// Whether lookups must search the pending write batch, because it may hold producer states
+    /// that are neither cached nor stored yet.
     must_check_batch: bool,
 }
 
@@ -85,16 +88,16 @@ impl Producers {
         Ok(producers)
     }
 
-    /// Stops searching `batch` for producer rows if it is empty. Must be called before each
-    /// command, because `batch` may have been written and cleared.
+    /// Call this before each command. If the pending write batch is empty, lookups of producers
+    /// stop searching it.
     pub(super) fn begin(&mut self, batch: &WriteBatch) {
         if batch.is_empty() {
             self.must_check_batch = false;
         }
     }
 
-    /// Makes lookups also search the pending write batch. Needed if the state was loaded from rows
-    /// that are not yet written.
+    /// Makes lookups of producers also search the pending write batch. Call it after loading
+    /// producers from rows that are still in that batch.
     pub(super) fn enable_batch_lookups(&mut self) {
         self.must_check_batch = true;
     }
@@ -193,7 +196,8 @@ impl Producers {
         }
     }
 
-    /// Whether both track the same producers and append times, ignoring the cache.
+    /// Whether `self` and `other` have the same producers with the same last append times. Their
+    /// caches are not compared.
     pub(super) fn same_state(&self, other: &Self) -> bool {
         self.by_last_append == other.by_last_append
     }

@@ -28,8 +28,8 @@ pub enum Phase {
         #[n(0)]
         since_ms: i64,
     },
-    /// The partition is deleted and its data is removed. Its row remains, so that a delayed create
-    /// command cannot recreate it.
+    /// The partition and its data are deleted. Its state row is kept, so that a create command that
+    /// arrives late cannot recreate the partition.
     #[n(2)]
     Deleted {
         /// When the partition's last data was removed, in milliseconds since 1970.
@@ -39,8 +39,8 @@ pub enum Phase {
     /// A deleted queue that is still transferring messages to other queues. Clients cannot use it.
     #[n(3)]
     Draining {
-        /// When the queue was deleted, in milliseconds since 1970. Timers that are due after this
-        /// time never fire.
+        /// When the queue was deleted, in milliseconds since 1970. Its timers that are set for a
+        /// later time never fire.
         #[n(0)]
         since_ms: i64,
     },
@@ -60,7 +60,8 @@ pub struct EpochStart {
 /// The end offset of a leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The newest leader epoch of the partition that is at most the requested epoch.
+    /// The requested leader epoch or, if the partition has no records from it, the newest earlier
+    /// one.
     pub term: u64,
     /// The offset after the last record of the epoch.
     pub end_offset: Offset,
@@ -69,7 +70,8 @@ pub struct EpochEnd {
 /// The state of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PartitionState {
-    /// The partition's topic; 0 if the partition was deleted before it was created.
+    /// The partition's topic; 0 if the shard applied the partition's delete command before its
+    /// create command.
     #[cbor(n(0), with = "crate::codec::id")]
     pub topic: TopicId,
     /// The partition's lifecycle phase.
@@ -86,7 +88,7 @@ pub struct PartitionState {
     #[cbor(n(4), with = "crate::codec::id")]
     pub log_end_offset: Offset,
     /// The first offset of the oldest stored batch, or `log_end_offset` if there is none. It can be
-    /// below the log start, because deleted batches are removed later.
+    /// below the log start offset, because deleted records are removed from storage later.
     #[cbor(n(5), with = "crate::codec::id")]
     pub first_base_offset: Offset,
     /// Total payload size of all stored batches.
@@ -95,7 +97,7 @@ pub struct PartitionState {
     /// Number of stored batches.
     #[n(7)]
     pub batches: u64,
-    /// The highest timestamp ever written; -1 if none.
+    /// The highest record timestamp ever written to the partition; -1 if none.
     #[n(8)]
     pub running_max_timestamp: i64,
     /// The newest changes of the leader epoch, oldest first; at most [`EPOCHS_KEPT`].
@@ -104,7 +106,7 @@ pub struct PartitionState {
     /// The current settings.
     #[n(10)]
     pub settings: Settings,
-    /// The settings' version in the catalog.
+    /// The catalog's version number for the settings that this partition currently uses.
     #[n(11)]
     pub settings_version: u64,
     /// Whether the partition is a log or a queue.
@@ -158,11 +160,11 @@ impl PartitionState {
         self.epochs.last().map(|epoch| epoch.term)
     }
 
-    /// Returns the end offset of the newest leader epoch that is at most `term`, or `None` if the
-    /// partition was never written. Records that a client read beyond that offset in `term` were
-    /// never committed.
+    /// Returns the end offset of leader epoch `term`, or of the newest earlier epoch if nothing was
+    /// written in `term`. Returns `None` if the partition was never written.
     ///
-    /// For a term older than all stored epochs, the end is the start of the oldest stored epoch.
+    /// If `term` is older than all stored epochs, returns the first offset of the oldest stored
+    /// epoch.
     pub fn end_offset_for_epoch(&self, term: u64) -> Option<EpochEnd> {
         let after = self.epochs.partition_point(|epoch| epoch.term <= term);
         let end_offset = self.epochs.get(after).map_or(self.log_end_offset, |next| next.start);

@@ -20,10 +20,11 @@ pub struct Message {
     /// Number of failed deliveries.
     #[n(1)]
     pub failed: u32,
-    /// The priority class: 255 minus the priority. Class 0 is delivered first.
+    /// 255 minus the message's priority, so that lower values are delivered first.
     #[n(2)]
     pub class: u8,
-    /// The message's group, in a FIFO queue or one with fair groups.
+    /// The message's group (like an SQS message group), in a queue with `fifo` or `fair_groups`
+    /// set.
     #[n(3)]
     pub group: Option<u64>,
     /// Expiry time, in milliseconds since 1970.
@@ -35,8 +36,8 @@ pub struct Message {
     /// Time of the first delivery, in milliseconds since 1970.
     #[n(6)]
     pub first_acquired_ms: Option<i64>,
-    /// Whether the time to live is 0. Such a message is offered once, and only to a waiting
-    /// consumer.
+    /// Whether the message's time to live is 0, so that it is delivered only if a consumer is
+    /// already waiting, and at most once.
     #[cbor(n(7), with = "crate::codec::unset", has_nil)]
     pub immediate: bool,
 }
@@ -61,18 +62,19 @@ impl Message {
     }
 }
 
-/// The position in the queue of a message whose state is stored in a row of its own.
+/// The delivery state of a message that has its own row: for example delayed, deliverable, or being
+/// moved to another queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(super) enum Location {
     /// The message is delivered in offset order, within the queue or its FIFO group.
     #[n(0)]
     InOrder {
-        /// Earliest delivery time, in a FIFO queue with a delay. If set, the message is also
-        /// indexed by this time.
+        /// The earliest delivery time of a delayed message in a FIFO queue. If set, the message
+        /// also has an entry in the index of due times.
         #[n(0)]
         due_ms: Option<i64>,
     },
-    /// The message is delayed, and indexed by the time at which it becomes deliverable.
+    /// The message is delayed. It has an entry in the index of due times.
     #[n(1)]
     Due {
         /// Due time, in milliseconds since 1970.
@@ -82,29 +84,30 @@ pub(super) enum Location {
     /// The message is deliverable now, and indexed by its priority.
     #[n(2)]
     Ready,
-    /// The message is finished, but its row is kept until the queue's delivery scan has passed its
-    /// offset.
+    /// The message is settled. Its row is kept until the queue's scan for deliverable messages has
+    /// passed its offset.
     #[n(3)]
     Settled,
     /// The message is being moved to another queue, for example by dead-lettering.
     #[n(4)]
     Outbox {
-        /// The message's sequence number among those leaving this queue. Valid until the message is
-        /// set aside because its target does not accept it.
+        /// The message's sequence number among those being moved out of this queue. It no longer
+        /// applies once the target queue has refused the message.
         #[n(0)]
         sequence: u64,
-        /// If the message waits to be moved to several queues, the number of those queues minus
-        /// one. The message is removed after the last move.
+        /// If the message must be moved to several queues: how many besides the first. The message
+        /// is removed after the last move.
         #[n(1)]
         extra_targets: Option<u32>,
     },
-    /// The first message of a FIFO group, which was skipped while delayed and is now due. It is
-    /// also indexed by priority, like other deliverable messages.
+    /// The message is first in its FIFO group, and its delay has ended. Like other deliverable
+    /// messages, it has an entry in the priority index.
     #[n(5)]
     GroupHead,
 }
 
-/// The stored state of an unleased message that has attributes or is delivered out of offset order.
+/// The stored state of a message that is not leased. Only messages with attributes, or that are
+/// delivered out of offset order, need such a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(super) struct MessageRow {
     #[n(0)]
@@ -145,14 +148,15 @@ pub struct OutboxRow {
 /// accept it.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ParkedRow {
-    /// The row that described the move before the message was set aside.
+    /// The message's row from before its target queue refused it.
     #[n(0)]
     pub outgoing: OutboxRow,
     /// The sequence number by which the target queue detects a duplicate. `None` if the message was
-    /// first set aside for another target; the number assigned when it was set aside is then used.
+    /// first set aside for a different target: it then uses the number that it got when it was set
+    /// aside.
     #[n(1)]
     pub sequence: Option<u64>,
-    /// Set if the message is also being moved to other queues.
+    /// Set if the same message must also be moved to other target queues.
     #[n(2)]
     pub shared: Option<Shared>,
 }

@@ -1,6 +1,6 @@
-//! While a healthy majority is connected, the cluster accepts writes and restores its redundancy,
-//! even during a fault and under load. This is checked only in scripted scenarios, where that
-//! period is known exactly.
+//! Checks that the cluster accepts writes and replaces lost replicas while a majority of nodes is
+//! healthy and connected. Applies only to scripted fault scenarios, where it is known exactly when
+//! that holds.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,8 +21,8 @@ pub const LIVENESS_DURING_FAULTS: Check = Check {
 pub struct ScenarioRecord {
     /// Name of the scenario.
     pub name: String,
-    /// The client that writes continuously. It has one producer per node, whose `session` field is
-    /// that node's id.
+    /// The id of the client that writes continuously during the scenario. It uses one producer per
+    /// node, and records the node's id as the `session` of each write.
     pub writer: u32,
     /// Nodes that were healthy and connected to a majority during the whole scenario.
     pub sound_nodes: Vec<u32>,
@@ -32,13 +32,13 @@ pub struct ScenarioRecord {
     pub until: Ms,
     /// The longest allowed time without an acknowledged write through a healthy node.
     pub write_bound_ms: u64,
-    /// The time at which the fault was lifted, so that the cluster could recover.
+    /// The time at which the injected fault ended. Recovery time is measured from here.
     pub recovery_from: Ms,
     /// The longest allowed recovery time.
     pub recovery_bound_ms: u64,
     /// The reasons why the cluster had not recovered at `until`; empty if it had.
     pub not_whole: Vec<String>,
-    /// Set if the scenario did not have its intended effect, so that passing would prove nothing.
+    /// If set, the reason why the scenario failed to create the situation that it is meant to test.
     pub not_exercised: Option<String>,
 }
 

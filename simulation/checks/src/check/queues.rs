@@ -48,7 +48,7 @@ pub const GROUPS_IN_ORDER: Check = Check {
     run: check_group_order,
 };
 
-/// Checks delays and the limit on delivery attempts.
+/// Checks that no message is delivered before its delay ends, or more often than its queue allows.
 pub const NEVER_EARLY: Check = Check {
     name: "never_early",
     guarantee: "a scheduled message is not delivered before its delay has elapsed, and no message \
@@ -104,7 +104,8 @@ pub(super) fn is_settled(op: &Op) -> bool {
 
 fn check_not_lost(evidence: &Evidence) -> Result<(), Violation> {
     if evidence.end.whole_at.is_none() {
-        // The queues were not emptied at the end of the run; the liveness check reports why.
+        // The cluster did not recover, so the remaining messages were never received. The liveness
+        // check reports that.
         return Ok(());
     }
     let all = received(evidence);
@@ -191,11 +192,11 @@ fn check_one_lease(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The ids under which one message was stored in a queue, each with its store time by the shard's
-/// clock, if known.
+/// The ids under which one message was stored in a queue. Each maps to the time of storing (if
+/// known) and the operation that revealed the id.
 type MessageIds<'e> = BTreeMap<&'e str, (Option<i64>, OpId)>;
 
-/// The deduplication window, by the shard's clock.
+/// How long a queue remembers a deduplication id, measured on the clock of the queue's shard.
 const DEDUPLICATION_WINDOW_MS: i64 = 300_000;
 
 fn check_sent_once(evidence: &Evidence) -> Result<(), Violation> {
@@ -217,14 +218,15 @@ fn check_sent_once(evidence: &Evidence) -> Result<(), Violation> {
             _ => {}
         }
     }
-    // Skip the queues of the redrive workload, where a message gets a new id each time.
-    // `redriven_once` checks them.
+    // Skip the queues whose dead letters are redriven, because a redriven message gets a new id.
+    // The `redriven_once` check covers them.
     ids.retain(|(queue, _), _| *queue != AGAIN && *queue != AGAIN_DEAD);
     for ((queue, message), known) in &ids {
         let mut stored: Vec<(i64, &str, OpId)> =
             known.iter().map(|(id, (at, op))| (at.unwrap_or(0), *id, *op)).collect();
         stored.sort_unstable();
-        // A message stored twice because its deduplication window expired is dead-lettered twice.
+        // A message may be stored twice if its deduplication window expired. Both copies may then
+        // reach the dead-letter queue.
         let is_stored_twice =
             |from: &str| ids.get(&(from, *message)).is_some_and(|known| known.len() > 1);
         for pair in stored.windows(2) {
@@ -282,8 +284,8 @@ fn check_group_order(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Checks FIFO order: a delivery must come after the last delivery of an earlier message in its
-/// group, unless the two were once delivered in the same batch.
+/// Checks FIFO order. `before` holds the deliveries of an earlier message in the same group. `recv`
+/// must follow the last of them, unless the two messages were once delivered in one batch.
 fn check_follows(
     before: &[ReceivedDelivery<'_>],
     recv: &ReceivedDelivery<'_>,

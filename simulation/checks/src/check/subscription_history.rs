@@ -9,8 +9,8 @@ use crate::history::{
 };
 use crate::names::SUBSCRIBED_TOPIC;
 
-/// Maximum time for which a node may still resolve a reset to the latest offset after the client
-/// has abandoned the request.
+/// After a client gives up on resetting a subscription to the latest offset, a node may still
+/// perform the reset for this long.
 const LATE_RESET_MS: Ms = 15_000;
 
 /// Records that the subscription delivered to a consumer.
@@ -72,8 +72,8 @@ impl<'e> Resets<'e> {
             if let Call::Produce { record, .. } = &op.call {
                 names.insert(*record, op.invoked);
             }
-            // Rejected calls count too: an earlier attempt on another node may have applied the
-            // reset.
+            // Include failed subscribe calls: an earlier attempt on another node may still have
+            // reset the offsets.
             if let Call::Subscribe { reset: Some(reset) } = &op.call {
                 all.push((op, *reset));
             }
@@ -88,8 +88,8 @@ impl<'e> Resets<'e> {
         Self { all, sent }
     }
 
-    /// Whether the subscription may legitimately have skipped a record by time `by`. That is so if
-    /// a consumer reset it to the latest offset, possibly after the record was stored.
+    /// Whether a consumer may have reset the subscription to the latest offset after this record
+    /// was stored and before time `by`. If so, skipping the record is legitimate.
     pub(super) fn may_skip(&self, partition: u32, offset: u64, by: Ms) -> bool {
         let sent = self.sent.get(&(partition, offset)).copied().unwrap_or(0);
         self.all.iter().any(|(op, reset)| {
@@ -102,9 +102,8 @@ impl<'e> Resets<'e> {
         })
     }
 
-    /// Whether records may legitimately be redelivered by time `by` despite `commit`, because
-    /// another consumer's reset may have overridden it. The committing consumer's own reset does
-    /// not count: it completed before the commit.
+    /// Whether another consumer may have reset the subscription's offsets after `commit` and before
+    /// time `by`. If so, redelivering the committed records is legitimate.
     pub(super) fn may_repeat(&self, commit: &CloseCommit<'_>, by: Ms) -> bool {
         let opened = commit.opening.map_or(0, |opening| opening.invoked);
         self.all.iter().any(|(op, _)| {

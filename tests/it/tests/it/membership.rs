@@ -13,7 +13,8 @@ async fn node_is_added_and_leader_is_removed_under_load() {
     let added = fixture.cluster.add_node().await;
     fixture.wait_for_progress().await;
 
-    // Remove the leader of the written partition, so that the partition moves under load.
+    // Remove the node that leads the partition being written, so that the partition moves under
+    // load.
     let leaving = fixture.leader().await;
     let request = v1::RemoveNodeRequest { node_id: leaving };
     let any = fixture.cluster.any_node();
@@ -102,7 +103,8 @@ async fn removed_node_can_rejoin() {
         assert!(has_shards, "before {disk}: {described:?}");
         match disk {
             "its old disk" => {
-                // A load balancer may route the command to the node that is being removed.
+                // Send the remove command to the very node that is being removed, as a load
+                // balancer might.
                 let leaving = format!("--bootstrap={}", fixture.cluster.node(node).spec.client);
                 let mut command = std::process::Command::new(kontiki_it::process::binary());
                 expect_success(

@@ -39,8 +39,8 @@ struct InFlightRequest {
     response: ResponseFuture,
 }
 
-/// A pipeline handler that only awaits each response, because requests are started as soon as they
-/// are read.
+/// The handler for a connection's pipelined requests. It only awaits the responses, because each
+/// request was already started when it was read.
 struct AwaitResponse;
 
 impl PipelineHandler<InFlightRequest, Result<Option<EncodedResponse>, CloseReason>>

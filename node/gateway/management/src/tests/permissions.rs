@@ -25,7 +25,8 @@ async fn tags_and_permissions_control_access() {
     let all = json!({ "configure": ".*", "write": ".*", "read": ".*" });
     let dead = json!({ "arguments": { "x-dead-letter-exchange": "" } });
     let (none, message) = (json!({}), message("jobs"));
-    // Expected statuses for ann (management), max (monitoring) and pat (policymaker).
+    // Each line has the expected HTTP status for three users: ann, max and pat, whose tags are
+    // management, monitoring and policymaker.
     for (request, body, expected) in [
         ("GET queues/shop", &none, [200, 200, 200]),
         ("GET queues/%2F", &none, [401, 200, 401]),

@@ -102,8 +102,8 @@ impl FifoRules {
         ))
     }
 
-    /// Creates the error for a parameter that is invalid for this queue or topic type. The
-    /// ungrammatical wording is copied from SQS.
+    /// Creates the error for a parameter that this type of queue or topic does not accept. The
+    /// error text is copied from SQS, including its grammar mistake.
     pub(crate) fn invalid_for_type(self, parameter: &str, value: &str) -> Fault {
         let resource = self.resource;
         let reason =

@@ -54,7 +54,7 @@ pub(super) fn from_queue(
     let fifo = |is: bool, yes: &str, no: &str| {
         settings.fifo.then(|| if is { yes.to_owned() } else { no.to_owned() })
     };
-    // SQS cannot express unlimited retention, so report its maximum.
+    // SQS has no value for unlimited retention, so report the longest retention that SQS allows.
     let retention_ms = Some(settings.retention_ms).filter(|ms| *ms >= 0);
     let retention_ms = retention_ms.unwrap_or(i64::from(RETENTION_S_MAX) * 1_000);
     let has_key = label("KmsMasterKeyId").is_some();

@@ -18,7 +18,7 @@ type ProblemKey = (ProblemKind, Vec<NodeId>, Vec<ShardId>);
 struct TrackedProblem {
     since: Instant,
     since_ms: i64,
-    /// The logged text, if the problem has been logged.
+    /// The message that was logged when the problem began; `None` if it has not been logged yet.
     logged: Option<String>,
 }
 
@@ -84,8 +84,8 @@ fn key(problem: &Problem) -> ProblemKey {
         | ProblemKind::Behind
         | ProblemKind::SlowLink
         | ProblemKind::Leaving => (*kind, nodes.clone(), Vec::new()),
-        // The set of affected shards may change constantly, so it is not used to identify the
-        // problem.
+        // These problems are identified by their kind alone, because the set of affected shards may
+        // change constantly.
         ProblemKind::NoLeader
         | ProblemKind::AtRisk
         | ProblemKind::TooFewReplicas
@@ -158,7 +158,7 @@ mod tests {
             (lines, problems.iter().map(|problem| problem.since_ms).collect::<Vec<_>>())
         };
         assert_eq!(update(10, vec![unreachable(1)]), (vec![], vec![10_000]));
-        // The first problem is resolved too quickly to be logged.
+        // Node 1 is reachable again too soon for its problem to be logged.
         assert_eq!(update(11, vec![unreachable(2)]), (vec![], vec![11_000]));
         let begins = LogLine::Started(Problem { since_ms: 11_000, ..unreachable(2) });
         assert_eq!(update(13, vec![unreachable(2)]), (vec![begins], vec![11_000]));

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Returns the bytes read from each partition, in partition order. `batches` holds each partition's
-/// byte limit and uniform batch size.
+/// Simulates a fetch of at most `total` bytes, and returns the bytes read from each partition.
+/// `batches` has, for each partition, its byte limit and the size of its batches.
 fn divide(total: u64, batches: &[(u32, u64)], turn: usize) -> Vec<u64> {
     let wanted = batches.iter().map(|(wanted, _)| *wanted).collect();
     let mut budget = ByteBudget::new(total, wanted, turn);
@@ -33,7 +33,8 @@ fn shares_are_equal_and_unused_bytes_go_to_other_partitions() {
 fn very_first_batch_is_returned_regardless_of_size() {
     assert_eq!(divide(100, &[(50, 5_000), (50, 10)], 0), [5_000, 0]);
     assert_eq!(divide(100, &[(50, 5_000), (50, 10)], 1), [0, 50]);
-    // A batch that exceeds its partition's share but fits into the remaining budget.
+    // A batch larger than its partition's equal share of the fetch limit is still returned if the
+    // total stays within the limit.
     assert_eq!(divide(100, &[(100, 60), (100, 30)], 0), [60, 30]);
 }
 

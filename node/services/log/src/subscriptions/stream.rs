@@ -1,9 +1,8 @@
 //! An open subscription, which merges the records of all partitions of all matching topics.
 //!
-//! Partitions are polled in groups, with one long poll to the shard's leader in flight per group.
-//! Responses are buffered, still encoded, up to `broker.subscribe.buffer_bytes`, and delivered as
-//! the client's credit allows. Work happens only while [`SubscriptionStream::next`] is polled,
-//! except for renewing a durable subscription's claim to be the only consumer.
+//! Partitions of the same shard are read together, with one long poll to their leader. Responses
+//! are buffered up to `broker.subscribe.buffer_bytes`, and delivered as the client's credit allows.
+//! Records are read only while [`SubscriptionStream::next`] is polled.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,10 +34,11 @@ const OUTPUT_RECORDS_MAX: usize = 256;
 /// Maximum bytes that one call to [`SubscriptionStream::next`] returns; a single record may exceed
 /// it.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
-/// Maximum number of partition positions in one update to the client. The first update has no
-/// limit.
+/// Maximum number of partitions whose read offsets are reported to the client in one update. Does
+/// not apply to the first update.
 const OUTPUT_POSITIONS_MAX: usize = 1_000;
-/// Interval of position updates for partitions that advanced over non-matching records.
+/// How often the client is told the new offsets of partitions in which records were skipped because
+/// they did not match.
 const POSITIONS_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between a catalog change and the refresh of the partitions, which coalesces changes.
 const REFRESH_DELAY: Duration = Duration::from_millis(250);
@@ -82,15 +82,18 @@ impl DurableState {
 struct RequestGroup {
     shard: ShardId,
     partitions: Vec<PartitionId>,
-    /// Serial number and abort handle of the read request that is in flight for these partitions.
+    /// The pending read request for these partitions, if any: its serial number and a handle to
+    /// abort it.
     request: Option<(u64, AbortHandle)>,
 }
 
-/// The result of a read request to a shard's leader. Also signals that a retry backoff has ended.
+/// The result of reading a group of partitions from their shard's leader. An empty result is also
+/// used to signal the end of a retry delay.
 struct SelectResult {
     serial: u64,
     outcome: Result<(Vec<SelectedPart>, Vec<bytes::Bytes>), Error>,
-    /// Whether the shard's leader responded at once instead of waiting for new records.
+    /// Whether the shard's leader answered the read immediately, rather than after waiting for new
+    /// records.
     immediate: bool,
 }
 
@@ -99,7 +102,7 @@ pub(super) struct StreamSetup {
     pub(super) filter: Option<FilterText>,
     pub(super) session: Session,
     pub(super) durable: Option<(Subscription, Attachment)>,
-    /// The partitions, with their start offsets set.
+    /// The partitions that the subscription reads, each with the offset to start from.
     pub(super) cursors: Cursors,
     pub(super) joined: ByShard<()>,
     /// Signals catalog changes. Created before the subscription's topics were looked up, so that no
@@ -164,8 +167,8 @@ impl SubscriptionStream {
         Ok(())
     }
 
-    /// Acknowledges all delivered records below a position. Positions of topics that do not match,
-    /// or no longer match, are ignored.
+    /// Acknowledges the delivered records of one partition up to, but excluding, an offset. Does
+    /// nothing if the partition's topic does not match the subscription's pattern.
     pub fn acknowledge(&mut self, position: &PartitionPosition) {
         self.cursors.acknowledge(position);
     }
@@ -209,8 +212,8 @@ impl SubscriptionStream {
         }
     }
 
-    /// Keeps buffering the responses to in-flight read requests, without sending new requests. Call
-    /// it while the client is not reading, so that shard leaders can finish sending. Returns only
+    /// Buffers the responses to pending reads from shard leaders, without starting new reads. Call
+    /// it while the client is not consuming, so that the leaders can finish sending. Returns only
     /// if the subscription fails.
     pub async fn drain_in_flight(&mut self) -> Error {
         loop {
@@ -249,7 +252,8 @@ impl SubscriptionStream {
         let DurableState { row, attachment, committing, .. } = durable;
         let committing = committing.take();
         if let (Some(node), Some(_)) = (attachment.lost_to(), &committing) {
-            // Another consumer took over during a commit, so that commit's outcome is unknown.
+            // Another consumer took over the subscription while an offset commit was in flight. The
+            // commit may or may not have been applied.
             return Err(taken_over(&row.name, node));
         }
         if let Some(committing) = committing
@@ -307,7 +311,8 @@ impl SubscriptionStream {
         if Instant::now() < self.positions_due {
             return Ok(None);
         }
-        // Send the initial positions in one update: a client needs all of them to resume elsewhere.
+        // The first update lists the offsets of all partitions, because a client needs them all to
+        // resume on another node.
         let limit = if self.positions_sent { OUTPUT_POSITIONS_MAX } else { usize::MAX };
         let positions = self.cursors.take_moved(limit);
         if positions.len() < limit {
@@ -362,8 +367,8 @@ impl SubscriptionStream {
         Ok(())
     }
 
-    /// Assigns new partitions to groups that are each polled with one request. Aborts a changed
-    /// group's in-flight request, so that the next one includes the new partitions.
+    /// Adds new partitions to groups, each of which is read with one request. If a group changes,
+    /// its pending request is aborted, so that the next request covers the new partitions.
     fn add_to_groups(&mut self, joined: ByShard<()>) {
         for (shard, ids) in joined {
             for (id, ()) in ids {
@@ -455,20 +460,20 @@ impl SubscriptionStream {
                         part.failed = true;
                         progressed = true;
                     }
-                    // The partition was deleted, or its leader's copy of the catalog is stale.
-                    // Schedule a refresh of the subscription's partitions.
+                    // The partition was deleted, or its leader has a stale catalog. Look up the
+                    // subscription's partitions again soon.
                     self.refresh_at.get_or_insert(Instant::now() + POSITIONS_INTERVAL);
                 }
             }
         }
         if !progressed {
-            // No partition advanced, so back off: an immediate retry would get the same response.
+            // The response contained nothing new, so wait before reading these partitions again.
             self.back_off(at, serial, None);
         }
         Ok(())
     }
 
-    /// Delays the next read request for a group of partitions by a retry backoff.
+    /// Waits for the retry delay before the partitions in `self.groups[at]` are read again.
     fn back_off(&mut self, at: usize, serial: u64, pause: Option<Duration>) {
         let pause = pause.unwrap_or(Duration::from_millis(self.log.node.options.route.retry_ms));
         let paused = async move {
@@ -480,8 +485,8 @@ impl SubscriptionStream {
         self.in_flight.push(Box::pin(paused));
     }
 
-    /// Buffers the records selected from one partition. Returns whether the partition's next offset
-    /// changed.
+    /// Buffers the records of one partition that matched the subscription's filter. Returns whether
+    /// the next offset to read has changed.
     fn buffer_selected(
         &mut self,
         selected: SelectedRecords,
@@ -555,7 +560,8 @@ impl SubscriptionStream {
     }
 }
 
-/// A background event of a durable subscription: a takeover, or a completed commit.
+/// An event that a durable subscription waits for: another consumer took it over, or an offset
+/// commit completed.
 enum DurableEvent {
     Lost(u32),
     Committed(Result<(), ByShard<u64>>),

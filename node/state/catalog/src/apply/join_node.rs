@@ -66,8 +66,8 @@ fn rejoin(
     Ok(Reply::NodeJoined { incarnation, lost: Vec::new() })
 }
 
-/// Rejoins a node with an empty data directory. Its previous replicas are marked lost, so that they
-/// are not confused with the replicas that it is assigned later.
+/// Handles a known node that joins again with an empty data directory. Marks its previous replicas
+/// as lost.
 fn rejoin_without_data(
     catalog: &mut Catalog,
     existing: Node,

@@ -80,8 +80,8 @@ fn spread_across_racks(layout: &mut Layout, distribution: &mut ReplicaDistributi
     }
 }
 
-/// Moves one replica between two nodes whose replica counts differ by at least two. Each such move
-/// reduces the sum of squared counts, so repeating it terminates.
+/// Moves one replica to a node that has at least two replicas fewer than its current node. Every
+/// move makes the distribution more even, so repeating it terminates.
 fn balance_once(layout: &mut Layout, distribution: &mut ReplicaDistribution) -> bool {
     let order = distribution.by_replicas();
     for from in order.iter().rev().copied() {

@@ -28,10 +28,10 @@ pub enum ExchangeRejection {
         /// The property that differs.
         #[n(1)]
         field: String,
-        /// The existing value.
+        /// The value that the existing exchange has for the conflicting property.
         #[n(2)]
         current: String,
-        /// The requested value.
+        /// The value that the request specifies for the conflicting property.
         #[n(3)]
         requested: String,
     },
@@ -81,13 +81,13 @@ pub enum ExchangeRejection {
         /// The resource type: exchanges or bindings.
         #[n(0)]
         resource: String,
-        /// The name of the limit.
+        /// The name of the setting that limits the number of exchanges or bindings.
         #[n(1)]
         limit: String,
-        /// The current count.
+        /// The number of exchanges or bindings that the cluster has now.
         #[n(2)]
         count: u64,
-        /// The value of the limit.
+        /// The configured maximum number of exchanges or bindings.
         #[n(3)]
         max: u32,
     },

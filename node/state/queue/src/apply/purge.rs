@@ -60,8 +60,9 @@ pub(super) enum RemovalCause {
     Overflow,
 }
 
-/// Removes the unleased messages in `range`, which must start at or before the queue's delivery
-/// cursor. `left` is the remaining work budget; it stays above 0 if the whole range was processed.
+/// Removes the unleased messages in `range`, which must start at or before the next offset that the
+/// queue will examine for delivery. `left` limits the work, and stays above 0 if the whole range
+/// was processed.
 pub(super) fn sweep(
     update: &mut QueueUpdate<'_>,
     range: Range<Offset>,
@@ -135,7 +136,8 @@ fn sweep_from_cursor(
         removed += 1;
         *left -= 1;
     }
-    // Messages that were examined but not removed also count against the work limit `left`.
+    // Skipped messages also count against `left`, the number of messages that may still be
+    // processed.
     let skipped = update.queue.state.cursor.0 - from.0 - removed;
     *left = left.saturating_sub(u32::try_from(skipped).unwrap_or(u32::MAX));
     if update.queue.state.cursor < end {
@@ -144,7 +146,8 @@ fn sweep_from_cursor(
     Ok(removed)
 }
 
-/// Removes unleased messages below the queue's cursor (the next offset to examine for delivery).
+/// Removes unleased messages in `range` that the queue has already examined for delivery, that is,
+/// below its cursor.
 fn sweep_before_cursor(
     update: &mut QueueUpdate<'_>,
     range: Range<Offset>,

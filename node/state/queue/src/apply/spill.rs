@@ -1,4 +1,5 @@
-//! Dead-letters messages that a full queue has rejected. They are never available in that queue.
+//! Sends messages that a full queue has rejected to its dead-letter queue. The full queue never
+//! delivers them.
 
 use kontiki_state_core::apply::{ApplyError, Context};
 use kontiki_storage::id::Offset;

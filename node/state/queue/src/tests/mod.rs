@@ -17,8 +17,7 @@ fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(digit).collect()
 }
 
-/// Rows written before failure histories, weighted priorities and retention existed decode with
-/// defaults and encode to the same bytes.
+/// Queue rows written by earlier releases still decode, and encode back to the same bytes.
 #[test]
 fn rows_of_earlier_releases_round_trip() {
     let shard = ShardId(1);

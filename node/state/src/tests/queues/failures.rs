@@ -59,7 +59,8 @@ fn history_is_recorded_only_for_failures_with_a_dead_letter_queue() {
     let grants = fixture.receive(1);
     fixture.fail(&grants[0], "timeout", "no answer");
     assert_eq!(fixture.history(0), None);
-    // A release that is not a failure is not recorded, even with a dead-letter queue.
+    // A release with `failed: false` adds nothing to the message's failure history, even if the
+    // queue has a dead-letter queue.
     let mut fixture = Fixture::new(dead_lettered());
     fixture.send(1);
     let grants = fixture.receive(1);
@@ -103,7 +104,8 @@ fn each_error_class_has_its_own_retry_policy() {
     fixture.fail(&grants[1], "poison", "");
     fixture.fail(&grants[2], "last", "");
     fixture.fail(&grants[3], "unknown", "");
-    // A delay set by the consumer overrides the backoff of the error class.
+    // A delay that the consumer requests overrides the retry backoff configured for this class of
+    // error.
     let explicit_delay = Action::Release { delay_ms: Some(7), failed: true };
     fixture.settle_with(&grants[4], explicit_delay, vec![reason("slow", "")]).unwrap();
     assert_eq!(outbox_transfers(&mut fixture), [Transfer::Rejected, Transfer::AttemptsExhausted]);

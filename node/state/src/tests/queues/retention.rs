@@ -136,7 +136,7 @@ fn messages_blocked_by_their_group_expire_without_a_receive() {
         fixture.send_with(Attributes { group: Some(group), ..Attributes::default() }).unwrap();
     }
     let leased = fixture.receive(1);
-    // Group 1 has a leased message, so its other messages are skipped.
+    // FIFO group 1 has a leased message, so the group's other messages are not delivered.
     assert_eq!(fixture.offsets(9), [2]);
     fixture.advance(999);
     tick_until_idle(&mut fixture);
@@ -144,7 +144,7 @@ fn messages_blocked_by_their_group_expire_without_a_receive() {
     fixture.advance(1);
     tick_until_idle(&mut fixture);
     assert_eq!((fixture.state().counts().available, fixture.state().moving()), (0, 2));
-    // Once its lease is settled, the message group continues with a newly sent message.
+    // Once the leased message is acknowledged, the next message of its FIFO group can be delivered.
     fixture.send_with(Attributes { group: Some(1), ..Attributes::default() }).unwrap();
     fixture.settle(&leased[0], Action::Acknowledge);
     assert_eq!(fixture.offsets(9), [4]);
@@ -179,7 +179,7 @@ fn a_retention_set_later_applies_to_existing_messages() {
     fixture.alter(one_second_retention());
     while fixture.tick() {}
     assert_eq!(fixture.state().totals.dropped, 300);
-    // Removing the retention again keeps the remaining message.
+    // After the retention limit is removed again, the remaining message no longer expires.
     fixture.alter(QueueSettings::default());
     fixture.advance(9_000);
     while fixture.tick() {}

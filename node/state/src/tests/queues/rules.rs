@@ -116,7 +116,8 @@ fn a_group_is_unblocked_when_its_message_is_settled() {
     assert_eq!(fixture.offsets(9), [2]);
 }
 
-/// A later message must not overtake messages of its group that were skipped earlier.
+/// In a FIFO queue, a message must not be delivered before earlier messages of its group that a
+/// receive has skipped.
 #[test]
 fn a_group_stays_ordered_for_a_consumer_of_several_groups() {
     let settings = QueueSettings { fifo: true, ..QueueSettings::default() };
@@ -258,7 +259,8 @@ fn a_message_with_several_targets_is_removed_when_all_have_it() {
         }),
         sizes: Vec::new(),
     };
-    // The first two messages reach both targets, once each despite the retries.
+    // Move the first two messages to both target queues, twice. Each target must store them only
+    // once.
     for queue in [DEAD, other, DEAD, other] {
         fixture.enqueue(transfer(queue, 0, 2)).unwrap();
         assert_eq!(fixture.state().counts().moving, 3, "other targets may still need the messages");
@@ -388,8 +390,8 @@ fn scheduled_messages_are_dropped_if_none_are_available() {
         fixture.send_with(delayed(delay)).unwrap();
         assert!(fixture.state().unsettled <= 3, "the length exceeds length_max");
     }
-    // Sending the fourth message dropped the third. The fourth now has the earliest delivery time,
-    // so it is dropped next.
+    // The full queue drops the delayed message that is due first. That was the third message, and
+    // now it is the fourth.
     fixture.send(1);
     assert_eq!((fixture.state().counts().available, fixture.state().scheduled), (1, 2));
     fixture.send(1);
@@ -459,7 +461,8 @@ fn messages_blocked_by_their_group_can_be_dropped() {
         send(&mut fixture, group);
     }
     let leased = fixture.receive(1);
-    // The second message of group 1 is skipped, because the first is still leased.
+    // The second message of FIFO group 1 is skipped, because the group's first message is still
+    // leased.
     let other = fixture.receive(9);
     assert_eq!((leased[0].offset, other[0].offset, other.len()), (Offset(0), Offset(2), 1));
     send(&mut fixture, 1);

@@ -10,7 +10,8 @@ type Settings = BTreeMap<String, String>;
 
 /// The sequential model of one topic name.
 pub(super) struct TopicModel<'a> {
-    /// Names of the settings that the model tracks: those that some operation sets.
+    /// Names of the topic settings that the model tracks. These are the ones that at least one
+    /// client call sets.
     pub modeled: BTreeSet<&'a str>,
 }
 
@@ -27,24 +28,26 @@ struct Topic {
     /// The topic's id; `None` until a response has revealed it.
     id: Option<u64>,
     partitions: u32,
-    /// The known settings: those set explicitly, and defaults seen in responses.
+    /// The topic settings whose values are known, because a client set them or a response reported
+    /// them.
     settings: Settings,
 }
 
 /// An operation on the model, with its response.
 #[derive(Debug, Clone)]
 pub(super) enum TopicOp<'a> {
-    /// Observed whether the topic exists.
+    /// A call whose result shows whether the topic exists.
     Exists { exists: bool },
-    /// Created the topic; the response describes it.
+    /// A call that creates the topic. Its response describes the new topic.
     Create { partitions: u32, settings: &'a Settings, response: Option<TopicView<'a>> },
-    /// Altered settings; the response lists all settings.
+    /// A call that changes the topic's settings. Its response lists all settings.
     Alter { settings: &'a Settings, response: Option<&'a Settings> },
-    /// Deleted the topic, unless a concurrent deletion did so first.
+    /// A call that deletes the topic. With `concurrent_delete`, another call may have deleted it
+    /// first.
     Delete { concurrent_delete: bool },
-    /// Described the topic.
+    /// A call that describes the topic, with its response.
     Describe(TopicView<'a>),
-    /// Raised the partition count; the response has the new count.
+    /// A call that raises the topic's partition count. Its response has the new count.
     AddPartitions { partitions: u32, response: Option<u32> },
 }
 
@@ -53,13 +56,13 @@ pub(super) enum TopicOp<'a> {
 pub(super) struct TopicView<'a> {
     id: u64,
     partitions: u32,
-    /// Empty if the response has no settings.
+    /// The topic's settings; empty if the response did not include them.
     settings: &'a Settings,
 }
 
 impl<'a> TopicOp<'a> {
-    /// Converts a call; `response` is `None` if its outcome is unknown. Returns `None` if the call
-    /// reveals nothing about topics.
+    /// Converts a recorded client call into an operation of the topic model, or `None` if it
+    /// reveals nothing about topics. `response` is `None` if the call's outcome is unknown.
     pub fn of(
         call: &'a Call,
         response: Option<&'a OpResponse>,
@@ -195,8 +198,8 @@ impl TopicModel<'_> {
         is_consistent.then_some(Topic { id: Some(seen.id), settings, ..topic })
     }
 
-    /// Merges reported settings into the known ones, adding defaults not seen before; `None` if
-    /// they conflict.
+    /// Adds the settings that a response reported (`all`) to the `known` ones. Returns `None` if
+    /// the two disagree.
     fn merge_settings(&self, mut known: Settings, all: &Settings) -> Option<Settings> {
         if all.is_empty() {
             return Some(known);

@@ -76,7 +76,8 @@ impl Api for Fetch {
     }
 }
 
-/// Adds a partition to the broker request, or returns a result with an error code.
+/// Adds a requested partition to `to_fetch`. If it is invalid, the returned result has an error
+/// code instead.
 fn prepare_partition(
     topic: Option<&str>,
     requested: &RequestedPartition,
