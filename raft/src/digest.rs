@@ -16,7 +16,7 @@ impl Digest {
     pub(crate) fn add(&mut self, bytes: &[u8]) {
         self.word(bytes.len() as u64);
         self.word(crc32c::crc32c(bytes).into());
-        // A 32-bit CRC alone collides too easily on long, similar fields.
+        // Also hash the first 64 bytes directly, because a 32-bit CRC alone collides too easily.
         for byte in bytes.iter().take(64) {
             self.byte(*byte);
         }
@@ -67,7 +67,7 @@ fn add_payload(digest: &mut Digest, payload: &Payload) {
     digest.word(crc.into());
 }
 
-/// Returns the digest of all replies to an entry.
+/// Returns a hash of the state machine's replies to the commands in one log entry.
 pub(crate) fn replies(replies: &Replies) -> u64 {
     let mut digest = Digest::new();
     replies.0.iter().for_each(|reply| digest.add(reply));

@@ -19,8 +19,7 @@ use crate::syncs;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The disk space that the storage engine keeps in reserve is adjusted once per this many free
-/// space checks.
+/// Number of free space checks between two adjustments of the storage engine's reserved disk space.
 const RESERVE_CHECKS: u32 = 4;
 
 /// Free space on the disk of a node.
@@ -30,7 +29,8 @@ pub struct Disk {
     pub free: u64,
     /// The free bytes below which new records are rejected (`raft.free_bytes_propose_min`).
     pub limit: u64,
-    /// Whether free space is below the limit. Stays set until it reaches 125% of the limit.
+    /// Whether free space is below `limit`. Once set, it clears only when free space reaches 125%
+    /// of `limit`.
     pub low: bool,
     /// Whether free space is below twice `limit`. A warning is logged when this becomes true.
     pub filling: bool,
@@ -38,7 +38,8 @@ pub struct Disk {
 
 impl Disk {
     fn updated(self, free: u64) -> Self {
-        // Hysteresis: without the margin, leadership would flap at the limit.
+        // Once set, a flag clears only with extra free space. Otherwise shard leadership would move
+        // back and forth near the limit.
         let margin = |set: bool| if set { self.limit / 4 } else { 0 };
         let low = free < self.limit.saturating_add(margin(self.low));
         let double = self.limit.saturating_mul(2);
@@ -50,7 +51,7 @@ impl Disk {
 /// The result of the last free space check.
 pub(crate) struct DiskMonitor {
     disk: watch::Sender<Disk>,
-    /// Free bytes on the engine's disk, which may differ from the disk that holds the payloads.
+    /// Free bytes on the disk of the key-value store. Payload files may be on another disk.
     rows_free: Arc<AtomicU64>,
 }
 
@@ -62,8 +63,8 @@ impl DiskMonitor {
 }
 
 impl NodeInner {
-    /// Returns a function that reports the free bytes on the payload disk or the engine's disk,
-    /// whichever has fewer.
+    /// Returns a function that reports the free bytes on the fuller of two disks: the one with the
+    /// payload files and the one with the key-value store.
     pub(crate) fn free_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
         let payloads = self.staging.payloads.clone();
         let rows_free = self.disk.rows_free.clone();
@@ -115,8 +116,8 @@ impl RaftNode {
         }
     }
 
-    /// Sets the peers whose disks are responsive. While this node's disk is stalled, it stops
-    /// taking part in shards that have a quorum on those peers.
+    /// Sets the peers whose disks are responsive. If this node's disk stalls, the node withdraws
+    /// from each shard in which these peers form a quorum without it.
     pub fn set_responsive_peers(&self, peers: BTreeSet<NodeId>) {
         self.0.syncs.set_responsive_peers(peers);
     }
@@ -186,7 +187,7 @@ mod tests {
     fn low_space_clears_a_quarter_above_the_limit() {
         let mut disk = Disk { free: 0, limit: 100, low: false, filling: false };
         let rows = [
-            // free, low, filling
+            // Columns: free bytes, expected `low`, expected `filling`.
             (1_000, false, false),
             (200, false, false),
             (199, false, true),

@@ -12,7 +12,7 @@ use crate::file::{self, FileBuilder, checksum};
 use crate::manifest::{self, File, Manifest, ShardFiles};
 use crate::{Error, SHARD_CONCURRENCY, Target};
 
-/// Target size of one backup file before compression. A file holds at least one part.
+/// Size before compression at which a backup file is closed and the next one is started.
 const FILE_BYTES: usize = 16 << 20;
 /// Interval between `KeepBackup` requests. Nodes release their snapshots after a minute without
 /// one.
@@ -32,7 +32,7 @@ pub struct CreatedBackup {
 /// Creates a point-in-time backup of a cluster. The backup is incomplete until this returns.
 ///
 /// # Errors
-/// Reading from the cluster or writing to the target fails.
+/// Fails if the cluster cannot be read or the target cannot be written.
 pub async fn create(admin: &Admin, target: &Target) -> Result<CreatedBackup, Error> {
     let response = admin.begin_backup(v1::BeginBackupRequest {}).await?;
     let nodes: BTreeSet<u32> = response.shards.iter().map(|shard| shard.node_id).collect();
@@ -64,7 +64,8 @@ impl KeepAliveTask {
                 tokio::time::sleep(KEEP_ALIVE_INTERVAL).await;
                 let (backup_id, node_ids) = (backup_id.clone(), node_ids.clone());
                 let request = v1::KeepBackupRequest { backup_id, node_ids };
-                // Not fatal: if a snapshot has expired, reading it reports the error.
+                // A failed keepalive is not fatal. If a node discards its snapshot as a result,
+                // reading the snapshot fails later.
                 if let Err(error) = admin.keep_backup(request).await {
                     tracing::debug!(%error, "backup keepalive failed; snapshots may expire");
                 }

@@ -16,7 +16,7 @@ const AVOID_DURATION: Duration = Duration::from_secs(10);
 /// The leader of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Leader {
-    /// 0 if the partition has no leader.
+    /// Node id of the leader; 0 if the partition has none.
     pub(crate) node_id: u32,
     pub(crate) epoch: u64,
 }
@@ -78,8 +78,8 @@ impl MetadataCache {
         all
     }
 
-    /// Like [`Self::candidates`], but puts the leader of a single-partition topic first, unless it
-    /// is unknown or recently failed to respond.
+    /// Returns the node addresses to try, like [`Self::candidates`]. If `topic` has one partition
+    /// and its leader is known and responsive, that leader comes first.
     pub(crate) fn candidates_near(&self, topic: Option<&str>) -> Vec<Arc<str>> {
         let mut all = self.candidates();
         if let Some(leader) = topic.and_then(|topic| self.usable_leader(topic)) {
@@ -112,8 +112,8 @@ impl MetadataCache {
         }
     }
 
-    /// Makes the node with the next id the first one to try, skipping nodes that recently failed to
-    /// respond.
+    /// Rotates the node that is tried first to the next one by id. Skips nodes that recently failed
+    /// to respond.
     pub(crate) fn prefer_next(&self) {
         self.write(|state| {
             let now = Instant::now();
@@ -147,7 +147,8 @@ impl MetadataCache {
         let now = Instant::now();
         self.write(|state| {
             if state.cluster_id != response.cluster_id {
-                // A restored cluster has the same topic ids, but its epochs start again.
+                // Another cluster responded, so clear the cache. One restored from a backup has the
+                // same topic ids, but its leader epochs start over.
                 state.cluster_id.clone_from(&response.cluster_id);
                 state.topics.clear();
                 state.version = 0;
@@ -171,7 +172,7 @@ impl MetadataCache {
                 }
                 let merged = merge(cached, topic, now);
                 if state.topics.len() >= self.topics_max {
-                    // Evict all topics; they are fetched again on demand.
+                    // The cache is full. Evict all topics; they are fetched again on demand.
                     state.topics.clear();
                 }
                 state.topics.insert(Arc::from(&topic.topic[..]), merged);

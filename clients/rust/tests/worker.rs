@@ -27,7 +27,8 @@ struct QueueState {
     events: Vec<String>,
 }
 
-/// Pairs of events: the call that logs the first one blocks until the second is logged.
+/// Pairs of events that force an order: after logging the first event, the fake node waits for the
+/// second.
 const WAITS: [(&str, &str); 2] = [("acknowledge slow", "extend long"), ("lease last", "stopped")];
 
 /// A fake node with one queue, `q`.
@@ -115,7 +116,7 @@ impl Node {
         assert!(in_time.is_ok(), "{event}: {:?}", self.state.lock().unwrap().events);
     }
 
-    /// Logs an event, then blocks if `WAITS` lists an event that it depends on.
+    /// Logs an event. If `WAITS` pairs it with a second event, blocks until that one is logged too.
     async fn log_and_block(&self, event: &str) {
         self.log_event(event);
         if let Some((_, until)) = WAITS.iter().find(|(begun, _)| *begun == event) {
@@ -123,7 +124,8 @@ impl Node {
         }
     }
 
-    /// Logs a settle or extend request. Receipts are equal to the message bodies.
+    /// Logs one event per receipt of a settle or extend request. In this fake, a message's receipt
+    /// is its body.
     async fn settled(
         &self,
         action: &str,
@@ -259,8 +261,8 @@ fn text(message: v1::IncomingMessage) -> String {
     String::from_utf8(message.body.to_vec()).unwrap()
 }
 
-/// If a panic left the message unsettled, its lease would be extended for as long as the worker
-/// runs.
+/// A message whose handler panics must be settled as failed. Otherwise the worker would keep
+/// extending its lease.
 #[tokio::test]
 async fn a_panicking_handler_fails_its_message() {
     let fake = FakeServer::start().await;
@@ -291,8 +293,8 @@ async fn a_panicking_handler_fails_its_message() {
     assert_eq!(events, all);
 }
 
-/// If a slow settle request blocked lease extensions, a message still being processed would be
-/// redelivered.
+/// A slow settle request must not block lease extensions. Otherwise a message still being processed
+/// would be redelivered.
 #[tokio::test]
 async fn leases_are_extended_during_a_slow_settle_request() {
     let fake = FakeServer::start().await;
@@ -312,7 +314,8 @@ async fn leases_are_extended_during_a_slow_settle_request() {
     assert_eq!(summary.await, expected);
 }
 
-/// Earlier messages take longer, so concurrent processing would finish in a different order.
+/// The earlier messages take longer to process, so they would finish last if the group ran
+/// concurrently.
 #[tokio::test]
 async fn messages_of_a_group_are_processed_in_order() {
     let fake = FakeServer::start().await;
@@ -331,8 +334,8 @@ async fn messages_of_a_group_are_processed_in_order() {
     assert_eq!(*done.lock().unwrap(), [3, 2, 1, 0]);
 }
 
-/// If later messages of the FIFO group were processed, they would finish before the failed one is
-/// retried.
+/// When a message fails, the later messages of its FIFO group must go back to the queue, or they
+/// would overtake its retry.
 #[tokio::test]
 async fn messages_behind_a_failure_in_their_group_are_released() {
     let fake = FakeServer::start().await;

@@ -14,7 +14,7 @@ const CHARS_PER_STEP: usize = 4;
 const DIGITS_PER_STEP: usize = 8;
 /// Numbers with more digits than this may need a second, slow parsing pass.
 const FAST_PATH_DIGITS_MAX: usize = 19;
-/// Extra evaluation cost of a number that is long enough to need a second, slow parsing pass.
+/// Extra cost, in a filter's CPU budget, of parsing a very long number.
 const SLOW_PARSE_STEPS: usize = 64;
 
 /// The cost, in steps (units of CPU work), that one filter evaluation may still spend.
@@ -37,8 +37,8 @@ impl Budget {
     /// Deducts `steps`, or fails if fewer remain.
     pub(crate) fn charge(&mut self, steps: usize) -> Result<(), EvaluationError> {
         let steps = u64::try_from(steps).unwrap_or(u64::MAX);
-        // Once exceeded, the budget stays at zero, so that evaluation stops even if an operator
-        // ignores this error.
+        // On failure, set the budget to zero, so that evaluation stops even if a caller ignores
+        // this error.
         match self.remaining.checked_sub(steps) {
             Some(remaining) => {
                 self.remaining = remaining;

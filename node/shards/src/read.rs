@@ -46,7 +46,8 @@ impl Node {
     /// budget.
     ///
     /// # Errors
-    /// The leader rejects the request or does not respond in time, or the read budget is exhausted.
+    /// Fails if the leader rejects the request or does not respond in time, or if this node has no
+    /// memory left for reads.
     pub async fn read_shard(
         &self,
         shard: ShardId,
@@ -61,7 +62,7 @@ impl Node {
     /// the read budget.
     ///
     /// # Errors
-    /// The leader rejects the request, or does not respond in time.
+    /// Fails if the leader rejects the request or does not respond in time.
     pub async fn read(
         &self,
         shard: ShardId,
@@ -69,8 +70,8 @@ impl Node {
         deadline: Instant,
         routing: Routing,
     ) -> Result<(Response, Result<Vec<Bytes>, Error>), Error> {
-        // During shutdown, still report that queue consumers have left, so that others can take
-        // over.
+        // During shutdown, allow only consumer requests, so that departing queue consumers can be
+        // reported and replaced.
         if self.is_stopping() && !matches!(request, Request::Consumer(_)) {
             return Err(Error::stopping());
         }
@@ -82,7 +83,7 @@ impl Node {
         // Do not retry a receive: if its response was lost, the messages that it leased stay
         // unavailable until their leases expire.
         let retries = if request.is_at_most_once() { Retries::Unsafe } else { Retries::Safe };
-        // If the shard has no quorum, a long poll waits for one, but only for its own wait time.
+        // A long poll waits for a lost quorum to return, but no longer than it would wait for data.
         let wait = Duration::from_millis(request.wait_ms().into());
         let quorum_deadline = deadline.min(Instant::now() + wait);
         let options = ProposeOptions {

@@ -120,8 +120,8 @@ fn tolerant_reader_continues_after_an_invalid_line() {
         lines.expect("invalid lines are tolerated"),
         [&b"fine"[..], b"Gr\xfc\xdfe", b"a\0b", b"fine"]
     );
-    // An invalid first line is still an error: no line was yielded yet, so the user can safely
-    // rerun with another encoding.
+    // An invalid first line is still an error: nothing has been processed yet, so the user can
+    // safely retry with another encoding.
     let error = read_tolerantly(b"Gr\xfc\xdfe\nfine\n")
         .next()
         .expect("a line")

@@ -1,5 +1,5 @@
-//! Records nodes of another cluster that tried to open a link to this node. Such an attempt shows
-//! that the other cluster exists and has a member with this node's id and address.
+//! Records connection attempts by nodes of another cluster. They show that the other cluster lists
+//! this node's id and address as one of its members.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -28,14 +28,14 @@ struct CallerRecord {
     logged: bool,
 }
 
-/// The latest connection attempt by each node of another cluster. Entries do not expire, because a
-/// cluster that stops connecting may still exist.
+/// The latest connection attempt by each node of another cluster. Entries never expire, because
+/// that cluster may still exist.
 #[derive(Default)]
 pub struct ForeignCallers(Mutex<BTreeMap<NodeId, CallerRecord>>);
 
 impl ForeignCallers {
-    /// Records a connection attempt by a node of another cluster. If this node belongs to a cluster
-    /// (`is_member`), also logs each such node once.
+    /// Records a connection attempt by a node of another cluster. If this node has joined a cluster
+    /// (`is_member`), also logs an error, once per connecting node.
     pub(crate) fn record(&self, hello: &Hello, is_member: bool) {
         let (node, mut entries) = (NodeId(hello.from_node), self.lock());
         if entries.len() >= CALLERS_MAX && !entries.contains_key(&node) {

@@ -1,8 +1,8 @@
 //! The Raft log of one shard on the node-wide log store.
 //!
-//! [`ShardLog`] is shared by openraft's writer (`store`), its readers (`reader`) and the committer.
-//! Recent entries stay in memory (`tail`), so that replication and apply do not read them back from
-//! disk. Only the committer writes rows.
+//! [`ShardLog`] is shared by openraft's writer (`store`), its readers (`reader`) and the node's
+//! group commit thread, which does all writes to storage. Recent entries stay in memory (`tail`),
+//! so that they are replicated and applied without disk reads.
 
 mod reader;
 pub(crate) mod retention;
@@ -48,13 +48,13 @@ pub(crate) struct ShardLog {
     pub(crate) shard: ShardId,
     context: LogContext,
     inner: Mutex<Inner>,
-    /// Held from writing payloads until the entries that refer to them are in the in-memory part of
-    /// the log.
+    /// Held during an append, from writing its payloads until its entries are visible in memory.
     storing: Mutex<()>,
-    /// Indexes of the entries from before the log was opened that have not yet been checked for
-    /// references to payload segments.
+    /// Indexes of the entries, stored before this log was opened, that must still be scanned to
+    /// learn which payload files they use.
     unsearched: Mutex<Range<u64>>,
-    /// Whether a failure of the search for segment references has been logged.
+    /// Whether an error was already logged while scanning old entries for the payload files they
+    /// use.
     search_failed: AtomicBool,
     pub(crate) transfers: Transfers,
     /// The last index for which a purge was requested from openraft.
@@ -80,7 +80,7 @@ impl ShardLog {
     /// Opens the stored log of a shard.
     ///
     /// # Errors
-    /// Storage errors; a row that fails to decode is reported as corruption.
+    /// Fails on a storage error. A row that cannot be decoded is reported as corruption.
     pub(crate) fn open(shard: ShardId, context: LogContext) -> std::io::Result<Arc<Self>> {
         let view: &dyn View = context.engine.as_ref();
         let get = |key: &[u8]| view.get(Family::Log, key).map_err(crate::error::io);
@@ -156,17 +156,17 @@ impl ShardLog {
         (inner.purged.map_or(0, |id| id.index + 1), last)
     }
 
-    /// Returns the index up to which the log may be purged so that at most about `bytes` bytes, and
-    /// at most about `entries` entries before `applied`, remain.
+    /// Returns the index up to which to purge the log. What remains is at most about `bytes` bytes
+    /// and `entries` applied entries; entries after `applied` always remain.
     pub(crate) fn purge_target(&self, applied: u64, entries: u64, bytes: u64) -> u64 {
         let by_count = applied.saturating_sub(entries);
-        // Round down: purging only a few entries is not worth a write.
+        // Round down, so that the log is purged in larger steps and with fewer writes.
         let by_count = by_count - by_count % tail::SAMPLE_EVERY;
         by_count.max(self.lock().tail.index_before(bytes)).min(applied)
     }
 
-    /// Returns the last index requested for purging. openraft postpones a purge while it streams
-    /// earlier entries to a follower, so such a stream must be ended.
+    /// Returns the index up to which openraft was asked to purge the log. It postpones the purge
+    /// while it sends those entries to a follower, so such sends must be stopped.
     pub(crate) fn purge_requested(&self) -> u64 {
         self.purge_requested.load(Ordering::Relaxed)
     }
@@ -181,14 +181,14 @@ impl ShardLog {
         self.lock().tail.trim(index.min(flushed));
     }
 
-    /// The segments that entries of this log refer to, including entries whose purge has not been
-    /// written yet. Segments that were begun after the call are not considered.
+    /// Returns the payload segment files that this log's entries still use. A purged entry counts
+    /// until its purge is written. Segments created after the call starts are not covered.
     ///
-    /// Returns `None` while the result is incomplete: each call reads only some of the entries
-    /// stored before the log was opened, and a corrupt entry blocks the search until it is purged.
+    /// Returns `None` until all entries from before the log was opened have been scanned; each call
+    /// scans some more. A corrupt entry stops the scan until it is purged.
     pub(crate) fn segments(&self) -> std::io::Result<Option<Vec<SegmentId>>> {
-        // Wait for any append in progress, so that every stored payload has its entry in the
-        // in-memory log.
+        // Wait for any append in progress: it may have written payloads whose log entries are not
+        // visible yet.
         drop(self.storing.lock().expect("no code panics while it stores payloads"));
         // Read the purged index from storage, because the latest purge may not be written yet.
         let purged = self.context.engine.get(Family::Log, &key::raft_purged(self.shard));
@@ -215,11 +215,11 @@ impl ShardLog {
         Ok(unsearched.is_empty().then(|| self.lock().tail.segments_from(first)))
     }
 
-    /// Records the segments referenced by the first entries of a range, and returns the next index.
+    /// Scans some entries from the start of `indexes`, and records which payload segments they use.
+    /// Returns the index to continue from.
     ///
-    /// A failure does not mark the log as corrupt, because that would stop the replica before it
-    /// can purge the entry. Apply and replication detect the corruption themselves if they need the
-    /// entry.
+    /// A failure here does not mark the log as corrupt: the bad entry may be purged without ever
+    /// being needed. If it is needed, applying or replicating it detects the corruption.
     fn search(&self, indexes: &Range<u64>) -> std::io::Result<u64> {
         let mut next = indexes.end;
         for (_, row) in self.rows(indexes.start, indexes.end).map_err(crate::error::io)? {
@@ -231,8 +231,8 @@ impl ShardLog {
         Ok(next)
     }
 
-    /// For [`Mutant::ApplyTwiceAfterCrash`]: returns the log id that precedes `id`, or `id` itself
-    /// if that entry is not available.
+    /// Returns the log id before `id`, or `id` if that entry is unavailable. Used only by the
+    /// deliberate bug [`Mutant::ApplyTwiceAfterCrash`].
     pub(crate) fn previous_log_id(&self, id: Option<LogId>) -> Option<LogId> {
         let id = id?;
         let (first, _) = self.bounds();

@@ -35,7 +35,7 @@ pub struct DeterminismArgs {
     pub child_args: ChildArgs,
 }
 
-/// Number of times a pair of runs is repeated to locate their first difference.
+/// How often a nondeterministic seed is rerun to find the first trace line that differs.
 const ATTEMPTS_MAX: usize = 3;
 /// Number of characters shown from each differing trace line.
 const LINE_CHARS: usize = 300;

@@ -52,8 +52,8 @@ pub fn profile_of(mutant: &str) -> &'static str {
     bug.map_or(Profile::Nemesis, Bug::profile).name()
 }
 
-/// Returns the states that a large batch of simulation runs with faults must reach to give
-/// meaningful coverage.
+/// Returns the events that must occur at least once in a large batch of simulation runs. If one is
+/// missing, the runs tested too little.
 #[must_use]
 pub fn required_states() -> &'static [&'static str] {
     &["replica became leader", "replica opened with state", "snapshot installed"]

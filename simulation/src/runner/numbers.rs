@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Far more faults than any plan has; keeps a mistyped range from exhausting memory.
+/// Upper limit on fault numbers, so that a mistyped range cannot exhaust memory.
 const NUMBER_MAX: usize = 1_000_000;
 
 /// A sorted set of fault numbers.

@@ -25,9 +25,9 @@ pub struct Options {
     /// Size of the journal, a preallocated file that makes small writes durable faster than the
     /// write-ahead log does. The write-ahead log is synced when the journal is full. 0: disabled.
     pub journal_bytes: usize,
-    /// Size of a file that reserves disk space in the data directory. It is created only if eight
-    /// times that much space is free. When the disk is full, the reserve is released, so that the
-    /// node can still start, apply committed entries and delete rows. 0: disabled.
+    /// Size of a placeholder file that is deleted when the disk is full, so that the node can still
+    /// start, apply committed entries and delete rows. It is created only if eight times its size
+    /// is free. 0: disabled.
     pub free_bytes_min: u64,
     /// Flushes and compactions start writing to disk each time they have produced this many bytes.
     /// 0: the operating system decides.
@@ -36,9 +36,9 @@ pub struct Options {
     pub open_files_max: u32,
     /// Maximum total size of the keys and values in one write batch.
     pub batch_bytes_max: usize,
-    /// Interval in milliseconds between background syncs of the file `durable.mark`, which records
-    /// the last synced write. It lets a node detect that its disk lost synced writes in a power
-    /// cut, except for those from the last interval.
+    /// Interval in milliseconds between syncs of the file `durable.mark`, which records the last
+    /// synced write. A node uses it to detect that its disk lost synced writes in a power cut.
+    /// Losses within the last interval go undetected.
     pub mark_interval_ms: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Makes RocksDB's write-ahead log (WAL) durable. Small appends are copied to the [`Journal`]; in
-//! every other case, or when in doubt, the WAL itself is synced.
+//! Makes RocksDB's write-ahead log (WAL) durable. Small appends are copied to the [`Journal`], a
+//! preallocated file that syncs faster. Otherwise the WAL itself is synced.
 
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom};
@@ -16,19 +16,20 @@ use crate::error::convert;
 use crate::inventory::Inventory;
 use crate::journal::{self, Journal, Position};
 
-/// While the journal is used, WAL writeback is started in chunks of this size. Syncs queue behind a
-/// chunk: with 256 KiB, the p99 latency of single writes was 40% higher.
+/// The WAL is written back to disk in the background in chunks of this size. Larger chunks delay
+/// syncs: 256 KiB raised the p99 write latency by 40%.
 const WRITEBACK_BYTES: u64 = 32 << 10;
 
 /// The write-ahead log of an open store.
 pub struct Wal {
     dir: PathBuf,
     journal: Option<Journal>,
-    /// Whether the store's list of required files includes the journal. It must, before the journal
-    /// is first written.
+    /// Whether the journal file is in the store's list of files that must exist at startup. It is
+    /// added before its first write.
     journal_is_listed: bool,
     inventory: Arc<Mutex<Inventory>>,
-    /// Everything before this position is durable, either in the WAL or in the journal.
+    /// The WAL position up to which writes are durable, in the WAL itself or as a copy in the
+    /// journal file.
     durable: Option<WalEnd>,
 }
 
@@ -36,7 +37,7 @@ pub struct Wal {
 #[derive(Clone, Copy)]
 struct WalEnd {
     position: Position,
-    /// Changes whenever RocksDB may have switched WAL files; see [`version`].
+    /// A counter that changes whenever RocksDB may have started a new WAL file; see [`version`].
     version: u64,
 }
 
@@ -71,7 +72,8 @@ impl Wal {
         let now = current_file(&self.dir, db, before);
         let added = before.zip(now.as_ref()).and_then(|(before, (log, end))| {
             let length = usize::try_from(end.since(before)?).ok()?;
-            // If this WAL file hasn't grown, RocksDB may have switched to a new one.
+            // Copy the new WAL bytes to the journal only if they fit. If there are none, RocksDB
+            // may be writing to a new file, so sync the WAL instead.
             (1..=journal.available()).contains(&length).then_some((log, before.position, length))
         });
         if let Some((log, from, length)) = added {
@@ -87,12 +89,12 @@ impl Wal {
         Ok(())
     }
 
-    /// Syncs the WAL itself and removes the journal.
+    /// Syncs the WAL and deletes the journal, the side file used for fast syncs.
     pub fn close(&mut self, db: &DB) -> Result<(), Error> {
         self.journal = None;
         self.sync(db, false)?;
         let mut inventory = lock(&self.inventory);
-        // Best effort: a leftover journal is harmless.
+        // Ignore errors: a journal file that is left behind is harmless.
         let _ = inventory.set_journal(false).and_then(|()| journal::remove(&self.dir));
         inventory.refresh().map_err(|e| Error::io(format!("closing {}", self.dir.display()), e))
     }
@@ -103,27 +105,30 @@ fn lock(inventory: &Mutex<Inventory>) -> MutexGuard<'_, Inventory> {
 }
 
 impl WalEnd {
-    /// Returns the number of bytes appended since `before`, if all of them are in one file.
+    /// Returns how many bytes were appended to the WAL since `before`; `None` if RocksDB may have
+    /// started a new file.
     fn since(self, before: Self) -> Option<u64> {
         let added = self.position.offset.checked_sub(before.position.offset);
         added.filter(|_| self.version == before.version)
     }
 }
 
-/// Starts writeback of the WAL chunk that the new bytes complete, so that the WAL sync has little
-/// left to write when the journal is full.
+/// Starts writing a WAL chunk to disk in the background once it is full, so that the next WAL sync
+/// is short.
 fn write_behind(log: &File, from: u64, length: u64) {
     let chunk = from - from % WRITEBACK_BYTES;
     if from + length >= chunk + WRITEBACK_BYTES {
-        // Only a hint: it doesn't block and doesn't discard dirty pages.
+        // `DontNeed` makes the kernel start writing these pages to disk. It does not block or lose
+        // data.
         let _ = rustix::fs::fadvise(log, chunk, NonZeroU64::new(WRITEBACK_BYTES), Advice::DontNeed);
     }
 }
 
-/// Opens the current WAL file and returns it with its end position. The handle is not cached,
-/// because it would keep the disk space in use after RocksDB deletes the file.
+/// Opens the current WAL file and returns it with its end position. It is reopened each time,
+/// because an open handle would keep a deleted file's disk space in use.
 fn current_file(dir: &Path, db: &DB, before: Option<WalEnd>) -> Option<(File, WalEnd)> {
-    // Read the version first: if RocksDB switches files afterwards, the next sync detects it.
+    // Read `version` before choosing the file, so that the next sync notices if RocksDB starts a
+    // new file in between.
     let version = version(db)?;
     let file = match before {
         Some(before) if before.version == version => before.position.file,
@@ -134,9 +139,8 @@ fn current_file(dir: &Path, db: &DB, before: Option<WalEnd>) -> Option<(File, Wa
     Some((log, WalEnd { position: Position { file, offset }, version }))
 }
 
-/// Returns a number that increases before anything is written to a new WAL file. It tracks the
-/// memtables of all column families, because RocksDB starts a WAL file only together with a new
-/// memtable.
+/// Returns a counter that increases before RocksDB writes to a new WAL file. It counts memtable
+/// changes, because every new WAL file comes with a new memtable.
 fn version(db: &DB) -> Option<u64> {
     let default_version = db.property_int_value(CURRENT_SUPER_VERSION_NUMBER).ok()?;
     let family_version = |family: Family| {

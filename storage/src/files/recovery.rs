@@ -1,8 +1,8 @@
 //! Recovers the existing segments when the directory is opened.
 //!
-//! After a crash, the newest segments may end with unused space or a torn frame. All existing
-//! segments are sealed, and the next append starts a new one. Only space that was never written is
-//! released: rows may still refer to frames after a corrupt one.
+//! After a crash, the newest segment files may end with unused space or a partial write. New
+//! payloads go to a new segment. Only space that was never written is truncated, because data after
+//! a corrupt spot may still be in use.
 
 use std::fs::File;
 
@@ -32,7 +32,8 @@ pub struct RecoveredSegment {
 /// Inspects and trims a segment. Returns `None` if it held no payloads and was removed.
 pub fn recover(directory: &Directory, id: SegmentId) -> Result<Option<RecoveredSegment>, Error> {
     match inspect(directory, id) {
-        // The error may be transient, so later reads retry. Each frame has its own checksum.
+        // Keep the segment: the read error may be transient, and later reads verify their own
+        // checksums.
         Err(error) if error.is_unreadable() => {
             tracing::error!(%error, "failed to read segment");
             let metadata = std::fs::metadata(directory.path(id)).map_err(|_| error)?;
@@ -92,7 +93,8 @@ fn written_end(file: &File, length: u64) -> Result<u64, Errno> {
     }
 }
 
-/// Returns the end of the last valid frame, or `written` if non-zero bytes follow that frame.
+/// Returns the length to keep of a segment file: up to its last valid frame if only zeros follow,
+/// and otherwise `written`.
 fn used_end(file: &File, id: SegmentId, written: u64, length: u64) -> Result<u64, Errno> {
     if written == length {
         // The file has no unused space: it was closed normally, or preallocation is off.
@@ -113,7 +115,8 @@ fn used_end(file: &File, id: SegmentId, written: u64, length: u64) -> Result<u64
     Ok(last)
 }
 
-/// Follows the frame headers up to the first invalid one, and returns its offset.
+/// Walks the frames (stored payloads) of a segment file, and returns the offset at which the valid
+/// ones end.
 fn frames_end(file: &File, segment: SegmentId, length: u64) -> Result<u64, Errno> {
     let mut end = FILE_HEADER_BYTES as u64;
     while let Ok(offset) = u32::try_from(end) {

@@ -75,7 +75,7 @@ impl Rows {
         }
     }
 
-    /// Discards the versions of `key` that are not visible at `sequence` or later.
+    /// Discards the old versions of `key` that reads as of write `sequence` or later cannot see.
     pub fn prune(&mut self, key: &[u8], sequence: u64) {
         if let Some(versions) = self.map.get_mut(key) {
             let newest = versions.iter().rposition(|(written, _)| *written <= sequence);

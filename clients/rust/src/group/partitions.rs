@@ -151,8 +151,8 @@ impl GroupConsumer {
         result
     }
 
-    /// Schedules a retry of a partition that failed, and returns the error unless it is transient.
-    /// NOT_FOUND counts as transient: the topic is either new or about to be unassigned.
+    /// Schedules another read of a partition that failed, and returns the error if it is permanent.
+    /// NOT_FOUND is not permanent: the topic may have just been created.
     fn schedule_retry(&mut self, key: PartitionKey, error: Error) -> Result<(), Error> {
         tracing::debug!(topic = %key.0, partition = key.1, %error, "failed to read partition; \
              retrying");

@@ -1,5 +1,5 @@
-//! Decides which of a worker's messages start: all of them, or in a FIFO queue one per group at a
-//! time, in order.
+//! Decides when a worker may start each received message. In a FIFO queue, the messages of one
+//! group run one at a time, in order.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -36,7 +36,8 @@ impl Scheduler {
         self.ordered = ordered;
     }
 
-    /// Returns how many more messages may be received with the given concurrency.
+    /// Returns how many more messages to receive, for a worker that processes `concurrency` at a
+    /// time.
     pub(super) fn capacity(&self, concurrency: usize) -> usize {
         let busy = self.running.len() + self.ready.len();
         let blocked: usize = self.blocked.values().map(VecDeque::len).sum();
@@ -46,8 +47,8 @@ impl Scheduler {
 
     /// Adds received messages, in order.
     pub(super) fn enqueue(&mut self, messages: Vec<IncomingMessage>) {
-        // A message received alone can start at once: the broker delivers it only after the earlier
-        // messages of its FIFO group are settled.
+        // Even if the queue turns out to be FIFO, a single message can start at once: the broker
+        // delivers it only after the earlier messages of its group are settled.
         let alone = messages.len() == 1 && self.ordered.is_none();
         for message in messages {
             if alone || self.ordered == Some(false) {
@@ -73,16 +74,16 @@ impl Scheduler {
         self.running.insert(task, group);
     }
 
-    /// Marks a message whose lease has expired for release, along with the rest of its group.
-    /// Another consumer may have them by now.
+    /// Gives up a message whose lease has expired, and the waiting messages of its FIFO group.
+    /// Another consumer may have received them by now.
     pub(super) fn on_lease_expired(&mut self, message: IncomingMessage) {
         let behind = self.blocked.remove(&message.group).unwrap_or_default();
         let all = std::iter::once(message).chain(behind);
         self.to_release.extend(all.map(|message| message.receipt));
     }
 
-    /// Handles a finished task. If `proceed` is true, the next message of its group becomes ready;
-    /// otherwise the rest of the group is marked for release.
+    /// Handles the end of a message's task. With `proceed`, the next message of its FIFO group may
+    /// start; otherwise the group's waiting messages go back to the queue.
     pub(super) fn on_finished(&mut self, task: Id, proceed: bool) {
         let Some(group) = self.running.remove(&task) else { return };
         let Some(blocked) = self.blocked.get_mut(&group) else { return };
@@ -148,7 +149,7 @@ mod tests {
         scheduler.on_finished(next[0].1, false);
         assert_eq!(names(&start_ready(&mut scheduler)), [""; 0]);
         assert_eq!(scheduler.take_releases(), ["a3"]);
-        // The group is no longer blocked.
+        // The failed FIFO group can run again: its next message starts at once.
         enqueue(&mut scheduler, &["a2"]);
         assert_eq!(names(&start_ready(&mut scheduler)), ["a2"]);
         assert_eq!(scheduler.into_unstarted(), ["b2"]);

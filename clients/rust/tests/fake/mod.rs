@@ -47,7 +47,7 @@ pub struct ClusterState {
     pub end: u64,
     pub log_start: u64,
     producers: HashMap<i64, ProducerState>,
-    /// Faults of the next produce requests.
+    /// The faults to inject into the next produce requests, one per request.
     pub script: VecDeque<Fault>,
     /// For each upcoming fetch stream, the number of responses after which it breaks.
     pub fetch_breaks: VecDeque<usize>,
@@ -56,7 +56,8 @@ pub struct ClusterState {
     pub epoch: u32,
     pub forwarded: u32,
     pub duplicates: u32,
-    /// If set, clients see this stale end offset until the next lookup by timestamp.
+    /// If set, the fake reports this outdated end offset until a client looks up an offset by
+    /// timestamp.
     pub end_before_search: Option<u64>,
 }
 

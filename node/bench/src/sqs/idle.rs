@@ -18,7 +18,8 @@ const WAIT: Duration = Duration::from_secs(20);
 
 pub async fn run(args: &BenchArgs, cluster: &Cluster, polls: u32) -> anyhow::Result<[Report; 2]> {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    // Ignore failure: if the limit is too low, connecting reports the error.
+    // Raise the open file limit. If that fails and the limit is too low, connecting reports the
+    // error.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     let watch = async |name: String, time: Duration| {
         let before = cluster.cost();

@@ -1,4 +1,4 @@
-//! Every change and every denial is in the audit log, for all verbs and protocols.
+//! Tests that the audit log records every change and every denied request, in all protocols.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -161,7 +161,7 @@ async fn read_and_write(session: &Session) {
     }
 }
 
-/// Returns the verbs of the entries, and asserts that none occurs twice.
+/// Returns the operation names in these audit log entries, and asserts that none occurs twice.
 fn verbs(entries: &[String]) -> BTreeSet<&str> {
     let verbs: BTreeSet<_> = entries.iter().filter_map(|entry| entry.split(' ').nth(2)).collect();
     assert_eq!(verbs.len(), entries.len(), "{entries:#?}");
@@ -209,7 +209,7 @@ async fn every_change_and_nothing_else_is_logged_once_in_every_protocol() {
         Box::pin(change_data(&session)).await;
         Box::pin(read_and_write(&session)).await;
         Box::pin(change_cluster(&session)).await;
-        // There is no other node to add.
+        // `AddNode` is not exercised, because this test has only one node.
         let expected = names(|verb| verb.changed_kind().is_some() && verb != Verb::AddNode);
         assert_eq!(verbs(&file.take(&broker)), expected);
     }

@@ -1,5 +1,5 @@
-//! Tests moving messages to several queues, some of them full or missing. Messages for those queues
-//! are set aside, so they block no others, and arrive in order once they are accepted.
+//! Tests moving messages to target queues that are full or missing. Such messages must not block
+//! those for other targets, and must arrive in order once their target accepts them.
 
 use std::collections::BTreeMap;
 
@@ -143,8 +143,8 @@ async fn parked_dead_letters_follow_a_changed_dead_letter_setting() {
     node.until("free", |free| free.available == 4).await;
     node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.moved == 4).await;
     assert_eq!(bodies(&node.receive("full", 9, 0).await), ["occupied"]);
-    // If the dead-letter setting is removed, a message that is waiting for the full dead-letter
-    // queue is dropped.
+    // A message that waits for room in the dead-letter queue is dropped when `dead_letter` is
+    // unset.
     node.set("jobs", "dead_letter", "full").await;
     node.reject_sent("jobs", &["5"]).await;
     node.until("jobs", |jobs| jobs.moving == 1).await;

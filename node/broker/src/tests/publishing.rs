@@ -46,7 +46,7 @@ async fn messages_of_many_calls_keep_their_order_in_each_queue() {
         bind(&node, name, "b", "both").await;
         bind(&node, name, "a", "one").await;
     }
-    // Routing is slower for the calls that match this filter.
+    // Add a binding with a slow filter, so that some publishes take longer to route than others.
     let mut slow = bound("x", "b", "both");
     let language = Language::Cel;
     slow.filter = Some(FilterText { language, text: SLOW.to_owned() });
@@ -114,7 +114,8 @@ async fn a_call_that_times_out_behind_another_has_no_effect() {
     let node = node().await;
     queue(&node, "a", &[]).await;
     let publisher = node.session.publisher();
-    // The first publish is not polled yet, so it blocks the next one, which must keep its order.
+    // Publishes run in order. The first one is not polled yet, so the second times out waiting for
+    // it.
     let first = publisher.publish(call("", vec![publication("a", "1")]));
     let late =
         Publish { timeout: Duration::from_millis(100), ..call("", vec![publication("a", "2")]) };
@@ -155,8 +156,7 @@ async fn a_call_waits_for_memory_held_by_earlier_calls() {
             .collect();
         assert_eq!(prefixes, numbers(0..bodies.len()));
     }
-    // Direct publishes on the session, unlike those through a `Publisher`, are rejected instead of
-    // waiting for memory.
+    // A `Publisher` waits for memory, but `Session::publish` fails with `Throttled` instead.
     let direct = join_all(calls().map(|call| node.session.publish(call))).await;
     let throttled = direct.iter().filter_map(|result| result.as_ref().err());
     let throttled: Vec<_> = throttled.filter(|error| error.kind == Kind::Throttled).collect();
@@ -175,8 +175,8 @@ async fn slow_filters_stop_at_the_timeout_of_the_call() {
     }
     let slow = || vec![publication("", &slow_body())];
     let publish = Publish { timeout: Duration::from_millis(5), ..call("x", slow()) };
-    // Tokio's clock is paused, so advance it by a millisecond each time the filter evaluation
-    // yields.
+    // Time is paused in this test. Advance it by 1 ms whenever the filter yields, so that the call
+    // times out.
     let clock = async {
         loop {
             tokio::time::advance(Duration::from_millis(1)).await;
@@ -188,7 +188,7 @@ async fn slow_filters_stop_at_the_timeout_of_the_call() {
         () = clock => unreachable!("the loop never ends"),
     };
     let error = results[0].as_ref().expect_err("late");
-    // The error names the exchange: the message did not reach any queue.
+    // The timeout hit during routing, so the error names the exchange and not a queue.
     assert!(error.detail.starts_with("exchange \"x\""), "{error}");
     assert_eq!(error.kind, Kind::Unavailable);
     let results = node.session.publish(call("x", slow())).await.expect("the timeout is enough");

@@ -57,7 +57,8 @@ impl Lines {
         std::thread::spawn(move || {
             let mut reader = LineReader::new(self.input, self.encoding);
             if self.is_default_encoding {
-                // This affects only pipes: `check` has already validated a file.
+                // Only piped input can still have invalid lines here: a regular file was validated
+                // in advance.
                 reader = reader.tolerate_invalid_lines(|problem| {
                     tracing::warn!("{problem}; sending this line and similar ones unchanged");
                 });

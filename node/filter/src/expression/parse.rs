@@ -11,7 +11,8 @@ use super::tokens::{Token, tokens};
 /// A node of the syntax tree.
 #[derive(Debug)]
 pub(crate) struct SyntaxTree<'t> {
-    /// Byte offset in the source text: of the node's operator, dot or bracket if it has one.
+    /// Byte offset of this expression in the source text. Points at its operator, dot or bracket,
+    /// if it has one.
     pub(crate) at: usize,
     pub(crate) kind: SyntaxKind<'t>,
 }

@@ -105,7 +105,7 @@ impl<'a> FieldValue<'a> {
         }
     }
 
-    /// Whether the value is not a string, number, boolean or null, so that no rule matches it.
+    /// Whether the value is non-scalar, such as an object. No rule matches such a value.
     fn is_other(self) -> bool {
         match self {
             Self::Other => true,
@@ -160,8 +160,8 @@ impl Rule {
                 satisfies(&|text| text.chars().flat_map(char::to_lowercase).eq(lower.chars()))
             }
             Self::Wildcard(wildcard) => {
-                // Charge for the worst case: each part of the wildcard pattern is tried at every
-                // byte, and also has a fixed cost.
+                // Count the worst-case cost of the match: every part of the wildcard pattern is
+                // tried at every byte of the text.
                 let bytes = text.map_or(0, str::len);
                 budget.charge(bytes.saturating_add(wildcard.segment_steps(bytes)))?;
                 satisfies(&|text| wildcard.matches(text))

@@ -6,8 +6,8 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The node counts as busy if it uses this much CPU time between two checks. A busy node keeps its
-/// freed memory, because it will soon reuse it.
+/// CPU time per check interval from which the node counts as busy. A busy node keeps its freed
+/// memory for reuse.
 const BUSY: Duration = Duration::from_secs(1);
 
 /// Trims the heap whenever the node becomes idle. Never returns.
@@ -23,8 +23,7 @@ pub async fn run() {
     }
 }
 
-/// Decides when to return freed memory, from the process's CPU time at the last check and at the
-/// last trim.
+/// Decides when to return freed memory to the operating system, based on recent CPU use.
 #[derive(Default)]
 struct Schedule {
     checked: Duration,
@@ -34,7 +33,7 @@ struct Schedule {
 impl Schedule {
     fn is_due(&mut self, used: Duration) -> bool {
         let is_quiet = used.saturating_sub(std::mem::replace(&mut self.checked, used)) < BUSY;
-        // Trim even after little CPU use: background compactions free memory but use little CPU.
+        // The threshold is low, because background compactions free memory while using little CPU.
         let is_due = is_quiet && used.saturating_sub(self.trimmed) >= BUSY / 10;
         if is_due {
             self.trimmed = used;

@@ -66,7 +66,7 @@ impl Scram {
     /// Processes the client-first message. Returns the server-first message and the exchange state.
     ///
     /// # Errors
-    /// The message is invalid, or the user is throttled after repeated failures.
+    /// Fails if the message is invalid, or if the user is throttled after repeated failed logins.
     pub fn begin(
         auth: &Authenticator,
         hash: ScramHash,
@@ -131,8 +131,8 @@ impl Scram {
 fn keys(auth: &Authenticator, hash: ScramHash, name: &str) -> (ScramKeys, Option<Credential>) {
     let (secrets, access) = (auth.secrets(), auth.access());
     let of_user = access.user(name).and_then(|user| user.password.as_ref());
-    // Exclude passwords imported from RabbitMQ: their SCRAM keys derive from the password hash, so
-    // the hash itself would work as a password.
+    // Passwords imported from RabbitMQ cannot use SCRAM. Their keys are derived from the imported
+    // hash, so anyone who has that hash could log in.
     let stored = secrets.keys(name).or(of_user.filter(|known| known.imported.is_none()));
     let keys = stored.map(|known| match hash {
         ScramHash::Sha256 => known.sha256.clone(),

@@ -85,7 +85,7 @@ impl TokenVerifier {
     /// Verifies a token at the time `now_s`, in Unix seconds.
     ///
     /// # Errors
-    /// Returns a human-readable reason, which never quotes the token.
+    /// Fails with a human-readable reason, which never quotes the token.
     pub(crate) fn check(&self, token: &str, now_s: u64) -> Result<VerifiedToken, String> {
         let header =
             jsonwebtoken::decode_header(token).map_err(|_| "not a well-formed JWT".to_owned())?;
@@ -104,11 +104,13 @@ impl TokenVerifier {
         let mut validation = Validation::new(header.alg);
         validation.set_audience(&[&self.audience]);
         validation.set_required_spec_claims(&["exp", "aud"]);
-        // The library would use this node's own clock, which may be wrong.
+        // Turn off the time checks of `jsonwebtoken`: they use this node's clock, which may be
+        // wrong.
         (validation.validate_exp, validation.validate_nbf) = (false, false);
         if let Some(issuer) = &self.issuer {
             validation.set_issuer(&[issuer]);
-            // The library skips absent claims unless they are required.
+            // `jsonwebtoken` accepts a token without an issuer unless that claim is marked as
+            // required.
             validation.required_spec_claims.insert("iss".to_owned());
         }
         let checked = jsonwebtoken::decode::<Map<String, Value>>(token, &key, &validation);

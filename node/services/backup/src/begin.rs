@@ -1,9 +1,9 @@
-//! Takes a consistent point-in-time copy of all shards. Each leader holds (pauses) its shards, and
-//! they resume once all are held. The copies contain every write acknowledged before the backup. If
-//! they contain a write, they also contain all earlier writes on every shard.
+//! Takes a consistent point-in-time copy of all shards by briefly pausing them all at once. The
+//! copy has every write that was acknowledged before the backup began. If it has a write, it also
+//! has all earlier writes, on every shard.
 //!
-//! If a leader changes or a node is slow, the shards were not all held at once, and the attempt is
-//! retried.
+//! The attempt is retried if a leader change or a slow node kept the shards from being paused at
+//! the same time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -51,7 +51,7 @@ impl Backups {
     /// Takes a consistent point-in-time copy of all shards.
     ///
     /// # Errors
-    /// No attempt succeeded before the deadline: a shard has no leader, or leaders keep changing.
+    /// Fails if the deadline passes first, because a shard has no leader or leaders keep changing.
     pub async fn begin(&self) -> Result<BackupInfo, Error> {
         let deadline = self.node.default_deadline();
         self.node.catalog_barrier(deadline).await?;
@@ -140,7 +140,7 @@ impl Backups {
     /// once a minute.
     ///
     /// # Errors
-    /// A node has lost its copies, so the backup cannot be completed.
+    /// Fails if a node has already lost its shard copies. The backup cannot be completed then.
     pub async fn keep(
         &self,
         backup: BackupId,

@@ -32,18 +32,19 @@ pub struct Pattern {
     /// The syntax of `text`.
     #[n(1)]
     pub syntax: PatternSyntax,
-    /// Only topics that this user may read match; `None`: all do. Needs feature level 8.
+    /// If set, the pattern matches only topics that this user may read. Needs feature level 8.
     #[n(2)]
     pub reader: Option<Box<PatternUser>>,
 }
 
-/// The user behind a member, with the attributes that authorization rules depend on.
+/// The user that a consumer group member is authenticated as. Determines which topics its pattern
+/// may match.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct PatternUser {
     /// The user's name.
     #[n(0)]
     pub user: String,
-    /// The user's roles when the member subscribed. They may come from a bearer token.
+    /// The roles that the user had when the group member subscribed, possibly from a bearer token.
     #[n(1)]
     pub roles: Vec<String>,
 }

@@ -1,9 +1,8 @@
 //! The task that runs one group's coordinator on the leader of its shard.
 //!
-//! There is one task for each group that has members or had a recent request. It drains all queued
-//! requests, passes them to the coordinator, stores the changes and then responds, so many
-//! concurrent joins cost one write. Offset commits are proposed in order, and the task does not
-//! wait for one to complete before it handles other requests.
+//! Each group with members or a recent request has one task. The task handles all queued requests
+//! together and stores their changes in one write before it responds. Offset commits are proposed
+//! in order, and complete in the background.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -50,7 +49,7 @@ pub(crate) struct QueuedRequest {
     response: oneshot::Sender<Result<GroupResponse, Error>>,
 }
 
-/// The action to perform once the coordinator has accepted a request.
+/// What remains to be done for a request after the group coordinator has accepted it.
 enum PendingAction {
     Respond,
     Commit(Vec<PartitionCommit>),
@@ -64,7 +63,7 @@ struct GroupTask {
     term: u64,
     name: String,
     coordinator: Coordinator,
-    /// Number of times that the group was stored; 0 if it does not exist yet.
+    /// Version of the group's stored state, incremented on each save; 0 if it was never saved.
     version: u64,
     pending: HashMap<Token, (PendingAction, oneshot::Sender<Result<GroupResponse, Error>>)>,
     last_token: Token,
@@ -105,8 +104,8 @@ impl Groups {
         self.task_sender(shard, group);
     }
 
-    /// Returns the request channel of the group's task in the current term, starting the task if
-    /// necessary.
+    /// Returns the channel to the task that coordinates a group. Starts the task if none is running
+    /// in the current Raft term.
     fn task_sender(self: &Arc<Self>, shard: &Shard, group: &str) -> mpsc::Sender<QueuedRequest> {
         let term = shard.role().term;
         let mut tasks = self.tasks.lock().expect("the lock is not poisoned");
@@ -146,14 +145,14 @@ impl Groups {
             }
             Err(error) => Some(error),
         };
-        // Unregister this task before closing its channel. Once it is closed, a new task may
-        // register for the group, and this code would remove that one.
+        // Unregister before closing the channel. In the other order, a new task could register for
+        // the group in between and be unregistered by mistake.
         let mut tasks = self.tasks.lock().expect("the lock is not poisoned");
         if tasks.get(&key).is_some_and(|known| known.term == term) {
             tasks.remove(&key);
         }
         drop(tasks);
-        // Forward the requests that are still queued to a new task.
+        // Pass requests that are still queued to a new task, or reject them if this task failed.
         queued.close();
         while let Ok(one) = queued.try_recv() {
             if let Some(error) = &failed {
@@ -335,7 +334,8 @@ impl GroupTask {
             }
             PendingAction::Commit(mut offsets) => {
                 if self.version == 0 {
-                    // Create the group first, so that it can be listed and described.
+                    // The group was never stored. Store it before its offsets, so that it can be
+                    // listed and described.
                     let saved = self.coordinator.to_stored();
                     self.save(saved).await?;
                 }
@@ -365,8 +365,8 @@ impl GroupTask {
                 return Ok(());
             }
         };
-        // `call_group` fixes the command's order at once, so its result can be awaited in the
-        // background while other requests are handled.
+        // `call_group` submits the command before it returns, so awaiting the result in the
+        // background cannot reorder commands.
         let node = &self.groups.node;
         let done = node.call_group(self.shard.id(), command, node.default_deadline());
         let shard = self.shard.clone();

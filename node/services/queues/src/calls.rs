@@ -22,10 +22,11 @@ pub(crate) struct SendCall {
     pub(crate) bytes: usize,
     pub(crate) deadline: Instant,
     pub(crate) responder: SendResponder,
-    /// Decides the race between proposing this send and the caller's timeout: only the first of
-    /// them takes effect.
+    /// Taken either to propose this send or to cancel it on timeout, so that only one of the two
+    /// happens.
     pub(crate) claim: Claim,
-    /// Memory reservation, held as long as the records exist, even after the caller has gone.
+    /// The memory reserved for the messages. It stays reserved while they exist, even if the caller
+    /// stops waiting.
     pub(crate) share: Arc<Share>,
 }
 
@@ -35,7 +36,7 @@ impl BatchItem for SendCall {
     }
 }
 
-/// Leases that one call settles.
+/// One client request to settle (acknowledge, release or reject) leased messages.
 pub(crate) struct SettleCall {
     pub(crate) settlements: Vec<Settlement>,
     pub(crate) reasons: Vec<FailureReport>,

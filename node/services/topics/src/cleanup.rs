@@ -1,6 +1,5 @@
-//! Removes the last rows that refer to deleted partitions, including rows left by earlier releases.
-//! These are deletion markers, and the "origin rows" with which a queue deduplicates messages moved
-//! to it from another queue.
+//! Removes the rows that deleted partitions leave behind: their tombstones, and the state with
+//! which other queues deduplicated messages moved from them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,16 +11,15 @@ use kontiki_state::partition::{Command, Phase, Reply, read};
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 
-/// Minimum time for which a queue keeps deduplicating messages moved from a deleted queue; normally
-/// it is at most twice this. By then every possible leader knows of the deletion and rejects such
-/// messages.
+/// Minimum time for which a queue still deduplicates messages moved to it from a deleted queue. By
+/// then every leader knows of the deletion and rejects such messages.
 const ORIGIN_GRACE: Duration = Duration::from_secs(300);
 /// Number of rows read per scan.
 const PAGE: usize = 1_000;
 
-/// Removes the markers of deleted partitions with ids below `below`, and forbids creating such ids
-/// from then on. The shard's active partitions below `below` must already exist. Returns whether
-/// all such markers are gone.
+/// Removes the tombstones of deleted partitions with ids below `below`, and returns whether all are
+/// gone. No partition with such an id can be created afterwards, so those in use must already
+/// exist.
 pub(crate) async fn remove_markers(node: &Node, shard: &Shard, below: PartitionId) -> bool {
     match check_corruption(shard, has_marker(shard, below)).await {
         None => return false,
@@ -77,8 +75,8 @@ impl PartitionSnapshot {
     }
 }
 
-/// Periodically removes the rows that deduplicate messages moved from queues that no longer exist.
-/// Covers the shards that this node leads. Never returns.
+/// Periodically removes the deduplication state that queues keep for messages moved to them from
+/// queues since deleted. Covers the shards that this node leads. Never returns.
 pub(crate) async fn run(node: &Arc<Node>) {
     loop {
         let earlier = node.catalog.read(PartitionSnapshot::of);

@@ -1,5 +1,5 @@
-//! Parses and formats topic settings, which clients exchange as strings. The bounds duplicate those
-//! of the state machine; a test checks that they agree.
+//! Parses and formats topic settings, which clients send and receive as strings. The state machine
+//! enforces the same value ranges; a test checks that they agree.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ const COMPRESSION: [(&str, CompressionPolicy); 6] = [
 const TIMESTAMP_TYPE: [(&str, TimestampType); 2] =
     [("create-time", TimestampType::Create), ("log-append-time", TimestampType::Append)];
 
-/// The state machine defines compacting policies too, but they are not supported.
+/// The supported cleanup policies. Compaction is not supported.
 const CLEANUP_POLICY: [(&str, CleanupPolicy); 1] = [("delete", CleanupPolicy::Delete)];
 
 /// A setting of a topic.
@@ -62,7 +62,7 @@ pub(crate) fn all(overrides: &Overrides) -> Vec<Setting> {
 /// Returns all settings that a topic created with the given overrides would have.
 ///
 /// # Errors
-/// Returns the first unknown name or invalid value, with what is accepted.
+/// Fails on the first unknown name or invalid value. The error says what is accepted.
 pub fn resolve(overrides: &BTreeMap<String, String>) -> Result<Vec<Setting>, Error> {
     parse(overrides).map(|overrides| all(&overrides))
 }
@@ -70,7 +70,7 @@ pub fn resolve(overrides: &BTreeMap<String, String>) -> Result<Vec<Setting>, Err
 /// Parses settings from names and values.
 ///
 /// # Errors
-/// Returns the first unknown name or invalid value, with what is accepted.
+/// Fails on the first unknown name or invalid value. The error says what is accepted.
 pub fn parse(settings: &BTreeMap<String, String>) -> Result<Overrides, Error> {
     check_count(settings.len())?;
     let mut overrides = Overrides::default();
@@ -84,7 +84,7 @@ pub fn parse(settings: &BTreeMap<String, String>) -> Result<Overrides, Error> {
 /// Parses setting names.
 ///
 /// # Errors
-/// Returns the first unknown name, with the list of valid names.
+/// Fails on the first unknown name. The error lists the valid names.
 pub fn parse_names(names: &[String]) -> Result<Vec<SettingName>, Error> {
     check_count(names.len())?;
     names.iter().map(|name| parse_name(name)).collect()

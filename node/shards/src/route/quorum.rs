@@ -30,7 +30,7 @@ pub(super) struct Quorums {
     by_shard: watch::Sender<BTreeMap<ShardId, MissingQuorum>>,
     /// Whether any shard lacks a quorum; a fast path that avoids the lock.
     any: AtomicBool,
-    /// Remote leaders that have reported a missing quorum, with the time of the report.
+    /// For each shard, the leader on another node that last reported having no quorum, and when.
     reported: Mutex<BTreeMap<ShardId, (NodeId, Instant)>>,
 }
 
@@ -50,7 +50,8 @@ pub struct QuorumShortfall {
 }
 
 impl QuorumShortfall {
-    /// Returns the shortfall of a shard with these voters; `None` if enough of them are reachable.
+    /// Splits a shard's voters into reachable and unreachable ones; `None` if a majority is
+    /// reachable.
     fn of(shard: ShardId, voters: &[ReplicaId], unreachable: &BTreeSet<NodeId>) -> Option<Self> {
         let nodes = voters.iter().map(|voter| voter.node());
         let (unreachable, reachable): (Vec<_>, Vec<_>) =
@@ -107,8 +108,8 @@ impl Router {
             return;
         }
         let now = Instant::now();
-        // Skip shards with a working leader on another node: that leader may reach nodes that this
-        // node cannot.
+        // Ignore shards that still have a working leader on another node: it may reach voters that
+        // this node cannot.
         lacking.retain(|shortfall| !self.is_led_elsewhere(shortfall.shard, now));
         quorums.any.store(!lacking.is_empty(), Ordering::Relaxed);
         quorums.by_shard.send_if_modified(|by_shard| {
@@ -134,14 +135,14 @@ impl Router {
         reported.get(&shard).is_none_or(|(by, _)| *by != leader)
     }
 
-    /// Records that a remote leader has reported a missing quorum.
+    /// Records that a shard's leader on another node has reported that it has no quorum.
     pub(super) fn record_no_quorum(&self, shard: ShardId, leader: NodeId) {
         let reported = (leader, Instant::now());
         let mut all = self.0.quorums.reported.lock().expect("nothing panics under this lock");
         all.insert(shard, reported);
     }
 
-    /// Returns the details if the shard currently has no quorum.
+    /// Returns a shard's reachable and unreachable voters if it currently has no quorum.
     pub fn shortfall(&self, shard: ShardId) -> Option<QuorumShortfall> {
         let quorums = &self.0.quorums;
         if !quorums.any.load(Ordering::Relaxed) {
@@ -150,8 +151,8 @@ impl Router {
         quorums.by_shard.borrow().get(&shard).map(|entry| entry.shortfall.clone())
     }
 
-    /// Resolves when a shard has lacked a quorum for `broker.route.quorum_wait_ms`, but not before
-    /// `from`. Lets requests without a longer timeout fail early.
+    /// Resolves once a shard has had no quorum for `broker.route.quorum_wait_ms`, so that a request
+    /// can fail early. Never resolves before `from`.
     pub async fn quorum_timeout(&self, shard: ShardId, from: Instant) -> QuorumShortfall {
         let wait = Duration::from_millis(self.0.options.quorum_wait_ms);
         let mut by_shard = self.0.quorums.by_shard.subscribe();
@@ -166,7 +167,7 @@ impl Router {
             };
             tokio::select! {
                 biased;
-                // Cannot fail: the router owns the sender.
+                // `changed` cannot fail, because `self` owns the channel's sender.
                 _ = by_shard.changed() => {}
                 () = time => {
                     if let Some(entry) = entry {

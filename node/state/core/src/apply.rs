@@ -49,8 +49,8 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Splits the error of a command: a rejection is a normal reply and goes in the inner `Result`; a
-/// storage error goes in the outer one.
+/// Converts a command's result to a nested `Result`, with storage errors in the outer one and
+/// rejections in the inner one.
 ///
 /// # Errors
 /// The storage error of [`ApplyError::Failed`].

@@ -20,9 +20,10 @@ pub enum Mutant {
     DropExhausted,
     /// A queue accepts messages beyond its length limit.
     IgnoreLength,
-    /// An acknowledgement is occasionally not counted.
+    /// A queue's count of acknowledged messages occasionally misses one.
     Miscount,
-    /// Releasing a message that never reached a consumer counts as an attempt.
+    /// A delivery attempt is counted for a message that was returned to its queue without reaching
+    /// a consumer.
     ReturnCounts,
     /// A published message is confirmed but routed to only one of its queues.
     PublishToOne,
@@ -42,17 +43,18 @@ pub enum Mutant {
     GroupKeepsSilent,
     /// An offset commit is occasionally confirmed but not stored.
     GroupLosesCommit,
-    /// The stored offset is one more than the committed one.
+    /// A consumer group's offset is stored one higher than the client committed.
     GroupCommitsAhead,
     /// A requeued message is occasionally dropped.
     RequeueDrops,
     /// A requeued message is redelivered as if it were a first delivery.
     RequeueLooksNew,
-    /// A full queue frees twice the capacity that a new message needs.
+    /// A full queue drops old messages to make twice as much room as a new message needs.
     LimitDropsTooMany,
     /// A node treats its copy of the catalog as current after its lease has expired.
     CatalogLeaseNeverEnds,
-    /// An empty node bootstraps a cluster although members of an existing one contact it.
+    /// A node with an empty disk starts a new cluster even though nodes of an existing cluster
+    /// contact it.
     FoundsAgain,
     /// Deleting a queue discards the dead letters that it has not yet moved to their target.
     DeleteDropsOutbox,

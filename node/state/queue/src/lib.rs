@@ -1,12 +1,12 @@
 //! The queue state machine: delivers each message of a partition to one consumer at a time, until
 //! it is settled.
 //!
-//! A queue is a partition (a log of record batches with dense offsets) plus delivery state. Its
-//! cursor is the next offset to deliver in order. An ordinary available message has no row: it is
-//! just an offset between the cursor and the log end. A message has rows only if it is leased or
-//! scheduled, has a priority, group or expiry, or was settled ahead of the cursor. Memory holds
-//! only the messages that are leased or awaiting redelivery, at most `in_flight_max`, and does not
-//! grow with the queue's depth.
+//! A queue is a partition (a log of record batches) plus delivery state. Its cursor is the next
+//! offset to deliver in order. An ordinary available message needs no row: it is just an offset
+//! between the cursor and the log end. A message has rows only if it is leased or scheduled, has a
+//! priority, group or expiry, or was settled before the cursor reached it. Memory use does not grow
+//! with the queue's depth: it holds only the messages that are leased or await redelivery, at most
+//! `in_flight_max`.
 //!
 //! Each message is in one of these states:
 //!
@@ -23,19 +23,19 @@
 //! | parked: the target queue does not accept it | message, parked (one per target) | - |
 //! | settled ahead of the cursor | message | - |
 //!
-//! If the queue has a dead-letter queue, a message with a failed delivery also has a history row.
-//! With fair groups, a message in a group has a message row and a group row. Groups that the cursor
-//! skipped, in favor of groups with fewer messages in flight, are tracked in memory by their next
-//! message (see the `fair` module).
+//! If the queue has a dead-letter queue, a history row records a message's failed deliveries. With
+//! fair delivery across message groups, a grouped message has a message row and a group row.
+//! Delivery may then skip a busy group, whose next message is remembered in memory (see the `fair`
+//! module).
 //!
 //! A redrive is a background task that moves a queue's messages to other queues. Its row holds its
 //! specification, progress and outcome. Each step moves messages and records its progress in the
 //! same command.
 //!
-//! [`Acquire`](Command::Acquire) takes redeliveries first, then messages that are available out of
-//! order, then the messages at the cursor. With weighted priorities, the priority classes take
-//! turns (see [`QueueState::leads`]). A record batch is removed from the log once all its messages
-//! are settled, regardless of earlier batches.
+//! A receive ([`Acquire`](Command::Acquire)) takes redeliveries first, then messages that are
+//! available out of offset order, then the next messages in offset order. With weighted priorities,
+//! deliveries are shared among the priorities (see [`QueueState::leads`]). A record batch is
+//! removed once all its messages are settled, even if earlier batches remain.
 
 mod apply;
 mod batches;

@@ -12,16 +12,18 @@ use crate::routes::{Route, TemporaryRoute, route};
 /// The catalog's shard id.
 const CATALOG: u32 = 0;
 
-/// The target queues of one possible route.
+/// The queues that one published message may have been routed to.
 pub(super) type Queues = Vec<&'static str>;
 
-/// The binding changes of a run, and each node's progress in applying the catalog's log.
+/// The history of a simulation run that determines routing: when bindings changed, and when each
+/// node applied the changes.
 pub(super) struct Routes<'e> {
     changes: BTreeMap<&'e BindingSpec, BindingChanges<'e>>,
     /// For each node, its progress over time: pairs of a time and the index of the next catalog
     /// entry to apply.
     applied: BTreeMap<u32, Vec<(Ms, u64)>>,
-    /// Over time, the highest catalog log index that any node has reached.
+    /// The furthest progress of any node through the catalog's log, as pairs of a time and a log
+    /// index.
     newest: Vec<(Ms, u64)>,
 }
 
@@ -61,7 +63,8 @@ impl<'e> Routes<'e> {
         Self { changes, applied, newest }
     }
 
-    /// Returns the possible routes of a publish. A stored message took exactly one of them.
+    /// Returns each set of queues that a publish may have been routed to. A stored message went to
+    /// exactly one of these sets.
     pub(super) fn possible_routes(&self, op: &Op) -> Vec<Queues> {
         let Call::Publish { exchange, key, through, .. } = &op.call else { return Vec::new() };
         let Route { all, one, temporary: moving } = route(exchange, key);
@@ -81,15 +84,16 @@ impl<'e> Routes<'e> {
         }
     }
 
-    /// Returns whether a binding may have existed, and whether it may have been absent, when a
-    /// message was routed.
+    /// Returns two flags for the time when the publish `op` was routed: the binding may have
+    /// existed, and it may have been absent.
     fn binding_states(&self, binding: &BindingSpec, op: &Op, through: Option<u32>) -> (bool, bool) {
         let none = BindingChanges::default();
         let BindingChanges { bind, unbind } = self.changes.get(binding).unwrap_or(&none);
         let began = |change: &Option<&Op>| match (change, &op.returned) {
             (None, _) => false,
             (Some(change), _) if !change.may_take_effect() => false,
-            // A publish without a response may be routed at any later time.
+            // A confirmed publish can only be affected by binding changes that began before its
+            // response.
             (Some(change), Some((returned, Outcome::Ok(_)))) => change.invoked <= *returned,
             (Some(_), _) => true,
         };
@@ -104,8 +108,8 @@ impl<'e> Routes<'e> {
         (may_be_bound, may_be_unbound)
     }
 
-    /// Whether `node` had caught up before time `before`: it had applied every catalog entry that
-    /// any node had applied by time `at`.
+    /// Whether, before time `before`, `node` had applied all catalog entries that any node had
+    /// applied at time `at`.
     fn has_applied(&self, node: Option<u32>, before: Ms, at: Ms) -> bool {
         let newest = self.newest.iter().rev().find(|(when, _)| *when <= at);
         let applied = node.and_then(|node| self.applied.get(&node));
@@ -135,8 +139,8 @@ mod tests {
         BindingSpec { exchange, key, queue: "routed-b".to_owned() }
     }
 
-    /// Builds a history with a bind from 0 to 5 ms and an unbind from 20 to 25 ms, which node 1
-    /// applies at 2 and 22 ms. Publishes start at 10 and 30 ms.
+    /// Builds a history with two publishes: one while a binding exists, and one after it is
+    /// removed.
     fn sample() -> Sample {
         let mut sample = Sample::new();
         sample.op(Call::Bind { binding: temporary_binding() }, OpResponse::Done);

@@ -38,8 +38,8 @@ fn blocks(page: &Path) -> Vec<String> {
     parts.filter_map(|part| Some(part.split_once("\n```")?.0.to_owned())).collect()
 }
 
-/// Splits a shell block of the documentation before each command that needs a message receipt from
-/// earlier output.
+/// Splits a documented shell block into steps. A new step starts at each command that needs a
+/// message receipt printed by an earlier one.
 fn steps(block: &str) -> Vec<String> {
     let mut steps = vec![String::new()];
     for line in block.lines() {
@@ -88,7 +88,7 @@ async fn every_command_of_the_manual_works() {
     let path = format!("{}:{}", bin.path().display(), std::env::var("PATH").unwrap());
     let mut pages = pages_under(&root.join("docs"));
     assert!(pages.len() >= PAGES_MIN, "too few pages have commands: {pages:?}");
-    // The second pass reverses the order, which fails if one page depends on another.
+    // Run the pages in both orders, to catch a page that depends on another one.
     for _ in 0..2 {
         let cluster = Cluster::start_stable("manual").await;
         run_page(&root.join("README.md"), &cluster, &path);

@@ -191,7 +191,7 @@ pub struct TopicProducer {
 
 impl Producer for TopicProducer {
     type Confirm = Delivery;
-    // Long, because the client retries by itself and the broker deduplicates the retries.
+    // The timeout is long because the client library already retries safely by itself.
     const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(120);
 
     async fn send(&self, body: Bytes) -> anyhow::Result<Delivery> {

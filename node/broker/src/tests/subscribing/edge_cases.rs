@@ -54,8 +54,8 @@ async fn a_stale_catalog_does_not_end_subscriptions() {
     }
 }
 
-/// A leader whose copy of the catalog is stale or lost may host partitions that the copy does not
-/// list. Reading one must return an error, so that readers do not retry in a loop.
+/// A node may lead a partition that its outdated copy of the catalog does not list. Reading that
+/// partition must fail, so that readers do not retry forever.
 #[tokio::test(start_paused = true)]
 async fn reading_a_partition_missing_from_the_catalog_fails() {
     let node = node().await;
@@ -114,7 +114,8 @@ async fn a_replaced_consumer_cannot_undo_a_replay() {
     assert_eq!(first.take(3).await, ["t@0=a", "t@1=b", "t@2=c"]);
     let replay = SubscribeParams { takeover: true, reset: true, ..earliest(durable("d")) };
     let mut second = Subscriber::open(&node, replay).await;
-    // The first consumer commits before it notices that a second consumer has replaced it.
+    // The first consumer acknowledges records before it notices that the second one has replaced
+    // it.
     first.acknowledge("t", 2);
     assert_eq!(next_error(&mut first).await.code, Code::SUBSCRIPTION_ATTACHED);
     assert_eq!(node.lag("d").await["t/0"], (0, 3));
@@ -151,8 +152,8 @@ async fn a_consumer_that_noticed_its_takeover_commits_nothing() {
     second.close().await;
 }
 
-/// A client may acknowledge more than this stream delivered: after it moved from another node, or
-/// after the topic was recreated.
+/// A client may try to acknowledge records that this stream never delivered, for example after
+/// reconnecting from another node. That must not skip them.
 #[tokio::test(start_paused = true)]
 async fn undelivered_records_cannot_be_acknowledged() {
     let node = node().await;

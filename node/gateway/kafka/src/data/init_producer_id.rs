@@ -11,7 +11,7 @@ pub(crate) struct InitProducerId;
 
 impl Api for InitProducerId {
     const KEY: ApiKey = ApiKey::InitProducerId;
-    /// Version 6 adds two-phase commit, which is not yet stable in Kafka.
+    /// The supported versions. Version 6 (two-phase commit) is not yet stable in Kafka.
     const VERSIONS: (i16, i16) = (0, 5);
     type Request = InitProducerIdRequest;
     type Response = InitProducerIdResponse;

@@ -68,7 +68,7 @@ fn offsets(topic: &OffsetCommitRequestTopic) -> impl Iterator<Item = Offset> {
     })
 }
 
-/// Returns the error code for one partition. Errors concern its topic or its offset metadata.
+/// Returns the Kafka error code for the offset commit of one partition; 0 on success.
 fn partition_error_code(outcome: Result<(), Error>) -> i16 {
     match outcome {
         Ok(()) => 0,

@@ -29,8 +29,8 @@ const SUBJECT_CHARS_MAX: usize = 100;
 struct ValidatedMessage {
     id: Uuid,
     message: NewMessage,
-    /// The header that makes the message arrive wrapped in an SNS notification, for subscriptions
-    /// without raw delivery.
+    /// A header that causes the message to be delivered wrapped in an SNS notification. Not used
+    /// for raw delivery.
     envelope_header: Header,
     bytes: usize,
 }
@@ -58,7 +58,8 @@ pub(super) async fn publish_batch(
     Ok(())
 }
 
-/// Publishes each message once per delivery format (raw or notification) in use.
+/// Publishes each message once for each format that the topic's subscriptions use: raw, or wrapped
+/// in an SNS notification.
 async fn publish(
     call: &RequestContext<'_>,
     topic: &AuthorizedTopic,
@@ -90,8 +91,8 @@ async fn publish(
     Ok(all.into_iter().map(outcome).collect())
 }
 
-/// Returns the routing keys of the delivery formats that the topic's subscriptions use. Publishing
-/// in another format would count as unroutable.
+/// Returns one routing key per delivery format (raw or notification) that the topic's subscriptions
+/// use. An unused format is omitted, because its messages would count as unroutable.
 fn routing_keys(
     call: &RequestContext<'_>,
     topic: &AuthorizedTopic,
@@ -147,7 +148,8 @@ fn parse_message(
     })
 }
 
-/// Selects the SQS payload of a message with `MessageStructure=json`.
+/// Returns the text for SQS subscribers from a `MessageStructure=json` message: its `sqs` entry, or
+/// else its `default` entry.
 fn sqs_payload(message: &str) -> Result<Bytes, Fault> {
     let texts =
         parse_document(message).map_err(|why| Fault::invalid_value("Message", message, why))?;

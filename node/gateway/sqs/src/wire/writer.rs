@@ -32,7 +32,7 @@ impl Writer {
         self.out.reserve(bytes);
     }
 
-    /// Starts the result of an action.
+    /// Writes the opening of a successful response to an SQS or SNS action.
     pub(crate) fn begin(&mut self, action: Action) {
         self.action = Some(action);
         if self.protocol == WireProtocol::Json {

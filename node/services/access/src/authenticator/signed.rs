@@ -19,8 +19,8 @@ impl Authenticator {
     /// backoff, because secrets are random and too long to guess.
     ///
     /// # Errors
-    /// `Denied` with code `NOT_AUTHENTICATED`, or `Unavailable` if this node's catalog may be
-    /// stale.
+    /// Fails with `Denied` (code `NOT_AUTHENTICATED`), or with `Unavailable` if this node's copy of
+    /// the catalog may be out of date.
     pub fn authenticate_signed(
         &self,
         id: &str,
@@ -43,7 +43,7 @@ impl Authenticator {
                  user create-key`"
             ))),
         };
-        // Count only failures in the login metrics: otherwise every signed request would count as a
+        // Record only failed logins in the metrics. Otherwise every signed request would count as a
         // login.
         let login = found.or_else(|error| self.record_login(Err(error), id, from))?;
         Ok(self.authenticated_client(login, from).client)

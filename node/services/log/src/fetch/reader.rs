@@ -1,9 +1,8 @@
 //! Streaming fetch: reads the partitions that a client has opened, limited by its credit in bytes.
 //!
-//! A partition with unread records is *ready*; ready partitions are read round-robin, one stream
-//! message at a time. Each other partition has a *probe*: a fetch without records that waits on the
-//! leader until records arrive. All work happens while [`ReaderOutput::next`] is polled, so a
-//! reader that is not polled does nothing and buffers at most one message.
+//! Partitions with unread records are read round-robin, one response at a time. For each other
+//! partition, a long poll waits on the leader for new records. Work happens only while
+//! [`ReaderOutput::next`] is polled, so at most one response is buffered.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -78,7 +77,8 @@ struct Cursor {
     max_bytes: u32,
 }
 
-/// The result of a long poll for new records in one partition, or the end of a retry backoff.
+/// The result of waiting until a partition can be read again: after a long poll, or after a retry
+/// backoff.
 struct ProbeResult {
     cursor_id: u64,
     outcome: Result<FetchedRecords, Error>,
@@ -102,8 +102,8 @@ impl ReaderState {
             return Err(Error::new(Kind::Invalid, kontiki_shards::Code::THROTTLED, detail));
         }
         self.last_cursor_id += 1;
-        // If the partition was already open, remove its old read position, so that in-flight
-        // results for it are discarded.
+        // If the partition was already open, forget its old position, so that reads still in flight
+        // for that position are discarded.
         if let Some(previous) = self.names.insert(name, self.last_cursor_id) {
             self.remove_cursor(previous);
         }
@@ -154,8 +154,8 @@ impl ReaderState {
         Some((cursor_id, open, bytes))
     }
 
-    /// Advances the partition's read position past the fetched records and deducts their size from
-    /// the credit. Returns that size.
+    /// Moves a partition's read position past the fetched records. Returns their size, which is
+    /// deducted from the client's credit.
     fn deliver(&mut self, cursor_id: u64, fetched: &FetchedRecords) -> u32 {
         let used: u64 = fetched.batches.iter().map(|batch| batch.len() as u64).sum();
         self.credit = self.credit.saturating_sub(used);
@@ -192,7 +192,8 @@ impl ReaderControl {
     /// Starts reading a partition, or seeks to a new offset if it is already open.
     ///
     /// # Errors
-    /// The client may not read the topic, a field is out of range, or too many partitions are open.
+    /// Fails if the client may not read the topic, a field is out of range, or too many partitions
+    /// are open.
     pub fn open(&self, partition: FetchPartition) -> Result<(), Error> {
         (self.may_read)(&partition.topic)?;
         let max_bytes = partition.bytes_max()?;
@@ -212,7 +213,7 @@ impl ReaderControl {
     /// Grants credit for this many more bytes.
     ///
     /// # Errors
-    /// The total credit would exceed [`bounds::CREDIT_BYTES_MAX`].
+    /// Fails if the total credit would exceed [`bounds::CREDIT_BYTES_MAX`].
     pub fn credit(&self, bytes: u32) -> Result<(), Error> {
         self.shared.state().add_credit(bytes)?;
         self.shared.changed.notify_one();
@@ -344,7 +345,8 @@ impl ReaderOutput {
     }
 }
 
-/// Awaits the read in place, so that it survives if this future is dropped.
+/// Awaits the read in flight without taking ownership of it, so that canceling this wait does not
+/// cancel the read.
 async fn wait_for(reading: &mut Option<BoxFuture<'static, ReadResult>>) -> ReadResult {
     reading.as_mut().expect("only polled while a read is in flight").await
 }

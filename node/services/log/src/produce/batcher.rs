@@ -40,8 +40,8 @@ struct PendingWrite {
     set: RecordSet,
     deadline: Instant,
     result: ResultSender,
-    /// Decides the race between proposing this write and its caller's timeout: only the first to
-    /// take it proceeds.
+    /// Taken either to propose this write or to cancel it on timeout, so that only one of the two
+    /// happens.
     claim: Claim,
 }
 
@@ -158,8 +158,7 @@ impl Log {
         let deadline = pending.iter().map(|pending| pending.deadline).max();
         let deadline = deadline.unwrap_or_else(|| self.node.default_deadline());
         if pending.is_empty() {
-            // Drop the guard in another task: dropping it locks the batcher, which the caller may
-            // have locked.
+            // Dropping `guard` takes a lock that the caller may hold, so drop it in another task.
             tokio::spawn(async move { drop(guard) });
             return;
         }
@@ -176,8 +175,7 @@ impl Log {
         let set = RecordSet { records, compression, producer: None };
         let write = self.propose_set(location, name, &settings, set, deadline, None);
         tokio::spawn(async move {
-            // Drop the guard in this task: dropping it locks the batcher, which the caller may have
-            // locked.
+            // Dropping `guard` takes a lock that the caller may hold, so drop it in this task.
             let _guard = guard;
             let outcome = match write {
                 Ok(write) => write.outcome(deadline).await,
@@ -203,8 +201,8 @@ impl CoalescedWrite {
             Ok(Ok(outcome)) => outcome,
             // The task was dropped because the process is stopping.
             Ok(Err(_)) => Err(Error::stopping().about(&self.name)),
-            // The write timed out before it was proposed. Taking the claim ensures that it never
-            // will be.
+            // Timed out before the write was proposed. `take` cancels it, so it is certain not to
+            // be stored.
             Err(_) if self.claim.take() => Err(self.router.no_leader(self.shard).about(&self.name)),
             Err(_) => Err(self.router.outcome_unknown(self.shard).about(&self.name)),
         }

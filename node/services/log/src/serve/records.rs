@@ -37,14 +37,15 @@ enum PartitionPlan {
 struct FetchPlan {
     parts: Vec<PartitionPlan>,
     bytes: u64,
-    /// Whether to respond now, because a partition has an error or more records than fit.
+    /// Whether to respond without waiting for `min_bytes`: a partition has an error, or has more
+    /// records than the response can hold.
     complete: bool,
     missing: bool,
 }
 
 pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<ReadOutput, Error> {
     let node = reading.node;
-    // Pin the payloads, which could otherwise be moved, or their segments removed, during the read.
+    // Keep the payloads from being moved or deleted on disk while this fetch reads them.
     let _pin = node.payloads.pin();
     let rows_max = node.options.fetch.rows_max;
     let max_wait = std::time::Duration::from_millis(fetch.wait_ms.into());
@@ -62,12 +63,13 @@ pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<Re
             break found;
         }
         let Some(watch) = &watch else {
-            // Read once more, to catch appends that happened before the watch was registered.
+            // Subscribe to appends, then read again, in case records arrived just before
+            // subscribing.
             watch = Some(reading.watch(fetch.partitions.iter().map(|part| part.partition)));
             continue;
         };
-        // A fetch with `max_bytes` 0 returns no records and uses almost no memory, so it does not
-        // count toward the limit on waiting reads.
+        // Count this fetch toward the node's limit on waiting reads. A fetch with `max_bytes` 0 is
+        // exempt, because it needs almost no memory.
         if fetch.max_bytes > 0 && ticket.is_none() {
             ticket = Some(node.reads.wait_permit()?);
         }
@@ -85,8 +87,8 @@ pub(super) async fn fetch(reading: &ReadContext<'_>, fetch: &Fetch) -> Result<Re
 struct PlanOptions {
     /// Maximum number of batches per partition.
     rows_max: usize,
-    /// Determines which partition is read first. It changes with each request, so that all
-    /// partitions get a share of the byte limit.
+    /// Selects the partition that is read first. It rotates between requests, so that no partition
+    /// always uses up the byte limit.
     turn: usize,
 }
 
@@ -157,8 +159,8 @@ fn plan_partition(
             Ok(PartitionPlan::Read { state, batches })
         }
         BatchReadPlan::AboveEnd => Ok(PartitionPlan::OutOfRange(state)),
-        // The requested records were deleted after the partition's state was read. Read it again to
-        // report the new log start offset.
+        // The requested records were just deleted. Reread the partition's state to report its new
+        // log start offset.
         BatchReadPlan::BelowStart => match read::partition(view, space, id)? {
             Some(state) if state.is_live() => Ok(PartitionPlan::OutOfRange(state)),
             Some(_) | None => Ok(PartitionPlan::Deleted),
@@ -167,7 +169,7 @@ fn plan_partition(
 }
 
 impl FetchPlan {
-    /// Adds a partition to the totals, and returns the size of its batches.
+    /// Adds one partition's result to this fetch plan, and returns the size of its batches.
     fn add(&mut self, requested: &FetchPart, part: &PartitionPlan) -> u64 {
         match part {
             PartitionPlan::Missing => {
@@ -181,7 +183,7 @@ impl FetchPlan {
             PartitionPlan::Read { state, batches } => {
                 let bytes = batches.iter().map(|batch| batch.row.payload.len() as u64).sum();
                 self.bytes += bytes;
-                // The partition has more records than the limits allow.
+                // Respond at once if the partition has more records than this fetch can return.
                 let next = batches.last().map_or(requested.offset, |last| last.next_offset().0);
                 self.complete |= next < state.log_end_offset.0;
                 bytes

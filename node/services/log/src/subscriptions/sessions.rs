@@ -79,7 +79,7 @@ impl Sessions {
     /// Registers an open subscription.
     ///
     /// # Errors
-    /// Throttled: this node already has `limit` open subscriptions.
+    /// Fails with `Throttled` if this node already has `limit` open subscriptions.
     pub(crate) fn open(
         self: &Arc<Self>,
         mut open: OpenSubscription,

@@ -16,8 +16,8 @@ use crate::{
     validate_new,
 };
 
-/// Maximum number of deleted queues that do not count toward the topic and partition limits. Bounds
-/// the catalog's memory while shards cannot purge them.
+/// Deleted queues that await cleanup are exempt from the topic and partition limits, up to this
+/// many. The cap bounds the catalog's memory.
 const EXEMPT_MAX: u32 = 200_000;
 
 pub(super) fn create(
@@ -141,9 +141,9 @@ pub(super) fn check_labels(catalog: &Catalog, more: usize) -> Result<(), Rejecti
     Err(Rejection::invalid("total size of all queue labels", bytes, &expected))
 }
 
-/// Returns the number of deleted queues that do not count toward the topic and partition limits.
-/// They may keep forwarding dead letters for up to a day; shard leaders let at most half of
-/// [`EXEMPT_MAX`] do so.
+/// Returns how many deleted queues are exempt from the topic and partition limits. A deleted queue
+/// can remain for up to a day to forward its dead letters. Shard leaders allow this for at most
+/// half of [`EXEMPT_MAX`] queues.
 fn exempt_queue_count(catalog: &Catalog) -> u32 {
     let is_enabled = catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::DRAINING);
     if is_enabled { catalog.deleted_queues.min(EXEMPT_MAX) } else { 0 }
@@ -197,8 +197,8 @@ fn allocate_partitions(
     allocated
 }
 
-/// For a new queue in a restored cluster, returns the state that makes its sequence numbers unique
-/// to this restore. A queue with the same name may have issued some after the backup was taken.
+/// In a cluster restored from a backup, returns the state that keeps a new queue's sequence numbers
+/// distinct from any that the original cluster issued.
 fn current_era(catalog: &Catalog) -> Option<Arc<EraStarts>> {
     let mut starts = EraStarts::default();
     starts.begin(catalog.cluster()?.lineage.as_ref()?.era, Offset(0));

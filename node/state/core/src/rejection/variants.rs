@@ -212,7 +212,7 @@ pub enum Rejection {
         /// The partition that the batch was sent to.
         #[cbor(n(0), with = "crate::codec::id")]
         partition: PartitionId,
-        /// The violated setting, with details.
+        /// The topic setting that the batch violates, with details.
         #[n(1)]
         policy: Policy,
     },
@@ -254,7 +254,8 @@ pub enum Rejection {
     #[error("{0}")]
     #[n(153)]
     QueueBytesExceeded(#[n(0)] QueueBytesExceeded),
-    /// Some of the messages being moved from another queue were already received.
+    /// The target queue has already stored some of the messages being moved to it from another
+    /// queue.
     #[error("{0}")]
     #[n(154)]
     TransferOverlaps(#[n(0)] TransferOverlap),
@@ -506,10 +507,10 @@ pub enum Rejection {
     #[error(fmt = catalog::producer_ids_exhausted)]
     #[n(244)]
     ProducerIdsExhausted {
-        /// Number of ids requested.
+        /// Number of producer ids requested.
         #[n(0)]
         requested: u32,
-        /// Number of ids remaining.
+        /// Number of producer ids that can still be allocated.
         #[n(1)]
         remaining: u64,
     },

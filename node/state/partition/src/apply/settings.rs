@@ -33,7 +33,8 @@ pub(super) fn apply(
         (_, None) => {}
     }
     let now_ms = context.stamp.time_ms;
-    // If a FIFO queue's delay was shortened, stored messages may be due after newer ones.
+    // If a FIFO queue's delivery delay was shortened, new messages may become deliverable before
+    // older ones.
     let unordered = current.kind.queue().zip(queue).filter(|(current, queue)| {
         let is_supported = machine.level >= FeatureLevel::QUEUE_SETTINGS;
         is_supported && queue.fifo && queue.delay_ms < current.delay_ms
@@ -48,7 +49,8 @@ pub(super) fn apply(
     state.settings_version = settings_version;
     machine.put(partition, context.batch);
     if queue.is_some() {
-        // A shorter time limit or a removed dead-letter queue may affect stored messages.
+        // The new settings may affect stored messages, for example if the dead-letter queue was
+        // removed.
         queues.settings_changed(partition, now_ms, unordered, context.batch);
         context.effects.push(Effect::QueueChanged { queue: partition });
     }

@@ -1,7 +1,7 @@
 //! Message sizes as counted toward `bytes_max`.
 //!
-//! The proposing node measures each message, and the batch's row stores the sizes. The queue tracks
-//! the totals, so a message's bytes are freed when it leaves, even if its batch remains.
+//! The node that proposes a batch measures its messages, and the sizes are stored with the batch. A
+//! removed message stops counting at once, even if its batch is still stored.
 
 use kontiki_state_core::apply::Context;
 use kontiki_storage::Error;
@@ -24,14 +24,14 @@ pub(super) fn check(level: FeatureLevel, enqueue: &Enqueue) -> Result<(), Reject
     Err(Rejection::invalid("the number of sizes", given, &format!("0 or {records}")))
 }
 
-/// Returns the size of the message at index `number`. If the command has no sizes (its sender still
-/// uses an older feature level), returns the batch's average.
+/// Returns the size of message `number` in the batch. Commands at older feature levels carry no
+/// sizes; the batch's average is used then.
 pub(super) fn message_size(enqueue: &Enqueue, number: u32) -> u32 {
     let share = || enqueue.header.bytes / enqueue.header.record_count;
     enqueue.sizes.get(number as usize).copied().unwrap_or_else(share)
 }
 
-/// Returns the sizes to store in a batch's row.
+/// Returns the message sizes to store with a batch.
 pub(super) fn stored(level: FeatureLevel, enqueue: &Enqueue) -> Sizes {
     if level < FeatureLevel::MESSAGE_LIMITS {
         Sizes::default()
@@ -43,7 +43,8 @@ pub(super) fn stored(level: FeatureLevel, enqueue: &Enqueue) -> Sizes {
 }
 
 impl QueueUpdate<'_> {
-    /// Returns the size of a stored message; 0 before the feature level `MESSAGE_LIMITS`.
+    /// Returns the size of a stored message, or 0 if the cluster's feature level is too old to
+    /// track sizes.
     pub(super) fn size(&mut self, next: &Detached) -> Result<u64, Error> {
         if !self.ctx.has_sizes() {
             return Ok(0);
@@ -64,9 +65,8 @@ impl QueueUpdate<'_> {
 }
 
 impl Machine<'_> {
-    /// Estimates each stored message's size as its queue's average, because reading all messages
-    /// would take unbounded time. Must be called once, when the shard reaches
-    /// [`FeatureLevel::MESSAGE_LIMITS`].
+    /// Sets an estimated size for existing messages: the average of their queue. Measuring each one
+    /// would take too long. Call once, when the shard reaches [`FeatureLevel::MESSAGE_LIMITS`].
     pub(crate) fn estimate_message_sizes(&mut self, mut context: Context<'_>) {
         let in_use = self.queues.iter().filter(|(_, state)| state.unsettled > 0);
         let in_use: Vec<PartitionId> = in_use.map(|(id, _)| id).collect();

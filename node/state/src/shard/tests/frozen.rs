@@ -109,7 +109,7 @@ fn partition_samples() -> Vec<(&'static str, Command)> {
     commands.into_iter().map(|(name, command)| (name, command.into())).collect()
 }
 
-/// Returns `spec` with the feature range of the first release.
+/// Returns `spec` for a node that supports only feature level 1, like the first release.
 fn at_level_1(spec: NodeSpec) -> NodeSpec {
     let (oldest, newest) = (FeatureLevel(1), FeatureLevel(1));
     NodeSpec { features: FeatureRange { oldest, newest }, ..spec }

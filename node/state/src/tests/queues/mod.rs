@@ -64,7 +64,8 @@ impl Fixture {
         fixture
     }
 
-    /// Creates the queue at the last feature level at which `bytes_max` counted whole batches.
+    /// Creates the queue at an old feature level, where `bytes_max` counts whole batches instead of
+    /// single messages.
     fn by_batches(settings: QueueSettings) -> Self {
         let mut fixture = Self::at_level(FeatureLevel::JOURNAL);
         fixture.create(QUEUE, settings);
@@ -222,7 +223,7 @@ fn reason(class: &str, error: &str) -> FailureReport {
     FailureReport { first: 0, count: 1, class: class.to_owned(), error: error.to_owned() }
 }
 
-/// Returns a client's enqueue command for `QUEUE` that uses the first payload of its log entry.
+/// Returns a command that enqueues one batch to `QUEUE`.
 fn batch_of(header: BatchHeader, attributes: Vec<Attributes>) -> Enqueue {
     Enqueue { queue: QUEUE, payload: 0, header, attributes, origin: None, sizes: Vec::new() }
 }

@@ -176,7 +176,8 @@ impl Model {
             assert_eq!(*count, grant.acquired, "attempts are miscounted");
             if fifo {
                 let newest = self.newest.entry(group).or_insert(grant.offset);
-                // Redeliveries are exempt from this order check.
+                // A FIFO group's first deliveries must be in offset order. Redeliveries need not
+                // be.
                 if self.grants.iter().all(|existing| existing.offset != grant.offset) {
                     assert!(*newest <= grant.offset, "{grant:?} after {newest} of its group");
                     *newest = grant.offset;
@@ -209,7 +210,8 @@ fn run(settings: &QueueSettings, steps: &[Step], sized: bool, reload: bool) -> (
         let fits = settings.bytes_max == UNLIMITED || bytes <= settings.bytes_max;
         assert!(fits || !sized && state.moving() > 0, "{bytes} bytes exceed bytes_max");
         let length = i64::try_from(state.unsettled - state.moving()).unwrap();
-        // If leased messages do not count toward `length_max`, requeuing them can exceed it.
+        // If `length_max` excludes leased messages, the total may exceed it by up to
+        // `in_flight_max`.
         let counts_all = settings.length_counted == LengthCounted::All;
         let beyond = if counts_all { 0 } else { i64::from(settings.in_flight_max) };
         let fits = settings.length_max == UNLIMITED || length <= settings.length_max + beyond;
@@ -387,7 +389,7 @@ fn apply_step(fixture: &mut Fixture, model: &mut Model, step: &Step) {
     }
 }
 
-/// Checks that the queue was entitled to reject a send.
+/// Checks that a send was rejected for a valid reason: the queue could not make room for it.
 fn check_rejection(fixture: &mut Fixture, settings: &QueueSettings, rejection: &Rejection) {
     let state = fixture.state();
     let leased = i64::try_from(state.leased).unwrap();
@@ -399,7 +401,8 @@ fn check_rejection(fixture: &mut Fixture, settings: &QueueSettings, rejection: &
             i64::try_from(state.leased_bytes).unwrap() + 100 > settings.bytes_max
         }
         153 => {
-            // Each batch has 100 bytes; a batch with a leased message cannot be dropped.
+            // Each test batch is 100 bytes. The queue cannot drop a batch that has a leased message
+            // to make room.
             let stays = batches_with_leases(fixture);
             100 * (stays + 1) > settings.bytes_max
         }
@@ -434,8 +437,8 @@ fn check(fixture: &mut Fixture, model: &Model) {
     let state = fixture.state();
     let counts = state.counts();
     if fixture.reload {
-        // Counting flushes the pending writes, so it is done only in runs that reload the state
-        // anyway.
+        // `count_states` flushes pending writes as a side effect, so call it only in runs that
+        // flush after every command anyway.
         assert_eq!(counts, count_states(fixture), "the counters differ from the message states");
     }
     assert_eq!(counts.leased, model.leases.len() as u64, "leases are miscounted");
@@ -500,7 +503,8 @@ fn drain(fixture: &mut Fixture, model: &mut Model) {
         let reply = fixture.apply(transferred, &[]).unwrap();
         assert!(matches!(reply, Reply::Transferred { .. }), "{reply:?}");
     }
-    // An empty receive moves the queue's read position past the last settled messages.
+    // Receive once more, so that the queue skips past its last settled messages. Nothing is
+    // delivered.
     assert_eq!(fixture.offsets(1), [0; 0]);
     let state = fixture.state();
     assert_eq!((state.unsettled, fixture.batches()), (0, 0), "{state:?}");

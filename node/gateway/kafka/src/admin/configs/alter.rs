@@ -76,7 +76,7 @@ impl ConfigAlteration<'_> {
             return Err(AdminError::new(ResponseError::InvalidRequest, reason));
         }
         match self.kind {
-            // Boxed, like every deeply nested future.
+            // Box the large future, to keep the enclosing futures small.
             resource::TOPIC => Box::pin(self.alter_topic(call, requested)).await,
             resource::NODE => self.alter_broker(call, &requested),
             kind => {
