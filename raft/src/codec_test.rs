@@ -121,7 +121,8 @@ fn corrupt_input_is_rejected_without_panic() {
         for bit in 0..8 {
             let mut corrupt = row.to_vec();
             corrupt[at] ^= 1 << bit;
-            // Most bit flips decode to another valid entry; the engine's checksums detect them.
+            // Check only that decoding does not panic. A flipped bit often gives another valid
+            // entry; detecting that is left to storage checksums.
             let _ = decode_row(Bytes::from(corrupt));
         }
     }

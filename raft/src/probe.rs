@@ -2,22 +2,24 @@
 
 use kontiki_storage::id::{ReplicaId, ShardId};
 
-/// An entry that a replica has applied.
+/// Identifies a Raft log entry that a replica has applied, with hashes for comparing it across
+/// replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AppliedEntry {
-    /// The log index.
+    /// The entry's index in the Raft log.
     pub index: u64,
     /// The term in which the entry was proposed.
     pub term: u64,
-    /// Digest of the entry's content, including payloads but not their locations.
+    /// Hash of the entry's content. It covers the payloads, but not where this node stores them.
     pub entry: u64,
-    /// Digest of the replies.
+    /// Hash of the state machine's replies to the entry's commands.
     pub replies: u64,
 }
 
-/// Observes the replicas of one node.
+/// Receives Raft events, such as elections and applied entries, from the replicas of one node.
 pub trait Probe: Send + Sync {
-    /// Whether to call [`applied`](Self::applied), whose digests are costly to compute.
+    /// Whether this observer wants calls to [`applied`](Self::applied). They are optional because
+    /// they require costly hashing.
     fn observes_applied(&self) -> bool {
         false
     }

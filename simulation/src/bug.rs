@@ -10,7 +10,8 @@ use crate::profile::Profile;
 pub enum Bug {
     /// A bug in the Raft layer, such as replicas that diverge or lose data.
     Raft(RaftMutant),
-    /// A bug in a state machine or the broker, which affects all replicas alike.
+    /// A bug in a state machine or the broker. All replicas make the same mistake, so they still
+    /// agree.
     Queues(StateMutant),
 }
 

@@ -21,7 +21,7 @@ use crate::row::BatchRow;
 /// Number of payload references read per scan.
 const REFERENCES_PER_SCAN: usize = 1_024;
 
-/// Maximum number of rows updated per acquisition of a shard's lock.
+/// Maximum number of rows that compaction updates before it releases a shard's lock.
 const ROWS_PER_LOCK: usize = 256;
 
 const FORWARD: Order = Order::Forward;
@@ -30,7 +30,8 @@ const FORWARD: Order = Order::Forward;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Options {
-    /// A sealed segment is compacted when its fraction of live bytes is below this value. 0 to 1.
+    /// A full segment file is compacted when the fraction of its bytes that is still in use falls
+    /// below this value. 0 to 1.
     pub live_share_min: f64,
     /// Maximum number of payload bytes moved in one compaction step.
     pub bytes_per_step: u64,
@@ -45,7 +46,7 @@ impl Default for Options {
 /// Result of one compaction step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Number of payload bytes moved.
+    /// Number of payload bytes that compaction copied to a newer segment file.
     pub moved_bytes: u64,
     /// Number of segments removed.
     pub removed_segments: u64,
@@ -55,15 +56,14 @@ pub struct Progress {
 
 /// Compacts and removes payload segments.
 ///
-/// A segment is removed if it had no live payloads at the end of one step, still has none at the
-/// next step, and is not pinned. The delay lets a reader that fetched a row before its payload
-/// moved still read the old location.
+/// A segment is removed only once two consecutive compaction steps have found it unused, and no
+/// reader has pinned it. The delay lets readers finish that still know a payload's old location.
 pub struct Compactor {
     engine: Arc<dyn Engine>,
     payloads: Arc<dyn Payloads>,
     accounting: Arc<Accounting>,
     options: Options,
-    /// Segments that had no live payloads at the end of the last step.
+    /// Segment files that held no payload in use at the end of the last compaction step.
     dead: Mutex<BTreeSet<SegmentId>>,
 }
 
@@ -80,7 +80,7 @@ struct LivePayload {
 struct StepPlan {
     live: Vec<LivePayload>,
     bytes: u64,
-    /// Shards with corrupt data. Their remaining payloads are skipped.
+    /// Shards in which corrupt data was found. Compaction skips their remaining payloads.
     corrupt_shards: BTreeSet<ShardId>,
 }
 
@@ -95,12 +95,12 @@ impl Compactor {
         Self { engine, payloads, accounting, options, dead: Mutex::default() }
     }
 
-    /// Runs one bounded compaction step over the sealed segments among `candidates`. Calls must not
-    /// run concurrently. Pass only segments that no Raft log will refer to after the next engine
-    /// sync.
+    /// Does a bounded amount of compaction on those `candidates` that are closed for appends. Calls
+    /// must not run concurrently. After the next engine sync, no Raft log may refer to any of the
+    /// candidates.
     ///
-    /// `with_shard_lock` runs a function with exclusive write access to a shard's state rows. If it
-    /// doesn't run the function, the shard's payloads are not moved.
+    /// `with_shard_lock` must call the function passed to it while no one else writes to the
+    /// shard's state. If it skips the call, that shard's payloads stay where they are.
     ///
     /// # Errors
     /// Storage errors. Corrupt rows and payloads are reported in the result, not as errors.
@@ -112,8 +112,8 @@ impl Compactor {
         let mut sealed = self.payloads.segments();
         sealed.retain(|segment| segment.sealed && candidates.contains(&segment.id));
         let removed_segments = self.remove_dead(&sealed).await?;
-        // Note the unused segments first, so that the next step removes them even if copying fails
-        // on a full disk.
+        // Record the unused segments before copying, so that the next step can remove them even if
+        // the copy fails on a full disk.
         self.record_dead(&sealed);
         let work = self.plan_step(self.sparse_segments(&sealed))?;
         let mut progress = Progress {
@@ -123,7 +123,7 @@ impl Compactor {
         };
         if !work.live.is_empty() {
             let copied = self.copy(&work.live)?;
-            // Rows may only refer to durable payloads.
+            // Sync the copied payloads before any row refers to them.
             self.payloads.sync().await?;
             progress.moved_bytes = self.update_rows(copied, with_shard_lock)?;
         }
@@ -158,8 +158,8 @@ impl Compactor {
         let mut removed = 0;
         let mut batch = WriteBatch::new();
         for id in dead {
-            // Check again: during the sync, an incoming snapshot may have added rows that refer to
-            // this segment.
+            // Check again that the segment is unused: a snapshot received during the sync may refer
+            // to it.
             if self.is_dead(id) && self.payloads.remove(id)? {
                 batch.delete_range(Family::State, key::payload_refs(id));
                 removed += 1;
@@ -185,7 +185,8 @@ impl Compactor {
         sparse.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Reads live payloads from `segments`, up to the byte limit of one step.
+    /// Reads the payloads that are still in use from `segments`, up to the byte limit of one
+    /// compaction step.
     fn plan_step(&self, segments: Vec<SegmentId>) -> Result<StepPlan, Error> {
         let mut work = StepPlan::default();
         for segment in segments {
@@ -215,7 +216,8 @@ impl Compactor {
         Ok(work)
     }
 
-    /// Adds a payload to `work` if it is live. Returns whether a row still refers to it.
+    /// Adds a payload to the compaction plan `work` if it must be moved. Returns whether a row
+    /// still refers to it.
     fn collect_payload(
         &self,
         segment: SegmentId,
@@ -266,7 +268,8 @@ impl Compactor {
         Ok(PayloadLookup::LivePayload(from, self.payloads.read(from)?))
     }
 
-    /// Appends the payloads to the newest segment.
+    /// Copies payloads that are still in use to the newest segment file, and returns their new
+    /// locations.
     fn copy(&self, live: &[LivePayload]) -> Result<BTreeMap<Space, Vec<Relocation>>, Error> {
         let mut by_space: BTreeMap<Space, Vec<&LivePayload>> = BTreeMap::new();
         for item in live {
@@ -287,8 +290,8 @@ impl Compactor {
         Ok(copied)
     }
 
-    /// Updates rows to refer to the copied payloads. Skips rows that no longer refer to the
-    /// original.
+    /// Points rows at the new copies of their payloads. Skips rows that were changed or deleted in
+    /// the meantime.
     fn update_rows(
         &self,
         copied: BTreeMap<Space, Vec<Relocation>>,
@@ -308,11 +311,11 @@ impl Compactor {
     }
 }
 
-/// Result of checking a stored payload against the row that is recorded as referring to it.
+/// Whether a payload in a segment file is still in use, and if not, why.
 enum PayloadLookup {
     LivePayload(PayloadLocation, Bytes),
-    /// The payload belongs to an inactive copy of the shard's state: a snapshot being installed, or
-    /// old state awaiting deletion.
+    /// The payload is not part of the shard's current state. It belongs to a snapshot being
+    /// installed, or to old state awaiting deletion.
     InactiveSpace,
     /// The row that referred to the payload was deleted, or now refers to another payload.
     Dangling,

@@ -81,8 +81,8 @@ impl KeyRange {
     }
 }
 
-/// Returns the first key after all keys with `prefix`. For a prefix of only 0xff bytes, as the
-/// node's own rows have, returns a key longer than any in use.
+/// Returns an exclusive upper bound for the keys that start with `prefix`. If `prefix` is all 0xff
+/// bytes, the bound is a key longer than any in use.
 fn after_prefix(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -172,10 +172,10 @@ pub struct EngineStats {
 /// A crash preserves a prefix of the writes: at least all up to the last sync, and never a write
 /// without the earlier ones.
 pub trait Engine: View {
-    /// Writes a batch atomically across both families. It is visible immediately, but not durable
-    /// until the next sync. Payload references in the batch must already be converted to rows, see
-    /// [`Accounting`](crate::Accounting). No concurrent write may put rows into a range that the
-    /// batch deletes: an engine may look up the rows first and delete them one by one.
+    /// Writes a batch atomically across both column families. It is visible immediately, but
+    /// durable only after the next sync. First convert its payload references to rows with
+    /// [`Accounting`](crate::Accounting). If the batch deletes a key range, nothing may write to
+    /// that range concurrently.
     ///
     /// # Errors
     /// Any error except [`Error::TooLarge`] poisons the engine. Low disk space is not an error:
@@ -194,14 +194,14 @@ pub trait Engine: View {
     /// Returns the current resource usage.
     fn stats(&self) -> EngineStats;
 
-    /// Maintains the disk space reserve, and releases part of it when the disk is full. Call this
-    /// about once a second. Returns the free disk space in bytes.
+    /// Resizes the file that reserves disk space for emergencies, shrinking it if the disk is full.
+    /// Call this about once a second. Returns the free disk space in bytes.
     fn maintain_reserve(&self) -> u64 {
         self.stats().free_bytes
     }
 
-    /// Allows syncs to write only the journal (a durable copy of the WAL's tail). Call this only
-    /// once the node can no longer be rolled back to a release that ignores the journal.
+    /// Lets a sync write only the journal, a separate file with a copy of the newest WAL data.
+    /// Older releases ignore that file, so call this only once a downgrade is ruled out.
     fn allow_journal(&self) {}
 
     /// Converts the engine to a view that always shows the latest rows.

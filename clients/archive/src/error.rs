@@ -3,7 +3,7 @@
 /// A failure to create, list, verify or restore a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The target is invalid, misconfigured or unusable.
+    /// The backup location (a directory or bucket) is invalid, misconfigured or unusable.
     #[error("{0}")]
     Target(String),
     /// The backup or the target directory does not exist.
@@ -15,7 +15,7 @@ pub enum Error {
     /// An operation on the directory or object store failed.
     #[error("{what}: {}", reason(.source))]
     Store {
-        /// Location of the affected target or object.
+        /// The location of the directory, bucket or file on which the operation failed.
         what: String,
         /// The underlying error.
         source: object_store::Error,

@@ -57,8 +57,9 @@ impl ListedBackup {
         time.bytes().enumerate().all(is_valid).then_some(time)
     }
 
-    /// Returns the sort key. Names only have whole seconds and directories can be renamed, so the
-    /// manifest's time is used. Without a manifest, the latest possible time is assumed.
+    /// Returns the key that sorts backups by time. It uses the manifest's time, because directory
+    /// names are less precise and can change. Without a valid manifest, it uses the time in the
+    /// name, or else sorts last.
     fn sort_key(&self) -> (String, i64) {
         match &self.state {
             BackupState::Complete(manifest) => {

@@ -16,7 +16,7 @@ pub struct Manifest {
     pub format: u32,
     /// Id of the backup: 32 hexadecimal digits.
     pub backup_id: String,
-    /// Id of the source cluster.
+    /// Id of the cluster that was backed up.
     pub cluster_id: String,
     /// Point in time that the backup captures, in milliseconds since 1970.
     pub time_ms: i64,
@@ -44,7 +44,7 @@ pub struct ShardFiles {
 /// Manifest entry for one file of a shard's rows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct File {
-    /// Number of parts (row batches) in the file.
+    /// Number of parts in the file. A part is a batch of rows.
     pub parts: u64,
     /// Number of rows in the file.
     pub rows: u64,
@@ -57,7 +57,7 @@ pub struct File {
 }
 
 impl ShardFiles {
-    /// Returns the number of parts in all files of the shard.
+    /// Returns the number of row batches ("parts") in all backup files of the shard.
     #[must_use]
     pub fn parts(&self) -> u64 {
         self.files.iter().map(|file| file.parts).sum()
@@ -110,7 +110,7 @@ impl Manifest {
 
     /// Parses and verifies the output of [`seal`](Self::seal).
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
-        /// The field that all format versions share.
+        /// Reads only the manifest's `format` field, which every version of the format has.
         #[derive(Deserialize)]
         struct FormatHeader {
             format: u32,

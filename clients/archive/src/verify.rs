@@ -31,7 +31,7 @@ pub async fn verify(target: &Target, name: Option<&str>) -> Result<(String, Mani
     if corrupt.is_empty() { Ok((name, manifest)) } else { Err(Error::Corrupt(corrupt)) }
 }
 
-/// Downloads and verifies a file, and returns its parts.
+/// Downloads and verifies one backup file, and returns the batches of rows in it.
 pub(crate) async fn read(
     target: &Target,
     path: String,

@@ -47,7 +47,7 @@ const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(3);
 pub(crate) enum RetryPolicy {
     /// Always retry: the call is read-only or idempotent.
     Always,
-    /// Retry only if the attempt certainly had no effect.
+    /// Retry only if the failed attempt is known to have changed nothing.
     IfNoEffect,
 }
 
@@ -191,8 +191,8 @@ impl Client {
             )
             .await?;
         self.cache().update(&response);
-        // A missing leader may mean that this node is cut off from the cluster, so ask another node
-        // next time.
+        // If a partition has no known leader, the responding node may be cut off from the cluster.
+        // Ask another node next time.
         if response.topics.iter().flat_map(|topic| &topic.partitions).any(|info| info.leader == 0) {
             self.cache().prefer_next();
         }
@@ -310,7 +310,8 @@ impl Client {
         let options = self.options();
         let deadline = Instant::now() + Duration::from_millis(options.retry_timeout_ms);
         let mut backoff = Backoff::new(options);
-        // Once an attempt has an unknown outcome, later failures cannot rule out that it succeeded.
+        // Set once any attempt has an unknown outcome. The call may then have succeeded, whatever
+        // later attempts report.
         let mut unknown = false;
         let finish = |unknown: bool, failure: Error| {
             if unknown { failure.after_unknown() } else { failure }
@@ -320,7 +321,7 @@ impl Client {
             for address in self.cache().candidates_near(queue) {
                 // Boxed to keep the futures of all callers small.
                 let attempt = Box::pin(self.attempt(&address, timeout, request.clone(), &send));
-                // A queue request may be a long poll, so a slow response is not reported.
+                // Calls to a queue may be long polls, so only other calls report a slow node.
                 let response = if queue.is_none() {
                     self.report_if_slow(&address, attempt).await
                 } else {
@@ -329,8 +330,8 @@ impl Client {
                 let failure = match response {
                     Ok(response) => {
                         self.shared.availability.on_response();
-                        // Remember this node for later calls, unless it was chosen only because it
-                        // leads a queue.
+                        // Prefer this node for later calls. Calls for a queue are an exception,
+                        // because they go to that queue's leader.
                         if queue.is_none() {
                             self.cache().prefer(&address);
                         }

@@ -60,7 +60,7 @@ pub(crate) enum PrefetchItem {
 pub(crate) struct FetchFailure {
     /// The affected partition; `None` if the whole consumer has failed.
     pub(crate) key: Option<PartitionKey>,
-    /// Whether the error ended the partition's assignment.
+    /// Whether the consumer has stopped reading the partition because of the error.
     pub(crate) is_final: bool,
     pub(crate) error: Error,
 }
@@ -72,14 +72,13 @@ pub(crate) struct FetchFailure {
 pub struct Consumer {
     client: Client,
     options: ConsumerOptions,
-    /// The generation (assignment counter) of each partition. Prefetched items of an older
-    /// generation are discarded.
+    /// The assigned partitions, each with a number that changes on every reassignment. Records
+    /// prefetched under an older number are discarded.
     assigned: HashMap<PartitionKey, u64>,
     next_generation: u64,
     commands: mpsc::Sender<DriverCommand>,
     items: mpsc::Receiver<PrefetchItem>,
-    /// The background fetch task. It is held here until the first partition is assigned, and then
-    /// spawned.
+    /// The background fetch task, until it is spawned when the first partition is assigned.
     driver: Option<Driver>,
 }
 

@@ -149,7 +149,7 @@ pub fn root_access(directory: &Path) -> access::Options {
 #[derive(Debug)]
 pub struct AuditFile {
     path: PathBuf,
-    /// Number of lines already returned.
+    /// Number of lines of the audit file that were already read.
     read: usize,
 }
 
@@ -165,7 +165,7 @@ impl Default for AuditFile {
 }
 
 impl AuditFile {
-    /// Options of a node that authenticates clients and writes to this file.
+    /// Returns node options that enable authentication and write the audit log to this file.
     #[must_use]
     pub fn options(&self) -> access::Options {
         let audit_file = Some(self.path.clone());
@@ -182,7 +182,8 @@ impl AuditFile {
     /// # Panics
     /// A line is not a complete entry.
     pub fn take(&mut self, broker: &Broker) -> Vec<String> {
-        // Another thread writes the file, in order: all earlier entries precede this marker.
+        // Another thread writes the audit file. Log a marker and wait for it, so that all earlier
+        // entries have been written.
         let session = broker.session(Listener::unnamed(Protocol::Http), Client::anonymous());
         session.audit_change("marker", "", "");
         loop {

@@ -12,7 +12,7 @@ pub fn table() -> String {
     text
 }
 
-/// The table of client command exit statuses for `--help`.
+/// The `--help` text that lists the exit statuses of client commands.
 pub const COMMANDS: &str = "Exit status of client commands:
    0  success
    1  general error, such as an internal or I/O error

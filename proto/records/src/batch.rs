@@ -75,8 +75,8 @@ impl Batch {
         Ok(batch)
     }
 
-    /// Writes `header` into the space reserved at the front of `buffer`, before the encoded
-    /// records. Computes the length and the checksum.
+    /// Builds a batch from `buffer`, which holds room for the header followed by the encoded
+    /// records. Fills in the header, with its length and checksum.
     pub(crate) fn seal(mut header: BatchHeader, mut buffer: BytesMut) -> Self {
         header.batch_bytes =
             u32::try_from(buffer.len()).expect("the builder limits the batch size");
@@ -119,7 +119,8 @@ impl Batch {
         header.encode().first_chunk().copied().expect("the header is longer than its prefix")
     }
 
-    /// Returns the bytes after the prefix, which do not depend on base offset or leader epoch.
+    /// Returns the batch without its first [`PREFIX_BYTES`] bytes, which hold the base offset,
+    /// length and leader epoch.
     #[must_use]
     pub fn tail(&self) -> Bytes {
         self.bytes.slice(PREFIX_BYTES..)

@@ -20,9 +20,9 @@ pub const HEADER_BYTES: usize = 61;
 /// epoch.
 pub const PREFIX_BYTES: usize = 16;
 
-/// Number of leading bytes that the length field does not count.
+/// Size of a batch's base offset and length fields. The length counts only the bytes after them.
 pub(crate) const BEFORE_LENGTH: usize = 12;
-/// Offset of the first byte that the checksum covers.
+/// Position in a batch, in bytes, at which the checksummed data starts.
 pub(crate) const CHECKSUM_START: usize = 21;
 
 const MAGIC: i8 = 2;

@@ -1,6 +1,6 @@
 //! Computes the cluster time from the clock readings of several nodes. Pure functions.
 
-/// Limits clock slewing: a correction is at most the elapsed time divided by this value.
+/// Limits how fast the time is corrected: by at most 1 ms for every `SLEW` ms that pass.
 pub(crate) const SLEW: i64 = 8;
 
 /// An estimate of a clock's current value, with its measurement uncertainty.
@@ -17,9 +17,10 @@ pub(crate) struct Reading {
 pub(crate) struct ClockSamples {
     /// The number of nodes that form a majority.
     pub(crate) quorum: usize,
-    /// Recent wall clock readings, including this node's own.
+    /// Recent readings of the nodes' wall clocks, including this node's.
     pub(crate) walls: Vec<Reading>,
-    /// The cluster time as reported by each peer that already knows it.
+    /// The estimates of the cluster-wide time that peers have reported. A peer that has none yet is
+    /// omitted.
     pub(crate) times: Vec<Reading>,
     /// The maximum difference between two clocks that count as agreeing.
     pub(crate) apart_ms_max: i64,
@@ -39,21 +40,21 @@ impl Reading {
         self.at_ms.saturating_add(self.uncertainty_ms)
     }
 
-    /// Returns the reading with `ms` added, to advance it or to change its time base.
+    /// Returns this clock reading moved by `ms` milliseconds, with the same uncertainty.
     pub(crate) fn shifted(self, ms: i64) -> Self {
         Self { at_ms: self.at_ms.saturating_add(ms), ..self }
     }
 
-    /// Returns `ms` if it is within the reading's uncertainty interval, otherwise the start of that
-    /// interval.
+    /// Returns `ms` if the clock could be showing that time, given the reading's uncertainty.
+    /// Otherwise returns the earliest time it could be showing.
     fn or_earliest(self, ms: i64) -> i64 {
         let possible = self.earliest_ms()..=self.latest_ms();
         if possible.contains(&ms) { ms } else { self.earliest_ms() }
     }
 }
 
-/// Finds the largest group of at least `quorum` clocks that agree, and returns the midpoint between
-/// its earliest and latest reading.
+/// Finds the largest group of clocks that agree, and returns the middle of their readings. Returns
+/// `None` if fewer than `quorum` clocks agree.
 pub(crate) fn quorum_reading(
     readings: &[Reading],
     quorum: usize,
@@ -65,17 +66,18 @@ pub(crate) fn quorum_reading(
     sizes.flat_map(|size| sorted.windows(size)).find_map(|group| {
         let earliest = group.iter().map(|reading| reading.latest_ms()).min()?;
         let latest = group.iter().map(|reading| reading.earliest_ms()).max()?;
-        // Negative if the uncertainty intervals of all readings overlap.
+        // The gap between the earliest and the latest clock, allowing for measurement error.
+        // Negative if all readings overlap.
         let apart = latest.saturating_sub(earliest);
         let at_ms = earliest.saturating_add(apart / 2);
-        // If the clocks' uncertainty intervals do not overlap, report the midpoint with no
-        // uncertainty, so that all nodes converge on it.
+        // If the readings overlap, the overlap is the uncertainty. Otherwise treat the midpoint as
+        // exact, so that all nodes converge on it.
         let uncertainty_ms = (-apart / 2).max(0);
         (apart <= apart_ms_max).then_some(Reading { at_ms, uncertainty_ms })
     })
 }
 
-/// Returns the latest time that a quorum of the readings has certainly reached.
+/// Returns the latest time that at least `quorum` of the clocks have certainly reached.
 fn quorum_lower_bound(readings: &[Reading], quorum: usize) -> Option<i64> {
     let mut earliest: Vec<i64> = readings.iter().map(|reading| reading.earliest_ms()).collect();
     earliest.sort_unstable_by(|one, other| other.cmp(one));
@@ -85,8 +87,8 @@ fn quorum_lower_bound(readings: &[Reading], quorum: usize) -> Option<i64> {
 /// Returns this node's new estimate of the cluster time. `time` is the previous estimate, `wall`
 /// the local wall clock, and `elapsed_ms` the time since the last correction.
 ///
-/// A starting node adopts the time of the running nodes or, if there are none, of a quorum of
-/// agreeing wall clocks. After that, wall clocks can only slew the time, never step it.
+/// A starting node takes the time from the running nodes or, if there are none, from a quorum of
+/// agreeing wall clocks. After that, wall clocks correct the time only gradually.
 pub(crate) fn corrected_time(
     time: Option<i64>,
     wall: i64,
@@ -100,7 +102,8 @@ pub(crate) fn corrected_time(
         let middle = running.get(running.len().saturating_sub(1) / 2).copied();
         return middle.or(agreed).map(|reading| reading.or_earliest(wall));
     };
-    // Catch up with the quorum if this node was suspended (for example, a paused VM).
+    // If this node fell behind, for example in a paused VM, jump to the time that a quorum has
+    // reached.
     let mut times = samples.times.clone();
     times.push(Reading::exact(time));
     let time = quorum_lower_bound(&times, samples.quorum).map_or(time, |others| others.max(time));
@@ -123,7 +126,8 @@ mod tests {
     const NOW: i64 = 20_000 * DAY;
 
     fn samples(members: usize, off: &[i64], running: &[i64]) -> ClockSamples {
-        // The first clock is this node's own.
+        // Clock 0 is this node's own, so its reading is exact. Peers' readings are uncertain by 3
+        // ms.
         let within = |number: usize| if number == 0 { 0 } else { 3 };
         let wall = |(number, off): (usize, &i64)| Reading {
             at_ms: NOW + off,
@@ -138,7 +142,7 @@ mod tests {
         }
     }
 
-    /// Returns the error of the cluster time that a starting node adopts.
+    /// Returns how far a starting node's cluster time is from the true time, in milliseconds.
     fn error_at_start(members: usize, off: &[i64], running: &[i64]) -> Option<i64> {
         let found = corrected_time(None, NOW + off[0], &samples(members, off, running), 0);
         found.map(|time| time - NOW)
@@ -176,8 +180,8 @@ mod tests {
     fn starting_node_adopts_the_time_of_running_nodes() {
         assert_eq!(error_at_start(3, &[8 * DAY, 8 * DAY], &[0]), Some(-3));
         assert_eq!(error_at_start(3, &[8 * DAY, 8 * DAY, 8 * DAY], &[0, 0]), Some(-3));
-        // One peer's time is a day behind. The starting node adopts it, because no quorum has
-        // reached the later time.
+        // One of the two running peers is a day behind. The starting node takes the earlier time,
+        // because only that has been reached by a quorum.
         assert_eq!(error_at_start(3, &[0, 0, 0], &[-DAY, 0]), Some(-DAY - 3));
         assert_eq!(error_at_start(3, &[1, 0, 0], &[0, 0]), Some(1));
     }
@@ -192,10 +196,11 @@ mod tests {
         };
         assert_eq!(next(&[0, 0, 0], &[0, 0]), 0);
         assert_eq!(next(&[8 * DAY, 0, 0], &[0, 0]), 0);
-        // All clocks follow the same wrong NTP server.
+        // All wall clocks jump by the same amount, as with a wrong NTP server. The cluster time
+        // follows only slowly.
         assert_eq!(next(&[8 * DAY, 8 * DAY, 8 * DAY], &[0, 0]), 125);
         assert_eq!(next(&[-HOUR, -HOUR, 0], &[0, 0]), -125);
-        // No quorum of clocks agrees, so there is no correction.
+        // The three wall clocks all disagree, so the cluster time is not adjusted.
         assert_eq!(next(&[HOUR, 0, 8 * DAY], &[0, 0]), 0);
         assert_eq!(next(&[40, 40, 40], &[0, 0]), 40);
     }

@@ -1,13 +1,13 @@
 //! A leader without a quorum pauses its heartbeats, so that the other replicas can elect a new one.
 //!
-//! A follower that receives heartbeats votes for no other candidate. With four or more voters, a
-//! leader that reaches only a minority could thus block an election forever. So it alternates
-//! between pausing and sending heartbeats, which detects a recovered quorum. This is safe for
-//! leases, because a pause is equivalent to lost messages.
+//! A follower that receives heartbeats refuses to vote. With four or more voters, a leader that
+//! reaches only a minority could thus block elections forever. Such a leader therefore pauses its
+//! heartbeats, and resumes them now and then to see whether its quorum is back. Pausing is safe,
+//! because it has the same effect as lost messages.
 //!
-//! openraft's `quorum_loss_probe_interval` does the same, but pauses as soon as the lease expires.
-//! The lease here lasts two heartbeats, so one late response would depose a healthy leader, even in
-//! a group of three, which needs no pause.
+//! openraft's `quorum_loss_probe_interval` is not used, because it pauses as soon as the leader
+//! lease expires. Kontiki's lease lasts only two heartbeats, so one late response would depose a
+//! healthy leader.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -19,10 +19,11 @@ use super::Links;
 use crate::mutant::{self, Mutant};
 use crate::replica::Raft;
 
-/// How long a leader without a quorum sends heartbeats before each pause, in lease durations.
+/// How long a leader without a quorum sends heartbeats before it pauses them, as a multiple of the
+/// leader lease.
 const PROBE_LEASES: u128 = 3;
-/// How long a leader without a quorum pauses its heartbeats, in lease durations. Long enough for
-/// the followers' lease and election timeout to expire, and for several voting rounds.
+/// How long a leader without a quorum pauses its heartbeats, as a multiple of the leader lease. The
+/// pause lets the followers time out and hold several rounds of voting.
 const PAUSE_LEASES: u128 = 6;
 
 /// Returns the time since a quorum last responded. Always zero with three or fewer voters, where
@@ -41,8 +42,8 @@ impl QuorumProbe {
         Self { lease, quorum_age: OnceLock::new() }
     }
 
-    /// Connects to the replica's Raft metrics. This is a separate step because the replica is
-    /// created after its network layer.
+    /// Starts reading from `raft`'s metrics when a quorum last responded. Not part of `new`,
+    /// because `raft` does not exist yet at that point.
     pub(crate) fn attach(&self, raft: &Raft) {
         let receiver = raft.metrics();
         let _ = self.quorum_age.set(Box::new(move || {
@@ -58,8 +59,8 @@ impl QuorumProbe {
     /// `leading` is the time since it became leader.
     pub(super) fn is_paused(&self, leading: Duration, links: &Links) -> bool {
         let age = self.quorum_age.get().map_or(Duration::ZERO, |age| age()).min(leading);
-        // Scale the pause by the longest time for which any follower refuses to vote after a
-        // heartbeat.
+        // The pause must outlast the time for which followers refuse to vote after a heartbeat, so
+        // use the longest such time.
         age > self.lease
             && is_pause(age, self.lease.max(links.longest_promise()))
             && !mutant::is(Mutant::NoQuorumProbe)

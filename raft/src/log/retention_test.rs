@@ -1,4 +1,5 @@
-//! Tests of the purge policy in one-second steps, with default settings.
+//! Tests of when the Raft log is purged. They use the default settings and advance time one second
+//! at a time.
 
 use super::*;
 
@@ -11,7 +12,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Creates a leader with one follower and 1,000 log entries, all recent enough to be retained.
+    /// Creates a leader with one follower and 1,000 log entries, none of which is old enough to
+    /// purge.
     fn new(matched: Option<u64>, reachable: bool) -> Self {
         let log = LogStatus {
             leads: true,
@@ -25,7 +27,7 @@ impl Fixture {
         Self { retention: Retention::default(), transfers: Transfers::default(), log }
     }
 
-    /// Runs the policy for `seconds` and returns its last decision.
+    /// Simulates `seconds` of log purging, and returns the last decision on what to purge.
     async fn run_for(&mut self, seconds: u32) -> PurgeDecision {
         let mut decision = PurgeDecision::default();
         for _ in 0..seconds {

@@ -28,7 +28,8 @@ pub struct Suspension {
 }
 
 impl RaftNode {
-    /// Returns the [failed](Self::failed) replicas whose data may still be intact.
+    /// Returns the replicas that [failed](Self::failed) on a read error but are not known to be
+    /// corrupt.
     #[must_use]
     pub fn suspended(&self) -> Vec<Suspension> {
         let suspension = |(shard, replica): (ShardId, ReplicaId)| {
@@ -41,8 +42,7 @@ impl RaftNode {
         self.failed().into_iter().filter_map(suspension).collect()
     }
 
-    /// Marks a replica that is out of service as permanently corrupt: it stays failed until it is
-    /// dropped.
+    /// Marks a replica that stopped after a failed read as corrupt, so that it is never restarted.
     pub fn confirm_corruption(&self, shard: ShardId) {
         self.set_suspended(shard, None);
     }
@@ -58,8 +58,8 @@ impl RaftNode {
         let _turn = self.lock_lifecycle().await.ok_or(ControlError::Stopped)?;
         let found = self.suspended().into_iter().find(|it| it.shard == shard);
         let Some(Suspension { replica, .. }) = found else { return Ok(()) };
-        // Keep the old replica registered until it is replaced, so that the segment files that its
-        // log refers to are not deleted.
+        // Stop the old replica, but keep it registered until it is replaced. Otherwise the segment
+        // files that its log needs could be deleted.
         if let Some(old) = self.shard(shard) {
             stop(&old).await;
             let mut closed = old.0.progress.machine_closed.subscribe();
@@ -84,8 +84,8 @@ impl RaftNode {
         }
     }
 
-    /// Whether a replica that is out of service has a log that could not be opened. That log may
-    /// refer to any segment file, so all must be kept.
+    /// Whether any failed replica's Raft log could not be opened. Such a log may refer to any
+    /// segment file, so none may be deleted.
     pub(crate) fn has_unopened_log(&self) -> bool {
         let shards: Vec<ShardId> = self.unopened().keys().copied().collect();
         shards.iter().any(|shard| self.broken().contains_key(shard))
@@ -106,7 +106,8 @@ impl RaftNode {
     }
 }
 
-/// Recovers the typed cause of a failed start, because openraft returns only the error text.
+/// Builds the error for a replica that failed to start. openraft reports only text, so the kind of
+/// error is inferred from the replica's state.
 pub(super) fn start_error(
     shard: ShardId,
     log: &ShardLog,

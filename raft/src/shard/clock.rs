@@ -1,9 +1,9 @@
 //! The shard time, which a leader uses to timestamp commands.
 //!
-//! The shard time follows the cluster time (see [`clocks`](crate::clocks)) and never decreases. It
-//! can be ahead if an earlier release trusted a wrong clock; it then runs slower until the cluster
-//! time catches up. While the cluster time is unknown, the shard time advances at normal speed from
-//! the last command's timestamp.
+//! The shard time follows the cluster time, on which the nodes' clocks agree (see
+//! [`clocks`](crate::clocks)), but never goes back. If it is ahead, because an earlier release
+//! trusted a wrong clock, it runs slower until they meet. While the cluster time is unknown, it
+//! continues from the last command's timestamp.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,11 +14,12 @@ use super::Progress;
 use crate::clocks::{Clocks, SLEW};
 use crate::mutant::{self, Mutant};
 
-/// How often a shard clock that is ahead of the cluster time takes a new reference point. Rounding
-/// errors do not accumulate within this interval.
+/// While a shard's clock is ahead and runs slow, its base time is updated only this often, to limit
+/// rounding errors.
 const ANCHOR_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A monotonic clock for one shard that follows the cluster time.
+/// A shard's clock for timestamping commands. It follows the time agreed across the cluster, but
+/// never goes back.
 pub(crate) struct ShardClock {
     clocks: Arc<Clocks>,
     progress: Arc<Progress>,
@@ -43,8 +44,8 @@ impl ShardClock {
         let (applied, now) = (self.progress.applied_ms(), Instant::now());
         let mut anchor = self.anchor.lock().expect("nothing panics under this lock");
         let known = anchor.filter(|known| known.term == term).unwrap_or_else(|| {
-            // If the shard has no commands yet, use the local clock: even if it is wrong, there is
-            // no data that it could expire.
+            // A shard without commands starts from the local clock. A wrong clock is harmless then,
+            // because the shard has no data to expire.
             let time_ms = self.progress.time_ms().unwrap_or_else(|| self.clocks.wall_ms());
             Anchor { term, time_ms, at: now }
         });
@@ -56,8 +57,8 @@ impl ShardClock {
         } else {
             self.clocks.time_ms()
         };
-        // The earliest time to return: the previous reference time plus the time elapsed since,
-        // slowed down if the cluster time is known.
+        // The result must keep advancing, even if it is ahead of the cluster time. In that case it
+        // advances more slowly, so that the cluster time catches up.
         let floor = if cluster.is_some() { steady - elapsed_ms / SLEW } else { steady };
         let time_ms = cluster.unwrap_or(floor).max(floor).max(applied);
         let follows = time_ms > floor || elapsed >= ANCHOR_INTERVAL;
@@ -76,7 +77,7 @@ mod tests {
     const MINUTE: i64 = 60_000;
     const DAY: i64 = 24 * 60 * MINUTE;
 
-    /// The clock of a replica on the first of several nodes.
+    /// A test cluster's clocks, and a shard clock that runs on its first node.
     struct Fixture {
         nodes: TestClocks,
         progress: Arc<Progress>,
@@ -113,8 +114,8 @@ mod tests {
         for ahead in [MINUTE, 60 * MINUTE, 8 * DAY] {
             let fixture = Fixture::of(TestClocks::with_offsets(&[ahead, 0, 0]));
             fixture.progress.set_applied_ms(fixture.nodes.now_ms() - 10);
-            // Until the node has read its peers' clocks, the shard time continues from the last
-            // command's timestamp.
+            // The node has not read its peers' clocks yet, so it continues from the last command's
+            // timestamp, which is 10 ms behind.
             assert_eq!(fixture.error_ms(), -10);
             fixture.nodes.advance(5_000).await;
             assert_eq!(fixture.error_ms(), -10);

@@ -39,7 +39,7 @@ pub enum AdminCommand {
     Transfer {
         /// The ID of the shard that the command applies to.
         shard: u32,
-        /// The new leader's node.
+        /// The node that should become the leader.
         to: u32,
         /// The node to send the request to; `None`: any node.
         through: Option<u32>,

@@ -1,6 +1,6 @@
 use super::*;
 
-/// Runs a shell script in place of the program.
+/// Runs a shell script as the child process, in place of a real simulation run.
 fn run(script: &str, limit: Duration, stop: &CancelFlag) -> ChildOutcome {
     let mut args = OneArgs::default();
     args.config.seed = 5;

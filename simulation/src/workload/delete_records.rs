@@ -34,8 +34,8 @@ async fn delete(client: &Client, at: &PartitionName, before: u64) -> Result<OpRe
     let mut response = client.admin().delete_records(request).await?;
     let result = response.results.pop().expect("one result per requested partition");
     match result.error {
-        // The client may have retried, and an earlier attempt may have succeeded. So report the
-        // outcome as unknown.
+        // Report any error as an unknown outcome: the client may have retried after an attempt that
+        // succeeded.
         Some(error) => {
             let mut error = Error::from(error);
             error.kind = v1::ErrorKind::Unknown;

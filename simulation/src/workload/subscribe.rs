@@ -1,6 +1,6 @@
-//! Reads a topic through a durable subscription that matches every other record, acknowledges most
-//! records, and sometimes disconnects. Consumers take the subscription over from each other, and
-//! some reset it to the earliest or latest offsets.
+//! A workload of consumers that share one durable subscription, whose filter matches even offsets.
+//! They acknowledge most records, and sometimes disconnect, take over from each other, or reset the
+//! subscription.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use crate::history::{Call, OpResponse, PartitionName, Reset};
 
 const NAME: &str = "follower";
 const FILTER: &str = "meta.offset % 2 == 0";
-/// Timeout for the next batch of records.
+/// How long a subscriber waits for its next batch of records.
 const WAIT: Duration = Duration::from_millis(500);
-/// Maximum number of passes when draining the subscription at the end of a run.
+/// Maximum number of attempts to read the subscription to its end after a simulation run.
 const DRAIN_PASSES_MAX: u32 = 100;
 
 /// Creates the subscription.
@@ -66,7 +66,7 @@ pub(super) async fn run(mut context: Context) {
     }
 }
 
-/// An open subscription.
+/// A simulated consumer's open subscription, and the offsets that it has acknowledged.
 struct Session {
     subscription: Subscription,
     acknowledged: BTreeMap<PartitionName, u64>,
@@ -95,7 +95,8 @@ impl Session {
         opened.map(|subscription| Self { subscription, acknowledged: BTreeMap::new() })
     }
 
-    /// Reads the next batch and returns whether one arrived; `None` if the subscription has failed.
+    /// Waits for the subscription's next batch of records. Returns whether one arrived in time, or
+    /// `None` if the subscription failed.
     async fn follow(&mut self, context: &Context, acknowledges: bool) -> Option<bool> {
         let Self { subscription, acknowledged } = self;
         let work = async move {

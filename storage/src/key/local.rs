@@ -8,20 +8,20 @@ use crate::id::{SegmentId, ShardId};
 
 const LOCAL_SPACE: Space = Space { shard: ShardId::NODE, generation: 0 };
 
-/// Key of this node's identity.
+/// Key of the row that stores this node's identity.
 #[must_use]
 pub fn identity() -> Bytes {
     state_key(LOCAL_SPACE, IDENTITY, 0).freeze()
 }
 
-/// Key of the row that stores how long a replica refuses to vote for other candidates after it
-/// responds to a leader. The value is a `u64` in milliseconds.
+/// Key of the row that stores a duration in milliseconds (`u64`): how long this node refuses to
+/// vote after it responds to a leader.
 #[must_use]
 pub fn promise() -> Bytes {
     state_key(LOCAL_SPACE, PROMISE, 0).freeze()
 }
 
-/// Key of the id of a shard's local replica.
+/// Key of the row that stores the id of this node's replica of a shard.
 #[must_use]
 pub fn replica(shard: ShardId) -> Bytes {
     let mut key = state_key(LOCAL_SPACE, REPLICA, 4);
@@ -42,7 +42,7 @@ pub fn replica_shard(key: &[u8]) -> Option<ShardId> {
     Some(ShardId(u32::from_be_bytes(shard)))
 }
 
-/// Key of the back-reference from a payload location to the row that refers to it.
+/// Key of the row that records which row uses the payload at `offset` in `segment`.
 #[must_use]
 pub fn payload_ref(segment: SegmentId, offset: u32) -> Bytes {
     let mut key = state_key(LOCAL_SPACE, PAYLOAD_REF, 12);
@@ -51,7 +51,7 @@ pub fn payload_ref(segment: SegmentId, offset: u32) -> Bytes {
     key.freeze()
 }
 
-/// Key range of all payload back-references of a segment.
+/// Key range of the rows that record, for each payload in a segment file, which row uses it.
 #[must_use]
 pub fn payload_refs(segment: SegmentId) -> KeyRange {
     let mut key = state_key(LOCAL_SPACE, PAYLOAD_REF, 8);
@@ -67,8 +67,8 @@ pub fn payload_ref_of(key: &[u8]) -> Option<(SegmentId, u32)> {
     Some((SegmentId(segment), offset))
 }
 
-/// Key of the number of bytes in a segment file that one copy of a shard's state (`space`) still
-/// uses.
+/// Key of a counter: how many bytes of `segment` are in use by `space`, which is one copy of a
+/// shard's state.
 #[must_use]
 pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
     let mut key = state_key(LOCAL_SPACE, LIVE, 16);
@@ -78,7 +78,7 @@ pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
     key.freeze()
 }
 
-/// Key range of all live byte counts.
+/// Key range of all [`segment_live`] counters, which track the bytes in use in each segment file.
 #[must_use]
 pub fn segments_live() -> KeyRange {
     KeyRange::prefix(&state_key(LOCAL_SPACE, LIVE, 0))

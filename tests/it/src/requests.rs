@@ -109,7 +109,7 @@ fn put_field(
             put_varint(number | 5, bytes);
             bytes.put_u32_le(1);
         }
-        // A boolean in a oneof selects that case when it is true.
+        // Set a boolean that is part of a oneof to true, so that the oneof has a value.
         Type::Bool if field.oneof_index.is_some() => {
             put_varint(number, bytes);
             bytes.put_u8(1);

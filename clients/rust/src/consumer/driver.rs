@@ -1,7 +1,7 @@
 //! The consumer's background task: routes each partition to a node and handles fetch errors.
 //!
-//! This task never blocks on a node's fetch task or on the application. A command that finds a full
-//! channel is retried shortly after. Errors wait until the prefetch buffer has room.
+//! This task never blocks on a full channel. It retries a command for a node's fetch task shortly
+//! after, and holds an error for the application until the prefetch buffer has room.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -24,17 +24,18 @@ pub(crate) const COMMANDS_MAX: usize = 64;
 const EVENTS_MAX: usize = 256;
 /// Maximum retries after NOT_FOUND. A node that has just started may not know the topic yet.
 const NOT_FOUND_MAX: u32 = 4;
-/// Timeout of a leader or offset lookup. The consumer's background task serves no other partition
-/// meanwhile.
+/// Timeout for looking up a partition's leader or an offset. A lookup blocks the consumer's
+/// background task.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Retry delay when the command channel of a node's fetch task is full.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// Interval between checks that each partition is read from its leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// While a partition is fetched from its leader, its metadata is refreshed at this age to detect a
-/// leader change.
+/// How often the consumer refreshes metadata to notice a leader change, while it is fetching from a
+/// partition's leader.
 const LEADER_AGE_MAX: Duration = Duration::from_millis(1_500);
-/// Minimum interval between attempts to move a partition back to a leader that failed.
+/// After fetching from a partition's leader has failed, the minimum interval between attempts to
+/// use that leader again.
 const FAILBACK_INTERVAL: Duration = Duration::from_secs(5);
 /// The API's limit on the number of topics in a metadata request.
 const METADATA_TOPICS_MAX: usize = 10_000;
@@ -46,10 +47,11 @@ pub(crate) enum DriverCommand {
     Unassign { key: PartitionKey },
 }
 
-/// The node that a partition is fetched from, or the time at which one is chosen.
+/// Whether a partition is being fetched from a node, or is waiting for the consumer to pick one.
 #[derive(Debug)]
 enum Route {
-    /// The partition is not being fetched. A node is chosen for it at this time.
+    /// The partition is waiting until the given time, when the consumer picks a node to fetch it
+    /// from.
     Pending(Instant),
     /// The partition is being fetched from the node at this address.
     Active(Arc<str>),
@@ -63,9 +65,11 @@ struct PartitionState {
     backoff: Backoff,
     failing_since: Option<Instant>,
     not_found: u32,
-    /// A position to resolve to an offset before fetching resumes, after an out-of-range error.
+    /// Where to restart reading after an out-of-range error. Its offset is looked up before the
+    /// next fetch.
     reset: Option<Position>,
-    /// The node that last failed to serve the partition. Routing avoids it.
+    /// The node from which the last fetch of this partition failed. Other nodes are preferred over
+    /// it.
     avoided: Option<Arc<str>>,
 }
 
@@ -86,8 +90,8 @@ pub(crate) struct Driver {
     partitions: HashMap<PartitionKey, PartitionState>,
     readers: HashMap<Arc<str>, ReaderHandle>,
     next_reader: u64,
-    /// Errors waiting for room in the consumer's buffer of prefetched records, at most one per
-    /// partition.
+    /// Errors that are waiting to be passed to the application until the prefetch buffer has room;
+    /// at most one per partition.
     failures: VecDeque<PrefetchItem>,
 }
 
@@ -153,8 +157,8 @@ impl Driver {
         };
         let previous = self.partitions.remove(&key);
         if let Some(PartitionState { generation, route: Route::Active(address), .. }) = previous {
-            // If this command is dropped because the channel is full, the consumer discards the
-            // partition's stale records itself.
+            // The close command is lost if the channel is full. That is harmless: the consumer
+            // discards records of a previous assignment.
             self.send_to_reader(&address, ReaderCommand::Close { key: key.clone(), generation });
         }
         self.failures.retain(|item| match item {
@@ -205,7 +209,8 @@ impl Driver {
         }
     }
 
-    /// Handles a fetch error: schedules a retry, or drops the partition if the error is permanent.
+    /// Handles a fetch error: schedules a retry, or stops reading the partition if the error is
+    /// permanent.
     fn handle_error(&mut self, key: PartitionKey, error: Error) {
         let Some(part) = self.partitions.get_mut(&key) else { return };
         if let Route::Active(address) = &part.route {
@@ -278,7 +283,7 @@ impl Driver {
         pending.min()
     }
 
-    /// Picks a node to fetch from for each pending partition whose scheduled time has come.
+    /// Picks a node to fetch from for each partition whose wait for one is over.
     async fn route_due(&mut self) {
         let now = Instant::now();
         let is_due = |part: &PartitionState| matches!(part.route, Route::Pending(at) if at <= now);
@@ -336,7 +341,8 @@ impl Driver {
         }
         let refreshed = tokio::time::timeout(LOOKUP_TIMEOUT, self.client.refresh(&key.0)).await;
         if refreshed.is_err() {
-            // The lookup timed out on the first candidate, so try other nodes first next time.
+            // The lookup timed out. Assume that the first node it tried is unresponsive, and try
+            // other nodes first next time.
             cache.candidates().first().inspect(|first| cache.avoid(first));
         }
     }
@@ -387,8 +393,8 @@ impl Driver {
         ReaderHandle { id, commands }
     }
 
-    /// Refreshes stale metadata and moves partitions that are read from other nodes to their
-    /// leaders.
+    /// Switches each partition that is being fetched from a non-leader to its leader, and refreshes
+    /// stale metadata.
     fn check_leaders(&mut self) {
         let mut moves = Vec::new();
         let mut stale = Vec::new();
@@ -396,8 +402,8 @@ impl Driver {
             let Route::Active(address) = &part.route else { continue };
             let cache = self.client.cache();
             let leader = cache.leader(&key.0, key.1);
-            // A deposed leader that is cut off from the others keeps the stream open and empty,
-            // so the leader is checked even while nothing fails.
+            // Check for a new leader even without errors: a deposed leader that is cut off keeps
+            // the stream open but sends no records.
             let age = if leader.as_ref() == Some(address) {
                 LEADER_AGE_MAX
             } else {

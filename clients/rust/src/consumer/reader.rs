@@ -1,8 +1,8 @@
 //! The fetch stream to one node, shared by all partitions that are read from that node.
 //!
-//! The task reserves room in the prefetch buffer before it reads a response, so a full buffer never
-//! blocks command handling. When the stream ends, it reports the next offset of each of its
-//! partitions and exits.
+//! One task runs the stream. It reads a response only when the prefetch buffer has room, so a full
+//! buffer never blocks it from handling commands. When the stream ends, the task reports where each
+//! partition must resume, and exits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,14 +35,14 @@ pub(crate) enum ReaderCommand {
 /// An event from a node's fetch task to the consumer's background task.
 #[derive(Debug)]
 pub(crate) enum ReaderEvent {
-    /// The reader has stopped fetching a partition.
+    /// The fetch task has stopped reading a partition; `next` is the offset at which to resume.
     PartitionClosed { key: PartitionKey, generation: u64, next: u64, error: Option<Error> },
-    /// The reader has exited.
+    /// The task that fetched from the node at `address` has exited.
     Exited { address: Arc<str>, id: u64 },
 }
 
-/// Bytes that the application has consumed from the prefetch queue. They are granted to the node as
-/// new credit.
+/// Counts the prefetched bytes that the application has consumed. The consumer then lets the node
+/// send that many more.
 #[derive(Debug, Default)]
 pub(crate) struct FreedCredit {
     bytes: AtomicU64,
@@ -85,11 +85,12 @@ impl Reader {
         };
         tracing::debug!(address = %self.address, %error, "fetch stream failed");
         self.client.pool().discard(&self.address);
-        // Drain queued commands, so that their partitions are reported too.
+        // Process the commands that are still queued, so that the partitions they open are reported
+        // as closed too.
         self.commands.close();
         while let Some(command) = self.commands.recv().await {
-            // Send the event now: a close command removes its partition from `positions`, so the
-            // loop below would miss it.
+            // Report closed partitions here: they are no longer in `positions`, so the loop below
+            // would miss them.
             if let Some(event) = session.handle_command(command).event
                 && self.events.send(event).await.is_err()
             {
@@ -115,7 +116,8 @@ impl Reader {
     async fn serve(&mut self, session: &mut FetchSession) -> Result<(), Error> {
         let channel = self.client.pool().get(&self.address).await?;
         let (requests, outgoing) = mpsc::channel(REQUESTS_MAX);
-        // The first request selects the record format.
+        // The first request grants the initial credit and selects the format of the returned
+        // records.
         let _ = requests.try_send(session.grant(self.options.credit_bytes, true));
         let mut log = self.client.log(channel);
         let to_error = |status: tonic::Status| Error::from_status(&status, &self.address);
@@ -134,8 +136,8 @@ impl Reader {
                 command = self.commands.recv(), if has_capacity => {
                     let Some(command) = command else { return Ok(()) };
                     let effects = session.handle_command(command);
-                    // The channel has room (`has_capacity`). If it is closed, the response stream
-                    // ends too and reports the error.
+                    // `has_capacity` rules out a full channel. A closed one is reported when the
+                    // response stream ends.
                     effects.request.into_iter().for_each(|next| drop(requests.try_send(next)));
                     if let Some(event) = effects.event {
                         let _ = self.events.send(event).await;
@@ -213,8 +215,8 @@ impl FetchSession {
         v1::FetchStreamRequest { request, format: format.into() }
     }
 
-    /// Returns a request that grants more credit, once a quarter of the prefetch window has been
-    /// consumed. The node has the other three quarters meanwhile.
+    /// Returns a request that lets the node send more bytes, once the application has consumed a
+    /// quarter of the prefetch window.
     fn grant_freed(&self) -> Option<v1::FetchStreamRequest> {
         let bytes = self.freed_credit.bytes.load(Ordering::Acquire);
         if bytes == 0 || bytes < u64::from(self.credit_bytes / 4) {
@@ -265,7 +267,8 @@ impl FetchSession {
         };
         let key: PartitionKey = (Arc::from(&part.topic[..]), part.partition);
         let Some(position) = self.positions.get(&key).copied() else {
-            // The response was in flight when the partition was closed.
+            // The partition was closed while this response was in flight. Discard it, and return
+            // its flow-control credit.
             self.freed_credit.add(used);
             return FetchOutput::Nothing;
         };

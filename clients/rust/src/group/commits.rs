@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(next(&mut committer, &shared, false), [(0, 5)], "the first commit is immediate");
         shared.store_offset(key(0), 6);
         assert_eq!(next(&mut committer, &shared, true), [], "one request at a time");
-        // The newer offset replaces the one that failed.
+        // The commit of offset 5 fails, so the retry commits the newer offset 6 instead.
         committer.handle_response(&shared, 1, failure(ErrorKind::Unavailable));
         assert_eq!(next(&mut committer, &shared, true), [], "the retry is delayed");
         tokio::time::advance(interval).await;

@@ -1,5 +1,5 @@
-//! Samples a node's activity statistics for as long as clients keep asking for them. The longer a
-//! sample takes, the longer the interval, which bounds the cost.
+//! Collects a node's activity statistics periodically while clients ask for them. If collecting is
+//! slow, it runs less often, to limit CPU use.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,8 +20,8 @@ const IDLE_RATIO: u32 = 100;
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
 /// Minimum delay between the first two samples. Rates are unknown until the second one.
 const FIRST_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the first request for statistics waits for a sample. After that, it gets only the names
-/// of the objects.
+/// How long the first request for statistics waits for them. If they are not ready by then, the
+/// response has names but no numbers.
 const FIRST_WAIT: Duration = Duration::from_millis(200);
 /// Sampling stops when no client has asked for statistics for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -65,7 +65,7 @@ impl Sampler {
 }
 
 impl Services {
-    /// Returns the latest statistics, and starts sampling if it is not running.
+    /// Returns the node's latest activity statistics, and starts collecting them if necessary.
     pub(crate) async fn activity(self: &Arc<Self>) -> Arc<Activity> {
         let mut latest = self.sampler.latest.subscribe();
         let should_start = {
@@ -81,8 +81,8 @@ impl Services {
             return found;
         }
         let names = Arc::new(Activity::from_sample(self, &Sample::empty(), None));
-        // Cache this result (names without statistics), so that the next request returns
-        // immediately.
+        // No statistics are ready yet. Cache this names-only result, so that the next request does
+        // not wait too.
         self.sampler.latest.send_if_modified(|latest| {
             let is_first = latest.is_none();
             latest.get_or_insert_with(|| Arc::clone(&names));

@@ -28,7 +28,8 @@ impl Session {
         call.finish(result)
     }
 
-    /// Whether this node coordinates a group, according to its local state.
+    /// Whether this node believes that it is the coordinator of a consumer group. It does not ask
+    /// other nodes.
     #[must_use]
     pub fn coordinates(&self, group: &str) -> bool {
         self.services.groups.coordinator(group).is_ok_and(|node| node == Some(self.node()))
@@ -62,7 +63,8 @@ impl Session {
         call.finish(result)
     }
 
-    /// Checks the named topics, and limits a pattern to the topics that the client may read.
+    /// Checks that the client may read the topics that it subscribes to. A pattern is restricted to
+    /// topics that it may read.
     fn check_subscription(&self, subscription: &mut Subscription) -> Result<(), Error> {
         for topic in &subscription.topics {
             self.caller.authorize_for(Verb::JoinGroup, Right::Read, Kind::Topic, topic)?;
@@ -75,8 +77,8 @@ impl Session {
             pattern.reader = Some(Box::new(PatternUser { user, roles }));
             return Ok(());
         }
-        // A coordinator of an older release assigns all topics that match the pattern, so the
-        // client must be allowed to read them all.
+        // An older release's group coordinator ignores permissions when it matches a pattern. So
+        // require that the client may read every matching topic.
         let may_read = |topic: &str| client.allowed(Right::Read, Kind::Topic, topic);
         self.services.groups.check_pattern(pattern, may_read).inspect_err(|error| {
             if error.kind == ErrorKind::Denied {

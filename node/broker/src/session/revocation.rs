@@ -11,9 +11,9 @@ use crate::counters::Verb;
 use crate::session::{Protocol, Session};
 
 impl Session {
-    /// Releases messages that a gateway holds for this client. No permission or limit is checked: a
-    /// client that has lost access must not keep messages from others. The receipts must therefore
-    /// never come from the client.
+    /// Returns messages that a gateway has leased for this client to their queue, even if the
+    /// client has lost access. No permission or limit is checked, so never pass receipts that the
+    /// client supplied.
     ///
     /// # Errors
     /// The queue does not exist, or the number of receipts is out of range.
@@ -72,7 +72,8 @@ impl Session {
             if error.code != Code::PERMISSIONS_CHANGED {
                 return error;
             }
-            // Not retryable: the request may have been stored.
+            // The request message may already be in the queue, so report an unknown outcome instead
+            // of a retryable error.
             let detail = format!(
                 "access to queue {queue:?} expired or was revoked before the reply arrived"
             );
@@ -80,8 +81,8 @@ impl Session {
         })
     }
 
-    /// Awaits `work`, but fails if the client's login ends or its permissions change so that
-    /// `permits` returns false. The error is retryable, because the client may have a new token.
+    /// Awaits `work`, but fails if the client's login ends or `permits` stops returning true for
+    /// it. The error is retryable, because the client may log in again with a new token.
     pub(super) async fn while_permitted<T>(
         &self,
         permits: impl Fn(&Client) -> bool,
@@ -97,8 +98,8 @@ impl Session {
         }
     }
 
-    /// Whether the gateway itself stops a client that loses access. The AMQP gateway does, because
-    /// a client can renew its login while its consumers wait.
+    /// Whether the gateway, rather than the broker, cuts off a client that loses access. True for
+    /// AMQP, where a client can renew its login while its consumers wait.
     fn is_watched_by_gateway(&self) -> bool {
         self.caller.protocol == Protocol::Amqp
     }

@@ -20,7 +20,7 @@ async fn retention_deletes_expired_records() {
     old.timestamp_ms = node.time_ms.load(Ordering::SeqCst) - 3_599_000;
     node.produce("t", 0, vec![old]).await.expect("write succeeds");
     node.produce("t", 0, vec![record(b"new")]).await.expect("write succeeds");
-    // Retention also checks the wall clock, which does not advance by itself in these tests.
+    // Advance the test's wall clock by hand, so that the old record expires.
     node.time_ms.fetch_add(2_000, Ordering::SeqCst);
     let is_deleted = || node.state("t", 0).is_some_and(|state| state.log_start_offset.0 == 1);
     eventually("the old record is deleted", is_deleted).await;
@@ -28,8 +28,8 @@ async fn retention_deletes_expired_records() {
     eventually("counter rises", || node.metric("broker_retained_batches_total") == 1).await;
 }
 
-/// In an older release, a leader with a fast clock could leave a shard's replicated time in the
-/// future.
+/// A shard's replicated clock can be in the future if an older release ran on a leader with a fast
+/// clock. Retention must not delete new records because of that.
 #[tokio::test(start_paused = true)]
 async fn retention_keeps_new_records_when_the_shard_time_is_ahead() {
     let (hour_ms, ahead_ms) = (3_600_000, 30 * 24 * 3_600_000);

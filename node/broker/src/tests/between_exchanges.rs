@@ -37,8 +37,8 @@ async fn a_filter_between_exchanges_drops_messages_that_do_not_match() {
     let sent = [("n.1", 5), ("n.2", 50), ("n.3", 500), ("n.deep", 501), ("m.deep", 502)];
     let sent = sent.map(|(key, n)| publication(key, &format!("{{\"n\":{n}}}")));
     assert_eq!(copies(&publish(&node, "all", sent.to_vec()).await), [1, 2, 2, 3, 1]);
-    // One matching routing key, here from `cc`, is enough to pass a binding. The next exchange
-    // again sees all keys.
+    // A binding matches if any routing key does, here the `cc` key. All keys are then passed on to
+    // the next exchange.
     let sent = Publication { cc: vec!["n.x".to_owned()], ..publication("x.deep", "{\"n\":503}") };
     assert_eq!(copies(&publish(&node, "all", vec![sent]).await), [3]);
     let deep = ["{\"n\":501}", "{\"n\":503}"];
@@ -82,7 +82,8 @@ async fn filters_between_exchanges_require_feature_level_2() {
     assert_eq!((error.kind, error.code), (Kind::Conflict, Code(207)));
     assert!(error.detail.starts_with("node 1 supports feature levels 1 to 1"), "{error}");
 
-    // Upgrading the node is not enough: an operator must also raise the cluster's feature level.
+    // Restart the node with the new release. The binding is still rejected until the cluster's
+    // feature level is raised.
     old.disk.faults().crash(CrashRetention::SYNCED);
     let node = node_on(old.disk.clone(), Options::default()).await;
     eventually("the node is ready", || node.broker.is_ready().is_ok()).await;

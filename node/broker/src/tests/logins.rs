@@ -17,11 +17,13 @@ pub(super) fn authenticator(node: &TestNode) -> Authenticator {
     Authenticator::new(node.broker.node(), options).expect("the options name no files")
 }
 
-/// Clients do not retry after an authentication failure, so it must not be reported too early.
+/// A node that has not loaded its users yet must not report bad credentials, because clients would
+/// not retry.
 #[tokio::test(start_paused = true)]
 async fn a_node_without_a_catalog_fails_logins_with_a_retryable_error() {
     let auth = authenticator(&unjoined_node().await);
-    // More attempts than the limit on failed logins.
+    // Try more often than failed logins are allowed, to show that these attempts do not count as
+    // failures.
     for _ in 0..9 {
         let error = auth.authenticate(ANN, None).await.expect_err("the node has no catalog");
         assert_eq!((error.kind, error.code), (Kind::Unavailable, Code::NOT_READY));

@@ -78,7 +78,7 @@ async fn undeliverable_redriven_messages_return_to_the_source_and_block_nothing(
     node.send("dead", three.to_vec()).await;
     let task = node.run_redrive(redrive("other")).await;
     assert_eq!((task.status, task.progress.moved), (Status::Completed, 3));
-    // The target queue has room for only one of the messages being moved.
+    // The target queue accepts only one of the three messages, so two keep waiting to be moved.
     node.until("dead", |dead| dead.moving == 2).await;
     node.until("other", |other| other.available == 1).await;
     node.send("dead", vec![message("4", "", 0)]).await;
@@ -115,7 +115,7 @@ async fn groups_keep_their_order_through_a_queue_without_groups() {
     assert_eq!(bodies(&first), ["a1"]);
     let second = node.receive("orders", 1, 10_000).await;
     assert_eq!(bodies(&second), ["b1"]);
-    // The remaining messages are blocked by the leased first message of their group.
+    // Nothing more is delivered, because each message group already has a message in flight.
     assert_eq!(bodies(&node.receive("orders", 9, 50).await), [""; 0]);
     node.reject_all("orders", first).await;
     assert_eq!(bodies(&node.receive("orders", 9, 10_000).await), ["a2", "a3"]);
@@ -149,7 +149,7 @@ async fn dead_letter_cycles_without_a_rejection_are_dropped() {
     node.until("a", |a| a.available == 0 && a.moving == 0 && a.totals.sent == 2).await;
     assert_eq!(node.metric("broker_queue_went_round_total"), 2);
     assert_eq!(node.metric("broker_unroutable_dead_letters_total"), 0);
-    // A cycle that includes a rejection by a consumer may repeat without limit.
+    // A message may go round a dead-letter cycle indefinitely if a consumer rejects it on the way.
     node.create_queue("jobs", &[("dead_letter", "retry")]).await;
     node.create_queue("retry", &[("time_to_live_ms", "20"), ("dead_letter", "jobs")]).await;
     node.send("jobs", vec![message("again", "", 0)]).await;

@@ -98,7 +98,7 @@ async fn report_retries(mut trouble: watch::Receiver<Option<Error>>, timeout_s: 
     }
 }
 
-/// Resolved options shared by all client commands.
+/// The options shared by all client commands, after their flags are parsed.
 #[derive(Debug, Clone)]
 pub struct Globals {
     /// Bootstrap addresses as `host:port`; empty for the default.

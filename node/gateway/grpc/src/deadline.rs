@@ -9,7 +9,8 @@ use kontiki_broker::Error;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 
-/// Time reserved for the response to reach the client: a tenth of the timeout, at most 50 ms.
+/// The node responds this much before a call's deadline at most, so that the response arrives in
+/// time. For short timeouts, the margin is a tenth of the timeout.
 const MARGIN_MAX: Duration = Duration::from_millis(50);
 const MARGIN_DIVISOR: u32 = 10;
 
@@ -27,7 +28,8 @@ impl Deadline {
         Self(timeout.and_then(|timeout| Instant::now().checked_add(minus_margin(timeout))))
     }
 
-    /// Limits a timeout to the time left until the deadline, which counts as at least 1 ms.
+    /// Shortens `timeout` to the time left until the deadline. If the deadline has passed, 1 ms is
+    /// assumed to be left.
     pub(super) fn limit(self, timeout: Duration) -> Duration {
         let Some(deadline) = self.0 else { return timeout };
         let left = deadline.saturating_duration_since(Instant::now());

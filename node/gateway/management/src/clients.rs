@@ -19,18 +19,19 @@ pub(crate) enum RowKind {
     Connections,
     Channels,
     Consumers,
-    /// For each connection, the number of its channels and of its consumers.
+    /// The number of channels and the number of consumers of each connection.
     Counts,
 }
 
-/// A query for a node's clients. It is sent between nodes, so fields may only be added.
+/// A request to another node for its connections, channels or consumers. Nodes may run different
+/// releases, so fields may only be added.
 #[derive(Serialize, Deserialize)]
 struct ClientQuery {
     rows: RowKind,
     /// If set, only this user's connections match.
     user: Option<String>,
-    /// Conditions that each result must meet, as a JSON pointer and the string expected at that
-    /// location.
+    /// Conditions that each result must meet. Each is a JSON pointer and the string that must be
+    /// found there.
     filter: Vec<(String, String)>,
     /// If set, the matching connections are closed with this reason.
     close: Option<String>,
@@ -44,7 +45,7 @@ pub(crate) async fn list(
     query_nodes(call, rows, filter, None).await
 }
 
-/// Closes the matching connections and returns them.
+/// Closes the client connections that match `filter`, on all nodes, and returns their descriptions.
 pub(crate) async fn close(call: &RequestContext, filter: (&str, &str)) -> Vec<Value> {
     let reason = call.reason.as_deref().unwrap_or("Closed via management plugin");
     let closed = query_nodes(call, RowKind::Connections, &[filter], Some(reason.to_owned())).await;

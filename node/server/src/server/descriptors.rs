@@ -8,19 +8,20 @@ use crate::config::Config;
 /// Descriptors reserved for listeners, logs, the runtime, and files that storage is writing.
 const OTHER: usize = 64;
 
-/// Maximum descriptors reserved for outgoing peer connections, regardless of the peer listener's
-/// limit.
+/// Maximum number of file descriptors reserved for connections that this node opens to other nodes.
 const DIALED_MAX: usize = 256;
 
-/// Minimum client connections, so that an operator can connect even with a very low limit.
+/// Number of client connections that are allowed even under a very low file descriptor limit, so
+/// that an operator can connect.
 const CLIENTS_MIN: usize = 8;
 
-/// The maximum number of file descriptors for each purpose.
+/// How many file descriptors the node may use for each purpose: storage files and the different
+/// kinds of connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DescriptorBudget {
-    /// RocksDB's SST files.
+    /// File descriptors for RocksDB's SST files.
     pub rows: u32,
-    /// Payload segments that are open for reads.
+    /// File descriptors for reading payload segment files.
     pub segments: usize,
     /// Connections from other nodes.
     pub peers: usize,
@@ -37,13 +38,13 @@ pub fn limit() -> usize {
 }
 
 impl DescriptorBudget {
-    /// Caps each configured maximum at a fraction of `limit`. Clients get the remainder.
+    /// Divides `limit` file descriptors. Each purpose gets its configured maximum, capped at a
+    /// fraction of `limit`; clients get the rest.
     pub fn of(config: &Config, limit: usize) -> Self {
         let rows = (config.storage.open_files_max as usize).min((limit / 8).max(32));
         let segments = config.segments.open_files_max.min((limit / 16).max(8));
-        // Each peer opens five connections, plus one per 1,000 waiting consumers and one per
-        // snapshot. The minimum must be generous, because Raft's connections count toward this
-        // limit too.
+        // Allow enough descriptors for peers even under a low limit, because Raft needs them. Each
+        // peer opens five connections, plus one per 1,000 waiting consumers and one per snapshot.
         let peers = config.server.peer.connections_max.min((limit / 8).max(32));
         let http = config.server.http.connections_max.min((limit / 32).max(16));
         let reserved = rows + segments + peers + peers.min(DIALED_MAX) + http + OTHER;

@@ -1,6 +1,6 @@
-//! Tasks of a Raft group's leader: changes the group's membership to match the catalog's placement,
-//! and reports the result. The catalog's leader also plans repairs and drains. Leaders are balanced
-//! here too.
+//! Work done by the leader of a Raft group: gives the group the members that the catalog assigns to
+//! it, and hands leadership to the preferred node. The catalog's leader also plans how to replace
+//! lost replicas and to empty nodes that are leaving.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,14 +11,16 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::{Cluster, is_follower, peers};
 
-/// The time that a new replica has to catch up before the membership change is restarted.
+/// How long a membership change waits for a new replica to catch up before it starts over.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The largest lag, in entries, at which a replica can take over as leader without a pause.
+/// A replica that is at most this many log entries behind is up to date enough to take over as
+/// leader.
 pub(super) const CAUGHT_UP_LAG_MAX: u64 = 1_000;
 
 impl Cluster {
-    /// Checks every Raft group that this node leads. Each group's change runs in a separate task.
+    /// Starts any membership changes that are needed in the Raft groups that this node leads, each
+    /// in its own task.
     pub(super) fn check_groups(&self) {
         let current = self.catalog_is_current();
         for shard in self.0.raft.shards() {
@@ -34,7 +36,7 @@ impl Cluster {
                 }
                 continue;
             };
-            // Without a quorum, every attempt would fail.
+            // A membership change needs a quorum, so do not attempt one without it.
             if !current || self.matches_placement(&shard, &placement) || !shard.status().has_quorum
             {
                 continue;
@@ -60,8 +62,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until the catalog assigns other replicas to the shard. This ends the wait for a
-    /// replica that is no longer needed.
+    /// Waits until the catalog changes which replicas the shard should have, which makes a running
+    /// membership change obsolete.
     async fn placement_changed(&self, shard: ShardId, version: PlacementVersion) {
         let mut versions = self.0.shards.catalog.watch();
         loop {
@@ -86,7 +88,7 @@ impl Cluster {
         placement.initialized && placement.target.is_none() && voters == placement.voters && !stray
     }
 
-    /// Whether a learner is no longer needed.
+    /// Whether `learner` should be removed from the Raft group because it is no longer needed.
     fn is_stray(&self, placement: &Placement, learners: &[ReplicaId], learner: ReplicaId) -> bool {
         if placement.replicas().contains(&learner) {
             return false;
@@ -99,8 +101,8 @@ impl Cluster {
             catalog.node(node).is_none_or(|known| known.state == NodeState::Removed)
         });
         let votes = placement.replica_on(node).is_some_and(|r| placement.voters.contains(&r));
-        // A demoted voter remains a learner until its node has created a non-voting replica to
-        // replace it.
+        // A former catalog voter is needed as a learner until its node has a new non-voting
+        // replica.
         let follows = |other: &ReplicaId| other.node() == node && is_follower(*other);
         let replaced = !is_follower(learner) && learners.iter().any(follows);
         removed || votes || replaced
@@ -114,7 +116,8 @@ impl Cluster {
         self.spawn_once(id, change(self.clone(), shard));
     }
 
-    /// Spawns a change of a Raft group, unless one is already running for it.
+    /// Runs a membership change of a Raft group in a new task, unless one is already running for
+    /// that group.
     fn spawn_once(&self, shard: ShardId, change: impl Future<Output = ()> + Send + 'static) {
         let fresh = self.0.busy.lock().expect("nothing panics under this lock").insert(shard);
         if !fresh {
@@ -142,8 +145,8 @@ impl Cluster {
             let wanted: BTreeSet<ReplicaId> = target.iter().copied().collect();
             if voters != wanted {
                 self.wait_caught_up(shard, &wanted).await?;
-                // A demoted catalog voter stays a learner until its node has created a non-voting
-                // replica, because the node still needs catalog updates.
+                // Every node needs catalog updates, so a removed catalog voter stays on as a
+                // learner.
                 let retain = shard.id() == ShardId::CATALOG;
                 shard.change_voters(wanted.clone(), retain).await.map_err(text)?;
             }
@@ -163,7 +166,8 @@ impl Cluster {
         self.report(shard, placement.version).await
     }
 
-    /// Waits for the new replicas to catch up: a lagging voter would delay commits.
+    /// Waits for new replicas to catch up before they become voters, since a lagging voter would
+    /// delay commits.
     async fn wait_caught_up(
         &self,
         shard: &Shard,
@@ -189,7 +193,8 @@ impl Cluster {
         }
     }
 
-    /// Confirms leadership, then reports the group's voters to the catalog.
+    /// Reports a Raft group's voters to the catalog, after confirming that this node still leads
+    /// the group.
     async fn report(&self, shard: &Shard, version: PlacementVersion) -> Result<(), String> {
         shard.read_barrier().await.map_err(|error| error.to_string())?;
         let voters = shard.status().voters;
@@ -197,7 +202,8 @@ impl Cluster {
         self.propose(command).await.map(|_| ()).map_err(|error| error.to_string())
     }
 
-    /// Proposes replica moves and the removal of drained nodes. Runs on the catalog's leader.
+    /// Plans replica moves, and the removal of leaving nodes that hold no more replicas. Runs on
+    /// the catalog's leader.
     async fn plan(&self) {
         let commands = self.with_catalog(plan_commands);
         for command in commands {
@@ -241,7 +247,8 @@ impl Cluster {
         }
     }
 
-    /// Picks the next leader: the voter with the least lag whose disk is not stalled.
+    /// Picks the next leader from `among`: the most up-to-date replica, skipping nodes whose disk
+    /// is known to hang.
     fn successor(&self, status: &Status, among: &BTreeSet<ReplicaId>) -> Option<ReplicaId> {
         let eligible =
             among.iter().copied().filter(|replica| !self.is_known_stalled(replica.node()));

@@ -15,15 +15,16 @@ use crate::{TopicVisibility, Topics};
 pub enum TopicSelector {
     /// Topics by name; at most [`kontiki_shards::options::bounds::TOPICS_MAX`].
     ByName(Vec<String>),
-    /// Topics by id, with the same limit as for names.
+    /// Topics by id; at most [`kontiki_shards::options::bounds::TOPICS_MAX`].
     ById(Vec<u64>),
     /// All topics.
     All,
     /// One page of topics, sorted by name.
     After {
-        /// The page starts after this name.
+        /// The page starts with the first topic whose name sorts after this one.
         name: String,
-        /// The page ends with the topic that reaches this total of partitions, so it may exceed it.
+        /// The page ends once its topics have this many partitions in total. The last topic is
+        /// included whole.
         partitions_max: usize,
     },
 }
@@ -76,13 +77,13 @@ pub struct Metadata {
     pub replicas: u32,
     /// The requested topics.
     pub topics: Vec<TopicInfo>,
-    /// Version of the catalog that this response was read from.
+    /// Version of the cluster's metadata (the catalog) from which this response was built.
     pub version: u64,
     /// Whether more topics follow this page.
     pub more: bool,
 }
 
-/// Leader, term and replicas of each shard, which all partitions on that shard share.
+/// The leader, term and replicas of each shard. A partition has those of the shard that hosts it.
 pub(crate) struct ShardInfos(BTreeMap<ShardId, ShardInfo>);
 
 #[derive(Debug, Clone, Default)]
@@ -148,7 +149,7 @@ fn describe_denied(name: &str) -> Error {
     Error::new(Kind::Denied, Code::NOT_PERMITTED, detail)
 }
 
-/// Returns the selected topics, and whether more follow.
+/// Returns the metadata of the topics that `selector` asks for, and whether another page follows.
 fn topics(
     catalog: &Catalog,
     is_current: bool,
@@ -200,8 +201,8 @@ fn topics(
 }
 
 impl Topics {
-    /// Returns metadata from this node's copy of the catalog. `address` returns a node's advertised
-    /// address; nodes for which it returns `None` are omitted.
+    /// Returns cluster metadata from this node's copy of the catalog. `address` picks the address
+    /// to advertise for each node; a node without one is omitted.
     ///
     /// # Errors
     /// The cluster is not bootstrapped, the catalog is stale, or too many topics are requested.
@@ -257,7 +258,8 @@ impl Topics {
         self.node.catalog.read(|catalog| address(&catalog.node(node)?.spec))
     }
 
-    /// Whether every node has its own distinct advertised address, as selected by `address`.
+    /// Whether all nodes advertise an address, and no two the same. `address` picks which of a
+    /// node's addresses to compare.
     #[must_use]
     pub fn has_distinct_addresses(&self, address: impl Fn(&NodeSpec) -> Option<String>) -> bool {
         self.node.catalog.read(|catalog| {

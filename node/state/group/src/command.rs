@@ -20,7 +20,7 @@ pub enum Command {
         /// The group's name.
         #[n(0)]
         group: String,
-        /// The group version against which the commit was validated.
+        /// The version that the group must still have; otherwise nothing is committed.
         #[n(1)]
         version: u64,
         /// The offsets to commit.
@@ -33,7 +33,7 @@ pub enum Command {
         /// The group's name.
         #[n(0)]
         group: String,
-        /// The group version against which the deletion was validated.
+        /// The version that the group must still have; otherwise nothing is deleted.
         #[n(1)]
         version: u64,
         /// The partitions whose offsets are deleted.
@@ -46,7 +46,7 @@ pub enum Command {
         /// The group's name.
         #[n(0)]
         group: String,
-        /// The group version against which the deletion was validated.
+        /// The version that the group must still have; otherwise it is not deleted.
         #[n(1)]
         version: u64,
     },
@@ -76,7 +76,8 @@ pub struct SaveGroup {
     /// The group's assignment protocol.
     #[n(2)]
     pub kind: GroupKind,
-    /// The group epoch. A value below the stored epoch is ignored.
+    /// The group's epoch (its generation id in Kafka). It never decreases: a lower value is
+    /// ignored.
     #[n(3)]
     pub epoch: u32,
     /// Number of members.

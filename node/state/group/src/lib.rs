@@ -32,14 +32,14 @@ pub const NAME_BYTES_MAX: usize = keys::NAME_BYTES_MAX;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum GroupKind {
-    /// No assignment: the group only stores offsets.
+    /// The group is used only to store offsets; no partitions are assigned.
     #[default]
     #[n(0)]
     Offsets,
     /// Kafka's classic protocol: one member computes the assignment.
     #[n(1)]
     Classic,
-    /// Kafka's consumer protocol: the leader of the group's shard computes the assignment.
+    /// Kafka's newer group protocol (KIP-848), in which the broker assigns the partitions.
     #[n(2)]
     Consumer,
 }
@@ -53,7 +53,8 @@ pub struct GroupSummary {
     /// The group's assignment protocol.
     #[n(1)]
     pub kind: GroupKind,
-    /// The group epoch, which increases when membership changes. Clients see it as the generation.
+    /// A counter that increases when the group's membership changes. Kafka clients see it as the
+    /// generation id.
     #[n(2)]
     pub epoch: u32,
     /// Number of members.
@@ -121,7 +122,8 @@ pub struct TopicPartition {
     pub partition: u32,
 }
 
-/// Checks that a group row decodes. Other rows always pass.
+/// Checks that a row with a group's summary or committed offset can be decoded. Other rows are not
+/// checked.
 pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
     match keys::row_of(row_key) {
         Some(keys::Row::Group) => GroupSummary::decode(space.shard, value).map(drop),

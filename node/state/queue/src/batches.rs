@@ -25,7 +25,8 @@ pub(super) fn containing(ctx: &mut QueueContext<'_>, offset: Offset) -> Result<B
     })
 }
 
-/// Counts messages of one batch as settled, and removes the batch if none remain.
+/// Records that `messages` more messages of a batch are settled. Removes the batch once all its
+/// messages are.
 pub(super) fn settle(
     ctx: &mut QueueContext<'_>,
     partition: &mut PartitionState,

@@ -61,7 +61,7 @@ pub enum RedriveStatus {
     /// The redrive has examined all messages stored at its start, or reached its message limit.
     #[n(1)]
     Completed,
-    /// The redrive was canceled and stops at its next step.
+    /// An operator has canceled the redrive, but it has not stopped yet.
     #[n(2)]
     Cancelling,
     /// The redrive was canceled and has stopped.
@@ -89,12 +89,12 @@ pub struct RedriveProgress {
     /// Number of messages examined.
     #[n(0)]
     pub examined: u64,
-    /// Number of messages queued for moving to their target; with `dry_run`, the number that would
-    /// be.
+    /// Number of messages that the redrive has selected for moving. In a dry run, they are only
+    /// counted.
     #[n(1)]
     pub moved: u64,
-    /// Number of messages that were not moved because they have no valid target, or are
-    /// request/reply requests that have expired.
+    /// Number of messages left in the queue because they have no valid target, or are expired RPC
+    /// requests.
     #[n(2)]
     pub stranded: u64,
     /// Number of messages for which the filter could not be evaluated.
@@ -102,22 +102,24 @@ pub struct RedriveProgress {
     pub filter_errors: u64,
 }
 
-/// One step of a redrive: a range of examined offsets, and the messages to move.
+/// One step of a redrive (a bulk move of messages to other queues): the offsets that it examined
+/// and the messages to move.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveStep {
-    /// The redrive's number.
+    /// The number that identifies the redrive within its queue.
     #[n(0)]
     pub redrive: u64,
-    /// The offset that the redrive is expected to be at before this step.
+    /// The offset at which this step starts. It must be the redrive's current position.
     #[cbor(n(1), with = "crate::codec::id")]
     pub from: Offset,
-    /// The offset that the redrive has reached after this step; greater than `from`.
+    /// The offset at which the redrive continues after this step; greater than `from`.
     #[cbor(n(2), with = "crate::codec::id")]
     pub to: Offset,
-    /// The counters of this step. `moved` is used only with `dry_run`.
+    /// The message counts of this step, to add to the redrive's progress. `moved` is used only in a
+    /// dry run.
     #[n(3)]
     pub counted: RedriveProgress,
-    /// The messages to move, by target.
+    /// The messages that this step moves, grouped by target queue.
     #[n(4)]
     pub moves: Vec<RedriveMove>,
     /// The reason why the redrive failed. If set, the rest of the step is ignored.
@@ -125,7 +127,8 @@ pub struct RedriveStep {
     pub failure: Option<String>,
 }
 
-/// Messages to move to one queue. Those that are no longer available or scheduled are skipped.
+/// Messages that a redrive moves to one target queue. Any that are no longer available or scheduled
+/// by then are skipped.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RedriveMove {
     /// The target queue's name.
@@ -145,7 +148,7 @@ pub struct RedriveTask {
     /// The redrive's status.
     #[n(1)]
     pub status: RedriveStatus,
-    /// All messages below this offset have been processed.
+    /// The redrive has processed all messages below this offset.
     #[cbor(n(2), with = "crate::codec::id")]
     pub position: Offset,
     /// The log end offset when the redrive started. Later messages are not moved.
@@ -160,17 +163,18 @@ pub struct RedriveTask {
     /// Time of the last change, in milliseconds since 1970.
     #[n(6)]
     pub changed_ms: i64,
-    /// Earliest time of the next step under the rate limit, in milliseconds since 1970.
+    /// The rate limit delays the redrive's next step until this time, in milliseconds since 1970.
     #[n(7)]
     pub not_before_ms: i64,
-    /// Every message that this redrive has queued for moving has an outgoing sequence number below
-    /// this one.
+    /// Messages that leave the queue get consecutive sequence numbers. Those of this redrive's
+    /// messages are all below this value.
     #[n(8)]
     pub outbox_end: u64,
     /// The reason why the redrive failed.
     #[n(9)]
     pub failure: Option<String>,
-    /// Number of available and scheduled messages at the start, if recorded.
+    /// Number of available and scheduled messages in the queue when the redrive started, if
+    /// recorded.
     #[n(10)]
     pub total: Option<u64>,
 }

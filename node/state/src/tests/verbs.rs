@@ -1,4 +1,4 @@
-//! The commands of the partition golden scripts.
+//! Implements the commands that the partition test scripts use.
 
 use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId, ProducerId, SegmentId, TopicId};

@@ -27,7 +27,8 @@ pub trait AmqpNodes {
     fn processes(&self) -> &Children;
     /// Returns the AMQP port of each node.
     fn amqp_ports(&self) -> &[u16];
-    /// Returns the index of the leader of a queue that was declared at node 0.
+    /// Returns the index of the node that leads `queue`. The queue must have been declared through
+    /// node 0.
     async fn leader(&self, queue: &str) -> anyhow::Result<usize>;
     /// Kills a node with SIGKILL.
     fn kill(&mut self, index: usize) -> anyhow::Result<()>;
@@ -47,8 +48,8 @@ impl<N: AmqpNodes> Amqp<N> {
         Ok(Self { nodes, admin })
     }
 
-    /// Connects to the node whose index is `offset` after that of the queue's leader; 0 is the
-    /// leader.
+    /// Connects to the node `offset` places after the queue's leader in the node list; 0 is the
+    /// leader itself.
     async fn connection(&self, queue: &str, offset: usize) -> anyhow::Result<Connection> {
         let ports = self.nodes.amqp_ports();
         connect(ports[(self.nodes.leader(queue).await? + offset) % ports.len()]).await
@@ -173,8 +174,8 @@ impl Producer for Publisher {
             );
             Ok(())
         });
-        // The first poll queues the message. Waiting for the client's I/O thread to write each
-        // message would measure that handoff, and keep far fewer messages in flight than requested.
+        // Poll once to queue the message, but do not wait until the client library has written it.
+        // Waiting would keep far fewer messages in flight than requested.
         Ok(match confirm.as_mut().now_or_never() {
             Some(done) => std::future::ready(done).boxed(),
             None => confirm,
@@ -191,7 +192,8 @@ pub struct AmqpConsumer {
     channel: Channel,
     consumer: lapin::Consumer,
     batch: usize,
-    /// The tag of the last received delivery. Acknowledging it also acknowledges all earlier ones.
+    /// The delivery tag of the last message received. One acknowledgment with this tag covers all
+    /// earlier messages too.
     last: Option<u64>,
 }
 

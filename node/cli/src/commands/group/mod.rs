@@ -177,7 +177,8 @@ fn lag_seconds(lag: &v1::GroupLag) -> Option<u64> {
     Some(u64::try_from(age_ms / 1_000).unwrap_or(0))
 }
 
-/// The total lag of a group. `None`: a leader did not respond, or the group has no partitions.
+/// A group's lag over all its partitions. A field is `None` if a partition's leader did not
+/// respond, or the group has no partitions.
 struct TotalLag {
     records: Option<u64>,
     seconds: Option<u64>,

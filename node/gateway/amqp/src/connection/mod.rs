@@ -84,7 +84,8 @@ pub fn serve_connection(
     start(gateway, peer, input, Box::new(writer))
 }
 
-/// Neither generic nor async, so that the connection code is compiled once and not in every caller.
+/// Boxes the connection's future. Not generic or async, so that the connection code is compiled
+/// only once.
 #[inline(never)]
 fn start(
     gateway: Arc<Gateway>,
@@ -114,7 +115,8 @@ async fn serve(gateway: Arc<Gateway>, peer: PeerInfo, mut input: Input, mut writ
     let _ = timeout(CLOSE_TIMEOUT, close_handshake(end, &mut input, &mut writer)).await;
 }
 
-/// Serves an open connection. On return, everything except the closing method has been written.
+/// Serves an open connection until it must close. The caller then sends `connection.close` or
+/// `connection.close-ok`.
 async fn run(
     gateway: &Gateway,
     opened: HandshakeResult,
@@ -136,7 +138,8 @@ async fn run(
     let mut channels = Channels::new(&conn);
     let heartbeats = HeartbeatSchedule { interval: heartbeat / 2, epoch: gateway.started_at };
     let mut writing = pin!(conn.output.run(writer, heartbeats).fuse());
-    // `FuturesUnordered` polls the future only when it is woken, not for every frame.
+    // Wrapped in `FuturesUnordered`, so that `interrupted` is not polled again for every incoming
+    // frame.
     let mut interruption = FuturesUnordered::from_iter([interrupted(&auth)]);
     let (end, by) = tokio::select! {
         biased;
@@ -164,8 +167,8 @@ async fn run(
     if writing.is_terminated() || !matches!(timeout(CLOSE_TIMEOUT, writing).await, Ok(Ok(()))) {
         return Termination::Lost("client is not reading".to_owned());
     }
-    // If publishes may have been lost, do not send `close-ok`: the client would assume that they
-    // are stored.
+    // `close-ok` tells the client that its messages are stored, so close with an error if any may
+    // have been lost.
     match (end, conn.registration.fault()) {
         (Termination::ClientClose, Some(fault)) => fault.into(),
         (Termination::ClientClose, None) if !finished => {
@@ -175,7 +178,8 @@ async fn run(
     }
 }
 
-/// Waits for a reason to close the connection other than a socket event.
+/// Waits until the connection must be closed for an outside reason, such as a shutdown or a revoked
+/// login.
 async fn interrupted(auth: &ConnectionAuth<'_>) -> (Termination, EndedBy) {
     tokio::select! {
         biased;
@@ -228,13 +232,14 @@ async fn read(
         }
         conn.backlog.wait_for_capacity().await;
         conn.output.responses.wait_for_capacity().await;
-        // Time during which the node pauses reading does not count toward the heartbeat timeout.
+        // Start the heartbeat timeout only now, so that time spent waiting for buffer space does
+        // not count against the client.
         let filled = timeout(heartbeat.saturating_mul(2), input.fill()).await;
         filled.map_err(|_| Termination::Lost("missed heartbeats from client".to_owned()))??;
     }
 }
 
-/// Handles a method on channel 0.
+/// Handles an AMQP method on channel 0, which controls the connection itself.
 async fn handle_connection_method(
     payload: &[u8],
     auth: &ConnectionAuth<'_>,

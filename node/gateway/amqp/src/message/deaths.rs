@@ -9,16 +9,16 @@ use crate::topology::local;
 const FIRST: [&str; 3] = ["x-first-death-queue", "x-first-death-reason", "x-first-death-exchange"];
 const LAST: [&str; 3] = ["x-last-death-queue", "x-last-death-reason", "x-last-death-exchange"];
 
-/// Builds the dead-letter entries of the header table. `expiration` is the message's original
-/// `expiration` property.
+/// Builds the `x-death` and related headers of a dead-lettered message. `expiration` is its
+/// original `expiration` property.
 pub(super) fn entries(
     headers: &[Header],
     expiration: Option<&[u8]>,
 ) -> Vec<(&'static str, AMQPValue)> {
     let deaths = deaths(headers);
     let Some(last) = deaths.first() else { return Vec::new() };
-    // After repeated dead-lettering, the oldest `x-death` entry may not be last in the list, so
-    // find it by queue name.
+    // Find the `x-death` entry of the first dead-lettering by its queue name: it is not always last
+    // in the list.
     let original = headers.iter().find(|header| header.name == "kontiki.dlq.original-queue");
     let original = original.and_then(|header| header.value.as_deref());
     let first = deaths.iter().rposition(|death| Some(death.queue.as_bytes()) == original);

@@ -37,7 +37,7 @@ pub struct DeclareExchange {
     pub kind: String,
     /// Whether to only check that the exchange exists.
     pub passive: bool,
-    /// Recorded and compared on redeclaration. All exchanges are persisted regardless.
+    /// The AMQP `durable` flag. It only has to match on redeclaration: every exchange is persisted.
     pub durable: bool,
     /// Whether the exchange is deleted with its last binding.
     pub auto_delete: bool,
@@ -122,7 +122,8 @@ fn label_of_native(exchange: &Exchange) -> Value {
     let variant = std::mem::discriminant(&exchange.kind);
     let found = KINDS.into_iter().find(|(_, kind)| std::mem::discriminant(kind) == variant);
     let mut label = json!({ "type": found.map(|(name, _)| name), "durable": true });
-    // A built-in exchange gets an alternate exchange only from a policy, never as an argument.
+    // Report the alternate exchange as a declaration argument, except for built-in exchanges:
+    // theirs always comes from a policy.
     if let Some(alternate) = &exchange.alternate
         && Exchange::built_in(&exchange.name).is_none()
     {
@@ -191,7 +192,8 @@ impl VirtualHost {
         match Box::pin(self.session.declare_exchange(create, requested.as_deref())).await {
             Ok(true) => Ok(()),
             Err(error) if error.kind != Kind::Exists => Err(self.exchange_error(name, error)),
-            // Another client created the exchange concurrently.
+            // Another client has just created the exchange, so check that its declaration matches
+            // this one.
             Ok(false) | Err(_) => {
                 self.session.catalog_barrier().await?;
                 request.check_equivalent(&*self.native_exchange(name)?, &resource)
@@ -219,8 +221,8 @@ impl VirtualHost {
         }
     }
 
-    /// Checks that the client may publish to an exchange. For the default exchange this depends on
-    /// the routing key, so it is checked per message instead.
+    /// Checks that the client may publish to an exchange. Always passes for the default exchange,
+    /// whose permissions are checked for each message.
     ///
     /// # Errors
     /// Reply code 403 or 404, as in RabbitMQ.
@@ -288,8 +290,8 @@ impl VirtualHost {
         Ok(all)
     }
 
-    /// Returns the broker-internal name of an exchange's alternate exchange. The
-    /// `alternate-exchange` argument takes precedence over a policy.
+    /// Returns an exchange's alternate exchange, by its name inside the broker. The
+    /// `alternate-exchange` argument overrides a policy.
     pub(super) fn alternate(
         &self,
         exchange: &DeclareExchange,

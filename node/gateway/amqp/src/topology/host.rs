@@ -18,7 +18,8 @@ pub struct VirtualHost {
     pub(super) session: Session,
     /// Unrestricted session for the node's own work: applying policies and deleting unused queues.
     pub(super) system: Session,
-    /// The connection that owns exclusive queues; `None` in the management API.
+    /// The AMQP connection, as the owner of its exclusive queues; `None` for management API
+    /// requests.
     pub(super) owner: Option<Arc<QueueOwner>>,
 }
 
@@ -37,7 +38,8 @@ impl VirtualHost {
             .check_access()
     }
 
-    /// Reopens the virtual host with a new session, after the client's permissions have changed.
+    /// Returns a handle to the same virtual host that uses `session`. Called after the client's
+    /// permissions have changed.
     ///
     /// # Errors
     /// The client no longer has access to the virtual host.
@@ -86,14 +88,15 @@ impl VirtualHost {
         host::native(&self.name, name).into_owned()
     }
 
-    /// Returns the prefix that the broker's names of all queues and exchanges in this virtual host
-    /// start with.
+    /// Returns the prefix that this virtual host adds to queue and exchange names inside the
+    /// broker; empty for the default virtual host.
     #[must_use]
     pub fn prefix(&self) -> String {
         if self.name() == host::DEFAULT { String::new() } else { host::prefix(&self.name) }
     }
 
-    /// Whether a broker-level queue or exchange name belongs to this virtual host.
+    /// Whether a queue or exchange belongs to this virtual host. `native` is its name inside the
+    /// broker.
     pub(super) fn contains(&self, native: &str) -> bool {
         host::native(&self.name, host::local(native)) == native
     }
@@ -107,7 +110,7 @@ impl VirtualHost {
         }
     }
 
-    /// Returns the JSON value of one of the virtual host's parameters; null if it is not set.
+    /// Returns a RabbitMQ runtime parameter of this virtual host as JSON; null if it is not set.
     pub(super) fn parameter(&self, component: Component, name: &str) -> Value {
         let row = self.system.parameter(&ParameterKey::new(component, &self.name, name));
         row.and_then(|row| serde_json::from_str(&row.value).ok()).unwrap_or_default()
@@ -139,7 +142,8 @@ impl VirtualHost {
         }
     }
 
-    /// Checks a permission that AMQP requires even if the operation changes nothing.
+    /// Checks a permission up front, because AMQP requires it even for an operation that turns out
+    /// to change nothing.
     pub(super) fn authorize(
         &self,
         verb: &str,

@@ -15,7 +15,7 @@ struct Row {
     replicas: Vec<Badge>,
     partitions: u32,
     term: u64,
-    /// Severity rank for sorting; 0 is healthy.
+    /// How unhealthy the shard is, for sorting; 0 is healthy.
     #[serde(skip)]
     trouble: u8,
 }

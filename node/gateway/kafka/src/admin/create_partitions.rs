@@ -46,7 +46,7 @@ async fn add(
     let total = u32::try_from(topic.count).unwrap_or(0);
     let added = call.session.add_partitions(&topic.name, total, validate_only).await;
     added.map_err(|error| match error.code {
-        // The requested count does not add any partitions.
+        // The requested partition count is not above the current one.
         Code::INVALID_FIELD => AdminError::new(ResponseError::InvalidPartitions, error.to_string()),
         _ => AdminError::of_topic(error),
     })

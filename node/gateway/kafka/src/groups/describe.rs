@@ -58,7 +58,7 @@ pub(super) fn state_name(state: GroupState) -> &'static str {
         GroupState::Empty => "Empty",
         GroupState::Joining => "PreparingRebalance",
         GroupState::Syncing => "CompletingRebalance",
-        // Members keep consuming during reconciliation.
+        // Report an incremental rebalance as stable, because members keep consuming during it.
         GroupState::Reconciling | GroupState::Stable => "Stable",
     }
 }

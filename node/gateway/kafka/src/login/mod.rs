@@ -37,8 +37,7 @@ pub(crate) const APIS: &[ApiEntry] = &[
 /// An authenticated client.
 struct Authentication {
     session: Session,
-    /// The access control epoch (version of users, roles and rules) at which the permissions were
-    /// resolved.
+    /// The version of the users, roles and rules from which the client's permissions were computed.
     epoch: Option<u64>,
     /// Expiry of the authentication, in seconds since the Unix epoch.
     expires_s: Option<u64>,
@@ -61,7 +60,8 @@ pub(crate) struct Caller {
     line: PeerInfo,
     authentication: Option<Authentication>,
     login: SaslState,
-    /// The most recently authenticated client, for [`Caller::revoked`].
+    /// The client that last authenticated on this connection. [`Caller::revoked`] watches it for
+    /// loss of access.
     client: watch::Sender<Client>,
 }
 
@@ -103,7 +103,8 @@ impl Caller {
         self.line.charge_to(&entry.client)?;
         self.client.send_replace(entry.client.clone());
         let session = self.gateway.broker.session(self.gateway.listener.clone(), entry.client);
-        // `epoch: None` forces a refresh: permissions may have changed since authentication.
+        // With `epoch: None`, the next request reloads the client's permissions, which may have
+        // changed since it authenticated.
         self.authentication =
             Some(Authentication { session, epoch: None, expires_s: entry.expires_s });
         Ok(())
@@ -131,14 +132,16 @@ impl Caller {
         matches!(self.login, SaslState::Failed)
     }
 
-    /// Returns the session for the next request, and the throttle time to apply after it.
+    /// Returns the session for the client's next request, and how long to throttle the client after
+    /// that request.
     ///
     /// # Errors
     /// The client must authenticate again.
     pub(crate) fn session(&mut self) -> Result<(Session, Duration), CloseReason> {
         let broker = &self.gateway.broker;
         let Some(authentication) = &mut self.authentication else {
-            // Only `ApiVersions` gets here without authentication.
+            // The client is not authenticated, so the request must be `ApiVersions`. Serve it
+            // anonymously.
             let session = broker.session(self.gateway.listener.clone(), Client::anonymous());
             return Ok((session, Duration::ZERO));
         };
@@ -183,7 +186,8 @@ impl Caller {
                     .with_auth_bytes(reply)
                     .with_session_lifetime_ms(lifetime_ms)
             }
-            // Clients retry after a closed connection, but not after a failed authentication.
+            // For a temporary error, close the connection so that the client retries. It would not
+            // retry after an authentication error.
             Err(error) if error.kind == Kind::Unavailable => return Err(CloseReason(error.detail)),
             Err(error) => SaslAuthenticateResponse::default()
                 .with_error_code(ResponseError::SaslAuthenticationFailed.code())
@@ -243,7 +247,7 @@ impl Caller {
         }
     }
 
-    /// Returns the remaining session lifetime; 0: unlimited.
+    /// Returns the milliseconds until the client's authentication expires; 0 if it never does.
     fn lifetime_ms(&self) -> i64 {
         let Some(Authentication { session, expires_s: Some(expires_s), .. }) = &self.authentication
         else {

@@ -15,8 +15,8 @@ use crate::gateway::Gateway;
 use crate::policy::{AccessRequest, Effect};
 use crate::wire::{Member, Writer};
 
-/// A subscription with its bindings, oldest first. There are several only after an interrupted
-/// update.
+/// An SNS subscription and the bindings that implement it, oldest first. It has one binding, unless
+/// an update was interrupted.
 struct StoredSubscription {
     subscription: Subscription,
     bindings: Vec<BindingSpec>,
@@ -54,8 +54,8 @@ pub(super) async fn subscribe(call: &RequestContext<'_>, out: &mut Writer) -> Re
     Ok(())
 }
 
-/// Builds the binding for an SNS subscription. If only the queue's policy authorizes the
-/// subscription, a label on the binding records that.
+/// Builds the binding that implements an SNS subscription. The binding records whether it is
+/// allowed only by the queue's policy.
 fn binding(subscription: &Subscription, queue: Option<&AuthorizedQueue<'_>>) -> BindingSpec {
     let mut bound = subscription.binding();
     if queue.is_some_and(|queue| matches!(queue.session, Cow::Owned(_))) {
@@ -64,8 +64,8 @@ fn binding(subscription: &Subscription, queue: Option<&AuthorizedQueue<'_>>) -> 
     bound
 }
 
-/// Whether an SNS subscription is still suspended after the deletion of its queue, although the
-/// queue has been recreated.
+/// Whether an SNS subscription is inactive because its queue was deleted, although a queue of that
+/// name exists again.
 fn is_suspended(call: &RequestContext<'_>, subscription: &Subscription) -> Result<bool, Fault> {
     let all = call.gateway.catalog.resumable_bindings(&subscription.exchange)?;
     Ok(all
@@ -73,9 +73,8 @@ fn is_suspended(call: &RequestContext<'_>, subscription: &Subscription) -> Resul
         .any(|it| matches!(&it.spec.to, BindingTarget::Queue(name) if *name == subscription.queue)))
 }
 
-/// Resumes SNS subscriptions whose queue was deleted and then recreated with a policy that lets the
-/// topic send to it. Subscriptions that depend on no policy were already resumed when the queue was
-/// created.
+/// Reactivates a topic's SNS subscriptions whose queue was deleted and recreated, if the new
+/// queue's policy lets the topic send to it.
 pub(super) async fn resume(
     call: &RequestContext<'_>,
     topic: &AuthorizedTopic,
@@ -84,7 +83,8 @@ pub(super) async fn resume(
     for listed in catalog.resumable_bindings(&topic.exchange.name)? {
         let BindingTarget::Queue(name) = &listed.spec.to else { continue };
         let Ok(queue) = catalog.queue_info(name) else { continue };
-        // Evaluate the queue's policy for the SNS topic as the sender, not for the publishing user.
+        // Ask whether the queue's policy lets the SNS topic send to it. The publishing user is
+        // irrelevant here.
         let (action, topic, account) = (Sqs::SendMessage, Some(&*topic.arn), &*options.account);
         let access_request = AccessRequest { user: "", roles: &[], action, topic, account };
         let is_permitted = match policies
@@ -107,8 +107,8 @@ pub(super) async fn unsubscribe(call: &RequestContext<'_>) -> Result<(), Fault> 
         Err(fault) if fault.code == Code::ResourceNotFoundException => return Ok(()),
         found => found?,
     };
-    // Use any permission that the queue's policy grants. If the policy denies access, use the
-    // caller's own permissions to unsubscribe.
+    // Unsubscribe with the permissions that the queue's policy grants, or else with the caller's
+    // own.
     let queue = call.queue_named(&subscription.queue, Sqs::SendMessage, Some(&topic.arn));
     let session = queue.as_ref().map_or(call.session, |queue| &queue.session);
     for binding in bindings {
@@ -155,7 +155,7 @@ pub(super) fn list(
     let source = topic.map(|topic| topic.exchange.name.clone());
     let mut ends = BindingQuery { source, after, ..BindingQuery::default() };
     let (mut page, mut more) = (Vec::new(), true);
-    // Keep reading until the page is full: bindings that are not subscriptions are skipped.
+    // Only some bindings are SNS subscriptions, so filling one page may take several reads.
     while more && page.len() <= PAGE as usize {
         let bindings;
         (bindings, more) = call.session.list_bindings(&ends)?;

@@ -54,7 +54,8 @@ pub(super) async fn receive(
             Err(error) if error.code == Code::PERMISSIONS_CHANGED => Vec::new(),
             received => received?,
         },
-        // The client polls again, on another node or with its updated permissions.
+        // End the long poll with no messages. The client polls again, on another node or with its
+        // new permissions.
         _ = call.session.ended(), if wait_ms > 0 => Vec::new(),
     };
     if messages.is_empty() {
@@ -71,7 +72,8 @@ pub(super) async fn receive(
     if lease_ms.unwrap_or(settings.lease_ms) == attributes::lease_ms(0) {
         Box::pin(release(queue, &messages)).await;
     }
-    // A retry with the same `ReceiveRequestAttemptId` must return the same receipt handles.
+    // Receipt handles contain the receive time. Use 0 if the request has a
+    // `ReceiveRequestAttemptId`, so that a retry gets the same handles.
     let received_s = if attempt.is_some() { 0 } else { call.session.time_ms() / 1_000 };
     let message_writer =
         MessageWriter { call, is_fifo: settings.fifo, names, system_names, received_s };
@@ -80,7 +82,7 @@ pub(super) async fn receive(
     Ok(())
 }
 
-/// Releases messages received with a visibility timeout of 0, so that the next receive gets them.
+/// Makes received messages available again at once. Used when their visibility timeout is 0.
 async fn release(queue: &AuthorizedQueue<'_>, messages: &[Message]) {
     let action = Action::Release { delay_ms: Some(0), failed: false };
     let settle =
@@ -113,7 +115,8 @@ impl MessageWriter<'_> {
                 None => (text.into(), requested()),
             },
             None => {
-                // Added even if not requested, because the body cannot be decoded without it.
+                // Add the encoding attribute even if it was not requested: the client needs it to
+                // decode the body.
                 let mut attributes = requested();
                 attributes.add("kontiki.encoding", "String", "base64");
                 (BASE64_STANDARD.encode(&message.body).into(), attributes)
@@ -162,8 +165,8 @@ impl MessageWriter<'_> {
     }
 }
 
-/// Returns a `kontiki.dlq.*` header of a dead-lettered message. Returns `None` after a redrive,
-/// which removes `kontiki.dlq.path` so that the message counts as new.
+/// Returns a `kontiki.dlq.*` header of a dead-lettered message. Returns `None` once the message has
+/// been redriven, because it then counts as new.
 fn dead_letter_header<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
     header(&message.headers, "kontiki.dlq.path").and_then(|_| header(&message.headers, name))
 }

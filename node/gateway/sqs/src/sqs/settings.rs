@@ -11,12 +11,13 @@ use crate::fault::{Code, Fault};
 use crate::policy::Policy;
 use crate::wire::json;
 
-/// Settings for new queues, where the SQS defaults differ from Kontiki's.
+/// Settings that give a queue created through SQS the defaults of Amazon SQS, where those differ
+/// from Kontiki's.
 const NEW_QUEUE_SETTINGS: [(&str, &str); 7] = [
     ("attempts_counted", "deliveries"),
     ("backoff_base_ms", "0"),
     ("in_flight_max", "120000"),
-    // Limits a stored batch: 1 MiB of messages plus 128 KiB for added headers.
+    // A record batch may hold 1 MiB of messages, plus 128 KiB for headers that the broker adds.
     ("message_bytes_max", "1179648"),
     ("purge_interval_ms", "60000"),
     ("purge_scope", "all"),
@@ -30,7 +31,8 @@ const ATTEMPTS_MAX: usize = 8;
 pub(super) struct SettingsChange {
     pub set: BTreeMap<String, String>,
     pub reset: Vec<String>,
-    /// The requested attributes as `GetQueueAttributes` will return them; empty if absent.
+    /// Each requested attribute's value in the form that `GetQueueAttributes` returns; empty if the
+    /// attribute ends up unset.
     pub normalized: BTreeMap<String, String>,
 }
 
@@ -47,7 +49,8 @@ impl SettingsChange {
         self.set.insert(name.to_owned(), value.to_string());
     }
 
-    /// Stores an SQS attribute as a label (free-form text) on the queue. An empty value removes it.
+    /// Stores an SQS attribute as free-form text on the queue. An empty value removes the
+    /// attribute.
     pub(super) fn label(&mut self, attribute: &str, value: impl ToString) {
         let (name, value) = (format!("label.sqs.{attribute}"), value.to_string());
         if value.is_empty() { self.reset.push(name) } else { self.setting(&name, value) }
@@ -165,8 +168,8 @@ impl SettingsChange {
     }
 }
 
-/// Validates an SQS attribute that is only stored as text on the queue. Returns `None` if the
-/// attribute is ignored.
+/// Validates an SQS attribute that has no matching queue setting, and returns the text to store for
+/// it; `None` to ignore it.
 fn label_value(
     call: &RequestContext<'_>,
     queue: &str,

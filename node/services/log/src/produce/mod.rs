@@ -28,12 +28,12 @@ pub use kontiki_shards::batch::Record;
 /// The point at which a write is acknowledged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Acks {
-    /// Immediately; failures are not reported.
+    /// The write is acknowledged immediately, and failures are not reported.
     None,
-    /// Guarantees only that the write is in the leader's log, and returns no offset. The response
-    /// still waits until the write is applied, because it can be rejected until then.
+    /// The response has no offset, and promises only that the write is in the leader's log. It is
+    /// still sent only after the state machine has accepted the write.
     Leader,
-    /// Once a quorum has the write on disk.
+    /// The write is acknowledged once a quorum has it on disk.
     #[default]
     Quorum,
 }
@@ -41,7 +41,7 @@ pub enum Acks {
 /// The durability that a produce response guarantees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// No guarantee.
+    /// The write is not known to be stored anywhere.
     None,
     /// The write is at least in the leader's log.
     Leader,
@@ -106,7 +106,7 @@ pub struct ProduceAck {
     pub duplicate: bool,
     /// Whether the append time replaced the records' own timestamps.
     pub uses_append_time: bool,
-    /// The durability that this result guarantees.
+    /// How durably the records are known to be stored.
     pub durability: Durability,
 }
 
@@ -192,8 +192,8 @@ impl Log {
         let batch = self.checked_batch(data, &settings).map_err(with_partition)?;
         let ack = match acks {
             Acks::None => Ack::Accepted,
-            // Wait until the batch is applied, regardless of the topic's `durability`, because the
-            // state machine can still reject it.
+            // Even with `Acks::Leader`, wait until the state machine has applied the batch, because
+            // it can still reject it.
             Acks::Leader | Acks::Quorum => Ack::Applied,
         };
         let proposed = self.propose_batch(
@@ -269,7 +269,7 @@ impl fmt::Display for PartitionName {
     }
 }
 
-/// The state of the write to one partition of a request.
+/// A produce request's write to one partition: rejected, or still in progress.
 enum PartitionWrite {
     Rejected(Error),
     InFlight {

@@ -12,7 +12,7 @@ use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
 
-/// Number of batch rows that a search scans before it yields.
+/// Number of record batches that an offset search examines before it yields to other tasks.
 const STEP_ROWS: usize = 1_024;
 
 pub(super) async fn find(
@@ -127,8 +127,8 @@ async fn with_max_timestamp(
     find_in_batch(reading, batch, state.log_start_offset, time).await
 }
 
-/// Returns the offset and timestamp of a batch's first record that has a timestamp of at least
-/// `time` and an offset of at least `start`.
+/// Finds the first record in `batch` at or after both offset `start` and timestamp `time`. Returns
+/// its offset and timestamp.
 async fn find_in_batch(
     reading: &ReadContext<'_>,
     batch: Batch,

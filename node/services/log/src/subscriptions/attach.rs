@@ -1,11 +1,11 @@
 //! Tracks which consumer is attached to each durable subscription, and allows only one at a time.
 //!
-//! The catalog's leader holds this state in memory. A consumer's node renews its claim on the
-//! subscription periodically, and the claim expires `broker.subscribe.attach_ms` after the last
-//! renewal. A new leader accepts renewals, but rejects new consumers for that same period. After a
-//! network partition two consumers may be attached at once, which causes duplicates but no loss,
-//! because positions only increase. Each claim has a fencing token (`generation`), so that a late
-//! commit cannot undo a later consumer's reset.
+//! The catalog's leader keeps this state in memory. A consumer holds its subscription by a lease,
+//! which its node must renew within `broker.subscribe.attach_ms`. A new leader rejects new
+//! consumers for that long, while it learns the existing ones from their renewals. A network
+//! partition can leave two consumers attached, which causes duplicates but no loss. A fencing token
+//! (`generation`) keeps an earlier consumer's late commit from undoing a later consumer's reset of
+//! the positions.
 //!
 //! Memory: about 100 bytes per attached subscription.
 
@@ -26,11 +26,12 @@ pub(crate) struct Attachments {
 
 #[derive(Debug, Default)]
 struct AttachState {
-    /// The term in which this node leads, and the time until which new consumers are rejected.
+    /// The Raft term in which this node leads the catalog, and the time until which it rejects new
+    /// consumers after its election.
     leadership: Option<(u64, Instant)>,
     holders: HashMap<u64, Holder>,
-    /// Number of times that a consumer has opened or taken over a durable subscription in this Raft
-    /// term.
+    /// Number of times that consumers have opened or taken over durable subscriptions in this Raft
+    /// term. Used to build fencing tokens.
     attach_count: u32,
 }
 
@@ -46,7 +47,8 @@ impl Attachments {
         Self { state: Mutex::default(), ttl }
     }
 
-    /// Records that this node leads the catalog in `term`. A new term resets the state.
+    /// Records that this node leads the catalog in Raft term `term`. If the term is new, forgets
+    /// which consumers are attached to subscriptions.
     pub(crate) fn record_leadership(&self, term: u64, now: Instant) {
         drop(self.lock(term, now));
     }
@@ -104,8 +106,8 @@ impl Attachments {
     }
 }
 
-/// Returns a fencing token for a subscription's new consumer: higher than all earlier ones, also of
-/// previous Raft terms.
+/// Returns a fencing token for a subscription's new consumer. Tokens always increase, even across
+/// leader changes.
 fn generation(term: u64, attach_count: u32) -> u64 {
     let term = u32::try_from(term).unwrap_or(u32::MAX);
     u64::from(term) << 32 | u64::from(attach_count)
@@ -129,8 +131,8 @@ mod tests {
         Attach { subscription: 7, session: [session; 16], node: session.into(), action: holding }
     }
 
-    /// Returns the state of a catalog leader that has led long enough to accept new consumers, and
-    /// the current time.
+    /// Returns the tracker of a leader that already accepts new subscription consumers, and the
+    /// time to use as "now".
     fn established_leader() -> (Attachments, Instant) {
         let attachments = Attachments::new(TTL);
         let begin = Instant::now();
@@ -138,7 +140,8 @@ mod tests {
         (attachments, begin + TTL)
     }
 
-    /// Handles a request, and returns the node of the other consumer if one is attached.
+    /// Handles a consumer's request for a subscription. If another consumer has the subscription,
+    /// returns that consumer's node.
     fn other(
         attachments: &Attachments,
         term: u64,

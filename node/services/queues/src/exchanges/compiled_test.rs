@@ -80,7 +80,7 @@ async fn a_filtered_binding_routes_only_matching_messages() {
 async fn a_failed_filter_is_counted_and_does_not_affect_other_bindings() {
     let compiled = table();
     assert_eq!(route(&compiled, "k", "no json").await, (vec![1], 1));
-    // A second binding to the same queue still matches.
+    // The queue has two bindings. One filter fails, but the other binding still routes the message.
     assert_eq!(route(&compiled, "f", "no json").await, (vec![2], 1));
 }
 
@@ -98,8 +98,8 @@ async fn the_alternate_exchange_is_tried_only_after_all_filters() {
     let mut late = (*binding(6, "", 8, Some("body.m > 1"))).clone();
     "late".clone_into(&mut late.route.source);
     compiled.change(vec![RoutingChange::Bound(Arc::new(late))]);
-    // The alternate exchange's filter would fail on this body, so zero errors show that it was not
-    // evaluated.
+    // No filter error is reported, which shows that the alternate exchange was not tried: its
+    // filter would fail on this body.
     assert_eq!(route(&compiled, "f", "{\"n\": 2}").await, (vec![2], 0));
     compiled.change(vec![RoutingChange::Unbound(binding(4, "f", 2, Some("headers.kind == 'x'")))]);
     assert_eq!(route(&compiled, "f", "{\"n\": 0}").await, (vec![9], 1));
@@ -112,8 +112,8 @@ fn bind_many(compiled: &CompiledRoutes, count: u64, filter: &str) -> Vec<u64> {
     (10..10 + count).collect()
 }
 
-/// Returns the cost, in steps, of evaluating a filter on a message body, and the cost of parsing
-/// that body.
+/// Returns two costs, in the filter evaluator's units: evaluating `filter` on `body`, and parsing
+/// `body`.
 fn costs(filter: &str, body: &str) -> (u64, u64) {
     let headers = [("", ""); 0];
     let message = kontiki_filter::Message::new(&headers, None, body.as_bytes(), Meta::default());
@@ -168,7 +168,8 @@ async fn a_large_body_is_not_parsed_for_each_filter() {
     let all = bind_many(&compiled, 100, filter);
     let (found, yields) = counting_yields(route(&compiled, "m", &body)).await;
     assert_eq!(found, (all, 0));
-    // Between two yields, routing spends as many steps on filters as parsing the body took.
+    // Routing yields each time the filters have cost as much as parsing the body once, which bounds
+    // the number of yields.
     let turns = (100 * (steps + 1)).div_ceil(parsing);
     assert!((2..=turns).contains(&yields), "{yields} yields, {turns} turns");
 }

@@ -7,9 +7,9 @@ use crate::rejection::Rejection;
 const MESSAGE_BYTES_MAX_MIN: i64 = 1_024;
 /// Upper bound of `message_bytes_max`: a record batch must fit in one Raft message.
 const MESSAGE_BYTES_MAX_MAX: i64 = 64 << 20;
-/// Maximum size of a record batch moved between queues, as by dead-lettering. It overrides the
-/// destination's `message_bytes_max`, because the source already accepted the messages and the move
-/// adds headers.
+/// Maximum size of a record batch that is moved between queues, for example by dead-lettering. The
+/// destination's `message_bytes_max` does not apply, because the messages were already accepted
+/// once.
 pub const TRANSFER_BYTES_MAX: u32 = (64 << 20) + (32 << 10);
 /// Lower bound of `producer_expiry_ms`: below it, a briefly idle producer would lose its sequence
 /// state.

@@ -29,8 +29,8 @@ pub(super) fn apply(
     Ok(Reply::Transferred { removed })
 }
 
-/// Settles the messages that were being moved to other queues, up to and including sequence number
-/// `through`.
+/// Completes the move of messages to other queues, up to and including sequence number `through`,
+/// by settling them in this queue.
 pub(super) fn complete(
     update: &mut QueueUpdate<'_>,
     through: u64,
@@ -45,8 +45,8 @@ pub(super) fn complete(
     Ok(end.saturating_sub(first))
 }
 
-/// Returns how many dead letters one command may drop because their queue no longer has a
-/// dead-letter target.
+/// Returns the maximum number of dead letters that one command drops after a queue's dead-letter
+/// target was removed.
 pub(super) fn orphans_max() -> u32 {
     u32::try_from(LIST_MAX).expect("LIST_MAX fits in u32")
 }
@@ -61,8 +61,8 @@ pub(super) fn drop_orphans(update: &mut QueueUpdate<'_>, left: &mut u32) -> Resu
         let sequence = update.queue.state.outbox_first;
         let outgoing = read_outbox(update, sequence)?;
         match outgoing.transfer {
-            // This message is not a dead letter, so stop. The messages behind it are checked once
-            // it has been moved.
+            // Only dead letters are dropped, and only from the front. Any behind this message are
+            // dropped after it has been moved.
             Transfer::Diverted { .. } | Transfer::Redriven { .. } => return Ok(false),
             Transfer::Rejected
             | Transfer::Expired

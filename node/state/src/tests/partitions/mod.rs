@@ -1,4 +1,5 @@
-//! Partition tests. Most are scripts in `scripts/` that are compared with their expected output.
+//! Tests of the partition state machine. Most run a script from `scripts/` and compare its output
+//! with the expected output.
 
 mod any_order;
 mod reads;

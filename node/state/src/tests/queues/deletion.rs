@@ -14,7 +14,7 @@ fn delete_succeeds_without_a_valid_lease() {
     let first = fixture.receive(3);
     fixture.advance(30_000);
     assert!(!fixture.tick());
-    // Message 0 becomes available, message 1 is scheduled, and message 2 is leased again.
+    // Put the three messages into different states: available, delayed, and leased again.
     let redelivered = fixture.receive(3);
     fixture.settle(&redelivered[0], RELEASE);
     fixture.settle(&redelivered[1], Action::Release { delay_ms: Some(500), failed: false });
@@ -46,7 +46,7 @@ fn delete_requires_a_valid_lease_in_a_fifo_queue() {
     assert_eq!(fixture.state().unsettled, 0);
 }
 
-/// Withdrawing cancels a message, but does not interrupt a consumer that holds its lease.
+/// Withdrawing a message removes it from the queue, unless a consumer is currently processing it.
 #[test]
 fn a_withdrawn_message_is_removed_unless_it_is_leased() {
     for fifo in [false, true] {

@@ -41,7 +41,8 @@ impl Fixture {
         messages
     }
 
-    /// Returns the sequence numbers and offsets of the messages parked for `target`.
+    /// Returns the sequence numbers and offsets of the messages that were set aside until the queue
+    /// `target` accepts them.
     fn parked(&mut self, target: PartitionId) -> Vec<(u64, u64)> {
         self.shard.write();
         let (rows, space) = (&self.shard.rows, self.shard.space);
@@ -81,7 +82,7 @@ impl Fixture {
 fn parked_messages_do_not_block_the_outbox() {
     let mut fixture = moving(5);
     assert_eq!(fixture.park(None, (0, 1), &[FULL]), 2);
-    // Repeating the command has no effect.
+    // Setting the same messages aside again has no effect.
     assert_eq!(fixture.park(None, (0, 1), &[FULL]), 0);
     assert_eq!(fixture.parked(FULL), [(0, 0), (1, 1)]);
     assert_eq!((fixture.state().outbox_first, fixture.state().moving()), (2, 5));
@@ -118,14 +119,14 @@ fn a_message_with_several_targets_is_removed_after_the_last_transfer() {
 #[test]
 fn a_target_deduplicates_transfers_but_accepts_skipped_messages() {
     let mut fixture = moving(4);
-    // The target stores the first message, but its response is lost. The retry finds the target
-    // full, so the message is set aside.
+    // Simulate a lost response: the target queue stores a message, but the source queue sets it
+    // aside for a retry. The target must not store it twice.
     assert_eq!(fixture.transfer(FULL, 0, false), 1);
     fixture.park(None, (0, 1), &[FULL]);
     assert_eq!(fixture.transfer(FULL, 0, false), 1);
     assert_eq!(fixture.transfer(FULL, 1, false), 2);
-    // The queue `OTHER` first receives a later message, and must still accept the earlier ones that
-    // are redirected to it.
+    // `OTHER` stores a later message first. Earlier messages that are then redirected to it must
+    // not be mistaken for duplicates.
     assert_eq!(fixture.transfer(OTHER, 3, false), 1);
     assert_eq!(fixture.park(Some(FULL), (0, 1), &[OTHER]), 2);
     assert_eq!((fixture.parked(FULL), fixture.parked(OTHER)), (vec![], vec![(2, 0), (3, 1)]));
@@ -156,8 +157,8 @@ fn row_encoding_is_frozen() {
     fixture.transfer(OTHER, 5, true);
     fixture.shard.write();
     let mut text = String::new();
-    // The key kinds of queue state, messages, messages set aside for a target, and the targets'
-    // deduplication state.
+    // Compare only the rows of queue state, messages, set-aside messages and deduplication. Byte 8
+    // of a key gives the kind of row.
     let kinds = [32, 34, 47, 48];
     for (key, value) in fixture.shard.rows.all().iter().filter(|(key, _)| kinds.contains(&key[8])) {
         writeln!(text, "{} {}", hex(key), hex(value)).unwrap();
