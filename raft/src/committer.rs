@@ -1,8 +1,8 @@
 //! Group commit for the Raft logs of all shards: the only place where a node waits for its disk.
 //!
-//! The committer takes all queued operations and syncs the payload files that they refer to. It
-//! then writes all rows as one batch in queue order, syncs the key-value store, and notifies the
-//! callers. New operations accumulate during the sync.
+//! One loop takes all queued writes and syncs the payload files that they refer to. It then writes
+//! their rows as one batch, in order, syncs the key-value store, and notifies the callers. Writes
+//! that arrive meanwhile form the next group.
 //!
 //! In production, [`Committer::run`] is polled on a dedicated thread, where a sync may block, and
 //! the callers are notified from another thread. The simulation spawns it as a task.
@@ -28,9 +28,9 @@ use crate::types::Types;
 pub(crate) enum Completion {
     /// Reports to openraft that a shard's entries are flushed up to `index`.
     Appended { log: Arc<ShardLog>, index: u64, flushed: IOFlushed<Types> },
-    /// Wakes a waiting caller.
+    /// Sends the result of the write to the caller that waits for it.
     Waiter(oneshot::Sender<Result<(), Arc<Error>>>),
-    /// No action.
+    /// Nobody is notified when the write has finished.
     Ignore,
     /// Stops the Raft log writer.
     Stop,
@@ -39,9 +39,9 @@ pub(crate) enum Completion {
 /// One operation on the log store.
 pub(crate) struct CommitOp {
     pub(crate) rows: WriteBatch,
-    /// Size of this operation, counted toward the byte limit of one group commit.
+    /// Size of this write in bytes. It counts toward the limit on how much is synced at once.
     pub(crate) bytes: usize,
-    /// Whether the entries refer to payload segments, which must be synced first.
+    /// Whether the log entries have payloads in separate files, which must be synced first.
     pub(crate) payloads: bool,
     /// Whether the operation must be synced before it completes.
     pub(crate) sync: bool,
@@ -57,7 +57,7 @@ impl CommitQueue {
         self.0.send(op).await.map_err(|_| stopped())
     }
 
-    /// Writes rows and waits until they and all previously queued operations are durable.
+    /// Writes `rows`, and waits until they and all earlier writes are synced to disk.
     pub(crate) async fn write(&self, rows: WriteBatch, payloads: bool) -> Result<(), Arc<Error>> {
         let (sender, receiver) = oneshot::channel();
         let op = CommitOp {
@@ -78,7 +78,7 @@ impl CommitQueue {
     /// Requests a disk sync with nothing to write, to measure the disk's latency.
     pub(crate) fn probe(&self) {
         let rows = WriteBatch::new();
-        // If the queue is full, the request is dropped: the queued writes cause a sync anyway.
+        // If the write queue is full, skip this extra sync: the queued writes cause one anyway.
         let _ = self.0.try_send(CommitOp {
             rows,
             bytes: 0,
@@ -128,7 +128,8 @@ impl CompletionQueue {
 
 type WakeFn = Box<dyn Fn() + Send + Sync>;
 
-/// The group commit loop. Runs until every [`CommitQueue`] is dropped or storage fails.
+/// Writes and syncs the Raft logs of all shards in batches (group commit). Runs until every
+/// [`CommitQueue`] is dropped or storage fails.
 pub struct Committer {
     receiver: mpsc::Receiver<CommitOp>,
     engine: Arc<dyn Engine>,
@@ -157,8 +158,8 @@ impl Committer {
         (committer, CommitQueue(sender))
     }
 
-    /// Queues the notifications of finished writes for another thread to deliver. `wake` is called
-    /// when the returned queue becomes non-empty, and must not block.
+    /// Lets another thread notify the callers of finished writes, through the returned queue.
+    /// `wake` is called when that queue becomes non-empty, and must not block.
     pub fn defer_completions(
         &mut self,
         wake: impl Fn() + Send + Sync + 'static,
@@ -179,7 +180,7 @@ impl Committer {
         }
     }
 
-    /// Runs the commit loop.
+    /// Writes and syncs queued Raft log writes until it is stopped.
     pub fn run(self) -> BoxFuture<'static, ()> {
         // Box the future, so that its code is compiled and optimized in this crate, not in the
         // caller's.
@@ -191,8 +192,8 @@ impl Committer {
             let group = self.collect_group(first);
             let last = group.stop;
             if let Err(error) = self.commit(group).await {
-                // The callers of the failed writes are never notified, so none of those writes is
-                // acknowledged.
+                // Report a fatal error without completing the failed writes, so that none of them
+                // is acknowledged.
                 (self.fatal)(FatalError::Storage(error));
                 return;
             }

@@ -13,14 +13,14 @@ pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 /// Called when the process must exit because continuing could lose acknowledged data.
 pub type FatalHook = Arc<dyn Fn(FatalError) + Send + Sync>;
 
-/// The DNS lookup timeout of a [`Dialer`]; resolvers retry after 5 s. It is separate from the
-/// connect timeout.
+/// Timeout of a DNS lookup, in addition to the connect timeout. It leaves time for the resolver's
+/// retries, which are 5 s apart.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Connects to other nodes.
 pub trait Dialer: Send + Sync {
-    /// Returns a channel for one snapshot transfer. It should have a dedicated connection, and
-    /// tolerate keep-alive pings that queue behind megabytes of data on a slow link.
+    /// Returns a channel for sending one Raft snapshot. It should have its own connection, with a
+    /// keep-alive timeout long enough for pings that wait behind megabytes of data.
     fn dial_for_snapshot(&self, address: &str) -> Channel {
         self.dial(address)
     }

@@ -50,7 +50,7 @@ pub fn real_ms() -> u64 {
     u64::try_from(time.tv_sec * 1_000 + time.tv_nsec / 1_000_000).unwrap_or_default()
 }
 
-/// SplitMix64's finalizer.
+/// Scrambles the bits of a number, as the last step of the SplitMix64 generator does.
 fn mix(number: u64) -> u64 {
     let mut z = number;
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -145,7 +145,8 @@ mod tests {
 
     use super::*;
 
-    /// Runs a closure on a new thread, because hash table keys are drawn once per thread.
+    /// Runs a closure on a new thread, because `HashMap` picks its random seed only once per
+    /// thread.
     fn on_a_thread<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> T {
         std::thread::spawn(run).join().expect("the thread does not panic")
     }

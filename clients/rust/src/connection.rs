@@ -1,4 +1,4 @@
-//! One connection to a node: the number of its open calls, and a way to fail all of them at once.
+//! One connection to a node. It counts its open calls and can fail all of them at once.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -38,8 +38,8 @@ impl Connection {
         self.open_calls.load(Ordering::Relaxed) > 0
     }
 
-    /// Signals long-lived streams to move to a new connection after their in-flight requests
-    /// complete.
+    /// Asks the long-lived streams on this connection to finish their in-flight requests and then
+    /// move to a new connection.
     pub(crate) fn retire(&self) {
         self.retired.store(true, Ordering::Relaxed);
     }
@@ -67,8 +67,8 @@ impl Drop for OpenCall {
     }
 }
 
-/// The executor of a connection's tasks; `None` once they are aborted. tonic has no other way to
-/// close a connection that is in use.
+/// Spawns the background tasks of a connection and keeps their abort handles. Aborting the tasks is
+/// the only way to close a tonic connection that is in use.
 #[derive(Debug, Clone)]
 pub(crate) struct Tasks(Arc<Mutex<Option<Vec<AbortHandle>>>>);
 
@@ -86,7 +86,8 @@ impl hyper::rt::Executor<BoxFuture<'static, ()>> for Tasks {
             task.abort();
             return;
         };
-        // Each call adds a task. Pruning only before the vector grows keeps the cost constant.
+        // Remove finished tasks only when the vector is full, so that the amortized cost per task
+        // is constant.
         if tasks.len() == tasks.capacity() {
             tasks.retain(|task| !task.is_finished());
             tasks.reserve(tasks.len());

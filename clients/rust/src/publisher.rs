@@ -181,7 +181,8 @@ async fn run(client: Client, mut jobs: mpsc::Receiver<Job>) {
         let (address, channel) = match connect_any(&client, None).await {
             Ok(connected) => connected,
             Err(error) => {
-                // Nothing was sent. Also fail the queued jobs, which waited for this connection.
+                // Connecting failed, so fail this publish request and all that are queued behind
+                // it. None of them was sent.
                 let _ = first.response_tx.send(Err(error.clone()));
                 while let Ok(job) = jobs.try_recv() {
                     let _ = job.response_tx.send(Err(error.clone()));

@@ -20,8 +20,8 @@ use crate::{Client, ConsumedRecord, Error, Header};
 
 /// Capacity of the channel of outgoing stream requests.
 const REQUESTS_MAX: usize = 16;
-/// The API's limit on the positions in one request, and thus on the partitions that an ephemeral
-/// subscription can resume.
+/// Maximum number of partition offsets in one request. An ephemeral subscription with more
+/// partitions cannot resume after a failure.
 const POSITIONS_MAX: usize = 10_000;
 
 /// Options for [`Client::subscribe`].
@@ -86,12 +86,15 @@ pub struct Subscription {
     was_opened: bool,
     /// The next offset in each partition.
     positions: BTreeMap<(String, u32), u64>,
-    /// Offsets acknowledged on the current stream. Only used by durable subscriptions.
+    /// The offset that the application has acknowledged in each partition since the gRPC stream was
+    /// last opened. Only for durable subscriptions.
     acknowledged: BTreeMap<(String, u32), u64>,
     unsent: BTreeMap<(String, u32), u64>,
-    /// Acknowledged offsets of records from a failed stream, which may not have been committed.
+    /// Offsets that the application acknowledged before the gRPC stream broke. The node may not
+    /// have committed them.
     unconfirmed: BTreeMap<(String, u32), u64>,
-    /// Credit that was consumed and not yet granted again.
+    /// Flow-control credit that delivered records have used up, and that is not yet granted to the
+    /// node again.
     credit_used: u32,
 }
 
@@ -198,7 +201,8 @@ impl Subscription {
     /// committed an acknowledgment. The affected records may be redelivered.
     pub async fn close(mut self) -> Result<(), Error> {
         if self.stream.is_none() && !self.unconfirmed.is_empty() {
-            // Reopen the stream: its start positions show which offsets were committed.
+            // Reopen the stream to learn from its start offsets which acknowledgments were
+            // committed.
             self.reopen().await?;
         }
         let ended = self.close_stream().await;
@@ -223,7 +227,8 @@ impl Subscription {
                 let _ = requests.send(request).await;
             }
             drop(requests);
-            // The node closes its side of the stream after committing.
+            // Wait for the end of the stream, which means that the node has committed the
+            // acknowledgments.
             while responses.message().await?.is_some() {}
             Ok(())
         };
@@ -236,14 +241,16 @@ impl Subscription {
         }
     }
 
-    /// Updates the positions from a response and returns its records, if any.
+    /// Advances the next offset of each partition in a response, and returns the response's
+    /// records, if any.
     fn handle_response(&mut self, response: v1::SubscribeResponse) -> Option<Published> {
         let next_offset = response.positions.first().map_or(0, |position| position.offset);
         for position in response.positions {
             let key = (position.topic, position.partition);
             let previous = self.positions.get(&key);
             if previous.is_some_and(|previous| position.offset < *previous) {
-                // The position moved backward: the topic was recreated with the same name.
+                // A lower offset means that the topic was deleted and recreated, so forget the old
+                // acknowledgments.
                 for acknowledged in
                     [&mut self.acknowledged, &mut self.unsent, &mut self.unconfirmed]
                 {
@@ -265,7 +272,8 @@ impl Subscription {
         })
     }
 
-    /// Sends new credit and pending acknowledgments without blocking.
+    /// Sends pending acknowledgments to the node, and grants it credit for more records. Does not
+    /// block.
     fn send_updates(&mut self) {
         if self.credit_used < self.options.credit.div_ceil(2) && self.unsent.is_empty() {
             return;
@@ -290,7 +298,8 @@ impl Subscription {
 
     fn handle_failure(&mut self, failure: &Error) {
         if failure.is_retriable() {
-            // The node may not have committed these acknowledgments.
+            // The stream broke, so it is unknown whether the node committed the acknowledgments
+            // sent on it.
             for (key, offset) in std::mem::take(&mut self.acknowledged) {
                 let unconfirmed = self.unconfirmed.entry(key).or_default();
                 *unconfirmed = offset.max(*unconfirmed);
@@ -321,8 +330,8 @@ impl Subscription {
                     }
                     Err(failure) => failure,
                 };
-                // The cluster may still count this consumer's failed stream as the subscription's
-                // consumer, so retry on that error.
+                // After a reconnect, "the subscription already has a consumer" may refer to this
+                // client's own broken stream, so retry.
                 let still_attached = self.was_opened && failure.code == code::SUBSCRIPTION_ATTACHED;
                 if !failure.is_retriable() && !still_attached {
                     return Err(failure);
@@ -375,7 +384,8 @@ impl Subscription {
         self.stream = Some(OpenStream { address: Arc::clone(address), requests, responses });
         self.was_opened = true;
         self.credit_used = 0;
-        // Discard the old positions: the first response lists every partition that still exists.
+        // Forget the old offsets: the first response has the offset of every partition that still
+        // exists.
         self.positions.clear();
         self.handle_response(first);
         let positions = &self.positions;
@@ -390,7 +400,8 @@ impl Subscription {
         let known = if resume { self.positions.clone() } else { BTreeMap::new() };
         let from = match (is_new, resume) {
             (true, _) => options.from,
-            // Partitions without a saved position are new, so read them from the start.
+            // When resuming, a partition without a known offset was created in the meantime, so
+            // read it from the start.
             (false, true) => Some(At::Earliest(true)),
             (false, false) => None,
         };
@@ -432,7 +443,8 @@ mod tests {
 
     #[tokio::test]
     async fn close_fails_if_acknowledgments_are_unconfirmed() {
-        // Bound but not listening: connections are refused, and no other process can take the port.
+        // Bind a port without listening on it, so that connections are refused and no other process
+        // can take it.
         let refusing = tokio::net::TcpSocket::new_v4().unwrap();
         refusing.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let options = Options {

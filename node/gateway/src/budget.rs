@@ -1,10 +1,12 @@
-//! The file descriptors that the connections of several listeners share.
+//! A limit on the total connections of several listeners, so that they cannot use up all file
+//! descriptors.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A limit on connections, which keeps descriptors free for storage and peers. Clones share it.
+/// A limit on client connections, so that file descriptors remain for storage and for other nodes.
+/// Clones share the limit.
 #[derive(Debug, Clone)]
 pub struct ConnectionBudget {
     free: Arc<Semaphore>,

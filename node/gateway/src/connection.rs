@@ -42,7 +42,7 @@ impl Transport {
 pub struct Connection {
     transport: Transport,
     peer_info: PeerInfo,
-    /// The first-byte timeout; `None` once data has arrived.
+    /// Fires if the client sends nothing after connecting; `None` once data has arrived.
     first_byte_timer: Option<Pin<Box<Sleep>>>,
     /// Set while the principal exceeds its byte rate quota: reads and writes wait for this timer.
     throttle: Option<Pin<Box<Sleep>>>,
@@ -71,7 +71,8 @@ impl Connection {
         }
     }
 
-    /// Makes reads fail after the given time, because TLS checks expiry only during the handshake.
+    /// Makes reads fail once the client's certificate expires, `after` from now. TLS itself checks
+    /// expiry only during the handshake.
     pub(crate) fn with_expiry(self, after: Option<Duration>) -> Self {
         Self { expiry: after.map(|after| Box::pin(tokio::time::sleep(after))), ..self }
     }
@@ -190,8 +191,8 @@ impl AsyncWrite for Connection {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         if self.peer_info.chunk_bytes_max().is_some() {
-            // A rate-limited write is small, so write only the first slice; the caller retries the
-            // rest.
+            // Under a rate limit, each write is small, so write only the first buffer. The caller
+            // writes the others later.
             let first = slices.iter().find(|slice| !slice.is_empty());
             return self.poll_write(context, first.map_or(&[][..], |slice| &**slice));
         }

@@ -101,8 +101,8 @@ impl Fixture {
         self.responses.recv().await.expect("a response").expect("not an error")
     }
 
-    /// Waits until all tasks are idle (paused time advances only then), and returns the IDs of the
-    /// newly started requests.
+    /// Lets all tasks run until they are idle, and returns the IDs of the requests that started
+    /// since the last call.
     async fn started_when_idle(&mut self) -> Vec<u64> {
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         std::iter::from_fn(|| self.started.try_recv().ok()).collect()
@@ -129,8 +129,8 @@ async fn reading_stops_at_the_request_limit() {
         fixture.send_request(id, 1).await;
     }
     assert_eq!(fixture.started_when_idle().await, [0, 1, 2]);
-    // A request counts as in flight until its response enters the output channel, which holds only
-    // one.
+    // The response channel has room for one response. The other two requests stay in flight, so
+    // only one new request starts.
     for id in 0..3 {
         fixture.complete(id);
     }

@@ -128,7 +128,8 @@ mod tests {
         assert_eq!(encoded(&[]), Box::from([]), "the common case of no arguments uses no memory");
         let (one, other) = (encoded(&[("a", None)]), encoded(&[("a", Some(b""))]));
         assert_ne!(one, other);
-        // These two encodings would be equal without the byte that flags the presence of a value.
+        // These two argument lists would encode to the same bytes if the encoding did not mark
+        // which names have a value.
         let one = encoded(&[("\0", Some(&[2, 1, 1]))]);
         let other = encoded(&[("\0", None), ("\0\0\0", None), ("\x01\x01", None)]);
         assert_ne!(one, other);

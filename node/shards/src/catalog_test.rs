@@ -19,7 +19,7 @@ use super::*;
 use crate::hub::ChangeHub;
 use crate::machine::{Machines, QueueEvents};
 
-/// Records the exchange names that are reported through [`QueueEvents`].
+/// A test listener that remembers the names of the exchanges in the most recently loaded catalog.
 #[derive(Default)]
 struct RecordedExchanges(Mutex<Vec<String>>);
 

@@ -1,7 +1,8 @@
 //! The broker's error type, for requests that failed or have an unknown outcome.
 //!
-//! Errors from peers and storage are translated into it here, once. A gateway maps the eleven kinds
-//! to its wire protocol in one exhaustive match, and passes code and detail on unchanged.
+//! Errors from other nodes and from storage are converted to this type here. Each protocol gateway
+//! maps an error's [`Kind`] to its own protocol, and passes the error's code and message on
+//! unchanged.
 
 use std::time::Duration;
 
@@ -75,7 +76,8 @@ impl Kind {
         }
     }
 
-    /// Returns the kind's number between nodes, which is also its number in `kontiki.v1.ErrorKind`.
+    /// Returns the number that represents this error kind between nodes and in
+    /// `kontiki.v1.ErrorKind`.
     #[must_use]
     pub fn number(self) -> u32 {
         match self {
@@ -200,7 +202,8 @@ impl Error {
         Self::new(Kind::Unavailable, Code::STOPPING, detail)
     }
 
-    /// The client's credentials or permissions have changed since its stream started.
+    /// Returns the error that ends a stream because the client's credentials or permissions have
+    /// changed.
     #[must_use]
     pub fn permissions_changed() -> Self {
         let detail = "the credentials are no longer valid or the permissions have changed: retry \
@@ -240,8 +243,8 @@ impl Error {
         }
     }
 
-    /// Whether the request was not applied because there was no working leader. Routing retries
-    /// only this subset of the retryable errors: limits and a full disk must reach the client as
+    /// Whether the request was not applied because there was no working leader. The node retries
+    /// such errors itself. It passes other retryable errors, such as a full disk, to the client as
     /// backpressure.
     pub(crate) fn is_failover(&self) -> bool {
         let codes = [

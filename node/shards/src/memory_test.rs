@@ -1,4 +1,5 @@
-//! Tests of the memory budget: limits by purpose, waiting, and aborting unread responses.
+//! Tests of a node's memory budget: limits for reads and writes, waiting for memory, and aborting
+//! responses that clients do not read.
 
 use std::sync::atomic::AtomicBool;
 
@@ -20,7 +21,8 @@ async fn producers_are_rejected_first_and_readers_last() {
     let read = memory.try_reserve(250, Purpose::Read).expect("reads may use all");
     assert!(memory.try_reserve(1, Purpose::Read).is_none());
     assert_eq!(memory.used(), 1_000);
-    // Memory that is already allocated is counted regardless of the limit.
+    // `force_reserve` succeeds even above the limit, because it counts memory that is already
+    // allocated.
     let held = memory.force_reserve(300);
     assert_eq!(memory.used(), 1_300);
     drop((write, open, read, held));

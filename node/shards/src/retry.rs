@@ -59,8 +59,7 @@ where
         // After an unknown outcome, only an idempotent command may be sent again.
         let retry =
             failure.is_failover() || failure.kind == Kind::Unknown && policy == RetryPolicy::Always;
-        // Do not retry without a quorum: the attempt has already waited for one, and it is unlikely
-        // to return soon.
+        // Give up if the shard has no quorum: the failed attempt has already waited for one.
         let no_quorum = failure.code == Code::NO_QUORUM;
         if retry && !no_quorum && Instant::now() + backoff < deadline {
             if failure.kind == Kind::Unknown {
@@ -69,8 +68,8 @@ where
             tokio::time::sleep(backoff).await;
             continue;
         }
-        // If an earlier attempt had an unknown outcome, report that instead of a transient error.
-        // Other errors, such as a rejection by the state machine, are definite.
+        // If an earlier attempt may have been applied, report "outcome unknown" instead of a
+        // transient error. Permanent errors are reported unchanged.
         let maybe_applied = ambiguous.is_some();
         let failure = if failure.is_retryable() { ambiguous.unwrap_or(failure) } else { failure };
         return RetryOutcome { outcome: Err(failure), maybe_applied };
@@ -94,7 +93,7 @@ impl Node {
         });
         tokio::select! {
             retried = retried => retried,
-            // On shutdown, give up only after connections have closed, because they still need the
+            // During shutdown, keep trying until all client connections have closed: they need the
             // catalog to delete their exclusive queues.
             () = self.drained() => self.interrupted(),
         }
@@ -116,7 +115,7 @@ impl Node {
         }
     }
 
-    /// The outcome of a request that is in flight when this node shuts down.
+    /// Returns the "outcome unknown" error for a request that this node's shutdown has interrupted.
     fn interrupted<T>(&self) -> RetryOutcome<T> {
         let subject = format!("the leader while node {} was shutting down", self.id);
         RetryOutcome { outcome: Err(Error::outcome_unknown(&subject)), maybe_applied: true }
@@ -178,7 +177,8 @@ mod tests {
         let full = Error::new(Kind::Unavailable, Code::DISK_FULL, "full");
         let (retried, left) = run(&[Err(full.clone()), Ok(7)], LONG).await;
         assert_eq!((retried.outcome, left), (Err(full.clone()), 1));
-        // If the retry fails on a full disk, the first attempt may still have been applied.
+        // The first attempt may have been applied, so the result is "outcome unknown", not the
+        // retry's "disk full".
         let unknown = Error::outcome_unknown("shard 0");
         let (retried, left) = run(&[Err(unknown.clone()), Err(full), Ok(7)], LONG).await;
         assert_eq!((retried.outcome, left), (Err(unknown), 1));

@@ -69,10 +69,11 @@ pub(crate) struct Network {
     factory: NetworkFactory,
     target: ReplicaId,
     acknowledged: Arc<FollowerAck>,
-    /// Whether this client sends heartbeats. They use unary calls, so they do not wait behind
-    /// queued entries.
+    /// Whether this RPC client is used for heartbeats. They are sent as separate calls, so that
+    /// they do not wait behind log entries.
     heartbeat: bool,
-    /// For a heartbeat client, the time at which this replica became the follower's leader.
+    /// When this RPC client was created. For heartbeats, that is when this replica began to lead
+    /// the follower.
     created: Instant,
 }
 
@@ -134,7 +135,7 @@ impl Network {
         }
     }
 
-    /// Sends a heartbeat. Its `prev_log_id` is an entry that the follower has acknowledged.
+    /// Sends a heartbeat: a single AppendEntries request without entries.
     async fn append_once(
         &self,
         request: AppendRequest,
@@ -170,8 +171,9 @@ impl Network {
                 if self.acknowledged.includes(vote, missing)
                     && !mutant::is(Mutant::TrustOlderDisk) =>
             {
-                // Send a heartbeat so that the follower notices that it lost entries. It would take
-                // a conflicting append for normal log matching.
+                // The follower has lost entries that it had acknowledged. Tell it with a heartbeat
+                // that names one of them; it would treat a normal append as an ordinary log
+                // conflict.
                 let heartbeat = AppendRequest {
                     vote,
                     prev_log_id: Some(missing),
@@ -186,7 +188,8 @@ impl Network {
         Ok(result)
     }
 
-    /// Pipelines requests up to the window size and yields the responses in order.
+    /// Sends AppendEntries requests with several in flight at once, and yields the responses in
+    /// order.
     fn pipeline<'s, S>(&'s self, session: AppendSession, input: S) -> ResponseStream<'s>
     where
         S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
@@ -225,11 +228,11 @@ impl Network {
     }
 }
 
-/// Tracks in-flight requests, and responses that are withheld from openraft.
+/// Tracks in-flight AppendEntries requests, and the responses that are not yet passed to openraft.
 ///
-/// openraft assumes that a response also acknowledges the empty requests sent after its request,
-/// and starts the leader lease at the send time of the last one. Those requests may never arrive,
-/// so a response is withheld until they have responses too.
+/// openraft takes a response to also confirm the empty requests sent right after it, and extends
+/// the leader lease accordingly. Those requests may have been lost, so a response is held back
+/// until they are answered too.
 #[derive(Default)]
 struct InFlightAppends {
     /// For each in-flight request, whether it carries entries.
@@ -247,8 +250,8 @@ impl InFlightAppends {
         self.responses.push_back(response);
     }
 
-    /// Returns the next response for openraft, unless it must wait for the responses to later empty
-    /// requests.
+    /// Returns the next AppendEntries response to pass to openraft. It is held back while an empty
+    /// request sent right after it is still unanswered.
     fn pop_response(&mut self) -> Option<AppendResult> {
         let covers_more = self.requests.front() == Some(&false);
         let rejected = self.responses.back().is_some_and(Result::is_err);
@@ -258,9 +261,9 @@ impl InFlightAppends {
 
 /// The ordered AppendEntries requests of one replication stream to a follower.
 ///
-/// openraft creates an empty request for every commit index change, which would double the messages
-/// for sequential writes. So it is polled only when there are entries to send or after an idle
-/// period, and the commit index travels with the entries.
+/// openraft creates an empty request whenever the commit index changes, which would double the
+/// number of messages. To avoid that, a request is taken from openraft only if there are entries to
+/// send or the stream has been idle for a while.
 struct Pipeline<'s, S> {
     network: &'s Network,
     session: AppendSession,
@@ -271,11 +274,11 @@ struct Pipeline<'s, S> {
     timer: Pin<Box<Sleep>>,
     sequence: u64,
     sent_at: Instant,
-    /// The index of the last entry that was sent, or that a request named as its previous entry.
+    /// The highest log index that this stream has sent to the follower, or named as `prev_log_id`.
     sent_index: u64,
     /// The last entry that was sent.
     last: Option<LogId>,
-    /// The leader's vote, once a request was sent.
+    /// The leader's term and id (openraft's `Vote`); `None` until the first request is sent.
     vote: Option<Vote>,
 }
 
@@ -303,8 +306,8 @@ where
             let linger_until = self.sent_at + factory.commit_linger;
             let polls_input = open && (self.has_entries() || linger_until <= Instant::now());
             let wake_at = if open && !polls_input { linger_until.min(deadline) } else { deadline };
-            // Resetting a timer is costly, so a timer that is set too early is left to fire and
-            // rearmed then.
+            // Resetting a timer is costly, so do it only if the timer has fired or must fire
+            // earlier.
             if self.timer.is_elapsed() || wake_at < self.timer.deadline() {
                 self.timer.as_mut().reset(wake_at);
             }
@@ -316,8 +319,8 @@ where
                             self.in_flight.on_response(response);
                             deadline = Instant::now() + factory.timeout;
                         }
-                        // Responses not yet passed to openraft are dropped with the stream;
-                        // openraft resends their requests.
+                        // Unprocessed responses are lost when the stream ends. That is safe,
+                        // because openraft resends their requests.
                         Err(error) => return Some(Err(error)),
                     }
                 }
@@ -329,7 +332,8 @@ where
                     }
                     deadline = Instant::now() + factory.timeout;
                 }
-                // Never fails: the sender is the shard's log, which outlives replication.
+                // `changed` cannot fail: the Raft log owns the channel's sender and outlives this
+                // stream.
                 _ = self.appended.changed(), if open && !polls_input => {}
                 () = self.timer.as_mut(), if has_in_flight || open && !polls_input => {
                     if has_in_flight && deadline <= Instant::now() {
@@ -341,8 +345,8 @@ where
         }
     }
 
-    /// Whether there may be entries to send. Always true for the first two requests of a stream,
-    /// when only openraft knows what remains to be sent.
+    /// Whether there may be log entries to send to the follower. For a stream's first two requests
+    /// this is not known yet, so it returns true.
     fn has_entries(&mut self) -> bool {
         self.sequence < 2 || *self.appended.borrow_and_update() > self.sent_index
     }
@@ -426,8 +430,8 @@ impl RaftNetworkV2<Types> for Network {
             match opened {
                 Ok(session) => Ok(self.pipeline(session, input)),
                 Err(error) => {
-                    // openraft's backoff runs inside the input stream. Failing without polling the
-                    // stream would cause a busy retry loop.
+                    // Poll `input` once before failing, because that is where openraft waits out
+                    // its retry backoff. Otherwise it would retry in a busy loop.
                     let _ = input.next().await;
                     Err(error)
                 }
@@ -487,9 +491,9 @@ impl RaftNetworkV2<Types> for Network {
         request: TransferRequest,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
-        // The replica that receives this request votes without waiting for the leader lease to
-        // expire, so give up the lease first. This also covers leadership transfers that openraft
-        // starts by itself.
+        // Give up the leader lease before transferring leadership, because a new leader can then be
+        // elected before the lease expires. Doing it here also covers the transfers that openraft
+        // starts itself.
         if !mutant::is(Mutant::TransferWithinLease) {
             self.factory.progress.revoke_lease(request.from_leader().leader_id.term);
         }

@@ -32,15 +32,15 @@ use crate::types::{AppendRequest, AppendResult, SpaceNeed, Types, append_need};
 /// The time that a peer may take to send its `Hello`.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Maximum number of queued AppendEntries requests per replication stream. It exceeds the number
-/// that a leader keeps in flight.
+/// Maximum number of queued AppendEntries requests per replication stream. A leader always has
+/// fewer than this in flight.
 const SESSION_APPENDS: usize = 1_024;
 
 /// Maximum number of requests in progress on one peer connection. At the limit, reading from it
 /// pauses.
 const CALLS_MAX: usize = 4_096;
 
-/// The number of received snapshot chunks after which they are synced to disk.
+/// A snapshot that is being received is synced to disk after every this many chunks.
 const SNAPSHOT_PARTS_UNSYNCED: u32 = 32;
 
 /// Node-to-node Raft over gRPC.
@@ -68,8 +68,8 @@ impl RaftService {
                 self.node.0.foreign_callers.record(hello, is_member);
             }
         })?;
-        // Record the caller's address even if it meant to reach another node: after nodes swap
-        // addresses, every connection reaches the wrong node.
+        // Remember the caller's address before rejecting a connection meant for another node. If
+        // nodes have swapped addresses, this is how they learn the new ones.
         if let Some(link) = self.node.0.links.get(NodeId(hello.from_node)) {
             *link.advertised() = Some(hello.peer_address.clone()).filter(|at| !at.is_empty());
         }
@@ -284,8 +284,8 @@ impl LinkReader {
         self.calls.push(Box::pin(call));
     }
 
-    /// Starts handling a request that may wait for the disk, with the same timeout as its sender.
-    /// Otherwise requests to a stalled shard could fill [`CALLS_MAX`] and block the connection.
+    /// Starts handling a request, with a timeout. Without it, requests that wait for a stalled disk
+    /// could pile up to [`CALLS_MAX`] and block the connection.
     fn call_shard<F>(&mut self, frame: Frame, call: impl FnOnce(Frame) -> F)
     where
         F: Future<Output = Frame> + Send + 'static,
@@ -297,8 +297,8 @@ impl LinkReader {
         );
     }
 
-    /// Rejects a request because the replica's disk is stalled (see [`crate::stall`]). If the
-    /// request is a heartbeat, its sender is still recorded as the leader.
+    /// Rejects a Raft request because this node's disk is stalled (see [`crate::stall`]). A
+    /// rejected heartbeat still tells this node who the leader is.
     fn reject_stalled(&mut self, shard: &Shard, kind: FrameKind, frame: &Frame) {
         if kind == FrameKind::Append
             && frame.sequence == 0
@@ -383,8 +383,8 @@ async fn serve_session(
                     continue;
                 };
                 let mut appended = append(shard.clone(), request).boxed();
-                // Poll once to enqueue the request in openraft before the next one, preserving
-                // order.
+                // Poll the future once now, so that requests reach openraft in the order in which
+                // they arrived.
                 in_flight.push_back(match futures_util::poll!(appended.as_mut()) {
                     Poll::Ready(result) => std::future::ready(result).boxed(),
                     Poll::Pending => appended,
@@ -396,7 +396,8 @@ async fn serve_session(
 
 type AppendOutcome = Result<AppendResult, RaftError<Types>>;
 
-/// Calls openraft directly; its streaming API would add a task between this one and the Raft core.
+/// Passes an AppendEntries request to openraft. Its streaming API is not used, because that would
+/// add another task.
 async fn append(shard: Shard, request: AppendRequest) -> AppendOutcome {
     let prev = request.prev_log_id;
     let last = request.entries.last().map(|entry| entry.log_id).or(prev);

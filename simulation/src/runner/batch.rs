@@ -26,8 +26,8 @@ pub enum Output {
 
 /// Number of seeds if neither `--seeds` nor `--minutes` is given.
 const DEFAULT_SEEDS: u64 = 100;
-/// Minimum number of seeds in a batch before it warns about expected rare states that no run
-/// reached.
+/// A warning that rare situations went untested is printed only if at least this many seeds were
+/// run.
 const COVERAGE_SEEDS_MIN: u64 = 50;
 
 /// Arguments of the `run` command.
@@ -55,7 +55,7 @@ pub struct BatchArgs {
     /// Report failures without shrinking their list of faults.
     #[arg(long)]
     pub no_shrink: bool,
-    /// Maximum number of runs for shrinking a failure to the faults that cause it.
+    /// Maximum number of reruns to find out which of the injected faults cause a failure.
     #[arg(long, value_name = "NUMBER", default_value_t = 60)]
     pub shrink_runs: usize,
     /// Output format.
@@ -143,8 +143,8 @@ fn run_all(
     }
 }
 
-/// Returns the rare states that the simulation is expected to reach, but that no run of the batch
-/// did.
+/// Returns the names of the rare situations that the simulation should test, but that occurred in
+/// none of these runs.
 fn unreached_states(args: &BatchArgs, totals: &Totals) -> Vec<&'static str> {
     if totals.seeds < COVERAGE_SEEDS_MIN || args.template.profile == "calm" {
         return Vec::new();
@@ -182,7 +182,7 @@ fn print_results(
 }
 
 fn parse_minutes(text: &str) -> Result<f64, String> {
-    /// One year in minutes.
+    /// The largest accepted number of minutes: one year.
     const MAX: f64 = 60.0 * 24.0 * 365.0;
     let minutes = text.parse::<f64>().ok();
     let minutes = minutes.filter(|minutes| *minutes > 0.0 && *minutes <= MAX);

@@ -51,7 +51,7 @@ pub struct RunConfig {
     /// Initial number of nodes: 3, 5 or 7 (default: chosen by the seed).
     #[arg(long, value_parser = parse_nodes)]
     pub nodes: Option<u32>,
-    /// Numbers of the planned faults to skip, such as 0-3,7.
+    /// Injected faults to skip, by their number in the run, such as 0-3,7.
     #[arg(long, value_name = "NUMBERS", default_value = "", hide_default_value = true)]
     pub drop: FaultNumbers,
     /// Mutant (deliberate bug) to enable.
@@ -64,8 +64,8 @@ pub struct RunConfig {
 }
 
 impl RunConfig {
-    /// Returns the equivalent command-line arguments. Values that the seed chooses are omitted,
-    /// because passing them explicitly could change the run.
+    /// Returns the command-line arguments that reproduce this run. Values derived from the seed are
+    /// omitted, because passing them explicitly could change the run.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
         let mut argv = Vec::new();

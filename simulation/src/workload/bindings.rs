@@ -1,5 +1,5 @@
-//! Creates and deletes bindings, each once, while messages are published to them through random
-//! nodes. Binding requests are not retried: one without a response may take effect at any time.
+//! Creates and deletes bindings while other clients publish messages through them. These requests
+//! are never retried; one that gets no response may still take effect at any later time.
 
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use kontiki_checks::routes;
 use super::{Context, record};
 use crate::history::{BindingSpec, Call, OpResponse, RecordName};
 
-/// Duration of a round, the period for which a set of temporary bindings is used. Clients derive
-/// the round from the clock, so they agree on the current bindings without communicating.
+/// The workload switches to a new set of temporary bindings at this interval. Clients thus know the
+/// current set from the clock alone.
 const ROUND_MS: u64 = 2_000;
 
-/// Returns the number of the current round: a period of [`ROUND_MS`] with its own temporary
+/// Returns the number of [`ROUND_MS`] periods that have elapsed. Each period uses its own set of
 /// bindings.
 fn current_round(context: &Context) -> u64 {
     context.trace.now() / ROUND_MS
@@ -34,8 +34,7 @@ fn binding(bound: &BindingSpec) -> v1::Binding {
     }
 }
 
-/// Creates temporary bindings at the start of each period of [`ROUND_MS`], and deletes most of them
-/// after it ends.
+/// Creates new bindings every [`ROUND_MS`], and deletes most of the previous ones.
 pub(super) async fn bind(mut context: Context) {
     let mut bound: Vec<(u64, BindingSpec)> = Vec::new();
     let mut last = 0;
@@ -82,7 +81,8 @@ async fn set_binding(context: &mut Context, bound: BindingSpec, binds: bool) {
     context.op(call, work).await;
 }
 
-/// Publishes messages that match temporary bindings: current ones, upcoming ones, or recent ones.
+/// Publishes messages while bindings come and go. Each message targets a binding that exists now,
+/// existed recently, or will exist soon.
 pub(super) async fn publish(mut context: Context) {
     let mut count = 0;
     while !context.stopped() {

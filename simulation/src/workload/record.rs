@@ -9,8 +9,8 @@ use crate::history::{FetchedRecord, RecordName};
 
 const MAGIC: u32 = 0x6b6f_6e74;
 
-/// Returns a record value: the record's name followed by random padding. The padding is usually
-/// short, but sometimes long enough for the payload to be stored outside the Raft log.
+/// Returns a record value: the record's unique id followed by random padding. The padding is
+/// sometimes long, to test payloads that are stored outside the Raft log.
 pub(super) fn value(name: RecordName, rng: &mut SmallRng) -> Bytes {
     let padding_bytes = match rng.random_range(0..100) {
         0 => rng.random_range(10_000..100_000),
@@ -49,12 +49,13 @@ pub(super) fn name(value: Option<&Bytes>) -> Option<RecordName> {
     Some(RecordName { client: value.get_u32(), number: value.get_u64() })
 }
 
-/// Converts a consumed record to its history entry.
+/// Converts a record from a consumer to the form that the simulation's checks use.
 pub(super) fn from_consumed(record: &ConsumedRecord) -> FetchedRecord {
     from_parts(record.offset, record.timestamp_ms, record.value.as_ref())
 }
 
-/// Builds the history entry for a record that was read.
+/// Describes a fetched record for the simulation's checks: its offset, identity, checksum and
+/// timestamp.
 pub(super) fn from_parts(offset: u64, timestamp_ms: i64, value: Option<&Bytes>) -> FetchedRecord {
     let checksum = value.map_or(0, |value| crc32c::crc32c(value));
     FetchedRecord { offset, record: name(value), checksum, timestamp_ms }

@@ -1,4 +1,4 @@
-//! Conformance suite for engines.
+//! Tests that every implementation of the key-value store must pass.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -37,7 +37,7 @@ impl Disk {
         Self::default()
     }
 
-    /// Returns an independent copy with only the synced data, like a volume snapshot.
+    /// Returns a copy of this disk that contains only the synced data.
     #[must_use]
     pub fn copy(&self) -> Self {
         let (rows, payloads) = (self.rows().clone(), self.payloads().clone());
@@ -52,8 +52,8 @@ impl Disk {
         Faults::new(self.clone())
     }
 
-    /// Returns a view of the current rows, synced or not. It doesn't make handles stale, so it can
-    /// be used while a node has the disk open.
+    /// Returns a view of the current rows, including unsynced ones. It is safe to use while a node
+    /// has the disk open.
     #[must_use]
     pub fn view(&self) -> impl crate::engine::View + use<> {
         engine::DiskView(self.clone())
@@ -84,13 +84,15 @@ impl std::fmt::Debug for Disk {
     }
 }
 
-/// State of a simulated storage device (for rows or for payloads): its current handle and its fault
-/// settings.
+/// State of one simulated storage device: which of its open handles is valid, and which faults are
+/// injected.
 #[derive(Debug, Clone, Default)]
 struct DeviceStatus {
-    /// Incremented on every open or crash. Handles with another epoch are stale.
+    /// Incremented whenever the simulated device is opened or crashes, which invalidates older
+    /// handles.
     epoch: u64,
-    /// The injected sync error that has made the current handle unusable, if any.
+    /// The injected sync error, if any. It makes the simulated device unusable until it is
+    /// reopened.
     poison: Option<String>,
     fault_settings: faults::FaultSettings,
     syncs: u64,
@@ -117,7 +119,8 @@ impl DeviceStatus {
         if self.fault_settings.full { 0 } else { u64::MAX }
     }
 
-    /// Completes a sync. Returns whether it makes the data durable.
+    /// Completes a simulated sync. Returns false if an injected fault makes the sync silently do
+    /// nothing.
     fn finish_sync(&mut self, epoch: u64, device: &str) -> Result<bool, Error> {
         self.check_writable(epoch)?;
         if std::mem::take(&mut self.fault_settings.fail_sync) {
@@ -132,8 +135,8 @@ impl DeviceStatus {
         Ok(!self.fault_settings.skip_sync)
     }
 
-    /// Reopens the simulated device, which invalidates existing handles. Returns the new handle's
-    /// epoch, and whether a failed sync has lost unsynced data.
+    /// Reopens the simulated device, which invalidates older handles. Returns the number that
+    /// identifies the new handle, and whether a sync had failed.
     fn reopen(&mut self) -> (u64, bool) {
         self.epoch += 1;
         self.syncs = 0;

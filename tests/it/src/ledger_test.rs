@@ -7,8 +7,8 @@ fn read(records: &[(u64, u32, u64)]) -> Vec<ReadRecord> {
     records.iter().map(name).collect()
 }
 
-/// Returns a write history in which writer 0 sent three records (two acknowledged, at offsets 0 and
-/// 1) and writer 1 sent one.
+/// Returns a record of test writes: two acknowledged records at offsets 0 and 1, and two
+/// unacknowledged ones.
 fn ledger() -> Ledger {
     let ledger = Ledger::new();
     assert_eq!(ledger.record_sent(0, 0, 2), 0);

@@ -1,11 +1,12 @@
-//! A public type of the Rust client that users can construct or match exhaustively can never get
-//! another field or variant. New types must therefore be `#[non_exhaustive]`.
+//! Checks that new public types of the Rust client are `#[non_exhaustive]`, so that fields and
+//! variants can be added later without breaking users.
 
 use crate::Finding;
 use crate::source::Source;
 
-/// Finds public enums, and public structs without private fields, that lack `#[non_exhaustive]`.
-/// Types in `released`, the source of the compile test for released types, are exempt.
+/// Finds public types that users could construct or match exhaustively because they lack
+/// `#[non_exhaustive]`. Types that were already released are exempt; `released` is the text of the
+/// test that lists them.
 #[must_use]
 pub fn exhaustive_types(sources: &[Source], released: &str) -> Vec<Finding> {
     let mut findings = Vec::new();

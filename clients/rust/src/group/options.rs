@@ -60,7 +60,7 @@ pub struct GroupOptions {
     pub assignor: String,
     /// A client name that is shown when the group is described. Default: `rust`.
     pub client: String,
-    /// Prefetch options. `begin` overrides their `on_out_of_range`.
+    /// Options for fetching records. Their `on_out_of_range` is ignored: `begin` applies instead.
     pub consumer: ConsumerOptions,
 }
 

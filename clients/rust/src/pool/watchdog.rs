@@ -1,9 +1,9 @@
-//! Fails the calls of a connection whose node is unresponsive, long before the keepalive would.
+//! Detects an unresponsive node sooner than the HTTP/2 keepalive does, and fails the calls to it.
 //!
-//! A short keepalive would also break healthy connections: its ping waits behind queued data, and
-//! its timer runs while this process is stalled. Here, a late health check only triggers a second
-//! one on a new connection. The node counts as unresponsive if it misses that one too, while
-//! another node responds.
+//! If a health check is late, a second one is sent on a new connection. The node counts as
+//! unresponsive if it misses that one too while another node responds. A shorter keepalive is no
+//! alternative: it would break healthy connections when pings wait behind data or this process
+//! stalls.
 
 use std::future::{pending, poll_fn};
 use std::sync::{Arc, Weak};
@@ -27,19 +27,20 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(1_500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// On slow networks, the health check timeout is this multiple of the measured round-trip time.
 const ROUND_TRIPS: u32 = 4;
-/// The last wait for a health check is split into sleeps of this length, so that a pause of this
-/// process counts as only one sleep.
+/// A health check's timeout is counted in sleeps of this length, so that a stall of this process
+/// cannot use up the whole timeout.
 const STEP: Duration = Duration::from_millis(100);
-/// Maximum interval between health checks on new connections, which doubles while they succeed.
-/// They can go on for long: the check on the original connection waits while it is at its HTTP/2
-/// stream limit.
+/// Maximum pause between the extra health checks that run on new connections while a regular check
+/// is unanswered. The pause doubles up to this value, because a regular check can wait long on a
+/// busy connection.
 const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(16);
 const REDIAL_PAUSE: Duration = Duration::from_millis(500);
-/// Number of other nodes that get a health check when one node seems unresponsive. In a five-node
-/// cluster with a healthy majority, any three nodes include a healthy one.
+/// Number of other nodes that are checked for comparison when one node seems unresponsive. With
+/// three, at least one is healthy if a five-node cluster has a quorum.
 const WITNESSES_MAX: usize = 3;
 
-/// Runs until the connection is dropped or aborted.
+/// Checks the health of a node periodically, and aborts the connection if the node is unresponsive.
+/// Ends when the connection is dropped or aborted.
 pub(super) async fn run(pool: Weak<Pool>, address: Arc<str>, connection: Weak<Connection>) {
     let mut round_trip = Duration::ZERO;
     loop {
@@ -73,8 +74,8 @@ pub(super) async fn run(pool: Weak<Pool>, address: Arc<str>, connection: Weak<Co
     }
 }
 
-/// Returns once the node has failed a health check on a new connection while one of the `witnesses`
-/// (other nodes) responded.
+/// Returns once the node at `address` misses a health check on a new connection, although another
+/// node (one of `witnesses`) responds.
 async fn until_unresponsive(
     pool: &Pool,
     address: &Arc<str>,
@@ -103,8 +104,9 @@ async fn until_unresponsive(
     }
 }
 
-/// Reconnects until it can send a health check, and returns whether the node responded. Returns
-/// false if the node closes the connection, as it does at its connection limit.
+/// Sends a health check on a new connection, retrying the connect until it succeeds. Returns true
+/// if the node responds, and false if it closes the connection, for example at its connection
+/// limit.
 async fn until_reachable(pool: &Pool, address: &Arc<str>) -> bool {
     loop {
         match Box::pin(pool.connect(address)).await {
@@ -136,7 +138,8 @@ async fn probe(mut channel: Channel) -> bool {
         return false;
     }
     let Ok(response) = channel.call(request).await else { return false };
-    // Dropping an unfinished response would reset its stream, and servers limit resets.
+    // Read the response to its end. Dropping it early would reset the HTTP/2 stream, and servers
+    // limit the number of resets.
     let _ = response.into_body().collect().await;
     true
 }

@@ -174,7 +174,7 @@ impl<'a> Bench<'a> {
     }
 }
 
-/// Sets each report's CPU ratio relative to the first report, which is the gRPC baseline.
+/// Adds to each report its CPU use relative to gRPC. The first report must be the gRPC one.
 fn with_cpu_ratios(mut reports: Vec<Report>) -> Vec<Report> {
     if let [grpc, others @ ..] = reports.as_mut_slice() {
         let base = grpc.cluster_cpu_s_per_million.filter(|cpu| *cpu > 0.0);

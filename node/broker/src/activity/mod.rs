@@ -22,7 +22,8 @@ use self::sample::Sample;
 pub(crate) use self::sampler::Sampler;
 use crate::services::Services;
 
-/// Topics read per catalog access, so that catalog updates are not blocked for the whole scan.
+/// Number of topics that are read from the catalog at a time, so that a long scan does not block
+/// catalog updates.
 const SCAN_TOPICS: usize = 1_000;
 
 /// Throughput per second.
@@ -47,7 +48,7 @@ pub struct TopicActivity {
     pub partitions: u32,
     /// Stored records and bytes; `None` unless the leaders of all partitions reported.
     pub stored: Option<(u64, u64)>,
-    /// Throughput; `None` until there are two samples.
+    /// Throughput; `None` until the counters have been read twice.
     pub flow: Option<Throughput>,
 }
 
@@ -60,7 +61,7 @@ pub struct QueueActivity {
     pub is_dead_letter: bool,
     /// Message and consumer counts; `None` unless the queue's leader reported.
     pub stats: Option<QueueStats>,
-    /// Throughput; `None` until there are two samples.
+    /// Throughput; `None` until the counters have been read twice.
     pub flow: Option<Throughput>,
 }
 
@@ -92,8 +93,8 @@ pub struct SubscriptionActivity {
     pub subscription: String,
     /// Pattern that selects topics by name.
     pub pattern: String,
-    /// Lag: the number of unacknowledged records, and when the oldest was stored (milliseconds
-    /// since 1970). `None` if no leader reported.
+    /// The number of unacknowledged records, and the time at which the oldest was stored, in
+    /// milliseconds since 1970. `None` if no partition leader responded.
     pub lag: Option<(u64, Option<i64>)>,
     /// The node that the subscription's consumer is connected to.
     pub attached: Option<u32>,
@@ -110,11 +111,12 @@ pub struct Activity {
     pub subscriptions: Vec<SubscriptionActivity>,
     /// Nodes that did not report. If there are any, some statistics are missing or too low.
     pub unresponsive: Vec<u32>,
-    /// Cluster time of the statistics, in milliseconds since 1970.
+    /// The time at which the statistics were collected, in milliseconds since 1970.
     pub time_ms: i64,
 }
 
-/// An [`Activity`] filtered to the objects that a client may describe.
+/// Cluster statistics, limited to the topics, queues and subscriptions that a client is allowed to
+/// see.
 #[derive(Debug, Clone)]
 pub struct VisibleActivity {
     pub(crate) all: Arc<Activity>,
@@ -124,29 +126,30 @@ pub struct VisibleActivity {
 }
 
 impl VisibleActivity {
-    /// Returns the visible topics sorted by name, excluding queues.
+    /// Returns the topics that the client is allowed to see, sorted by name. Queues are not
+    /// included.
     pub fn topics(&self) -> impl Iterator<Item = &TopicActivity> {
         self.all.topics.iter().filter(|topic| self.topics.allows(&topic.topic))
     }
 
-    /// Returns the visible queues sorted by name.
+    /// Returns the queues that the client is allowed to see, sorted by name.
     pub fn queues(&self) -> impl Iterator<Item = &QueueActivity> {
         self.all.queues.iter().filter(|queue| self.queues.allows(&queue.queue))
     }
 
-    /// Returns the visible durable subscriptions sorted by name.
+    /// Returns the durable subscriptions that the client is allowed to see, sorted by name.
     pub fn subscriptions(&self) -> impl Iterator<Item = &SubscriptionActivity> {
         let all = self.all.subscriptions.iter();
         all.filter(|subscription| self.subscriptions.allows(&subscription.subscription))
     }
 
-    /// Returns the nodes that did not report: see [`Activity::unresponsive`].
+    /// Returns the nodes that did not report their statistics.
     #[must_use]
     pub fn unresponsive(&self) -> &[u32] {
         &self.all.unresponsive
     }
 
-    /// Returns the cluster time of the statistics, in milliseconds since 1970.
+    /// Returns the time at which the statistics were collected, in milliseconds since 1970.
     #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.all.time_ms
@@ -154,7 +157,8 @@ impl VisibleActivity {
 }
 
 impl Activity {
-    /// Joins a sample with the names in the catalog. Rates are computed against `before`.
+    /// Builds the statistics from the nodes' counters in `now`, and adds names from the catalog.
+    /// Rates are computed from the change since `before`.
     fn from_sample(services: &Services, now: &Sample, before: Option<&Sample>) -> Self {
         let (time_ms, unresponsive) = (services.node.time_ms(), now.unresponsive.clone());
         let mut activity = Self { time_ms, unresponsive, ..Self::default() };

@@ -10,7 +10,8 @@ use futures_util::stream::{Stream, StreamExt as _};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
-/// Longer than a node's graceful shutdown can take (`server.stop_timeout_ms` plus cleanup).
+/// Time to wait for a node to exit before killing it. It exceeds the node's own
+/// `server.stop_timeout_ms`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Launch configuration of one node.

@@ -18,8 +18,8 @@ impl Policy {
         budget: &mut Budget,
     ) -> Result<bool, EvaluationError> {
         match message.json()? {
-            // An empty JSON body matches only an empty policy, not even `"exists": false`. Messages
-            // without headers are treated the same way.
+            // The body `{}` matches only a policy without conditions. Even the condition `"exists":
+            // false` does not match it.
             Value::Object(object) if object.is_empty() => Ok(self.clauses.is_empty()),
             Value::Object(object) => self.matches_object(Some(object), budget),
             Value::Null
@@ -93,7 +93,7 @@ impl Policy {
     }
 }
 
-/// Returns the value of the key `name`, and counts the lookup against the evaluation's cost limit.
+/// Looks up `name` in a JSON object, and charges the cost of the lookup to `budget`.
 fn find<'o>(
     object: Option<&'o Map<String, Value>>,
     name: &str,
@@ -104,7 +104,8 @@ fn find<'o>(
     Ok(object.get(name))
 }
 
-/// Returns whether a rule matches `value` or, for an array, an element at any depth.
+/// Returns whether any of `rules` matches `value`. If `value` is an array, one matching element is
+/// enough, at any depth.
 fn any_element(
     rules: &[Rule],
     value: &Value,

@@ -5,9 +5,8 @@ use kontiki_proto::{details, v1};
 use kontiki_storage::id::NodeId;
 use tonic::{Code, Status};
 
-/// Maximum length of an error message, in bytes. A message may quote client input and appears three
-/// times in the trailers (once as escaped text, twice in the details), which many clients limit to
-/// 16 KiB.
+/// Maximum length of an error message, in bytes. The message appears three times in the gRPC
+/// trailers, which many clients limit to 16 KiB.
 const MESSAGE_BYTES_MAX: usize = 1_536;
 
 /// Returns the gRPC status code and the API's error kind, as listed in `errors.proto`.
@@ -41,7 +40,7 @@ pub(super) fn to_wire(error: Error, address: impl FnOnce(NodeId) -> Option<Strin
     }
 }
 
-/// Converts an error to a gRPC status, with the result of [`to_wire`] in its details.
+/// Converts an error to a gRPC status. The status details contain the error as a protobuf message.
 pub(super) fn status(error: Error, address: impl FnOnce(NodeId) -> Option<String>) -> Status {
     let code = match error.code {
         // gRPC has a dedicated status code for failed authentication.
@@ -56,7 +55,8 @@ pub(super) fn plain_status(error: Error) -> Status {
     status(error, |_| None)
 }
 
-/// Resolves when the session's streams must end, and returns their final status.
+/// Waits until a client's streams must end, for example at shutdown, and returns the gRPC status to
+/// end them with.
 pub(super) async fn stopped(session: &Session) -> Status {
     plain_status(session.ended().await)
 }
@@ -74,7 +74,7 @@ fn truncate_message(mut message: String) -> String {
 mod tests {
     use super::*;
 
-    /// The table of `errors.proto`, in its order.
+    /// The gRPC status code and name of each error kind, as documented in `errors.proto`.
     const TABLE: [(Kind, Code, &str); 11] = [
         (Kind::Invalid, Code::InvalidArgument, "ERROR_KIND_INVALID"),
         (Kind::NotFound, Code::NotFound, "ERROR_KIND_NOT_FOUND"),

@@ -31,8 +31,7 @@ use crate::accept::Acceptor;
 use crate::connection::Connection;
 use crate::peer_info::PeerInfo;
 
-/// Memory per connection for hyper's buffers and a pending request, in addition to the memory that
-/// is counted for every accepted connection.
+/// Extra memory reserved for each HTTP connection, for hyper's buffers and one pending request.
 const CONNECTION_BYTES: usize = 16 << 10;
 
 /// The result of [`Handler::handle`].
@@ -62,8 +61,8 @@ pub struct Limits {
     /// Time allowed for a client to send a request's headers, including the wait since the previous
     /// response.
     pub header_timeout: Option<Duration>,
-    /// An idle connection is closed after one to two times this duration. Cheaper than
-    /// `header_timeout`, which resets a timer for each request.
+    /// A connection is closed once it has been idle this long, or at most twice as long. This is
+    /// cheaper than `header_timeout`, which resets a timer for each request.
     pub idle_timeout: Option<Duration>,
     /// Time allowed for an in-flight request to finish at shutdown.
     pub shutdown_timeout: Duration,
@@ -135,7 +134,8 @@ async fn serve_connection(
     }
 }
 
-/// Resolves once a whole `period` passes in which no request sets the `active` flag.
+/// Resolves once the connection has had no request for a whole `period`. Each request sets
+/// `active`.
 async fn idle(active: &AtomicBool, period: Option<Duration>) {
     let Some(period) = period else { return future::pending().await };
     tokio::time::sleep(period).await;

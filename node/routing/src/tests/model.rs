@@ -71,8 +71,8 @@ impl Model {
         table
     }
 
-    /// Returns the destination queues of a message. A conditional binding matches only if its
-    /// condition's ID is below `open`.
+    /// Returns the queues that a message is routed to. To simulate filters, a binding with a filter
+    /// matches only if the filter's ID is less than `open`.
     pub(super) fn route(
         &self,
         exchange: &str,

@@ -40,8 +40,8 @@ impl Groups {
             let last = page.groups.last().map(|(name, _)| name.clone());
             page.groups.retain(|(name, _)| visible.allows(name));
             match last {
-                // The client may see none of this page. Read on, because it needs a name to request
-                // the next page.
+                // The client is not allowed to see any group on this page. Read the next page,
+                // because an empty one gives the client no name to continue from.
                 Some(last) if page.more && page.groups.is_empty() => after = last,
                 Some(_) | None => return Ok(page),
             }

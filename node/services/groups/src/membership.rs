@@ -23,9 +23,11 @@ use crate::offsets::Position;
 const LINGER: Duration = Duration::from_secs(3);
 /// Number of heartbeats per session timeout.
 const HEARTBEATS_PER_SESSION: u32 = 3;
-/// Maximum heartbeats in flight: one long poll, and one that reports released partitions.
+/// Maximum number of heartbeats in flight per member: one that waits for a new assignment, and one
+/// that reports released partitions.
 const IN_FLIGHT_MAX: usize = 2;
-/// Heartbeat interval while a newly assigned partition is withheld from the client.
+/// Heartbeat interval while an assigned partition cannot be passed to the client yet, for example
+/// because its topic is unknown.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A client's request to join a group or to resume its membership.
@@ -80,11 +82,11 @@ pub struct Assignment {
 pub struct Membership {
     groups: Arc<Groups>,
     join: Join,
-    /// Number by which the coordinator tells this connection from the member's earlier ones; 0
-    /// until it first responds.
+    /// The number that the group coordinator has given to this client connection; 0 until the
+    /// coordinator first responds.
     connection: u32,
-    /// Whether the client supplied its own member id. It may still be using that id on another
-    /// connection.
+    /// Whether the client is resuming an existing membership. Its previous connection may still be
+    /// open.
     resumes: bool,
     session: Duration,
     last_activity: Instant,
@@ -92,12 +94,13 @@ pub struct Membership {
     owned: BTreeMap<(String, u32), TopicPartition>,
     /// The epoch and assignment that were last sent to the client.
     announced: (i32, BTreeSet<TopicPartition>),
-    /// Whether a newly assigned partition is being withheld from the client.
+    /// Whether an assigned partition could not be passed to the client yet, for example because its
+    /// topic is unknown.
     has_withheld: bool,
     /// Whether the client has released a partition since the last heartbeat.
     released: bool,
     heartbeat: Duration,
-    /// Earliest time of the next heartbeat, unless the client releases a partition.
+    /// The next heartbeat is delayed until this time. Releasing a partition ends the delay early.
     paused_until: Option<Instant>,
     in_flight: FuturesUnordered<BoxFuture<'static, CompletedHeartbeat>>,
     last_sent: u64,
@@ -150,7 +153,8 @@ impl Groups {
             session: Duration::from_millis(session_ms.into()),
             last_activity: Instant::now(),
             owned,
-            // An impossible epoch, so that the first response counts as a change.
+            // Start with the invalid epoch -1, so that the first assignment is always sent to the
+            // client.
             announced: (-1, BTreeSet::new()),
             has_withheld: false,
             released: false,
@@ -215,7 +219,8 @@ impl Membership {
         }
     }
 
-    /// Waits for the member's next event, at most a third of the session timeout. Cancel safe.
+    /// Waits for the next event to pass to the client. Returns within a third of the session
+    /// timeout. Cancel safe.
     ///
     /// # Errors
     /// The membership has ended: the client must rejoin, or is not allowed to.
@@ -252,7 +257,8 @@ impl Membership {
             return;
         }
         let interval = self.session / HEARTBEATS_PER_SESSION;
-        // The member gets no new partitions until it has released the revoked ones.
+        // Whether the client still holds partitions that it was told to give up. Until it releases
+        // them, it gets no new ones.
         let is_revoking = self.owned.len() > self.announced.1.len();
         let permit = self.groups.reserve_long_poll(&self.join.group);
         let (wait, pause) = match &permit {
@@ -312,12 +318,12 @@ impl Membership {
         let assignment = match outcome {
             Ok(assignment) if number > self.last_completed => assignment,
             Ok(_) => return Ok(None),
-            // The coordinator ended this long poll because the member's other heartbeat superseded
-            // it.
+            // A newer heartbeat of this member has replaced this long poll, so ignore the error.
             Err(error) if error.code == Code::GROUP_EPOCH_STALE && !self.in_flight.is_empty() => {
                 return Ok(None);
             }
-            // This heartbeat arrived after a newer one; only the newer one's response counts.
+            // The coordinator rejected this heartbeat because a newer one overtook it. Ignore the
+            // error.
             Err(error) if number < self.last_sent && error.code == Code::GROUP_EPOCH_FENCED => {
                 return Ok(None);
             }
@@ -331,7 +337,8 @@ impl Membership {
         self.has_withheld = false;
         let (mut partitions, mut announced) = (Vec::new(), BTreeSet::new());
         for at in response.assignment.0 {
-            // A deleted topic has no name and nothing to read.
+            // The topic's name is unknown if it was deleted. Do not pass such a partition to the
+            // client.
             let known = names.get(&at.topic).map(|name| (name.clone(), at.partition));
             let Some(key) = known else {
                 self.has_withheld = true;
@@ -339,16 +346,16 @@ impl Membership {
             };
             let committed = match self.owned.get(&key) {
                 Some(its) if *its == at => None,
-                // The client still owns a partition of a deleted topic with the same name, and must
-                // release that one first.
+                // The topic was deleted and recreated. The client must release the old topic's
+                // partition before it gets the new one.
                 Some(_) => {
                     self.has_withheld = true;
                     continue;
                 }
                 None => match committed.remove(&at) {
                     Some(committed) => committed,
-                    // The client released this partition after the heartbeat was sent, so the
-                    // response lacks its committed offset. The next response includes it.
+                    // The client released this partition while the heartbeat was in flight. Assign
+                    // it again after the next heartbeat, which returns its committed offset.
                     None => {
                         self.released = true;
                         continue;
@@ -377,8 +384,8 @@ impl Membership {
     pub async fn leave(self) -> Result<(), Error> {
         let Self { groups, join, connection, resumes, .. } = self;
         if resumes && connection == 0 {
-            // The coordinator has not responded on this connection yet. Leaving now could remove a
-            // member that is still active on another connection.
+            // Do not leave before the coordinator has accepted this connection: the member may
+            // still be active on its previous one.
             return Ok(());
         }
         let epoch = match join.info.instance {

@@ -50,13 +50,13 @@ impl Queues {
     }
 }
 
-/// The task that merges a queue's buffered calls into Raft commands. If it is dropped early, the
-/// buffered calls fail.
+/// The task that merges concurrent client calls to one queue into Raft commands. Dropping it fails
+/// the calls that are still waiting.
 struct BatchTask<T: BatchedCall> {
     queues: Arc<Queues>,
     queue: PartitionId,
-    /// Whether this task found the buffer empty and finished. A new task may then be serving the
-    /// same queue.
+    /// Whether this task has finished normally, with no client calls left. Another task may then
+    /// already serve the same queue.
     ended: bool,
     kind: PhantomData<T>,
 }
@@ -70,8 +70,8 @@ impl<T: BatchedCall> BatchTask<T> {
         }
     }
 
-    /// Takes the buffered calls for the next Raft command. If there are none, marks this task as
-    /// ended.
+    /// Takes the waiting client calls that go into the next Raft command. If there are none, marks
+    /// this task as ended.
     fn next(&mut self, location: PartitionLocation) -> Vec<T> {
         let limit = self.limit(location);
         let all = T::pending(&self.queues).lock().take(self.queue, limit);
@@ -81,7 +81,8 @@ impl<T: BatchedCall> BatchTask<T> {
 
     fn limit(&self, location: PartitionLocation) -> Size {
         let options = &self.queues.node.options.queues;
-        // Sends that are merged into one batch must stay within the size limit of a single send.
+        // Send requests are merged into one batch, which must not exceed the queue's
+        // `message_bytes_max`.
         let batch = self.queues.node.catalog.settings_of(location.topic).message_bytes_max as usize;
         let bytes = options.gather_bytes_max.min(batch.saturating_sub(BATCH_BYTES));
         Size { messages: options.gather_messages_max, bytes }

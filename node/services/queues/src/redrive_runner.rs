@@ -13,9 +13,10 @@ use crate::limits::PROPOSALS_MAX;
 use crate::redrive_step::advance;
 use crate::state::Queues;
 
-/// The longest pause between two checks of a redrive; bounds the delay of a cancellation.
+/// Maximum pause between two steps of a redrive (a bulk move of messages), so that a cancellation
+/// is noticed soon.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// The pause after a failed step.
+/// Pause before a redrive (a bulk move of messages) is retried after an error.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(queues: &Arc<Queues>) {

@@ -13,7 +13,7 @@
 //! * `sizes`: offsets and sizes of partitions
 //! * `reconcile`: makes partitions match the catalog; `retention`: deletes old records
 
-// The request handlers' futures are deeply nested.
+// The compiler needs a higher limit for the deeply nested futures of this crate.
 #![recursion_limit = "256"]
 
 mod alter;
@@ -50,7 +50,7 @@ pub use crate::list::TopicVisibility;
 use crate::metadata::PartitionInfo;
 pub use crate::sizes::LocalTopicSize;
 
-/// Maximum concurrent proposals of a background task.
+/// Maximum number of Raft commands that a background task, such as retention, has in flight.
 const CONCURRENT_PROPOSALS: usize = 16;
 
 /// The topic and queue administration service of a node.
@@ -134,8 +134,8 @@ impl Topics {
         }
     }
 
-    /// Runs reconciliation, retention and cleanup for the shards that this node leads. Never
-    /// returns.
+    /// Runs the background tasks that make partitions match the catalog, apply retention, and clean
+    /// up after deleted partitions. Never returns.
     pub async fn run(&self) {
         tokio::join!(
             reconcile::run(&self.node, &self.drains),
@@ -152,8 +152,8 @@ impl Topics {
         sizes::serve(reading, partitions).await
     }
 
-    /// Registers the metrics for retention, and for deleted queues that are still moving messages
-    /// to other queues.
+    /// Registers two counters: batches deleted by retention, and outgoing messages that deleted
+    /// queues had to discard.
     pub fn register(&self, broker: &mut Registry) {
         let help = "Record batches deleted by retention in the shards that this node leads";
         broker.register("retained_batches", help, self.retained_batches.clone());

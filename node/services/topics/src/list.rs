@@ -23,7 +23,7 @@ impl TopicVisibility {
         filter.allows(&topic.name)
     }
 
-    /// Whether a topic or a queue of this name would be visible.
+    /// Whether the client would be allowed to see a topic or a queue with this name.
     pub(crate) fn allows_name(&self, name: &str) -> bool {
         self.topics.allows(name) || self.queues.allows(name)
     }
@@ -71,7 +71,8 @@ fn page<T>(
     limit: usize,
     select: impl Fn(&Topic) -> Option<T>,
 ) -> (Vec<T>, bool) {
-    // A name equal to the prefix sorts first, and the exclusive range below would skip it.
+    // Look up the topic named exactly `prefix` separately, because the scan below starts after that
+    // name.
     let first = catalog.topic_named(prefix).filter(|_| after < prefix);
     let rest = catalog.active_topics_after(after.max(prefix));
     let matching = first.into_iter().chain(rest);

@@ -12,7 +12,8 @@ use kontiki_state::settings::{Settings, UNLIMITED, Unit};
 
 use crate::{error_classes as classes, settings as topics};
 
-/// The names of all fixed settings, in display order.
+/// The names of the queue settings in display order, except those with a user-defined part, such as
+/// `label.KEY`.
 const NAMES: [&str; 44] = [
     "attempts_counted",
     "attempts_max",
@@ -59,7 +60,7 @@ const NAMES: [&str; 44] = [
     "single_active_consumer",
     "time_to_live_ms",
 ];
-/// Prefix of label settings, followed by the label's key.
+/// Prefix of the settings that store client-defined metadata (labels), as in `label.KEY`.
 const LABEL: &str = "label.";
 
 const OVERFLOW: [(&str, Overflow); 4] = [
@@ -160,8 +161,8 @@ fn unknown(name: &str) -> Error {
     Error::invalid("setting name", quoted(name), &expected)
 }
 
-/// Sets one of the `backoff_*` settings. Setting the base on a queue with the default backoff makes
-/// the backoff constant: growth and a maximum apply only if they are set too.
+/// Sets one of the `backoff_*` settings. If only `backoff_base_ms` is set, the delay is constant
+/// instead of growing as it does by default.
 fn set_backoff(
     backoff: &mut Backoff,
     name: &str,
@@ -200,7 +201,8 @@ fn set_backoff(
     Ok(())
 }
 
-/// Sets a consumer, circuit breaker or lifecycle setting. Returns false for any other name.
+/// Sets a queue setting for consumers, the circuit breaker or automatic deletion. Returns false if
+/// `name` is none of these.
 fn set_lifecycle(settings: &mut QueueSettings, name: &str, value: &str) -> Result<bool, Error> {
     let mut breaker = settings.breaker.unwrap_or_default();
     match name {
@@ -229,7 +231,7 @@ fn set_lifecycle(settings: &mut QueueSettings, name: &str, value: &str) -> Resul
         }
         _ => return Ok(false),
     }
-    // Normalize a default breaker to `None`, so that equivalent settings compare equal.
+    // Store default circuit breaker settings as `None`, so that equivalent settings compare equal.
     settings.breaker = (breaker != Breaker::default()).then_some(breaker);
     Ok(true)
 }

@@ -1,8 +1,8 @@
 //! Connections that carry clients' calls to other nodes, separate from the one for control traffic.
 //!
-//! Each call occupies an HTTP/2 stream, and a connection without a free stream delays all further
-//! calls. So each kind of [`Traffic`] has its own pool, which opens another connection when the
-//! others are full. A pool rejects reads over `broker.route.forward_reads_max`.
+//! Each call occupies an HTTP/2 stream, and a connection has only a limited number of them. So each
+//! kind of [`Traffic`] has its own pool, which opens more connections as needed. A pool rejects
+//! further reads once `broker.route.forward_reads_max` are in flight.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,8 +47,8 @@ impl Traffic {
 pub(super) struct Connection {
     pub(super) address: String,
     pub(super) channel: Channel,
-    /// Set if the connection reaches the wrong node. It then takes no more calls, and closes after
-    /// the last one.
+    /// Set if a different node than expected answers at this address. The connection then takes no
+    /// new calls, and closes when its open calls end.
     pub(super) is_misdirected: Arc<AtomicBool>,
 }
 
@@ -58,8 +58,8 @@ impl Connection {
     }
 }
 
-/// The connections to one node for one kind of traffic. Each read holds a reference to its
-/// connection, so the reference count says how many streams are in use.
+/// A pool of connections to one node. An `Arc`'s reference count shows how many reads are using
+/// that connection.
 type Pool = Vec<Arc<Connection>>;
 
 /// The connection pools for forwarded client calls.
@@ -69,7 +69,8 @@ pub(super) struct Connections {
     pools: Mutex<BTreeMap<(NodeId, Traffic), Pool>>,
     shared: Mutex<BTreeMap<NodeId, Arc<Connection>>>,
     reads: Family<Vec<(&'static str, &'static str)>, Gauge>,
-    /// The in-flight read gauge of each kind of [`Traffic`], in declaration order.
+    /// Metrics for the number of forwarded reads in flight, one for each [`Traffic`] variant, in
+    /// order.
     in_flight: [Gauge; 3],
     rejected: Counter,
 }
@@ -109,8 +110,8 @@ impl Connections {
         pool.retain(|one| one.reaches(address));
         // A connection's reference count is its number of reads plus one for the pool.
         let streams = self.options.connection_reads_max;
-        // Close the last connection if it is unused, to save the peer's file descriptors. Do so
-        // only if the one before it is at most half full, to avoid reconnecting soon.
+        // Close the pool's last connection if it is unused, to save file descriptors. Keep it if
+        // the previous one is more than half full, because it may soon be needed again.
         while let [.., previous, last] = pool.as_slice()
             && Arc::strong_count(last) == 1
             && Arc::strong_count(previous) - 1 <= streams / 2
@@ -127,7 +128,8 @@ impl Connections {
         Ok(Reservation { connection, in_flight: in_flight.clone() })
     }
 
-    /// The connection for clients' calls other than reads and proposals.
+    /// Returns the connection to `node` for forwarded client calls that are neither reads nor Raft
+    /// proposals.
     pub(super) fn shared(&self, node: NodeId, address: &str) -> Arc<Connection> {
         let mut shared = self.shared.lock().expect("nothing panics under this lock");
         let connection = shared.entry(node).or_insert_with(|| self.open(address));

@@ -67,10 +67,10 @@ impl Router {
         }
     }
 
-    /// Returns the local replica, if it takes part in the shard's Raft group.
+    /// Returns this node's replica of a shard, unless it has failed or has never seen an election.
     fn replica(&self, shard: ShardId) -> Option<Shard> {
         let replica = self.0.raft.shard(shard).filter(|replica| !replica.has_failed())?;
-        // At term 0 the replica has never seen an election, so it cannot know the leader.
+        // A replica at term 0 has never seen an election, so it cannot know the leader.
         (replica.role().term > 0).then_some(replica)
     }
 
@@ -90,7 +90,8 @@ impl Router {
         }
     }
 
-    /// Updates the leader hints after a node has rejected a request, usually as "not leader".
+    /// Updates the cached leader of a shard after the node `by` has rejected a request, usually
+    /// with "not leader".
     pub(super) fn record_rejection(&self, shard: ShardId, by: NodeId, error: &Error) {
         if error.code == Code::NO_QUORUM {
             self.record_no_quorum(shard, by);
@@ -102,14 +103,15 @@ impl Router {
         });
     }
 
-    /// Returns the node to try next: the leader if known, otherwise the replicas in rotation.
+    /// Returns the node to send a shard's request to: the leader if known, otherwise each replica
+    /// in turn. `None` means that the caller should wait.
     pub(super) fn candidate(&self, shard: ShardId, attempt: usize) -> Option<NodeId> {
         if let Some(leader) = self.leader(shard) {
             return Some(leader);
         }
         if self.replica(shard).is_some() {
-            // This node has a replica of the shard, so it will learn the next leader without asking
-            // other nodes.
+            // Wait instead of asking other nodes: this node's own replica will learn who the new
+            // leader is.
             return None;
         }
         let nodes: Vec<NodeId> = self.0.catalog.read(|catalog| {
@@ -149,7 +151,7 @@ impl Router {
             others.map(|node| (node.spec.node, node.spec.peer_address.clone())).collect()
         });
         let nodes = nodes.into_iter().filter(|(node, _)| self.0.raft.reachable(*node));
-        // Concurrently, so that an unresponsive node does not delay the others.
+        // Ask all nodes concurrently, so that an unresponsive one does not delay the others.
         let requests = nodes.map(|(node, address)| async move {
             let mut client = self.client(node, &address);
             let requests =

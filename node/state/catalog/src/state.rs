@@ -56,7 +56,7 @@ impl Default for Counters {
 /// The topic, partition number and shard of a partition id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionRef {
-    /// The topic, which may be in state `Deleting`.
+    /// The topic that the partition belongs to. It may be in the process of being deleted.
     pub topic: TopicId,
     /// The partition number, from 0; meaningless once the topic is deleted.
     pub index: u32,
@@ -90,16 +90,16 @@ pub struct Catalog {
     partitions: BTreeMap<PartitionId, PartitionRef>,
     /// Number of partitions per shard; no entry if zero.
     hosted: BTreeMap<ShardId, u32>,
-    /// Boxed, so that the catalog is not much larger than a data shard's state machine.
+    /// The exchanges and bindings. Boxed to keep this struct small.
     pub(super) routes: Box<Routes>,
     /// Users, roles and rules. In an `Arc`, because the authorization code shares them.
     pub(super) access: Arc<Access>,
     pub(super) parameters: Box<Parameters>,
     /// Exchange and binding changes made by the command being applied.
     pub(super) routing_changes: Vec<RoutingChange>,
-    /// The restore in progress, or the finished one.
+    /// The state of the current or last restore from a backup, if any.
     pub(super) restoring: Option<Box<RestoreState>>,
-    /// Whether the command being applied has made a change that watchers see.
+    /// Whether the current command has changed the catalog, so that waiting tasks must be notified.
     pub(super) changed: bool,
 }
 
@@ -131,7 +131,7 @@ impl Catalog {
         }
     }
 
-    /// Returns an empty catalog that stores its rows under the same key prefix.
+    /// Returns an empty catalog with the same storage key prefix as this one.
     #[must_use]
     pub fn emptied(&self) -> Self {
         Self::empty(self.space)
@@ -152,7 +152,8 @@ impl Catalog {
         self.counters.next_producer
     }
 
-    /// Returns the cluster row; `None` before bootstrap.
+    /// Returns the cluster-wide metadata, such as the cluster id; `None` before the cluster is
+    /// bootstrapped.
     pub fn cluster(&self) -> Option<&Cluster> {
         self.cluster.as_deref()
     }
@@ -197,8 +198,8 @@ impl Catalog {
         self.topics.range(topic..).map(|(_, topic)| topic)
     }
 
-    /// Returns at least the topics that were created, altered or deleted after `version`, in id
-    /// order. Returns all topics if `version` is `None` or too old.
+    /// Returns the topics that changed after `version`, in id order. Returns all topics if
+    /// `version` is `None` or too old.
     pub fn topics_changed_since(&self, version: Option<CatalogVersion>) -> Vec<&Topic> {
         match version.and_then(|version| self.topic_ids_changed_since(version)) {
             Some(changed) => changed.iter().filter_map(|topic| self.topics.get(topic)).collect(),
@@ -212,8 +213,8 @@ impl Catalog {
         self.topic_changes.since(version).filter(|_| version <= self.version())
     }
 
-    /// Returns a version number that changes whenever a durable subscription or a topic (but not a
-    /// queue) changes, or the catalog is reloaded. It may differ between replicas.
+    /// Returns a number that changes whenever a topic or a durable subscription changes, or the
+    /// catalog is reloaded. Changes to queues do not affect it. It may differ between nodes.
     pub fn streams_version(&self) -> CatalogVersion {
         self.topic_changes.streams
     }
@@ -228,8 +229,8 @@ impl Catalog {
         self.counters.next_partition
     }
 
-    /// Whether a partition was deleted and its data removed. A `true` result is reliable even in a
-    /// stale copy of the catalog, whereas a failed lookup may mean that the partition is new.
+    /// Whether a partition was deleted and its data removed. Even an outdated copy of the catalog
+    /// never returns true for a newly created partition.
     pub fn is_purged(&self, partition: PartitionId) -> bool {
         partition < self.next_partition() && !self.partitions.contains_key(&partition)
     }
@@ -409,8 +410,8 @@ impl Catalog {
     }
 }
 
-/// Returns the virtual host of a queue. Returns `None` for a topic, and for a queue whose name is
-/// not addressable from any virtual host.
+/// Returns the virtual host that a queue belongs to. Returns `None` for a topic, or if the queue
+/// belongs to no virtual host.
 fn host_of_queue(topic: &Topic) -> Option<String> {
     let (owner, name) = host::split(&topic.name);
     let is_counted = topic.queue.is_some() && host::native(&owner, name) == topic.name;

@@ -44,12 +44,12 @@ fn check_receive_limit(evidence: &Evidence) -> Result<(), Violation> {
 struct AttemptCount<'e> {
     op: &'e Op,
     count: u32,
-    /// The time at which the delivery count was observed, by the shard's clock.
+    /// The time at which the message had this delivery count, by the clock of the queue's shard.
     at_ms: i64,
 }
 
-/// Returns how many deliveries between `from` and `to` may have been lost before reaching a client.
-/// A lost delivery ends when its lease expires, or when a client closes a partly read stream.
+/// Returns the maximum number of deliveries between `from` and `to` that no client saw: one per
+/// lease period, plus one per receive that got no response.
 fn unseen_max(evidence: &Evidence, from: &AttemptCount<'_>, to: &AttemptCount<'_>) -> u64 {
     let lease_ms = i64::try_from(LEASE_MS).expect("small");
     let leases = u64::try_from((to.at_ms - from.at_ms) / lease_ms).unwrap_or(0);

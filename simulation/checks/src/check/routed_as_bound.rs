@@ -9,7 +9,7 @@ use crate::history::{Call, OpId, RecordName};
 use crate::names::{FAILED, FAILING, ROUTED, UNROUTED};
 use crate::routes::route;
 
-/// Checks every delivery in a bound queue against the possible routes.
+/// Checks that a message is delivered only from queues that its exchange could have routed it to.
 pub const ROUTED_AS_BOUND: Check = Check {
     name: "routed_as_bound",
     guarantee: "a message is delivered only in queues that its exchange routes it to, according to \
@@ -21,11 +21,13 @@ pub const ROUTED_AS_BOUND: Check = Check {
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let routes = Routes::of(evidence);
     let mut published: BTreeMap<RecordName, (BTreeSet<&str>, OpId)> = BTreeMap::new();
-    // Exchange and routing key of the messages for which one of several queues is chosen.
+    // The exchange and routing key of each message that was published to a consistent-hash
+    // exchange.
     let mut chosen: BTreeMap<RecordName, (&str, &str)> = BTreeMap::new();
     for op in &evidence.history.ops {
         if let Call::Publish { exchange, key, message, .. } = &op.call {
-            // The publish may have been retried, with different bindings at each attempt.
+            // The bindings may have changed between retries of a publish, so collect the target
+            // queues of all attempts.
             let (targets, _) = published.entry(*message).or_insert((BTreeSet::new(), op.id));
             targets.extend(routes.possible_routes(op).into_iter().flatten());
             if !route(exchange, key).one.is_empty() {

@@ -1,7 +1,8 @@
-//! Clients that account for each of their messages, for the `messages_conserved` check.
+//! Simulated clients that track every message they send, so that the `messages_conserved` check can
+//! detect lost messages.
 //!
 //! Each client has its own queues and topics, and lists their contents at the end. Requests that
-//! change messages go to one node without retries, so their outcome is that of a single attempt.
+//! change messages are never retried, so each result belongs to exactly one attempt.
 
 pub(super) mod bindings;
 pub(super) mod deletions;
@@ -21,7 +22,8 @@ use v1::queue_client::QueueClient;
 use super::{Context, record};
 use crate::history::{Call, LedgerCall, Limit, OpResponse, RecordName};
 
-/// Maximum attempts of a step that must succeed; each includes the production client's own retries.
+/// Maximum number of attempts of a request that the workload needs to succeed. The client library
+/// also retries within each attempt.
 const ATTEMPTS_MAX: u32 = 100;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Lease duration; longer than a run, so that no lease expires.
@@ -38,7 +40,8 @@ enum Settlement {
     Reject,
 }
 
-/// Retries an idempotent step until it succeeds, at most `ATTEMPTS_MAX` times.
+/// Retries an idempotent request until it succeeds, at most `ATTEMPTS_MAX` times. `step` names it
+/// in the error.
 async fn retry<T>(step: &str, attempt: impl AsyncFn() -> Result<T, Error>) -> Result<T, String> {
     let mut attempts = 1;
     loop {
@@ -93,7 +96,7 @@ impl Ledger {
         self.context.op(Call::Ledger(call), Box::pin(work)).await
     }
 
-    /// Adds an operation that has already succeeded to the run's history.
+    /// Records an operation that has already succeeded, for the simulation's checks.
     async fn record(&self, call: LedgerCall, response: OpResponse) {
         self.op(call, async { Ok(response) }).await;
     }
@@ -128,7 +131,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Sends a batch through one node, and returns whether it was acknowledged.
+    /// Sends a batch of messages to a queue through `node`. Returns whether the send was
+    /// acknowledged.
     async fn send(&self, node: u32, queue: &str, messages: Vec<v1::OutgoingMessage>) -> bool {
         let queue = queue.to_owned();
         let call = LedgerCall::Send { queue: queue.clone(), messages: names(&messages) };
@@ -187,7 +191,7 @@ impl Ledger {
         Ok(OpResponse::Messages(done.map(|((name, _), _)| *name).collect()))
     }
 
-    /// Settles messages like `try_settle`, and records the operation in the history.
+    /// Acknowledges or rejects messages, and records the operation for the simulation's checks.
     async fn settle(
         &self,
         node: u32,
@@ -205,7 +209,8 @@ impl Ledger {
         }
     }
 
-    /// Returns the messages of a queue, except those in transit to another queue.
+    /// Lists the messages in a queue without leasing them. Skips messages that are being moved to
+    /// another queue.
     async fn peek(&self, queue: &str) -> Result<Vec<RecordName>, Error> {
         let (mut found, mut from) = (Vec::new(), 0);
         loop {
@@ -220,7 +225,8 @@ impl Ledger {
         }
     }
 
-    /// Records the final contents of a queue, after waiting for messages that may be in transit.
+    /// Waits for the `awaited` messages to arrive in a queue, then records the queue's contents for
+    /// the simulation's checks.
     async fn list(
         &self,
         queue: &str,

@@ -1,5 +1,5 @@
-//! A client that keeps running across a restore. It takes a backup, collects receipts and producer
-//! IDs, wipes all disks, restores the backup, and uses the old receipts and IDs alongside new ones.
+//! A simulated client that keeps running while the cluster is restored from a backup. It then uses
+//! its old receipts and producer IDs alongside new ones, to check that they are not confused.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -49,8 +49,8 @@ pub(in crate::workload) async fn run(context: Context) -> Result<(), String> {
     retry("restore", async || restore(&admin, &backup).await).await?;
     ledger.record(LedgerCall::Restore, OpResponse::Done).await;
 
-    // These leases are never settled, so a message can disappear only if a receipt from before the
-    // restore is wrongly accepted.
+    // Lease messages and never settle them. If one disappears, a receipt from before the restore
+    // was wrongly accepted for it.
     send_and_receive(&mut ledger).await;
     if ledger.context.rng.random_bool(0.7) {
         let even_if_ended = ledger.context.rng.random_bool(0.5);
@@ -77,7 +77,7 @@ async fn send_and_receive(ledger: &mut Ledger) -> Vec<Lease> {
     ledger.receive(node, QUEUE, count).await.unwrap_or_default()
 }
 
-/// Initializes one producer on each node, because nodes reserve producer IDs in blocks.
+/// Gets a producer ID from each node, because each node hands out IDs from its own range.
 async fn init_producers(ledger: &Ledger) -> Vec<v1::ProducerSequence> {
     let mut producers = Vec::new();
     for node in ledger.context.direct.node_ids() {
@@ -86,7 +86,8 @@ async fn init_producers(ledger: &Ledger) -> Vec<v1::ProducerSequence> {
     producers
 }
 
-/// Writes one record with each producer, and returns the producers that can continue.
+/// Writes one record with each producer, and returns the producers that can still be used
+/// afterwards.
 async fn append(
     ledger: &mut Ledger,
     producers: Vec<v1::ProducerSequence>,

@@ -11,8 +11,8 @@ use serde_json::Value;
 use crate::command_line::kontiki;
 
 const RELEASES: [&str; 2] = ["e62d41a", "2a7ad36"];
-/// Releases whose stored data this test checks. Data of later releases needs Kafka, AMQP and SQS
-/// clients, so `tests/released/open_data.py` checks it.
+/// The releases whose stored data this test checks. `tests/released/open_data.py` checks the later
+/// ones, because that takes Kafka, AMQP and SQS clients.
 const RELEASES_READ_HERE: [&str; 1] = ["e62d41a"];
 
 fn release_dir(release: &str) -> PathBuf {
@@ -54,7 +54,8 @@ fn collect_fields(value: &Value, names: &[&str], path: &str, lines: &mut Vec<Str
     }
 }
 
-/// Reads the stored data with the command line and returns it as lines for comparison.
+/// Reads the cluster's data with the `kontiki` command, and returns it as lines of text for
+/// comparison.
 fn read(cluster: &Cluster) -> Vec<String> {
     let mut lines = Vec::new();
     for topic in ["letters", "zipped"] {
@@ -140,7 +141,7 @@ async fn journal_is_unused_until_feature_level_is_raised() {
     };
     assert_eq!(in_use(), 0);
     wait::until("journals in use", || async {
-        // The command is rejected until all nodes have announced their release.
+        // Raising the feature level fails until every node has reported its version, so retry.
         let raised = kontiki(&cluster, &["cluster", "raise-feature-level"]).output();
         if in_use() == 3 { Ok(()) } else { Err(format!("{raised:?}")) }
     })
@@ -166,7 +167,8 @@ fn collect_flags(path: &[&str], lines: &mut BTreeSet<String>) {
             "Commands:" if indent == 2 && word != "help" => commands.push(word.to_owned()),
             "Arguments:" if indent == 2 && first.starts_with(['<', '[']) => {
                 lines.insert(format!("{name} {word}"));
-                // An optional or repeatable argument can also be given exactly once.
+                // Also list the argument as `<NAME>`, so that making it optional or repeatable does
+                // not count as a breaking change.
                 let bare = word.trim_end_matches("...").trim_matches(['<', '>', '[', ']']);
                 lines.insert(format!("{name} <{bare}>"));
             }

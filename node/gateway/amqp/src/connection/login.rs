@@ -44,8 +44,8 @@ pub(super) async fn authenticate(
     let identity =
         authenticator.authenticate(credentials, peer.remote_address().map(|from| from.ip())).await;
     let identity = identity.map_err(|error| {
-        // Report an unavailable cluster as its own error: clients reconnect after that, but not
-        // after a rejected login.
+        // Do not report an unavailable cluster as a failed login, because clients would stop
+        // reconnecting.
         if error.kind == Kind::Unavailable { error.into() } else { login_error(&error.detail) }
     })?;
     let user = match identity.client.principal() {

@@ -2,11 +2,11 @@
 //!
 //! * `costs`: estimates the decoded size of a request from its encoded bytes
 //! * `request`: reserves memory before a request is read, and releases it on completion
-//! * `response`: counts a response until it is written, and passes it on in chunks
+//! * `response`: reserves memory for a response until it is written, and sends it in chunks
 //!
-//! One wrapper around each service sees the bytes of all its calls, so every method is covered. If
-//! memory is low, a request with records waits and is then rejected, and new streams are rejected.
-//! Acknowledgements and consumer reads continue.
+//! Each gRPC service is wrapped as a whole, so every method is covered. If memory is low, new
+//! streams are rejected, and writes wait for memory before they are rejected. Acknowledgements and
+//! consumer reads continue.
 
 mod costs;
 mod request;
@@ -44,7 +44,8 @@ const WRITE_METHODS: [&str; 8] = [
     "/kontiki.v1.Requests/Reply",
 ];
 
-/// The request/reply method, which keeps running long after its message is stored.
+/// The gRPC method for request/reply. Its memory is released once the request is stored, because
+/// waiting for the reply can take long.
 const REQUEST_REPLY_METHOD: &str = "/kontiki.v1.Requests/Request";
 
 /// A service whose calls count against the memory budget.
@@ -122,7 +123,7 @@ where
     }
 }
 
-/// The memory that a call holds until its response is sent or its stream ends.
+/// The memory reserved for a gRPC call until its response is sent or its stream ends.
 pub(super) struct CallReservation {
     memory: Arc<Memory>,
     streams: bool,

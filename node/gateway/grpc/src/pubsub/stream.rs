@@ -88,14 +88,14 @@ async fn run(
             result
         }
     };
-    // Commit the pending acknowledgements before ending the stream, because a client that
-    // half-closed it waits for that.
+    // Commit the pending acknowledgements first: the client takes the end of the stream to mean
+    // that they are committed.
     let closed = subscribed.close().await;
     result.and(closed)
 }
 
-/// Awaits `opening`, or cancels it and returns `None` if the client disconnects. An abandoned
-/// request must not take the subscription over from its current consumer.
+/// Waits for a subscription to open, or returns `None` if the client disconnects first. This keeps
+/// a client that is gone from displacing the current consumer.
 async fn unless_disconnected<T>(
     responses: &ResponseSender,
     opening: impl Future<Output = Result<T, Error>>,
@@ -125,7 +125,8 @@ async fn serve_subscription(
                 permit = responses.reserve() => permit,
                 error = subscribed.absorb() => return Err(error),
             };
-            // The client has disconnected, which the `closed` branch of the `select!` handles.
+            // The client has disconnected. Wait here until the `select!` below notices that and
+            // ends the stream.
             let Ok(permit) = permit else { return std::future::pending().await };
             Ok::<_, Error>((permit, subscribed.next().await?))
         };

@@ -151,7 +151,7 @@ async fn a_client_that_does_not_read_stops_the_subscription() {
     fixture.wait_idle().await;
     let left = fixture.outputs.max_capacity() - fixture.outputs.capacity();
     assert_eq!(left, 20 - RESPONSES_MAX - 1);
-    // The client's acknowledgements are still processed.
+    // Although the client reads no records, its acknowledgements are still processed.
     let acknowledged = vec![convert::position_to_wire(at(7))];
     fixture.send_request(v1::SubscribeRequest { acknowledged, ..Default::default() }).await;
     fixture.wait_idle().await;

@@ -1,4 +1,5 @@
-//! Receipt handles: the broker's receipt, plus the data needed to return the same errors as SQS.
+//! SQS receipt handles. Each contains the broker's own receipt for a lease, plus the data needed to
+//! return the same errors as SQS.
 
 use std::fmt;
 

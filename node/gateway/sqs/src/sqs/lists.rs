@@ -57,8 +57,8 @@ fn page(
 }
 
 impl QueueFilter<'_> {
-    /// Returns the matching names that sort after `after`: at least `min_count`, if that many
-    /// exist.
+    /// Returns the names of matching queues that sort after `after`. Stops reading once it has at
+    /// least `min_count`.
     pub(super) fn names(
         self,
         session: &Session,

@@ -1,9 +1,8 @@
 //! Cluster health as seen by this node: one description for readiness, the log, metrics, `kontiki
 //! cluster` and the console.
 //!
-//! A follower's view of its leader is not trusted: it keeps naming a failed leader while there is
-//! no quorum to elect another. Instead, each node reports the roles of its own replicas, and a
-//! leader reports whether it is in contact with a quorum.
+//! Followers are not asked who leads, because they keep naming a failed leader until a new one is
+//! elected. Instead, each leader reports that it leads, and whether it reaches a quorum.
 //!
 //! * `survey`: polls the status of other nodes, and tracks unreachable ones
 //! * `leaders`: determines each shard's leader from the status reports
@@ -69,7 +68,7 @@ impl Health {
         }
     }
 
-    /// Resets readiness: the node rejoins its cluster and has to catch up again.
+    /// Marks this node as not ready, because it is rejoining its cluster and must catch up again.
     pub(crate) fn reset(&self) {
         let mut checks = self.checks.lock().expect("nothing panics under this lock");
         checks.readiness = Readiness::new(Instant::now());
@@ -82,8 +81,8 @@ impl Health {
 }
 
 impl Cluster {
-    /// Returns the cached description from the latest health check, about a second old. Cheap
-    /// enough for frequent polling, such as by the console.
+    /// Returns the cluster's state as of the last health check, about a second ago. It is cached,
+    /// so frequent calls are cheap.
     #[must_use]
     pub fn latest(&self) -> Arc<ClusterDescription> {
         Arc::clone(&self.0.health.latest().description)
@@ -95,8 +94,8 @@ impl Cluster {
         Arc::unwrap_or_clone(self.check_health())
     }
 
-    /// Checks that this node can serve clients: its replicas have caught up since it started, and
-    /// the catalog and at least one of its shards have a leader.
+    /// Checks that this node can serve clients. Its replicas must have caught up since it started.
+    /// The catalog and at least one of the node's shards must have a leader.
     ///
     /// # Errors
     /// The human-readable reason why the node is not ready.
@@ -117,8 +116,8 @@ impl Cluster {
 
     /// Polls the other nodes and checks health periodically. Never returns.
     pub(crate) async fn watch_health(&self) {
-        // Report stalls from a separate task, because this task may itself block on a disk sync.
-        // Dropping the `JoinSet` aborts it.
+        // Report disk stalls from a separate task, because a stalled disk can block this one. That
+        // task ends when `tasks` is dropped.
         let mut tasks = tokio::task::JoinSet::new();
         tasks.spawn(self.clone().report_stalls());
         let polls = async {
@@ -131,7 +130,7 @@ impl Cluster {
             let mut disk = self.0.raft.watch_disk();
             loop {
                 self.check_health();
-                // Rechecks as soon as disk space runs low. The sender lives as long as the node.
+                // Wait for the next health check, but wake up early if disk space runs low.
                 let _ = tokio::time::timeout(self.health_interval(), disk.changed()).await;
             }
         };

@@ -19,7 +19,8 @@ use crate::leader::lag;
 /// The latest status report of each node.
 pub(crate) type Reports = BTreeMap<NodeId, Arc<StatusResponse>>;
 
-/// Time to wait for the next node's status report, once one node has responded.
+/// Once one node has sent its status report, each further report is awaited only this long (longer
+/// on slow networks).
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A node whose last report is older than this counts as unreachable, even if it is connected.
@@ -34,11 +35,11 @@ pub(crate) struct Survey {
     removed: Mutex<Option<DiskId>>,
 }
 
-/// One node's view of all nodes.
+/// The status of every node in the cluster, as seen by this node.
 pub(crate) struct ClusterView {
-    /// The observing node.
+    /// The node that collected these status reports.
     pub(crate) observer: NodeId,
-    /// The reports of the reachable nodes, including the observer.
+    /// The status reports of all reachable nodes, including this one.
     pub(crate) reports: Reports,
     /// The time at which each unreachable node became unreachable, in milliseconds since 1970.
     pub(crate) unreachable: BTreeMap<NodeId, i64>,
@@ -56,7 +57,7 @@ impl Cluster {
                 async move { self.with_timeout(peer.status(self.request(request))).await.ok() }
             });
         let mut requests: FuturesUnordered<_> = requests.collect();
-        // Do not wait long for a slow node: other nodes also report on the shards that it hosts.
+        // Do not wait long for a slow node: the other replicas of its shards report on them too.
         let mut timeout = self.0.options.call_timeout();
         while let Ok(Some(response)) = tokio::time::timeout(timeout, requests.next()).await {
             let Some(response) = response else { continue };
@@ -77,7 +78,8 @@ impl Cluster {
         *removed.lock().unwrap_or_else(PoisonError::into_inner) == Some(self.disk())
     }
 
-    /// Whether the catalog leader's report on its own replica satisfies the predicate.
+    /// Whether `is` holds for the status that the catalog's leader reported for its catalog
+    /// replica.
     pub(crate) fn catalog_leader_reports(
         &self,
         is: impl FnOnce(&status_response::Shard) -> bool,
@@ -87,7 +89,8 @@ impl Cluster {
         leaders.get(&ShardId::CATALOG).and_then(|leadership| leadership.status).is_some_and(is)
     }
 
-    /// Whether a peer has reported that the catalog lists this node with a different disk.
+    /// Whether another node has reported that this node is registered in the catalog with a
+    /// different disk id.
     pub(crate) fn is_reported_with_other_disk(&self) -> bool {
         self.view().reports.values().any(|report| report.other_disk)
     }

@@ -52,7 +52,7 @@ pub struct FetchedRecords {
     pub high_watermark: u64,
     /// Offset of the oldest retained record.
     pub log_start_offset: u64,
-    /// Raft term of the shard.
+    /// The partition's leader epoch, which is the Raft term of its shard.
     pub leader_epoch: u64,
     /// Whole batches in order, with their offsets and leader epochs set. The first one may start
     /// before the requested offset.
@@ -73,8 +73,8 @@ pub struct FetchedPartition {
 }
 
 impl FetchedRecords {
-    /// Keeps the first `count` batches and moves `next_offset` back to the first removed one, but
-    /// not below `from`.
+    /// Keeps only the first `count` batches, and adjusts `next_offset` so that the next fetch
+    /// returns the rest. `from` is the offset that was requested.
     pub fn truncate(&mut self, count: usize, from: u64) {
         if let Some(next) = self.batches.get(count) {
             // The first batch may start before the requested offset.

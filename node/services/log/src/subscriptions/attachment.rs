@@ -24,11 +24,11 @@ pub(super) struct Attachment {
 }
 
 impl Attachment {
-    /// Makes a consumer the only reader of a durable subscription, and starts a task that renews
-    /// this registration.
+    /// Registers a consumer as the only reader of a durable subscription, and starts a task that
+    /// keeps renewing the registration.
     ///
     /// # Errors
-    /// Another consumer is attached, or the catalog has no leader before the deadline.
+    /// The subscription already has a consumer, or the catalog has no leader before the deadline.
     pub(super) async fn begin(
         log: &Arc<Log>,
         (subscription, name): (SubscriptionId, &str),
@@ -62,8 +62,8 @@ impl Attachment {
         Ok(Self { log: Arc::clone(log), attach, generation, lost, renewal })
     }
 
-    /// Returns this consumer's fencing token, which is higher than that of all earlier consumers of
-    /// the subscription. It is 0 if the catalog leader runs an older release.
+    /// Returns this consumer's fencing token: a number that increases with each new consumer of the
+    /// subscription. It is 0 if the catalog leader runs an older release.
     pub(super) fn generation(&self) -> u64 {
         self.generation
     }
@@ -83,7 +83,8 @@ impl Attachment {
         }
     }
 
-    /// Gives up the subscription, so that another consumer can open it immediately.
+    /// Unregisters this consumer from the durable subscription, so that another can open it
+    /// immediately.
     pub(super) async fn end(self) {
         self.renewal.abort();
         let deadline = Instant::now() + self.ttl();
@@ -113,8 +114,8 @@ async fn renew_periodically(
     let interval = Duration::from_millis(log.node.options.subscribe.attach_ms) / 4;
     loop {
         tokio::time::sleep(interval).await;
-        // Use a short timeout, so that a request to a dead catalog leader does not delay the next
-        // renewal.
+        // Renew the consumer's registration with a short timeout, so that a dead catalog leader
+        // does not delay the next attempt.
         match send_attach(&log, attach, Instant::now() + interval * 2).await {
             Ok(AttachResponse { other: None, .. }) => {}
             Ok(AttachResponse { other: Some(node), .. }) => {

@@ -14,7 +14,7 @@ pub(crate) enum Address {
     Caller {
         /// The node on which the caller waits.
         node: NodeId,
-        /// Identifies the caller on that node.
+        /// A random token by which `node` finds the caller that waits for the reply.
         token: [u8; 16],
     },
     /// A reply queue.

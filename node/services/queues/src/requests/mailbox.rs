@@ -1,5 +1,5 @@
-//! An address that takes any number of replies from any node, for a client that sends its requests
-//! itself (AMQP's direct reply-to). Replies are in memory only.
+//! A temporary reply address for AMQP's direct reply-to. It accepts any number of replies from any
+//! node, and keeps them in memory only.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Request/reply messaging: a request is a queue message, and its reply is routed to the caller.
 //!
-//! The node that gets a request registers the caller (`callers`) under a random token, and sends
-//! the message with a reply address (`address`) of this node and the token. Any node accepts the
-//! reply and forwards it. Callers are in memory only: if their node fails, they must retry.
+//! The caller's node gives each request a reply address, made of its node id and a random token.
+//! Any node can accept the reply and forward it to that address. Waiting callers are tracked in
+//! memory only: if their node fails, they must retry.
 
 mod address;
 pub(crate) mod callers;
@@ -32,7 +32,7 @@ use crate::state::Queues;
 pub const REPLY_TO: &str = "kontiki.reply-to";
 /// Header that identifies a request; also set on a reply that is sent to a queue.
 pub const CORRELATION_ID: &str = "kontiki.correlation-id";
-/// Header of a reply in a queue, with the error text if the request failed.
+/// The header that carries the error text of a failed request, when the reply is sent to a queue.
 pub const REPLY_ERROR: &str = "kontiki.reply-error";
 
 /// A request that expects a reply.
@@ -44,7 +44,7 @@ pub struct Request {
     pub message: NewMessage,
     /// How long to wait for the reply.
     pub timeout: Duration,
-    /// Memory reservation, held until the message is stored.
+    /// The request's reservation in the node's memory budget, held until the message is stored.
     pub reservation: Option<Arc<Share>>,
 }
 
@@ -53,7 +53,7 @@ pub struct Request {
 pub struct Reply {
     /// The value of the request's [`REPLY_TO`] header, or `queue:` and a queue name.
     pub reply_to: String,
-    /// The body.
+    /// The body of the reply message.
     pub body: Bytes,
     /// The headers, in order.
     pub headers: Vec<Header>,
@@ -67,7 +67,8 @@ impl Queues {
     /// Sends a request to a queue, and waits for its reply.
     ///
     /// # Errors
-    /// As [`Broker::send`]; too many pending requests on this node; or no reply in time.
+    /// Sending the message fails (see [`Broker::send`]), this node has too many pending requests,
+    /// or no reply arrives in time.
     pub async fn request(self: &Arc<Self>, request: Request) -> Result<ReplyMessage, Error> {
         let Request { queue, mut message, timeout, mut reservation } = request;
         let timeout = timeout.min(Duration::from_millis(bounds::TIMEOUT_MS_MAX.into()));
@@ -86,13 +87,14 @@ impl Queues {
         message.time_to_live_ms = Some(left);
         let (at, settings) = self.queue(&queue)?;
         if message.deduplication_id.is_empty() {
-            // Requests with the same body are distinct, so bypass content-based deduplication.
+            // Give each request its own deduplication id, so that two requests with the same body
+            // are not treated as duplicates.
             if settings.deduplication == kontiki_state::queue::Deduplication::Content {
                 message.deduplication_id.clone_from(&correlation_id);
             }
         }
         let send = Send { queue: queue.clone(), messages: vec![message], timeout };
-        // If the caller cancels, the guard withdraws the message so that no worker processes it.
+        // If the caller cancels, dropping this guard withdraws the request from the queue.
         let mut guard = RequestGuard::new(self, at, Box::pin(self.send(send)));
         // Set if sending the request's message failed with an unknown outcome.
         let mut unknown = None;
@@ -127,8 +129,8 @@ impl Queues {
     /// Delivers a reply to its address.
     ///
     /// # Errors
-    /// Invalid address, the caller is no longer waiting, its node is unreachable, or the send to
-    /// the reply queue fails.
+    /// The address is invalid, the caller has stopped waiting or its node is unreachable, or
+    /// sending to the reply queue fails.
     pub async fn reply(self: &Arc<Self>, reply: Reply) -> Result<(), Error> {
         let Reply { reply_to, body, headers, error, correlation_id } = reply;
         let address = Address::parse(&reply_to)?;
@@ -197,7 +199,8 @@ impl Queues {
     }
 }
 
-/// Returns the caller's deadline in milliseconds since 1970; `None`: not a request with a caller.
+/// Returns when the sender of a request message stops waiting for the reply, in milliseconds
+/// since 1970. Returns `None` if no caller waits for a reply to the message.
 pub(crate) fn caller_deadline(headers: &[Header]) -> Option<i64> {
     let text = |name: &str| {
         let header = headers.iter().rev().find(|header| header.name == name.as_bytes())?;

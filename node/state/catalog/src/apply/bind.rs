@@ -50,7 +50,8 @@ pub(super) fn bind(
         }
         return Err(ExchangeRejection::FilterMismatch { source_name: route.source }.into());
     }
-    // Older releases cannot compile a routing table that contains a loop.
+    // Reject cycles of exchanges while nodes may still run an older release, which cannot handle
+    // them.
     if let Destination::Exchange(name) = &route.destination
         && level < FeatureLevel::SQS_AMQP
     {
@@ -74,8 +75,8 @@ pub(super) fn bind(
     Ok(Reply::RoutingUpdated { changed: true, unbound: 0 })
 }
 
-/// Returns the word "bindings" for the limit error, with the number of SNS subscriptions of deleted
-/// queues. Those count toward the limit and are easy to overlook.
+/// Returns the text for "bindings" in the "too many bindings" error. It mentions any SNS
+/// subscriptions of deleted queues, because they count as bindings and are easy to overlook.
 fn describe_bindings(catalog: &Catalog) -> String {
     match catalog.routes.suspended_count() {
         0 => "bindings".to_owned(),

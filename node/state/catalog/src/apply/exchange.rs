@@ -142,8 +142,8 @@ pub(super) fn remove(catalog: &mut Catalog, name: &str, batch: &mut WriteBatch) 
 
 /// Removes the auto-delete exchanges that have lost their last binding in this command.
 pub(super) fn auto_delete(catalog: &mut Catalog, batch: &mut WriteBatch) {
-    // `routing_changes` grows during the loop: removing an exchange may remove the last binding of
-    // another auto-delete exchange.
+    // Loop by index, because the list grows meanwhile: deleting an exchange can remove the last
+    // binding of another auto-delete exchange.
     let mut index = 0;
     while let Some(change) = catalog.routing_changes.get(index).cloned() {
         index += 1;

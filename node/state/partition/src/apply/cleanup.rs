@@ -7,8 +7,8 @@ use super::{Context, check_limit};
 use crate::rejection::Rejection;
 use crate::{OriginRow, Partitions, Phase, Reply, read};
 
-/// Forbids creating partitions with ids less than `below`, and removes the rows that mark such
-/// partitions as deleted. The next scan for those rows starts at this limit.
+/// Removes the rows that mark partitions as deleted, for ids less than `below`. It stores one
+/// minimum partition id instead, so that those ids still cannot be reused.
 pub(super) fn remove_markers(
     machine: &mut Partitions,
     context: Context<'_>,

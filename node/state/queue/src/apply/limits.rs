@@ -1,13 +1,13 @@
-//! Enforces `length_max` and `bytes_max` one message at a time, so that batching does not change
-//! the result. Used from the feature level
+//! Enforces a queue's `length_max` and `bytes_max`. Messages are checked one at a time, so that
+//! batching does not change the result. Used from the feature level
 //! [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
 //!
-//! A batch is rejected if any of its messages would be rejected when sent individually. The node
-//! that proposed it then retries smaller parts. Leased messages are never dropped, and messages
-//! being moved to another queue do not count.
+//! If one message of a batch does not fit, the whole batch is rejected, and the proposing node
+//! retries it in smaller parts. Leased messages are never dropped. Messages being moved to another
+//! queue do not count toward the limits.
 //!
-//! With [`LimitScope::Ready`], messages that waiting consumers are about to take (see [`Demand`])
-//! do not count either. They are at the head of the queue, so dropping waits until they are leased
+//! With [`LimitScope::Ready`], messages that waiting consumers are about to receive (see
+//! [`Demand`]) do not count toward the limits. Nothing is dropped until those messages are leased
 //! or the consumers stop waiting.
 
 use kontiki_state_core::apply::{ApplyError, Context};
@@ -23,11 +23,11 @@ use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 use crate::search::Detached;
 use crate::{Demand, LengthCounted, LimitScope, QueueState, Reply};
 
-/// Maximum number of messages that one command drops in addition to the number it adds. Later timer
-/// commands drop the rest.
+/// One command may drop this many more messages from an overfull queue than it adds. A timer drops
+/// any remaining excess later.
 pub(super) const DROPPED_MAX: u32 = 4_096;
-/// Interval between checks of a queue that is over its limit, while dropping is postponed because
-/// consumers are about to take messages.
+/// How often an overfull queue is checked again while it keeps its excess messages for waiting
+/// consumers.
 const RECHECK_MS: i64 = 1_000;
 
 /// The messages and bytes that count toward a queue's limits.
@@ -50,7 +50,7 @@ impl Usage {
         usage
     }
 
-    /// Returns these message and byte totals plus one message of `size` bytes.
+    /// Returns this usage with one more message of `size` bytes.
     fn plus(self, size: u64) -> Self {
         Self { messages: self.messages + 1, bytes: self.bytes + size }
     }
@@ -68,8 +68,8 @@ fn is_ready_scope(update: &QueueUpdate<'_>) -> bool {
     update.settings.limit_scope == LimitScope::Ready
 }
 
-/// Returns the credit of waiting consumers and the number of available messages; `None` if that
-/// credit does not currently exempt messages from the limits.
+/// Returns how much waiting consumers have asked for, and the number of available messages. Returns
+/// `None` unless the messages that they will take are exempt from the queue's limits.
 fn demand(update: &QueueUpdate<'_>) -> Option<(Demand, u64)> {
     let (stamp, settings) = (update.ctx.stamp, &update.settings);
     let demand = update.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms))?;
@@ -80,9 +80,8 @@ fn demand(update: &QueueUpdate<'_>) -> Option<(Demand, u64)> {
 
 /// Checks that each message of a batch would be accepted if sent individually, in order.
 ///
-/// `is_moved_alone` means that the batch is a single message moved from another queue. It is
-/// accepted even if it exceeds `bytes_max`; otherwise it would block the messages behind it
-/// forever.
+/// `is_moved_alone` means that the batch is a single message moved from another queue. Such a
+/// message may exceed `bytes_max`, because rejecting it would block all later moves forever.
 pub(super) fn check(
     update: &QueueUpdate<'_>,
     arrivals: impl Iterator<Item = IncomingMessage> + Clone,
@@ -94,8 +93,8 @@ pub(super) fn check(
     let (state, settings, queue) = (&update.queue.state, &update.settings, update.ctx.id);
     let evicts = settings.overflow.evicts();
     let before = Usage::of(update);
-    // Count only messages that must stay in the queue. Those that can be dropped, or that a waiting
-    // consumer takes at once, never cause a rejection.
+    // A batch is rejected only for messages that must stay in the queue. So do not count those that
+    // can be dropped or that a waiting consumer takes at once.
     let (mut usage, mut credit) = (before, 0);
     if evicts {
         let counts_leased = settings.length_counted == LengthCounted::All;
@@ -136,7 +135,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Keeps a queue within its limits while the messages of one batch are added.
+/// Enforces a queue's length and size limits while a batch of messages is added.
 pub(super) struct Admission {
     finder: EvictionFinder,
     dropped_left: u32,
@@ -151,7 +150,7 @@ impl Admission {
         applies.then(|| Self { finder: EvictionFinder::of(update), dropped_left })
     }
 
-    /// Drops earlier messages until a new message fits.
+    /// Makes room for a new message by dropping messages from the head of the queue.
     pub(super) fn before(
         &mut self,
         update: &mut QueueUpdate<'_>,
@@ -179,8 +178,8 @@ impl Admission {
         })
     }
 
-    /// After a message is added, drops messages until the queue is within its limits. This may drop
-    /// the new message.
+    /// Drops messages until the queue is within its limits again. Called after adding a message,
+    /// which may itself be dropped.
     pub(super) fn after(&mut self, update: &mut QueueUpdate<'_>) -> Result<(), Error> {
         if is_deferred(update) {
             recheck_later(update);
@@ -204,8 +203,8 @@ impl Admission {
     }
 }
 
-/// Drops or dead-letters messages from the head of the queue. Returns whether more remain for a
-/// later command.
+/// Drops or dead-letters messages from the head of the queue while `is_full` holds. Returns true if
+/// it stopped early because `left` reached 0.
 fn drop_while(
     update: &mut QueueUpdate<'_>,
     finder: &mut EvictionFinder,
@@ -223,7 +222,8 @@ fn drop_while(
     Ok(false)
 }
 
-/// Whether dropping is deferred because consumers are about to lease the head of the queue.
+/// Whether an overfull queue must postpone dropping messages, because waiting consumers are about
+/// to receive them.
 fn is_deferred(update: &QueueUpdate<'_>) -> bool {
     demand(update).is_some_and(|(_, available)| available > 0)
 }
@@ -231,8 +231,8 @@ fn is_deferred(update: &QueueUpdate<'_>) -> bool {
 /// Whether the queue already exceeds its limits and must drop messages.
 fn has_excess(update: &QueueUpdate<'_>) -> bool {
     let (usage, state) = (Usage::of(update), &update.queue.state);
-    // Keep the last message: one that was moved from another queue may exceed `bytes_max` by
-    // itself.
+    // Never drop a queue's only message for its size: a message moved from another queue is allowed
+    // to exceed `bytes_max`.
     let keeps_last =
         !is_ready_scope(update) && state.unsettled - state.moving() - state.leased <= 1;
     update.settings.overflow.evicts()
@@ -259,8 +259,8 @@ pub(super) fn trim(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<Optio
     Ok(drop_while(update, &mut finder, left, has_excess)?.then_some(now_ms))
 }
 
-/// Drops the excess messages of a queue with `limit_scope=ready`. Such a queue can exceed its
-/// limits without a send, for example when a message is requeued.
+/// Drops messages from an overfull queue with `limit_scope=ready`. Only ready messages count toward
+/// its limits, so even a requeue can overfill it.
 pub(super) fn trim_ready(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error> {
     if update.ctx.has_sizes()
         && is_ready_scope(update)
@@ -271,14 +271,14 @@ pub(super) fn trim_ready(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result
     Ok(())
 }
 
-/// Gives a waiting consumer its credit back when a leased message did not fit into the response and
-/// was requeued. The consumer is about to receive again.
+/// Records that a consumer is still waiting for a message. Called when a leased message did not fit
+/// into the response and was requeued.
 pub(super) fn restore_demand(update: &mut QueueUpdate<'_>, next: &Detached) -> Result<(), Error> {
     if !update.ctx.has_sizes() || !update.settings.exempts_demand() {
         return Ok(());
     }
     let (size, stamp) = (update.size(next)?, update.ctx.stamp);
-    // Let this consumer credit expire soon: the task that would withdraw it may already have ended.
+    // Count the consumer as waiting only briefly, because it may already be gone.
     let until_ms = stamp.time_ms.saturating_add(RECHECK_MS);
     let known = update.queue.state.demand.filter(|it| it.is_valid(stamp.term, stamp.time_ms));
     let mut demand = known.unwrap_or(Demand { messages: 0, bytes: 0, term: stamp.term, until_ms });
@@ -288,7 +288,7 @@ pub(super) fn restore_demand(update: &mut QueueUpdate<'_>, next: &Detached) -> R
     Ok(())
 }
 
-/// Reduces the recorded credit of waiting consumers after one has leased a message of `size` bytes.
+/// Subtracts one message of `size` bytes from the amount that waiting consumers have asked for.
 pub(super) fn meet_demand(state: &mut QueueState, size: u64) {
     state.demand = state.demand.filter(|demand| demand.messages > 1).map(|demand| Demand {
         messages: demand.messages - 1,
@@ -317,8 +317,8 @@ pub(super) fn set_demand(
 }
 
 impl Machine<'_> {
-    /// Before a queue is deleted, applies its overflow policy to messages that exceed its limits
-    /// but were kept for waiting consumers.
+    /// Drops or dead-letters the messages that exceed a queue's limits but were kept for waiting
+    /// consumers. Called before the queue is deleted.
     pub(crate) fn overflow_deferred(
         &mut self,
         context: Context<'_>,

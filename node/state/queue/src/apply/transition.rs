@@ -1,6 +1,6 @@
 //! Message transitions: settling, dropping, dead-lettering and requeueing after a lease.
 //!
-//! Most functions take a detached message: one that was removed from its rows and indexes.
+//! Most functions take a `Detached`: a message that the caller has already taken out of the queue.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -19,14 +19,15 @@ use crate::{AttemptCounter, Retry, Transfer, batches};
 use crate::{fair, fifo};
 
 impl QueueUpdate<'_> {
-    /// Removes a finished message for good, and subtracts its size from the queue's byte count.
+    /// Removes a message for good, for example after an acknowledgment, and subtracts its size from
+    /// the queue's byte count.
     pub(super) fn settle(&mut self, next: &Detached) -> Result<(), Error> {
         self.release_bytes(next)?;
         self.settle_moved(next)
     }
 
-    /// Removes a finished message whose size was already subtracted from the queue's byte count,
-    /// such as one that was moved to another queue.
+    /// Removes a message for good, but leaves the queue's byte count unchanged. Used when its size
+    /// was subtracted earlier, as for a message moved to another queue.
     pub(super) fn settle_moved(&mut self, next: &Detached) -> Result<(), Error> {
         let offset = next.offset;
         if next.message.history {
@@ -63,8 +64,8 @@ impl QueueUpdate<'_> {
         self.unblock(next.message.group)
     }
 
-    /// Drops or dead-letters an expired message. It is always dropped if the queue's retention
-    /// ended before the message's time to live.
+    /// Dead-letters a message whose time to live has passed. Drops it instead if the queue's
+    /// retention ended first.
     pub(super) fn expire(&mut self, mut next: Detached) -> Result<(), Error> {
         let retention_ms = self.settings.retention_ms;
         if !self.ctx.is_legacy() {
@@ -91,7 +92,8 @@ impl QueueUpdate<'_> {
         self.dispose(next, Transfer::Expired)
     }
 
-    /// Drops or dead-letters an expired message, depending on which time limit it exceeded.
+    /// Drops a message that exceeded the queue's retention, or dead-letters one that exceeded its
+    /// time to live.
     pub(super) fn expire_by(&mut self, next: Detached, cause: ExpiryCause) -> Result<(), Error> {
         match cause {
             ExpiryCause::Retention => self.discard(next),
@@ -99,7 +101,8 @@ impl QueueUpdate<'_> {
         }
     }
 
-    /// Makes a FIFO message group deliverable again after one of its messages was removed.
+    /// In a FIFO queue, allows the next message of `group` to be delivered after an earlier one was
+    /// removed.
     pub(super) fn unblock(&mut self, group: Option<u64>) -> Result<(), Error> {
         if self.settings.fifo {
             fifo::unblock(self.queue, &mut self.ctx, group)?;
@@ -138,7 +141,7 @@ impl QueueUpdate<'_> {
         Ok(Detached { offset, message: row.message, base: None })
     }
 
-    /// Removes a message that is leased or awaiting redelivery from the queue's rows and indexes.
+    /// Removes a message that is leased or awaiting redelivery from the queue, and returns it.
     pub(super) fn detach_delivery(&mut self, offset: Offset) -> Result<Detached, Error> {
         let delivery = self.queue.remove_delivery(offset);
         let next = Detached { offset, message: delivery.message, base: Some(delivery.base) };
@@ -226,8 +229,8 @@ impl QueueUpdate<'_> {
         Ok(())
     }
 
-    /// Whether a message has used all its delivery attempts. Checked when a delivery ends, so that
-    /// a message without attempts left is never requeued.
+    /// Whether the delivery that just ended was the last attempt that `attempts_max` allows for
+    /// this message.
     fn is_last_attempt(&self, next: &Detached, end: DeliveryEnd<'_>) -> bool {
         let legacy = self.ctx.is_legacy();
         let (attempts, counts) = match (self.settings.attempts_counted, end) {
@@ -241,8 +244,8 @@ impl QueueUpdate<'_> {
         counts && self.settings.attempts_max > 0 && attempts >= self.settings.attempts_max
     }
 
-    /// Counts a failed delivery. If the queue has a dead-letter target, also records the failure in
-    /// the message's history.
+    /// Counts a failed delivery of a message. If the queue dead-letters messages, also stores the
+    /// details of the failure.
     pub(super) fn record_failure(
         &mut self,
         next: &mut Detached,

@@ -8,7 +8,7 @@ use crate::partition::read::{self, Batch, BatchReadPlan, FetchLimit, TimestampSe
 use crate::partition::{Command, PartitionState};
 use crate::tests::{ScriptLine, Shard, step};
 
-/// Checks the read functions against `all`, the readable batches of a partition.
+/// Checks that reading a partition returns the expected batches, which are given in `all`.
 pub(super) fn check(shard: &Shard, id: PartitionId, state: &PartitionState, all: &[Batch]) {
     let (view, space) = (&shard.rows, shard.space);
     for offset in state.log_start_offset.0..state.log_end_offset.0 {
