@@ -56,14 +56,15 @@ async fn start(disk: &Disk, promise_ms: u64) -> RaftNode {
     node
 }
 
-/// Returns the milliseconds from the node's start until it grants its vote to `candidate`.
+/// Starts a node and requests its vote for `candidate`. Returns the milliseconds until the vote is
+/// granted.
 async fn granted_after(disk: &Disk, promise_ms: u64, candidate: ReplicaId, transfer: bool) -> u128 {
     let started = Instant::now();
     let node = start(disk, promise_ms).await;
     let mut request = VoteRequest::new(vote(9, candidate, false), None);
     request.leadership_transfer = transfer;
     let shard = node.shard(SHARD).unwrap();
-    // openraft does not grant a vote at the instant of its start.
+    // openraft denies a vote request that arrives at the very instant it starts, so wait briefly.
     tokio::time::sleep(Duration::from_millis(1)).await;
     let response = shard.vote(request, false).await.unwrap();
     assert!(response.vote_granted);
@@ -93,8 +94,9 @@ async fn restarted_follower_withholds_its_vote_until_the_promise_expires() {
 async fn promise_keeps_its_duration_after_the_setting_is_lowered() {
     let disk = disk(vote(5, LEADER, true));
     start(&disk, 3_000).await.shutdown().await;
-    // Restart twice with a shorter setting. The first restart ends while the earlier, longer
-    // promise not to vote still holds.
+    // After a restart, a follower withholds its vote for as long as it had promised the leader.
+    // Lowering that time from 3 s to 300 ms must not shorten the earlier promise, even across two
+    // restarts.
     start(&disk, 300).await.shutdown().await;
     let node = start(&disk, 300).await;
     let started_at = Instant::now();
@@ -102,8 +104,8 @@ async fn promise_keeps_its_duration_after_the_setting_is_lowered() {
     let request = VoteRequest::new(vote(9, OTHER, false), None);
     assert!(shard.vote(request.clone(), true).await.unwrap().vote_granted);
     assert!(started_at.elapsed() >= Duration::from_millis(2_900));
-    // The earlier, longer promise not to vote has expired, so the shorter setting applies from now
-    // on.
+    // The 3 s in which the node had promised not to vote are over. The next restart uses the new
+    // setting of 300 ms.
     tokio::time::sleep(Duration::from_millis(100)).await;
     node.shutdown().await;
     let after = granted_after(&disk, 300, OTHER, false).await;
@@ -133,6 +135,7 @@ async fn leader_lease_uses_the_shortest_promise() {
     assert_eq!(promised(2, 1_000), 900);
     assert_eq!(promised(3, 3_000), 900);
     assert_eq!(promised(2, 5_000), 1_800);
-    // An older release reports 0 for how long it promises not to vote for another candidate.
+    // An older release reports 0 instead of the time for which it withholds its vote, so a short
+    // default applies.
     assert_eq!(promised(3, 0), 270);
 }

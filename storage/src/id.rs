@@ -74,7 +74,7 @@ id! {
 impl ShardId {
     /// The shard of the catalog.
     pub const CATALOG: Self = Self(0);
-    /// Not a Raft group: the prefix of rows that belong to the node alone.
+    /// A reserved id that names no shard. It is the key prefix of rows that are local to this node.
     pub const NODE: Self = Self(u32::MAX);
 }
 
@@ -91,7 +91,8 @@ impl ReplicaId {
         NodeId((self.0 >> 32) as u32)
     }
 
-    /// Returns the incarnation, which numbers the node's successive replicas of a shard from 1.
+    /// Returns the incarnation: 1 for a node's first replica of a shard, and higher for each
+    /// replacement.
     #[must_use]
     pub fn incarnation(self) -> u32 {
         self.0 as u32

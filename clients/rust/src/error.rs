@@ -105,7 +105,7 @@ impl Error {
         }
     }
 
-    /// Marks the error as following an attempt with an unknown outcome.
+    /// Records that an earlier attempt of the same request may have taken effect.
     pub(crate) fn after_unknown(mut self) -> Self {
         self.earlier_unknown = true;
         self

@@ -41,8 +41,8 @@ pub fn check(settings: &SettingArgs, insecure: bool, skip_files: bool) -> Result
     let layers = settings.layers()?;
     let config = config::load(&layers)?;
     match config.node.validate_server() {
-        // Only warn if the node id is missing: nodes may share this file and get their id and
-        // addresses from flags.
+        // A missing node id is only a warning: several nodes may share this file and get their ids
+        // and addresses from flags.
         Err((key, why)) if config.node.id == 0 => {
             let _ = writeln!(
                 std::io::stderr(),

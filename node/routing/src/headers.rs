@@ -49,8 +49,8 @@ struct Pair {
     value: Option<Box<[u8]>>,
     /// Number of bindings that list this header name and value.
     ref_count: u32,
-    /// The destinations of the `x-match: all` bindings that are indexed under this header name and
-    /// value.
+    /// The destinations of the `x-match: all` bindings to check when a message has this header name
+    /// and value.
     all: Sinks,
     /// The destinations of the `x-match: any` bindings that list this header name and value.
     any: Sinks,
@@ -65,16 +65,16 @@ impl Pair {
 #[derive(Debug, Clone)]
 struct Matcher {
     match_mode: MatchMode,
-    /// The sorted IDs of the headers that the binding lists, each with the binding's position in
-    /// that header's list of bindings. With `x-match: all`, only the position for `anchor_pair` is
-    /// set.
+    /// `(header ID, position)` for each header that the binding tests, sorted by ID. `position` is
+    /// the binding's index in that header's list; an `x-match: all` binding has one only for
+    /// `anchor_pair`.
     pairs: Box<[(u32, u32)]>,
-    /// The one header (name and value) under which an `x-match: all` binding is indexed. `None` for
-    /// `any` bindings and for bindings that require no header.
+    /// An `x-match: all` binding is indexed under just one of its required headers; this is that
+    /// header's ID. `None` for `any` bindings and for bindings without headers.
     anchor_pair: Option<u32>,
 }
 
-/// Scratch buffer for the IDs of a message's interned headers, reused between messages.
+/// A reusable buffer for the IDs of the indexed headers that a message has.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HeaderScratch {
     pairs: Vec<u32>,
@@ -97,9 +97,8 @@ impl HeaderIndex {
         Self { pairs, ids: HashTable::new(), matchers, always: Sinks::Empty, hasher }
     }
 
-    /// Adds a binding. Returns its matcher ID and, if it matches every message, its position in
-    /// `always`. That list identifies a binding by its binding ID; all other lists use the matcher
-    /// ID.
+    /// Adds a binding. Returns its ID in this index and, if it matches every message, its position
+    /// in the list `always`. Both are needed to remove it.
     pub(crate) fn insert(&mut self, condition: &HeaderCondition<'_>, sink: Sink) -> (u32, u32) {
         let mut pairs: Vec<u32> = condition.pairs.iter().map(|pair| self.acquire(*pair)).collect();
         pairs.sort_unstable();
@@ -132,8 +131,9 @@ impl HeaderIndex {
         (owner, position)
     }
 
-    /// Removes the binding with the given matcher ID. If another binding takes over its position in
-    /// the list `always`, returns that binding's ID.
+    /// Removes the binding with the ID that `insert` returned. If that moves another binding to
+    /// `position` in the list of match-everything bindings (`always`), returns the moved binding's
+    /// ID.
     pub(crate) fn remove(&mut self, matcher_id: u32, position: u32, owner: u32) -> Option<u32> {
         let matcher = self.matchers.remove(matcher_id);
         let mut moved = None;
@@ -196,7 +196,8 @@ impl HeaderIndex {
         self.ids.find(hash, |id| self.pairs.get(*id).is(pair)).copied()
     }
 
-    /// Interns a header name and value, increments its reference count and returns its ID.
+    /// Returns the ID of a header name and value, assigning one if needed, and increments its
+    /// reference count.
     fn acquire(&mut self, pair: Argument<'_>) -> u32 {
         if let Some(id) = self.find(pair) {
             self.pairs.get_mut(id).ref_count += 1;
@@ -226,7 +227,7 @@ impl HeaderIndex {
         self.pairs.remove(id);
     }
 
-    /// Returns the numbers of interned headers, of entries in their lookup table, and of bindings.
+    /// Returns the sizes of the internal collections, for tests: headers, header IDs and bindings.
     #[cfg(test)]
     pub(crate) fn sizes(&self) -> (usize, usize, usize) {
         (self.pairs.len(), self.ids.len(), self.matchers.len())

@@ -5,9 +5,9 @@
 //! it gradually; a single clock has no effect, and it never jumps. Shard leaders use it to
 //! timestamp commands: see [`ShardClock`](crate::shard::ShardClock).
 //!
-//! When a majority of the wall clocks jumps (for example, after a laptop resumes), the cluster time
-//! needs hours to catch up. Times that are exchanged with clients are corrected by
-//! [`Clocks::skew_ms`], so they follow the jump immediately.
+//! If most wall clocks jump (for example, after a laptop resumes), the cluster time needs hours to
+//! catch up. Meanwhile, timestamps sent to or received from clients are adjusted by
+//! [`Clocks::skew_ms`].
 //!
 //! `agreement` computes the time; `report` logs which clocks are wrong.
 
@@ -38,7 +38,7 @@ const STALE_MS: i64 = 10_000;
 /// Maximum age of the peer clock readings that are used to detect a clock jump. An older reading
 /// may come from a clock that has since been corrected, and could create a false majority.
 const FRESH_MS: i64 = 2_500;
-/// Assumed clock drift: a reading's uncertainty grows by its age divided by this value.
+/// Clocks are assumed to drift apart by at most 1 ms in this many milliseconds.
 const DRIFT_DIVISOR: i64 = 1_000;
 /// Sentinel for a time offset that has no value yet.
 const UNKNOWN: i64 = i64::MIN;
@@ -63,10 +63,11 @@ pub(crate) struct Clocks {
     metrics: Metrics,
     /// The zero point of the monotonic clock.
     origin: Instant,
-    /// The cluster time minus the monotonic clock, or [`UNKNOWN`].
+    /// Add this to the local monotonic clock to get the time that the cluster agrees on. Initially
+    /// [`UNKNOWN`].
     ahead_ms: AtomicI64,
-    /// The wall time of a majority of nodes minus the monotonic clock; [`UNKNOWN`] while that wall
-    /// time agrees with the cluster time.
+    /// Set after the nodes' wall clocks have jumped: add it to the monotonic clock to get their new
+    /// time. Otherwise [`UNKNOWN`].
     stepped_ms: AtomicI64,
     /// Whether this node is the only member, in which case its own clock is the majority.
     is_single_node: AtomicBool,
@@ -78,7 +79,7 @@ struct ClockState {
     /// All known nodes of the cluster.
     members: BTreeSet<NodeId>,
     peers: BTreeMap<NodeId, PeerClocks>,
-    /// The monotonic time of the last correction.
+    /// When the cluster's agreed time was last adjusted, on this node's monotonic clock.
     corrected_ms: i64,
     reporter: ClockReporter,
 }
@@ -146,18 +147,19 @@ impl Clocks {
         }
     }
 
-    /// Returns the cluster time at the moment when the nodes' wall clocks reach `wall_ms`.
+    /// Converts a wall clock time to the cluster's agreed time. The two differ after the nodes'
+    /// clocks have jumped.
     pub(crate) fn time_at_wall_ms(&self, wall_ms: i64) -> i64 {
         let skew_ms = self.skew_ms();
         let at_ms = wall_ms.saturating_sub(skew_ms);
         let wait_ms = self.time_ms().map_or(0, |time| at_ms.saturating_sub(time).max(0));
-        // The cluster time is gradually corrected, so part of the difference disappears before that
-        // moment.
+        // The cluster time slowly approaches the wall clocks, so subtract only the skew that will
+        // remain at `wall_ms`.
         at_ms.saturating_add(skew_ms.clamp(-wait_ms / SLEW, wait_ms / SLEW))
     }
 
-    /// Detects a jump of the wall clocks, by comparing the time of a majority of nodes with the
-    /// cluster time. Keeps the previous result if no majority agrees.
+    /// Detects whether most nodes' wall clocks have jumped away from the cluster's agreed time.
+    /// Keeps the previous result if the clocks disagree.
     fn detect_step(&self, state: &ClockState) {
         let is_single_node = state.members.len() == 1 && state.members.contains(&self.own);
         self.is_single_node.store(is_single_node, Ordering::Release);
@@ -173,8 +175,8 @@ impl Clocks {
         self.stepped_ms.store(stepped_ms, Ordering::Release);
     }
 
-    /// Adds cluster members without removing any. A stale copy of the catalog may list only a
-    /// subset, and a majority of a subset is not a quorum.
+    /// Adds nodes whose clocks count toward the majority. Never removes any: the list may come from
+    /// a stale catalog, and too few members would make the quorum too small.
     pub(crate) fn add_members(&self, members: impl Iterator<Item = NodeId>) {
         let mut state = self.lock();
         state.members.extend(members);
@@ -215,7 +217,8 @@ impl Clocks {
         self.refresh(&mut state);
     }
 
-    /// Returns the readings younger than `age_ms_max`, projected to the monotonic time `now`.
+    /// Returns what each node's clocks should show at `now`, extrapolated from readings younger
+    /// than `age_ms_max`.
     fn collect_samples(&self, state: &ClockState, now: i64, age_ms_max: i64) -> ClockSamples {
         let peers = state.peers.values().filter(|peer| now - peer.received_ms < age_ms_max);
         let (walls, times): (Vec<Reading>, Vec<Option<Reading>>) =
@@ -229,8 +232,8 @@ impl Clocks {
         }
     }
 
-    /// Establishes the cluster time if it is still unknown, and checks whether the wall clocks have
-    /// jumped.
+    /// Computes the cluster's agreed time if it is still unknown, and checks whether the nodes'
+    /// wall clocks have jumped.
     fn refresh(&self, state: &mut ClockState) {
         if self.ahead_ms.load(Ordering::Acquire) == UNKNOWN {
             self.correct(state);
@@ -268,8 +271,8 @@ impl Clocks {
         events.iter().for_each(ClockEvent::log);
     }
 
-    /// Returns the offset of each recently measured clock from the cluster time. Empty while the
-    /// cluster time is unknown.
+    /// Returns how far each recently measured node clock is from the time that the cluster agrees
+    /// on. Empty until the cluster has agreed.
     pub(crate) fn offsets(&self) -> Vec<ClockOffset> {
         let time = self.time_ms();
         time.map_or_else(Vec::new, |time| self.offsets_from(&self.lock(), time))
@@ -292,8 +295,8 @@ impl Clocks {
 }
 
 impl PeerClocks {
-    /// Returns this older clock reading, with its uncertainty increased for its age, if it agrees
-    /// with `new` and is still more precise.
+    /// Returns this earlier reading of a peer's clocks if it agrees with `new` and is more precise,
+    /// even after allowing for clock drift.
     fn aged_if_better(&self, new: Self) -> Option<Self> {
         let age = new.received_ms - self.received_ms;
         let aged = |reading: Reading| Reading {

@@ -1,5 +1,6 @@
-//! The scenarios of the `liveness` profile: one scripted fault under load, during which a healthy
-//! majority stays connected. Each produces a record for the `liveness_during_faults` check.
+//! Scripted fault scenarios for the `liveness` simulation profile. Each injects one fault under
+//! load while a healthy majority stays connected. The `liveness_during_faults` check verifies the
+//! results.
 //!
 //! A scenario injects its fault, keeps it for a while, ends it, and waits until the cluster is
 //! healthy. Slow links stay slow until the end of the run.
@@ -24,9 +25,11 @@ const SHARD: u32 = 1;
 /// Maximum time without an acknowledged write. Covers detecting a stall, several elections, and a
 /// write that times out meanwhile.
 const WRITE_BOUND_MS: Ms = 12_000;
-/// Minimum time for which writes are observed: long enough to detect a gap above `WRITE_BOUND_MS`.
+/// Minimum time for which a scenario monitors writes. It exceeds `WRITE_BOUND_MS`, so that a longer
+/// write outage can be detected.
 const INTERVAL_MS_MIN: Ms = WRITE_BOUND_MS + 2_000;
-/// Maximum recovery time: about four times the transfer time of the largest snapshot.
+/// Maximum time for the cluster to recover: about four times as long as sending the largest
+/// snapshot takes.
 const RECOVERY_BOUND_MS: Ms = 40_000;
 /// Interval between inspections of the cluster.
 const POLL_MS: Ms = 100;
@@ -36,7 +39,7 @@ pub const SCENARIO: FaultKind = FaultKind {
     name: "scenario",
     description: "one scripted fault under load, while a healthy majority stays connected",
     dedicated: true,
-    // An upper limit: a scenario ends as soon as the cluster has recovered.
+    // The maximum duration. A scenario ends earlier once the cluster has recovered.
     duration_ms: (90_000, 90_000),
     create: |rng| Box::new(ScenarioFault { rng, blocked_reason: String::new(), running: None }),
     ..DEFAULTS
@@ -51,8 +54,8 @@ pub enum Scenario {
     LeaderStall,
     /// A follower's syncs hang.
     FollowerStall,
-    /// A follower's disk hangs while it syncs a vote, long enough for timer ticks to fill
-    /// openraft's notification channel.
+    /// A follower's disk hangs while it stores a Raft vote, for so long that openraft's internal
+    /// event channel fills up.
     LongStall,
     /// All payloads on the leader's disk become unreadable.
     UnreadableLeader,
@@ -102,7 +105,7 @@ impl Scenario {
         }
     }
 
-    /// Returns the time from the injection of the fault until recovery is allowed to begin.
+    /// Returns how long the fault is kept in place.
     fn hold_ms(self) -> Ms {
         match self {
             Self::UnreadableLeader => 0,
@@ -125,7 +128,8 @@ struct ActiveScenario {
     scenario: Scenario,
     /// The nodes that the fault hits; the first is the main victim.
     victims: Vec<u32>,
-    /// The replica that must be replaced before the cluster counts as healthy.
+    /// The replica whose data this fault made unreadable. The cluster has recovered only once it is
+    /// replaced.
     unreadable: Option<ReplicaId>,
     record: ScenarioRecord,
     is_held: bool,
@@ -235,7 +239,8 @@ impl ActiveScenario {
         health_problems
     }
 
-    /// Returns the reason why the scenario did not exercise its intended behavior, if it did not.
+    /// Returns an explanation if the scenario failed to cause the situation that it is meant to
+    /// test.
     fn missing_effect(&self, cluster: &Cluster) -> Option<&'static str> {
         if !self.is_done {
             return Some("the scenario began too late to finish");
@@ -254,8 +259,8 @@ impl ActiveScenario {
                 });
                 (!has_installed).then_some("the replica was rebuilt without a snapshot")
             }
-            // These need no check here. A disk stall is checked when it ends, and an unreadable
-            // replica by waiting for its replacement.
+            // Verified elsewhere: a disk stall when it ends, and an unreadable replica by waiting
+            // for its replacement.
             Scenario::LeaderStall
             | Scenario::FollowerStall
             | Scenario::LongStall
@@ -313,8 +318,8 @@ fn inject(
         }
         Scenario::LongStall => {
             cluster.nodes[&follower].set_stalled(true);
-            // A leadership transfer makes the stalled follower sync a vote. openraft processes no
-            // ticks while it waits for that sync.
+            // Transfer leadership, so that the stalled follower must write a vote to disk.
+            // openraft's timer ticks pile up while it waits for that write.
             let transfer =
                 AdminCommand::Transfer { shard: SHARD, to: other, through: Some(leader) };
             cluster.operator.command(transfer);
@@ -333,7 +338,8 @@ fn inject(
             vec![follower]
         }
         Scenario::SwappedAddresses => {
-            // Pick the leader or the other follower at random (the followers were shuffled).
+            // Pick the leader or the other follower. The followers are in random order, so this
+            // comparison is a coin toss.
             let partner = if follower < other { leader } else { other };
             cluster.stop(follower, StopMode::Killed);
             cluster.stop(partner, StopMode::Killed);
@@ -341,8 +347,8 @@ fn inject(
             vec![follower, partner]
         }
         Scenario::MinorityLeader => {
-            // With one node down, a new leader needs the vote of the one follower that still hears
-            // from the old leader.
+            // Electing a new leader will require the vote of the only follower that is still
+            // connected to the old leader.
             cluster.stop(other, StopMode::Killed);
             cut_all_but(cluster, leader, follower, number);
             vec![leader, other]

@@ -80,14 +80,15 @@ pub enum Workload {
     DirectPublisher,
     /// Creates and deletes bindings.
     Binder,
-    /// Sends messages to the queues of a suite (an optional group of queues and clients).
+    /// Sends messages to the queues that exist to test one optional feature, such as redrives.
     SuiteSender(Suite),
-    /// Receives messages from the queues of a suite (an optional group of queues and clients), and
-    /// settles most of them.
+    /// Receives and mostly settles messages from the queues that exist to test one optional
+    /// feature, such as redrives.
     SuiteWorker(Suite),
     /// Sends batches of messages of widely varying sizes.
     BulkSender,
-    /// Receives the messages of `BulkSender`, over streams and with unary requests to random nodes.
+    /// Receives the messages of the `BulkSender` workload from random nodes, using both streaming
+    /// and unary calls.
     StreamWorker,
     /// Redrives dead letters to their source queue.
     Redriver,
@@ -111,15 +112,16 @@ pub enum Workload {
     Overfiller,
     /// Deletes queues whose dead letters are in transit.
     QueueDeleter,
-    /// Adds bindings, and publishes to them through every node.
+    /// Creates a binding, then publishes a matching message through every node.
     BindingPublisher,
     /// Writes as an idempotent producer to a topic with `durability=leader`.
     LeaderOnlyProducer,
-    /// Uses receipts and producer IDs from before a backup after the cluster has been restored.
+    /// Restores the cluster from a backup, and then tries receipts and producer IDs that were
+    /// issued before the restore.
     Restorer,
-    /// Appends to one partition through each node, about ten times a second.
+    /// Appends to the same partition through every node, about ten times a second.
     SteadyWriter,
-    /// Appends to one partition through each node, about fifty times a second.
+    /// Appends to the same partition through every node, about fifty times a second.
     BusyWriter,
     /// Writes a few megabytes once, to make snapshots large.
     BallastWriter,
@@ -146,7 +148,7 @@ pub struct Topics {
     pub stable: Vec<(String, u32)>,
     /// The topic whose retention settings are changed.
     pub retained: String,
-    /// The topic whose records are deleted by request.
+    /// The topic on which clients call `DeleteRecords`.
     pub trimmed: String,
     /// Topics that consumer groups read, with their initial partition counts.
     pub shared: Vec<(String, u32)>,
@@ -154,7 +156,7 @@ pub struct Topics {
     pub churned: Vec<String>,
     /// Queues, with their settings.
     pub queues: Vec<Queue>,
-    /// The optional groups of queues and clients that this run enables.
+    /// The optional features that this run tests, each with its own clients and queues.
     pub suites: Vec<Suite>,
 }
 

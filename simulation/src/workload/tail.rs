@@ -8,7 +8,7 @@ use rand::Rng as _;
 use super::{Context, record};
 use crate::history::{Call, Ms, OpResponse, Outcome, PartitionName};
 
-/// The time at which a partition was assigned, and the next offset to read.
+/// The read state of one partition: when reading began, and the next offset.
 struct Stream {
     since: Ms,
     next: Option<u64>,
@@ -60,7 +60,8 @@ async fn read(
         Some(_) | None => first,
     };
     stream.next = Some(fetched.next_offset);
-    // The node may have read the batch at any time since the partition was assigned.
+    // The node may have read these records long before they arrived, so record the fetch as
+    // starting when the stream did.
     let op = context.invoke_at(stream.since, Call::Fetch { at: part, from });
     context.complete(
         op,

@@ -4,10 +4,9 @@
 //! Also, RocksDB treats a MANIFEST that is truncated, or has a corrupt length in its last block, as
 //! a torn write: it would drop SST files whose WAL it has already deleted.
 //!
-//! The inventory is stored twice, in unused parts of [the file that records how far writes are
-//! synced](crate::mark). It is valid only while `CURRENT` names its MANIFEST. RocksDB starts a new
-//! MANIFEST whenever it opens a store, so an older release, which ignores the inventory, also
-//! invalidates it.
+//! Two copies of the inventory are stored in [the file that records how far writes are
+//! synced](crate::mark). The inventory is ignored once RocksDB starts a new MANIFEST, as it does on
+//! every open. It therefore cannot be out of date after an older release has used the store.
 //!
 //! | bytes | little-endian |
 //! |---|---|
@@ -38,8 +37,8 @@ struct InventoryRecord {
     has_journal: bool,
 }
 
-/// The record of which files an open RocksDB store must have. The caller must hold the store's file
-/// lock.
+/// Records which files a RocksDB store must have, so that their loss is detected. The caller must
+/// hold the store's file lock.
 pub struct Inventory {
     dir: PathBuf,
     file: File,
@@ -61,8 +60,8 @@ impl Inventory {
         Ok(Self { dir: dir.to_owned(), file, entry })
     }
 
-    /// Whether the journal (a durable copy of the WAL's tail) was in use, and so may hold the only
-    /// copy of synced writes.
+    /// Whether the journal (a durable copy of the WAL's tail) was in use. If so, some synced writes
+    /// may exist only there.
     pub fn has_journal(&self) -> bool {
         self.entry.has_journal
     }
@@ -81,7 +80,7 @@ impl Inventory {
         }
         entry.extend(&file, u64::MAX)?;
         if entry != self.entry {
-            // RocksDB may not have synced its last record yet.
+            // Sync the MANIFEST before recording its length: RocksDB may not have synced it yet.
             file.sync_data()?;
         }
         self.store(entry)
@@ -129,7 +128,8 @@ fn current_manifest(dir: &Path) -> io::Result<(u64, File)> {
 }
 
 impl InventoryRecord {
-    /// Extends the length and checksum by up to `limit` more bytes of the MANIFEST.
+    /// Reads up to `limit` more bytes of RocksDB's MANIFEST, and adds them to the recorded length
+    /// and checksum.
     fn extend(&mut self, mut manifest: &File, limit: u64) -> io::Result<()> {
         manifest.seek(SeekFrom::Start(self.length))?;
         let (mut rest, mut chunk) = (manifest.take(limit), [0; 8192]);

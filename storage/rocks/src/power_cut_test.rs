@@ -119,8 +119,8 @@ fn the_journal_is_needed_after_a_crash_and_its_loss_is_detected() {
     }
     fs::remove_file(lost.join(FILE)).unwrap();
     for dir in [killed, cut] {
-        // Opening with the journal (a copy of the WAL's tail) disabled must still recover the
-        // writes in an existing one.
+        // An existing journal (a copy of the WAL's tail) must be recovered even if journaling is
+        // now disabled.
         let engine =
             RocksEngine::open(&dir, Options { journal_bytes: 0, ..test_options() }).unwrap();
         assert_eq!(numbers(&*engine, Family::Log, Order::Forward), [0, 1]);

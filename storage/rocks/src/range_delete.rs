@@ -12,17 +12,18 @@ use kontiki_storage::batch::Op;
 use kontiki_storage::engine::KeyRange;
 use rocksdb::{ColumnFamily, DB, ReadOptions};
 
-/// A range with more stored rows, bytes or tombstones than this gets a range tombstone.
+/// A range that exceeds one of these limits is deleted with a range tombstone instead of key by
+/// key.
 const ROWS_MAX: usize = 256;
 const BYTES_MAX: usize = 256 << 10;
 const TOMBSTONES_MAX: u64 = 1_024;
 
-/// Finds the state rows that the range deletions of one batch remove.
+/// Lists the keys that a range deletion covers, so that a small range can be deleted key by key.
 #[derive(Default)]
 pub struct SmallRanges {
-    /// Keys that the batch has put so far. Collected lazily, when a range is deleted.
+    /// Keys that the write batch has written so far. Updated only when the batch deletes a range.
     puts: BTreeSet<Bytes>,
-    /// Number of batch operations already collected into `puts`.
+    /// Number of the write batch's operations that have been scanned for `puts`.
     collected: usize,
 }
 

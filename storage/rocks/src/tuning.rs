@@ -32,7 +32,8 @@ pub fn database(options: &Options) -> rocksdb::Options {
     db.set_max_open_files(i32::try_from(options.open_files_max).expect("validated"));
     db.set_max_file_opening_threads(1);
     db.set_bytes_per_sync(options.bytes_per_sync);
-    // Don't stall writes at this limit: reaching it only flushes the buffers of one family.
+    // Reaching `write_buffers_bytes` flushes one column family's write buffers, but does not stall
+    // writes.
     let manager = WriteBufferManager::new_write_buffer_manager(options.write_buffers_bytes, false);
     db.set_write_buffer_manager(&manager);
     db.set_keep_log_file_num(4);
@@ -78,8 +79,8 @@ fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options 
     cf.set_level_compaction_dynamic_level_bytes(true);
     cf.set_max_write_buffer_number(3);
     match family {
-        // A shard's log keys are appended in order and deleted from the front, so levels hardly
-        // overlap. With few levels, range tombstones soon reach the bottom and are dropped.
+        // Raft logs are appended in key order and deleted from the front, so they need few LSM
+        // levels. With fewer levels, compaction drops range tombstones sooner.
         Family::Log => {
             cf.set_write_buffer_size(options.log_write_buffer_bytes);
             cf.set_num_levels(3);
@@ -92,8 +93,8 @@ fn family(family: Family, options: &Options, cache: &Cache) -> rocksdb::Options 
             cf.set_write_buffer_size(options.state_write_buffer_bytes);
             cf.add_compact_on_deletion_collector_factory(4096, 2048, 0.5);
             table.set_block_size(8 << 10);
-            // Freshly flushed files are short-lived, so the top levels use Bloom filters, which are
-            // faster to build.
+            // Use Bloom filters in the top levels, whose files are short-lived, because they are
+            // faster to build than Ribbon filters.
             table.set_hybrid_ribbon_filter(10.0, 2);
             table.set_whole_key_filtering(true);
             table.set_optimize_filters_for_memory(true);

@@ -85,7 +85,7 @@ pub fn scan(
     }
     let mut bytes = 0usize;
     while let Some((key, value)) = iterator.item() {
-        // The row that reaches a limit is included and ends the scan.
+        // Check the limits after adding the row, so the last row may exceed the byte limit.
         bytes = bytes.saturating_add(key.len() + value.len());
         rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
         if rows.len() >= limit.rows || bytes >= limit.bytes {

@@ -22,7 +22,7 @@ struct ActiveSegment {
     end: u64,
     /// Size limit in bytes. A new segment file is started before this one would exceed it.
     limit: u64,
-    /// Whether the segment is listed in [`UnsyncedFiles`].
+    /// Whether this segment file is already listed for the next sync.
     dirty: bool,
 }
 
@@ -190,8 +190,8 @@ impl ActiveSegment {
     }
 }
 
-/// Returns the size of a new segment file: `configured`, capped at the `usable` disk space, but at
-/// least `required`. The cap lets compaction still free space on a nearly full disk.
+/// Returns the size of a new segment file: `configured`, but at most the `usable` disk space and at
+/// least `required`. A smaller file lets compaction run on a nearly full disk.
 fn segment_bytes(configured: u64, required: u64, usable: u64) -> u64 {
     configured.min(usable).max(required)
 }

@@ -5,7 +5,8 @@ use bytes::{BufMut as _, Bytes};
 use super::{PARAMETER, Space, state_key};
 use crate::engine::KeyRange;
 
-/// Key of a parameter. A zero byte ends the virtual host name, which cannot contain one.
+/// Key of a virtual host, or of one of its permissions, policies or limits. A zero byte separates
+/// `host` from `name`.
 #[must_use]
 pub fn one(space: Space, component: u8, host: &str, name: &str) -> Bytes {
     let mut key = state_key(space, PARAMETER, 2 + host.len() + name.len());
@@ -16,7 +17,7 @@ pub fn one(space: Space, component: u8, host: &str, name: &str) -> Bytes {
     key.freeze()
 }
 
-/// Key range of all parameters.
+/// Key range of all virtual hosts and their permissions, policies and limits.
 #[must_use]
 pub fn all(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, PARAMETER, 0))

@@ -16,7 +16,7 @@ use crate::consumer::PartitionKey;
 /// application.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MemberAssignment {
-    /// Incremented on every change.
+    /// Incremented whenever the assignment changes.
     pub(crate) version: u64,
     /// Incremented when the member is removed from the group and loses all its partitions.
     pub(crate) incarnation: u64,
@@ -57,7 +57,7 @@ pub(crate) struct ApplicationState {
     pub(crate) leaving: bool,
 }
 
-/// The application's state, and the means to wake the group's background task when it changes.
+/// State that the application shares with the background task that maintains its group membership.
 #[derive(Debug)]
 pub(crate) struct Shared {
     state: Mutex<ApplicationState>,
@@ -84,8 +84,8 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    /// Stores a processed offset for the next commit. Wakes the background task only if no other
-    /// offset is pending.
+    /// Stores a processed offset for the next commit. If it is the first uncommitted one, wakes the
+    /// task that commits offsets.
     pub(crate) fn store_offset(&self, key: PartitionKey, offset: u64) {
         let mut state = self.state();
         let is_first = state.pending.is_empty();
@@ -96,7 +96,8 @@ impl Shared {
         }
     }
 
-    /// Whether the application has applied this assignment version or is leaving.
+    /// Whether the application has switched to this version of its partition assignment, or is
+    /// leaving the group.
     pub(crate) fn has_applied(&self, version: u64) -> bool {
         let state = self.state();
         state.applied_version == version || state.leaving
@@ -127,7 +128,8 @@ impl Shared {
     }
 }
 
-/// When dropped, marks the application as processing records; see [`Shared::begin_poll`].
+/// Held while the application waits for records. Dropping it starts the timer that measures the
+/// application's processing time.
 pub(crate) struct PollGuard(Arc<Shared>);
 
 impl Drop for PollGuard {

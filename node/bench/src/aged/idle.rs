@@ -16,13 +16,14 @@ use crate::stats::Latencies;
 
 /// Number of empty queues that the idle consumers share.
 const QUEUES: u64 = 100;
-/// Must stay below a node's limit of streams per connection.
+/// Number of consumers that share a connection. Must be below a node's limit of streams per
+/// connection.
 const CONSUMERS_PER_CONNECTION: u64 = 200;
-/// Time allowed for consumers to start or stop; also the interval over which log entries are
-/// counted.
+/// Time to wait for consumers to start or stop. New Raft log entries are counted for the same
+/// length of time.
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// One measurement.
+/// The results of one run, with or without idle consumers.
 struct Sample {
     latencies: Latencies,
     /// Log entries committed during one `PAUSE` without client activity.
@@ -55,8 +56,8 @@ pub async fn measure(cluster: &Target, scale: Scale, body: &Bytes) -> anyhow::Re
         Row::measured(format!("{name}: {label} ms of another client"), 2, &rounds).with_target(1.2)
     };
     let entries = [0, 1].map(|side| rounds.iter().map(|round| round[side].log_entries).sum());
-    // Idle consumers must not cause log writes: even one entry per queue and round would exceed
-    // this limit.
+    // Idle consumers must not cause Raft log writes. The limit allows for noise, but not for one
+    // extra entry per queue in each round.
     let entries_max = entries[0] + QUEUES * ROUNDS as u64 / 2;
     let entries = Row::counted(format!("{name}: log entries"), entries, entries_max);
     Ok([latency("p50", 0.5), latency("p99", 0.99), entries])
@@ -66,8 +67,8 @@ fn queue_name(number: u64) -> String {
     format!("idle-{}", number % QUEUES)
 }
 
-/// Counts the log entries of the idle cluster, then times sending, receiving and acknowledging one
-/// message at a time.
+/// Counts the Raft log entries that the idle cluster writes. Then measures the latency of sending,
+/// receiving and acknowledging single messages.
 async fn sample(cluster: &Target, scale: Scale, body: &Bytes) -> anyhow::Result<Sample> {
     sleep(PAUSE).await;
     let before = counts::log_entries(cluster).await?;

@@ -11,8 +11,8 @@ use crate::session::Session;
 use crate::session::audit::Call;
 
 impl Session {
-    /// Records a `who_am_i` request in the metrics and rate limit. The identity itself comes from
-    /// [`Session::client`].
+    /// Counts a `who_am_i` request in the metrics and against the rate limit. The caller gets the
+    /// identity from [`Session::client`].
     ///
     /// # Errors
     /// The client exceeds its request rate limit.

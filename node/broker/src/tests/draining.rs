@@ -48,8 +48,8 @@ impl TestNode {
         eventually("deleted queues are cleaned up", || self.deleted_queues() == 0).await;
     }
 
-    /// Empties a [full queue](Self::full_queue), and asserts that exactly [`BODIES`] arrive in it
-    /// afterwards.
+    /// Receives and acknowledges the message that fills a [full queue](Self::full_queue), then
+    /// asserts that exactly [`BODIES`] follow.
     async fn expect_bodies(&self, queue: &str) {
         for expected in ["occupied"].into_iter().chain(BODIES) {
             let message = self.receive_one(queue).await;
@@ -61,7 +61,8 @@ impl TestNode {
         self.until(queue, |queue| queue.totals.sent == 4).await;
     }
 
-    /// Deletes `jobs` while its dead letters are blocked by the full queue `dead`.
+    /// Deletes the queue `jobs` while its dead letters wait for space in the dead-letter queue
+    /// `dead`.
     async fn delete_with_dead_letters(&self) {
         self.full_queue("dead").await;
         self.rejecting_queue("jobs", &[("dead_letter", "dead")]).await;

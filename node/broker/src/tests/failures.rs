@@ -133,15 +133,15 @@ async fn a_dead_letter_exchange_delivers_the_same_failure_headers_to_every_queue
     }
 }
 
-/// The headers that describe a failed delivery can make a message too large to send between nodes.
+/// Headers that describe the failure are added to a dead letter. They are omitted if they would
+/// make it too large to send between nodes.
 #[tokio::test(start_paused = true)]
 async fn an_oversized_dead_letter_is_moved_without_its_failure_headers() {
     let raft = kontiki_raft::Options { link_message_bytes_max: 4 << 20, ..Default::default() };
     let node = node_with_raft(raft).await;
     node.queue("dead", &[]).await;
     node.queue("jobs", &[("dead_letter", "dead"), ("message_bytes_max", "4194304")]).await;
-    // With the message size limit between nodes that this test sets, a command can be at most 3
-    // MiB.
+    // Stay just below 3 MiB, the largest command that `link_message_bytes_max` above allows.
     let bytes = (3 << 20) - 300;
     node.send_one("jobs", vec![b'x'; bytes]).await;
     let message = node.receive_one("jobs").await;

@@ -50,8 +50,8 @@ pub(crate) struct Fold {
 pub(crate) enum Step {
     /// Replaces the comprehension's accumulator with the value of this node.
     Replace(Node),
-    /// Appends the value of the second node to the comprehension's accumulator, unless the optional
-    /// condition is false.
+    /// Appends a value (the second node) to the result list of `map` or `filter`. Skips it if the
+    /// condition (the first node) is false.
     Append(Option<Node>, Node),
 }
 

@@ -20,7 +20,7 @@ fn evaluation_aborts_at_the_cost_limit() {
         "body.l.all(x, x in body.m)",
         "body.l.all(x, body.l == body.m)",
         "body.l.map(x, body.l + body.m).size() > 0",
-        // Logical operators must not hide the cost limit error.
+        // Exceeding the cost limit is an error even if the other operand decides `||` or `&&`.
         "body.l.all(x, x in body.m) || true",
         "!(body.l.all(x, x in body.m) && false)",
         "body.l.exists(x, body.l == body.m && false)",

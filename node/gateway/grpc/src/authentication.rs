@@ -48,7 +48,7 @@ impl CallAuthenticator {
         Arc::new(Service { session, options, fetch_count })
     }
 
-    /// Charges the connection to the authenticated principal, and creates a session.
+    /// Counts the connection toward the authenticated user's quota, and creates a session.
     fn admit(
         &self,
         peer_info: &PeerInfo,
@@ -58,7 +58,8 @@ impl CallAuthenticator {
         Ok(self.service(entry.client))
     }
 
-    /// Authenticates a call without blocking. Returns `None` if its credentials need verification.
+    /// Authenticates a call if that needs no slow check, for example from cached credentials.
+    /// Otherwise returns `None`.
     fn authenticate_cached(
         &self,
         request: &http::Request<Body>,
@@ -89,8 +90,8 @@ impl CallAuthenticator {
     }
 }
 
-/// Returns the peer's address, certificate and quota; empty if the connection did not come from the
-/// gateway's acceptor.
+/// Returns the client's address, certificate and quota, as recorded for its connection. Empty if
+/// none were recorded.
 fn peer_info(request: &http::Request<Body>) -> PeerInfo {
     request.extensions().get::<PeerInfo>().cloned().unwrap_or_default()
 }
@@ -102,7 +103,8 @@ pub(super) struct AuthenticatedService<S> {
 }
 
 impl<S> AuthenticatedService<S> {
-    /// `serve` builds the inner service. It runs once per call, which is cheap.
+    /// Creates the wrapper. For each authenticated call, `serve` builds the gRPC service that
+    /// handles it.
     pub(super) fn new(
         authenticator: &Arc<CallAuthenticator>,
         serve: impl Fn(Arc<Service>) -> S + Send + Sync + 'static,

@@ -39,8 +39,8 @@ macro_rules! service {
 
 /// Returns all client services: `kontiki.v1`, health and reflection. `listener` is the name of an
 /// additional listener, or `None` for the node's default listener.
-// Inline, so that tonic's generic code for the administrative services is instantiated in the
-// caller's crate, which the development profile does not optimize.
+// Inlined to speed up development builds: tonic's generic code is then compiled in the caller's
+// crate, without optimization.
 #[inline]
 #[must_use]
 pub fn routes(broker: Broker, options: &Options, listener: Option<&str>) -> Routes {

@@ -19,8 +19,8 @@ pub(crate) struct Gateway {
     pub listener: Listener,
     pub options: Options,
     pub memory: Arc<Memory>,
-    /// A session with all permissions, only for reading the catalog and the source queues of
-    /// dead-lettered messages. A queue's policy must be read before the caller can be authorized.
+    /// A session with all permissions, for the gateway's own requests. For example, it must read a
+    /// queue's policy before it can authorize the caller.
     pub catalog: Session,
     pub policies: PolicyCache,
     /// Serializes read-modify-write updates of policies and subscriptions.
@@ -60,10 +60,10 @@ impl Gateway {
         names::uuid(&self.seed, &self.ids.fetch_add(1, Ordering::Relaxed).to_be_bytes())
     }
 
-    /// Returns the `MessageId` of a stored message. Applications deduplicate by these IDs, so they
-    /// must differ between clusters and survive a restore.
+    /// Returns the SQS `MessageId` of a stored message. Applications deduplicate by it, so it is
+    /// unique across clusters and stays the same after a restore from a backup.
     pub(crate) fn message_id(&self, native: &[u8]) -> Uuid {
-        // A message exists, so the cluster is bootstrapped and has an ID.
+        // The cluster ID is always known here, because messages exist only after bootstrap.
         let cluster = self.cluster.get_or_init(|| self.catalog.origin_id().unwrap_or_default());
         names::uuid(cluster.as_bytes(), native)
     }

@@ -73,7 +73,7 @@ async fn handshake(
     let dialed = dialer.connector().connect(name, here);
     let accepted = listener.acceptor(purpose).accept(there);
     let (mut dialed, mut accepted) = tokio::try_join!(dialed, accepted)?;
-    // A rejected certificate is only noticed on the first read.
+    // With TLS 1.3, the client learns that its certificate was rejected only when it first reads.
     accepted.write_all(b"k").await?;
     dialed.read_exact(&mut [0]).await?;
     Ok((dialed, accepted))

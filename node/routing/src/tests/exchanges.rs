@@ -173,8 +173,9 @@ fn random_and_modulus_exchanges_choose_evenly_whatever_the_order_of_bindings() {
 
 #[test]
 fn celery_delay_chain_routes_by_delay_bits() {
-    // Celery's chain of 28 delay exchanges. The routing key starts with the bits of the delay; bit
-    // n decides whether a message enters queue n or goes on to the next exchange.
+    // Celery delays messages with a chain of 28 exchanges, one per bit of the delay in the routing
+    // key. If its bit is set, an exchange routes to its delay queue, otherwise to the next
+    // exchange.
     let mut table = Table::new(1);
     let name = |level: u32| format!("celery_delayed_{level}");
     for level in 0..28 {

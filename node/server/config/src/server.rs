@@ -218,8 +218,8 @@ impl ServerOptions {
     }
 }
 
-/// Raises the stream and connection windows to sustain 64 and 256 MB/s at the maximum round-trip
-/// time.
+/// Enlarges the HTTP/2 windows to allow 64 MB/s per stream and 256 MB/s per connection at the
+/// maximum round-trip time.
 fn fit_windows(raft: &kontiki_raft::Options, stream: &mut u32, connection: &mut u32) {
     for (window, bytes_per_ms) in [(stream, 64_000), (connection, 256_000)] {
         let bytes = raft.round_trip_ms_max.saturating_mul(bytes_per_ms).min(WINDOW_MAX);
@@ -240,7 +240,8 @@ impl DialOptions {
 }
 
 impl PeerOptions {
-    /// Returns these options with timeouts and windows raised to suit `raft.round_trip_ms_max`.
+    /// Returns a copy with timeouts and HTTP/2 windows large enough for the network latency in
+    /// `raft.round_trip_ms_max`.
     #[must_use]
     pub fn fit_round_trip(&self, raft: &kontiki_raft::Options) -> Self {
         let mut fitted = self.clone();

@@ -93,8 +93,8 @@ pub fn install_for_commands() {
     let _ = tracing_subscriber::registry().with(lines).try_init();
 }
 
-/// Parses the log filter of a CLI command. Commands run no server, so the target `kontiki_server`
-/// is mapped to the CLI and benchmark crates.
+/// Parses the log filter of a CLI command. Log targets that start with `kontiki_server` are treated
+/// as aliases for the CLI and benchmark crates.
 fn command_filter(text: &str) -> Result<EnvFilter, FilterError> {
     let text = text.replace("kontiki_server::bench", "kontiki_bench");
     filter(&text.replace("kontiki_server", "kontiki_cli"))

@@ -25,7 +25,7 @@ struct Administrator {
     keys: Password,
 }
 
-/// The contents of the files at the last successful read, to detect changes.
+/// The last read contents of the administrator and JWKS files, kept to detect changes.
 #[derive(Debug, Default)]
 pub(crate) struct SecretFiles {
     contents: BTreeMap<PathBuf, Vec<u8>>,

@@ -23,7 +23,8 @@ use crate::stored::StoredClassic;
 /// Maximum time that a rebalance waits for a client that received a member id but has not joined
 /// with it yet.
 const PENDING_MEMBER_WAIT_MS: u64 = 1_000;
-/// Maximum total delay of a group's initial rebalance, as a multiple of the delay per new member.
+/// Each new member extends the delay of a group's first rebalance, up to this multiple of the
+/// initial delay.
 const INITIAL_DELAY_FACTOR: u64 = 10;
 
 /// The state of a group that uses the classic protocol.
@@ -40,7 +41,7 @@ pub(crate) struct ClassicGroup {
 
 #[derive(Debug, Clone, Copy)]
 struct PendingMember {
-    /// Time until which a rebalance waits for this client; `None` once that time has passed.
+    /// Time until which a rebalance waits for this client to join. `None` after that time.
     expected_until: Option<u64>,
     /// Time at which the member id expires.
     valid_until: u64,
@@ -50,9 +51,9 @@ struct PendingMember {
 enum Phase {
     #[default]
     Empty,
-    /// Waiting for members to join, until the rebalance deadline. A group's first rebalance also
-    /// waits for more members: `initial_delay` holds when that wait ends, and how far it can be
-    /// extended.
+    /// Waiting for members to join, at most until `until`. A group's first rebalance is delayed to
+    /// let more members join: `initial_delay` holds the current and the latest possible end of that
+    /// delay.
     Joining {
         until: u64,
         initial_delay: Option<(u64, u64)>,
@@ -182,7 +183,8 @@ impl ClassicGroup {
         member.update(join, context.now());
         let skips_rebalance = match self.phase {
             Phase::Joining { .. } | Phase::Empty => false,
-            // The client lost the previous join response.
+            // An unchanged join request is a retry after a lost response, so it needs no new
+            // rebalance.
             Phase::Syncing { .. } => is_same,
             Phase::Stable => is_same && !is_leader,
         };
@@ -223,8 +225,8 @@ impl ClassicGroup {
         }
         *context.changed = true;
         if skips_rebalance {
-            // If this member was the group leader, report its old member id as the leader. The
-            // client then fetches its existing assignment instead of computing a new one.
+            // If this member was the group leader, name its old member id as the leader. The client
+            // then acts as a follower and keeps its assignment.
             let joined = self.join_response(*context.epoch, &id);
             let leader = if was_leader { previous.to_owned() } else { joined.leader };
             return Some(CoordinatorResponse::Joined(JoinResponse {
@@ -261,7 +263,8 @@ impl ClassicGroup {
             }
         }
         self.phase = Phase::Joining { until: now + self.rebalance_ms(), initial_delay };
-        // Store the new phase: otherwise the next shard leader would consider the group stable.
+        // Persist that a rebalance has begun, so that the next coordinator does not consider the
+        // group stable after a failover.
         *context.changed |= was_stable;
     }
 

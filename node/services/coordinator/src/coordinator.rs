@@ -14,8 +14,8 @@ use crate::messages::{
 use crate::partitions::Partitions;
 use crate::stored::StoredMembers;
 
-/// The state machine of one consumer group. The caller must store [`Step::save`] before it sends
-/// the responses of the same [`Step`].
+/// The state machine of one consumer group. The caller must persist each state change before it
+/// sends the resulting responses.
 #[derive(Debug, Default)]
 pub struct Coordinator {
     limits: Limits,
@@ -33,8 +33,7 @@ enum Members {
     Consumer(ConsumerGroup),
 }
 
-/// The state to store and the responses to send that the coordinator has produced since they were
-/// last taken.
+/// The coordinator's pending output: group state to store, and responses to send.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Step {
     /// Group state that must be stored before any response is sent.
@@ -144,8 +143,8 @@ impl Coordinator {
                 };
                 context.respond(token, result);
             }
-            // The sender cannot be a member: the group is empty, or uses the other consumer group
-            // protocol.
+            // The requester is not a member: the group is empty, or its type (classic or consumer)
+            // does not match the request.
             (
                 CoordinatorRequest::Join(_)
                 | CoordinatorRequest::Sync(_)

@@ -27,8 +27,8 @@ impl Queues {
         format!("kontiki.consumer-{}", self.node.random_name())
     }
 
-    /// Returns how often a consumer that is not receiving must call [`attend`](Self::attend) to
-    /// avoid timing out. At most 5 s; depends on the queue's settings.
+    /// Returns how often a consumer that is not receiving must call [`heartbeat`](Self::heartbeat):
+    /// a third of the queue's consumer timeout, at most 5 s.
     #[must_use]
     pub fn heartbeat_interval(self: &Arc<Self>, queue: &str) -> Duration {
         let Ok((_, settings)) = self.queue(queue) else { return HEARTBEAT_INTERVAL_MAX };
@@ -76,9 +76,9 @@ impl Queues {
         result.await.map_err(|error| queue_error(queue, error))
     }
 
-    /// Unregisters a consumer at once instead of by timeout, so that another can take over. Its
-    /// leases are not released. With `permanent`, an `auto_delete` queue without other consumers is
-    /// deleted before this returns.
+    /// Unregisters a consumer immediately, so that another can take over. Its messages stay leased.
+    /// If `permanent` is set and it was the last consumer of an `auto_delete` queue, also deletes
+    /// the queue.
     ///
     /// # Errors
     /// Unknown queue, or no leader in time.
@@ -182,8 +182,7 @@ pub(crate) async fn apply_presence(
             ConsumerEvent::Declared => registry.record_declare(now),
         }
     }
-    // Wake waiting receives only when a consumer leaves, because only then may another consumer
-    // take over.
+    // When a consumer leaves, wake the waiting receive calls: a standby consumer may now take over.
     if matches!(presence, ConsumerEvent::Disconnected | ConsumerEvent::Cancelled) {
         queues.node.hub.changed(queue);
     }

@@ -79,7 +79,7 @@ impl ShardTimers {
     }
 }
 
-/// The pending background work of all queues, by shard.
+/// Tracks which queues of each shard need background work: timers, message moves and redrives.
 #[derive(Debug, Default)]
 pub(crate) struct QueueTimers {
     shards: Mutex<BTreeMap<ShardId, ShardTimers>>,
@@ -89,7 +89,7 @@ pub(crate) struct QueueTimers {
 }
 
 impl QueueTimers {
-    /// Replaces the entries of all queues of a shard.
+    /// Replaces all tracked background work of a shard with that of `queues`.
     pub(crate) fn replace(
         &self,
         shard: ShardId,
@@ -173,8 +173,8 @@ impl QueueTimers {
         all.filter(|queue| wanted(queue)).take(limit).copied().collect()
     }
 
-    /// Returns up to `limit` queues of a shard that match `wanted` and have outgoing messages set
-    /// aside because their target queue did not accept them.
+    /// Returns up to `limit` queues of a shard that have messages waiting for a target queue to
+    /// accept them. Considers only queues that match `wanted`.
     pub(crate) fn parked(
         &self,
         shard: ShardId,
@@ -204,7 +204,7 @@ impl QueueTimers {
         self.redrive_started.notified().await;
     }
 
-    /// Waits until a shard's next queue timer is moved to an earlier time.
+    /// Waits until the earliest queue timer of some shard becomes due sooner than before.
     pub(crate) async fn tick_advanced(&self) {
         self.tick_advanced.notified().await;
     }

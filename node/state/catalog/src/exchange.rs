@@ -23,7 +23,8 @@ const ARGUMENT_BYTES_MAX: usize = 4_096;
 /// Prefixes of exchange names that clients may not declare.
 const RESERVED_PREFIXES: [&str; 2] = ["kontiki.", "amq."];
 
-/// The exchanges that every virtual host has. Each is stored only once it is bound or altered.
+/// The exchanges that every virtual host has. They are not stored in the catalog until a client
+/// binds or alters them.
 pub const BUILT_IN_EXCHANGES: [(&str, ExchangeKind); 5] = [
     ("amq.direct", ExchangeKind::Direct),
     ("amq.fanout", ExchangeKind::Fanout),
@@ -134,8 +135,8 @@ pub enum Destination {
     /// The exchange with this name.
     #[n(1)]
     Exchange(#[n(0)] String),
-    /// No destination: an SNS subscription whose queue, with this name, was deleted. Only from
-    /// feature level [`SNS_TOPICS`](FeatureLevel::SNS_TOPICS) on.
+    /// The name of the deleted queue of an SNS subscription. Nothing is routed to it. Requires
+    /// feature level [`SNS_TOPICS`](FeatureLevel::SNS_TOPICS).
     #[n(2)]
     Suspended(#[n(0)] String),
 }
@@ -232,7 +233,7 @@ pub(super) fn check_labels(labels: &Labels) -> Result<(), Rejection> {
 }
 
 impl Route {
-    /// Returns the route that sorts before all bindings of the exchange `source`.
+    /// Returns the lower bound for a range scan over the bindings of the exchange `source`.
     pub fn first_of(source: &str) -> Self {
         Self {
             source: source.to_owned(),

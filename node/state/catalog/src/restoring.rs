@@ -21,11 +21,11 @@ use crate::restore::{Progress, RestoredRow, invalid_row};
 /// Codec version of the rows that hold the parts of a backup received so far.
 pub(super) const VERSION: u8 = 1;
 
-/// The state of a started restore. It is kept after the restore has finished.
+/// The progress of restoring the catalog from a backup. It is kept after the restore has finished.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RestoreState {
     pub progress: Progress,
-    /// The parts received so far; empty once the restore has finished.
+    /// The parts of the backup that have been received so far; empty once the restore has finished.
     pub parts: Vec<Vec<RestoredRow>>,
 }
 
@@ -72,7 +72,7 @@ pub(super) struct BackupCatalog {
 }
 
 impl BackupCatalog {
-    /// Decodes the rows of a backup, skipping other row types such as users.
+    /// Decodes the catalog rows of a backup. Skips rows that are not restored, such as users.
     ///
     /// # Errors
     /// The rows are inconsistent, or this release cannot decode them.

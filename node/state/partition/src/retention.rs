@@ -43,12 +43,12 @@ pub(super) struct RemovalTotals {
     pub batches: u32,
     /// Total payload size of the removed batches.
     pub bytes: u64,
-    /// Whether the next batch could also be removed.
+    /// Whether more batches are ready to be removed.
     pub more: bool,
 }
 
-/// Removes at most `limit` batches from the start of a log, while `should_remove` returns true. The
-/// caller writes the partition's row.
+/// Removes up to `limit` of a partition's oldest batches, while `should_remove` returns true. The
+/// caller must store the updated `state`.
 pub(super) fn remove_head(
     view: &dyn View,
     batch: &mut WriteBatch,
@@ -70,7 +70,8 @@ pub(super) fn remove_head(
         }
         for stored in page {
             let oldest = decode(space.shard, &stored)?;
-            // Queues may have gaps: their batches are removed when settled, in any order.
+            // A gap between batches is corruption in a topic, but normal in a queue, which removes
+            // settled batches in any order.
             if oldest.base_offset != state.first_base_offset && !state.kind.is_queue() {
                 let detail =
                     format!("partition {id} has a gap at offset {}", state.first_base_offset);
@@ -107,7 +108,8 @@ fn remove(
     state.batches -= 1;
     state.first_base_offset = oldest.next_offset();
     assert!(state.first_base_offset <= state.log_end_offset, "a batch extends past the log end");
-    // A queue's newer batches may have been settled and removed before this one.
+    // A queue removes settled batches in any order, so its last remaining batch may end before the
+    // log does.
     if state.batches == 0 && state.kind.is_queue() {
         state.first_base_offset = state.log_end_offset;
     }
@@ -127,7 +129,7 @@ pub(super) fn payload_len(row: &BatchRow) -> u64 {
     u64::try_from(row.payload.len()).expect("a usize fits in u64")
 }
 
-/// Returns the offset after `offset + last_offset_delta`.
+/// Returns the offset that follows a batch whose base offset is `offset`.
 pub(super) fn next_offset(offset: Offset, last_offset_delta: u32) -> Offset {
     Offset(offset.0 + u64::from(last_offset_delta) + 1)
 }

@@ -15,8 +15,8 @@ const VERSION: u8 = 1;
 /// The state of a queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct QueueState {
-    /// The queue's read position: the next offset to deliver in order. Each earlier message is
-    /// settled, in flight, or tracked in its own row.
+    /// The next offset to deliver in log order. Each earlier message is settled, in flight, or has
+    /// its state in a separate row.
     #[cbor(n(0), with = "crate::codec::id")]
     pub cursor: Offset,
     /// Number of unsettled messages.
@@ -28,17 +28,18 @@ pub struct QueueState {
     /// Number of messages whose lease ended and that await redelivery. They are tracked in memory.
     #[n(3)]
     pub returned: u64,
-    /// Number of scheduled messages, excluding those counted in `returned`.
+    /// Number of messages that wait for a delay to end, excluding redeliveries that are counted in
+    /// `returned`.
     #[n(4)]
     pub scheduled: u64,
-    /// Number of available messages that are delivered from a priority index rather than in offset
-    /// order, by priority class.
+    /// Number of available messages in the priority index, keyed by 255 minus their priority.
+    /// Excludes messages that are delivered in offset order.
     #[n(5)]
     pub ready: BTreeMap<u8, u64>,
     /// Number of per-message state rows, including those of settled messages.
     #[n(6)]
     pub message_rows: u64,
-    /// The number of the next lease.
+    /// The id to assign to the next lease.
     #[n(7)]
     pub next_lease: u64,
     /// Sequence number of the oldest message that is waiting to be moved to another queue.
@@ -56,59 +57,59 @@ pub struct QueueState {
     /// Cumulative counters since the queue was created.
     #[n(12)]
     pub totals: Totals,
-    /// All messages below this offset exceeded the queue's retention. Any that remain are leased
-    /// or, from feature level [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) on,
-    /// were released after the retention was raised.
+    /// The retention limit has been enforced up to this offset. Earlier messages remain only if
+    /// they were leased at that time.
     #[cbor(n(15), with = "crate::codec::unset", has_nil)]
     pub retained_to: u64,
-    /// With weighted priorities: how far each priority class is ahead of the deliveries that its
-    /// weight entitles it to.
+    /// For weighted priorities: how far each priority has exceeded its fair share of deliveries.
+    /// The key is 255 minus the priority.
     #[cbor(n(16), with = "crate::codec::unset", has_nil)]
     pub leads: BTreeMap<u8, u32>,
-    /// With `fair_groups`: the number of message groups whose messages were skipped to serve other
-    /// groups first.
+    /// Number of message groups with messages that were skipped so that other groups are served
+    /// first (the setting `fair_groups`).
     #[cbor(n(17), with = "crate::codec::unset", has_nil)]
     pub skipped_groups: u64,
-    /// Number of messages awaiting a delayed redelivery. Used only in a FIFO queue, where they stay
-    /// in flight and block their groups.
+    /// Number of messages in a FIFO queue that wait for a delayed redelivery. They block their
+    /// message groups meanwhile.
     #[cbor(n(18), with = "crate::codec::unset", has_nil)]
     pub delayed: u64,
-    /// Number of scheduled messages that are due but stay in the index of due times, because no
-    /// priority or message group affects their order.
+    /// Number of messages whose delay has ended and that are delivered directly from the index of
+    /// due times. Only messages without a priority or group, in a non-FIFO queue, qualify.
     #[cbor(n(19), with = "crate::codec::unset", has_nil)]
     pub overdue: u64,
-    /// Scheduled messages up to this (due time, offset) are already due and are counted in
-    /// `overdue`.
+    /// The (due time, offset) of the last delayed message that is counted in `overdue` because its
+    /// delay has ended.
     #[n(20)]
     pub due_through: Option<(i64, u64)>,
     /// All unleased messages below this offset that exceeded the queue's time to live have been
     /// removed.
     #[cbor(n(21), with = "crate::codec::unset", has_nil)]
     pub expired_to: u64,
-    /// An offset and a time to live in milliseconds. Earlier releases may have copied the queue's
-    /// time to live into the messages below this offset, where it looks like a per-message value.
+    /// `(offset, ttl_ms)`: messages below `offset` that have this time to live are assumed to have
+    /// inherited it from the queue. Earlier releases copied it into each message.
     #[n(22)]
     pub copied_ttl: Option<(u64, i64)>,
-    /// An offset and a time, set after a FIFO queue's delay was shortened. Until that time,
-    /// messages below the offset may become due later than newer ones.
+    /// `(offset, time)`, set when a FIFO queue's delay is shortened. Until `time`, messages below
+    /// `offset` may still be delayed while newer ones are due.
     #[n(23)]
     pub unordered: Option<(u64, i64)>,
-    /// Number of parked messages: those set aside until their target queue accepts them.
+    /// Number of outgoing messages, such as dead letters, that are set aside until their target
+    /// queue accepts them.
     #[cbor(n(24), with = "crate::codec::unset", has_nil)]
     pub parked: u64,
-    /// Sequence number for the next outgoing message that is set aside because its target does not
+    /// Sequence number for the next message that is set aside because its target queue does not
     /// accept it.
     #[cbor(n(25), with = "crate::codec::unset", has_nil)]
     pub parked_next: u64,
     /// Start time of the last purge, if the queue has a minimum interval between purges.
     #[n(26)]
     pub purged_ms: Option<i64>,
-    /// Deduplication ids of messages below this offset are ignored, because they were purged.
+    /// Messages below this offset were purged, so their deduplication ids no longer count.
     #[cbor(n(27), with = "crate::codec::unset", has_nil)]
     pub deduplicate_from: u64,
-    /// Total size of the unsettled messages, excluding those being moved to another queue. This and
-    /// the following fields are used from
-    /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
+    /// Total size of the unsettled messages, excluding those being moved to another queue. This
+    /// field and the following ones require feature level
+    /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
     #[cbor(n(28), with = "crate::codec::unset", has_nil)]
     pub bytes: u64,
     /// The part of `bytes` that is leased.
@@ -117,39 +118,41 @@ pub struct QueueState {
     /// The size assumed for each message stored before the feature level `MESSAGE_LIMITS`.
     #[cbor(n(30), with = "crate::codec::unset", has_nil)]
     pub estimated_size: u64,
-    /// How many messages waiting consumers can accept immediately. Set only if the queue's limits
-    /// exempt those messages.
+    /// The number of messages that waiting consumers can accept immediately. Set only if such
+    /// messages do not count toward the queue's limits.
     #[n(31)]
     pub demand: Option<Demand>,
 }
 
-/// The number of messages that waiting consumers can accept immediately, as reported by the leader
-/// and reduced by each lease. Queue limits exempt that many, so that a burst does not overflow the
-/// queue before it is leased.
+/// The number of messages that waiting consumers can accept immediately. That many messages do not
+/// count toward the queue's limits, so a burst does not overflow the queue. The leader reports the
+/// number, and each delivery reduces it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Demand {
-    /// Number of messages, at least 1.
+    /// Number of messages that waiting consumers can accept; at least 1.
     #[n(0)]
     pub messages: u64,
-    /// Total size of the messages that were accepted because consumers were waiting, and are not
-    /// leased yet.
+    /// Total size of the messages that were accepted for waiting consumers and have not been
+    /// delivered yet.
     #[n(1)]
     pub bytes: u64,
-    /// The Raft term of the leader that reported this demand. It is void in later terms, because a
-    /// new leader has no waiting consumers.
+    /// The Raft term in which the leader counted its waiting consumers. The count is invalid in
+    /// later terms, because a new leader starts without waiting consumers.
     #[n(2)]
     pub term: u64,
-    /// When this report of consumer demand expires, in milliseconds since 1970. The term alone is
-    /// not enough, because a restored cluster reuses terms.
+    /// When this count of waiting consumers' capacity expires, in milliseconds since 1970. Needed
+    /// in addition to `term`, because a cluster restored from a backup reuses Raft terms.
     #[n(3)]
     pub until_ms: i64,
 }
 
 impl Demand {
-    /// How long the leader's report of its consumers' demand stays valid, in milliseconds.
+    /// How long a reported number of messages that waiting consumers can accept stays valid, in
+    /// milliseconds.
     pub const VALID_MS: i64 = 180_000;
 
-    /// Whether this report of consumer demand is still valid in `term` at `time_ms`.
+    /// Whether this count is still valid: it was reported in Raft term `term` and has not expired
+    /// at `time_ms`.
     pub fn is_valid(&self, term: u64, time_ms: i64) -> bool {
         self.term == term && time_ms < self.until_ms
     }
@@ -183,8 +186,8 @@ pub struct Totals {
     /// Messages recognized as duplicates.
     #[n(7)]
     pub duplicates: u64,
-    /// Failed deliveries: released as failed, rejected, or ended by lease expiry. Omitted from the
-    /// row while 0, and in rows of earlier releases.
+    /// Number of deliveries that failed: the message was rejected, released as failed, or its lease
+    /// expired. Earlier releases did not store this counter.
     #[cbor(n(8), skip_if = "is_zero")]
     pub failed: u64,
     /// Deliveries that were released without a failure.
@@ -227,32 +230,31 @@ impl QueueState {
         Counts { available, leased: self.leased, scheduled, moving }
     }
 
-    /// Whether the queue's timer has already marked the scheduled message with this due time and
-    /// offset as due.
+    /// Whether this delayed message is already counted as available because its delay has ended.
     pub fn is_overdue(&self, due_ms: i64, offset: Offset) -> bool {
         self.due_through.is_some_and(|through| (due_ms, offset.0) <= through)
     }
 
-    /// Whether a FIFO queue may deliver later messages while the one at `offset` is not due yet.
+    /// Whether newer messages of a FIFO queue may overtake the delayed message at `offset`, because
+    /// the queue's delay was shortened after it was sent.
     pub(super) fn skips_undue(&self, offset: Offset) -> bool {
         self.unordered.is_some_and(|(before, _)| offset.0 < before)
     }
 
-    /// Whether a FIFO queue's read position may have passed an undelivered message whose group has
-    /// nothing in flight.
+    /// Whether a FIFO queue may have skipped a message that should be delivered next in its group.
     pub(super) fn is_unordered(&self) -> bool {
         self.unordered.is_some() || !self.ready.is_empty()
     }
 
-    /// Returns the highest priority class that has available messages in an index (as opposed to
-    /// those read in offset order).
+    /// Returns 255 minus the highest priority that has available messages in an index. Ignores
+    /// messages that are delivered in offset order.
     pub(super) fn first_class(&self) -> Option<u8> {
         let overdue = (self.overdue > 0).then_some(LAST_CLASS);
         self.ready.keys().next().copied().or(overdue)
     }
 
-    /// Whether a priority class has available messages in an index (as opposed to those read in
-    /// offset order).
+    /// Whether an index holds available messages with priority `255 - class`. Ignores messages that
+    /// are delivered in offset order.
     pub(super) fn has_class(&self, class: u8) -> bool {
         self.ready.contains_key(&class) || class == LAST_CLASS && self.overdue > 0
     }

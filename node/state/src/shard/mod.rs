@@ -1,8 +1,8 @@
-//! The encoding of the commands and replies in a shard's Raft log, and the machine that applies
-//! them.
+//! The commands and replies in a shard's Raft log: their encoding, and the state machine that
+//! applies them.
 //!
-//! The Raft layer sees only bytes and [`ShardMachine`]. The shard ID alone determines whether a
-//! shard runs the catalog or the data machine.
+//! The Raft layer sees only bytes and [`ShardMachine`]. Shard 0 runs the catalog's state machine;
+//! all other shards run the one for partitions, queues and groups.
 
 mod era;
 mod machine;

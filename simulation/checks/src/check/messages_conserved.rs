@@ -1,8 +1,8 @@
 //! Conservation: each acknowledged message is accounted for at the end of the run.
 //!
 //! An operation with an unknown outcome may take effect at any later time, so the messages that it
-//! may have removed are allowed to be missing. After a send with an unknown outcome, the check only
-//! verifies which messages must be in the queue, not which may be.
+//! may have removed are allowed to be missing. After a send with an unknown outcome, the check
+//! still detects missing messages, but no longer those that the queue's limit should have dropped.
 //!
 //! No message may be listed twice: clients never retry a send, nodes retry only writes that they
 //! deduplicate, and the move to a dead-letter queue happens exactly once.
@@ -30,11 +30,11 @@ pub const MESSAGES_CONSERVED: Check = Check {
 struct Account<'e> {
     dead_letter: Option<&'e str>,
     limit: Option<Limit>,
-    /// Model of the messages that must be in the queue. `None` once it is unknown which messages
-    /// are leased.
+    /// Predicts which messages must be in the queue. `None` once the checker has lost track of
+    /// which messages are leased.
     lower_bound: Option<Model>,
-    /// Model of the messages that may be in the queue. `None` after an operation with an unknown
-    /// outcome.
+    /// Predicts which messages are allowed to be in the queue. `None` after an operation with an
+    /// unknown outcome.
     upper_bound: Option<Model>,
     acknowledged: Vec<(RecordName, &'e Op)>,
     /// Messages that a consumer definitely acknowledged, with the operation.
@@ -52,17 +52,18 @@ struct Account<'e> {
 #[derive(Default)]
 struct Ledger<'e> {
     accounts: BTreeMap<&'e str, Account<'e>>,
-    /// Acknowledged bindings: key, queue, and the time of the acknowledgement.
+    /// Bindings whose creation succeeded: routing key, queue, and the time of the response.
     bindings: Vec<(&'e str, &'e str, Ms)>,
 }
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     if evidence.end.whole_at.is_none() || !evidence.end.unfinished.is_empty() {
-        // The final listing did not run; the liveness check reports why.
+        // The run did not finish, so the queues' final contents are unknown. The liveness check
+        // reports that.
         return Ok(());
     }
     let mut ledger = Ledger::default();
-    // A restore undoes everything since the backup.
+    // Ignore operations between a backup and its restore, because the restore undoes them.
     let mut is_undone = false;
     for op in &evidence.history.ops {
         let Call::Ledger(call) = &op.call else { continue };
@@ -145,8 +146,8 @@ impl<'e> Account<'e> {
         self.lower_bound.iter_mut().chain(&mut self.upper_bound)
     }
 
-    /// Stops predicting the queue's contents. A length limit never drops leased messages, so a
-    /// prediction requires knowing which are leased.
+    /// Stops predicting which messages the queue's limit drops. That depends on which messages are
+    /// leased, which is no longer known.
     fn discard_models(&mut self) {
         self.lower_bound = None;
         self.upper_bound = None;
@@ -213,7 +214,8 @@ impl<'e> Account<'e> {
                 return;
             }
         }
-        // A node that retries a settlement on a new leader may get a lease-expired result.
+        // An ack that was reported as failed may still have succeeded: a node's retry on a new
+        // leader then reports an expired lease.
         if !reject && op.may_take_effect() {
             self.maybe_settled.extend(messages);
         }
@@ -230,8 +232,8 @@ impl<'e> Account<'e> {
         if is_queued && is_rejected {
             return Some("was rejected but is still queued".to_owned());
         }
-        // After an unknown outcome, a message may be dead-lettered just after its queue was listed,
-        // and so appear in both listings.
+        // If an operation had an unknown outcome (`upper_bound` is `None`), it may have
+        // dead-lettered the message between the reads of the two queues.
         if is_queued && is_dead && self.upper_bound.is_some() {
             return Some("is both queued and dead-lettered".to_owned());
         }

@@ -6,7 +6,7 @@ use super::views::{SentRecord, logs, name, reads, sent, violation};
 use super::{Check, Evidence, Violation};
 use crate::history::{FetchedRecord, PartitionName, RecordName};
 
-/// Checks that every record that is read matches a produce request.
+/// Checks that every record that a consumer read was sent by a producer.
 pub const NO_PHANTOM: Check = Check {
     name: "no_phantom",
     guarantee: "every record that is read was sent to the same partition with the same bytes, and \

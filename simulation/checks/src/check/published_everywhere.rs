@@ -18,7 +18,7 @@ pub const PUBLISHED_EVERYWHERE: Check = Check {
 
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     if evidence.end.whole_at.is_none() {
-        // The queues were not drained; the liveness check reports why.
+        // The cluster did not recover from the faults, which the liveness check reports.
         return Ok(());
     }
     let mut seen: BTreeSet<(&str, RecordName)> = BTreeSet::new();
@@ -26,8 +26,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         seen.extend(deliveries.iter().filter_map(|recv| Some((queue, recv.delivery.message?))));
     }
     let is_in = |queue: &str, message: RecordName| {
-        // The message may have been dead-lettered without any client seeing it, if every delivery
-        // response was lost.
+        // A message that was seen in the dead-letter queue must have reached this queue first, even
+        // if no client received it here.
         let moved = queue == FAILING && seen.contains(&(FAILED[0], message));
         moved || seen.contains(&(queue, message))
     };
@@ -88,8 +88,7 @@ mod tests {
     fn one_of_the_possible_routes_must_be_complete() {
         let mut sample = Sample::new();
         sample.publish("by-topic", "moving.3.b", 0, 2);
-        // The routing key would match a binding that the workload sometimes creates, but this
-        // history never created it.
+        // The publish reports two queues, but the binding to the second one was never created.
         assert!(run(&sample.0).unwrap_err().text.contains("was confirmed for 2 queues"));
         let (exchange, key) = ("by-topic".to_owned(), "moving.3.#".to_owned());
         let binding = BindingSpec { exchange, key, queue: "routed-c".to_owned() };

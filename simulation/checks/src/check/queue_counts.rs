@@ -42,8 +42,8 @@ fn check_length(evidence: &Evidence) -> Result<(), Violation> {
     for (op, queue, counts) in count_responses(evidence) {
         let messages = match queue {
             NARROW => counts.waiting + counts.leased,
-            // This queue dead-letters on overflow. That cannot remove leased messages, so they do
-            // not count toward its limit.
+            // This queue dead-letters its oldest messages when full, but never leased ones, so its
+            // limit covers only waiting messages.
             SPILLING => counts.waiting,
             _ => continue,
         };
@@ -70,15 +70,13 @@ struct QueueActivity<'e> {
     acknowledged: BTreeSet<(&'e str, u32)>,
     /// Number of calls that may have acknowledged a message.
     acknowledgements: u64,
-    /// Delivery counts of the messages that were dead-lettered from this queue. All copies of a
-    /// dead letter report the same count.
+    /// For each message that this queue dead-lettered: how often it had been delivered.
     dead: BTreeMap<RecordName, u32>,
 }
 
 impl QueueActivity<'_> {
-    /// Returns a lower bound on the queue's total number of deliveries, and the exact total if
-    /// every message is accounted for. A message's count comes from its last observed delivery, or
-    /// from its dead letter.
+    /// Returns the minimum number of deliveries that the queue must have made, judging by what
+    /// clients saw. Also returns the exact number, if it can be determined.
     fn delivered(&self, counts: &Counts) -> (u64, Option<u64>) {
         let known: u64 = self.deliveries.values().map(|number| u64::from(*number)).sum();
         if counts.moved == 0 {
@@ -102,8 +100,8 @@ fn queue_activity(evidence: &Evidence) -> BTreeMap<&str, QueueActivity<'_>> {
         let response = op.response().map(|(_, response)| response);
         if let Call::Send { queue, message, .. } = &op.call {
             let known = all.entry(queue).or_default();
-            // A first send can be reported as a duplicate if a node retried it internally after a
-            // leader change. So it is a resend only if the client sent the message before.
+            // A node's internal retry can make even a first send look like a duplicate. Count it as
+            // a resend only if the client really sent the message before.
             let is_duplicate = matches!(response, Some(OpResponse::Sent { duplicate: true, .. }));
             let is_resend = is_duplicate && known.direct_sends.contains(message);
             if op.may_take_effect() && !is_resend {
@@ -164,7 +162,7 @@ fn check_counters(evidence: &Evidence) -> Result<(), Violation> {
         let Counts { waiting, leased, moving, sent, delivered, acknowledged, dropped, moved } =
             *counts;
         if waiting + leased + moving > 0 {
-            // The queue could not be drained; the liveness check reports why.
+            // The queue still has messages at the end of the run, which the liveness check reports.
             continue;
         }
         let seen = known.get(queue).unwrap_or(&none);

@@ -267,7 +267,7 @@ impl Consumers {
         congested
     }
 
-    /// Returns leased messages to their queues if they could not be delivered in time.
+    /// Requeues leased messages that have waited too long to be sent to the client.
     pub(super) fn return_stalled(&mut self, unacked: &mut Unacked) {
         self.delivery_order.retain(|number| {
             let Consumer { origin, undelivered, arrived_at, .. } =

@@ -33,8 +33,8 @@ pub(super) fn parse_ack(method: &AMQPClass) -> Option<ClientAck> {
 
 /// Whether a method must wait until earlier publishes and acknowledgements are stored.
 pub(super) fn is_barrier(method: &AMQPClass) -> bool {
-    // `basic.qos` does not wait, because Celery changes its prefetch count for every scheduled
-    // task.
+    // `basic.qos` is exempt, because Celery sends it for every scheduled task and waiting would be
+    // slow.
     parse_ack(method).is_none() && !matches!(method, AMQPClass::Basic(Basic::Qos(_)))
 }
 

@@ -34,10 +34,11 @@ struct ChannelSlot {
     /// Commands not yet sent to the channel task.
     batch: Vec<Command>,
     sender: mpsc::Sender<Vec<Command>>,
-    /// Whether the channel may have rejected a message since its last [`ChannelRequest::Flush`].
+    /// Whether the client may have rejected a message on this channel since the last
+    /// [`ChannelRequest::Flush`], which waits for rejections to be stored.
     has_rejected: bool,
-    /// Has receivers until the channel's earlier rejects and nacks are stored, so that a queue
-    /// deletion can wait for them.
+    /// Each receiver stands for rejects and nacks of this channel that are not stored yet. A queue
+    /// deletion waits until all receivers are dropped.
     flush: Option<watch::Sender<()>>,
     /// Whether canceling one of the channel's consumers may auto-delete a queue.
     may_auto_delete: bool,
@@ -52,14 +53,16 @@ impl ChannelSlot {
 
 /// The open channels of one connection.
 pub(super) struct Channels {
-    /// Counts of the commands received since this field was last reset.
+    /// Statistics about recently received commands, used to decide when to read from the socket
+    /// again.
     pub(super) arrivals: Arrivals,
     conn: Arc<ConnectionContext>,
     channel_max: u16,
     slots: BTreeMap<u16, ChannelSlot>,
-    /// Signals for closing channels whose rejects and nacks may not be stored yet.
+    /// For channels that are closing: each sender has receivers until that channel's rejects and
+    /// nacks are stored.
     closing: Vec<watch::Sender<()>>,
-    /// Channels with commands that are not yet sent to their task.
+    /// The AMQP channels that have buffered commands to pass to their tasks.
     dirty: Vec<u16>,
     /// Total size of the messages whose bodies are incomplete.
     incomplete: Arc<Gauge>,
@@ -132,8 +135,8 @@ impl Channels {
                 &memory.limit_error(CHANNEL_BYTES, Purpose::Open).detail,
             )
         })?;
-        // Large enough that the connection reaches its limit on unconfirmed bytes before this mpsc
-        // channel fills.
+        // Size the command queue so that it never fills: the connection stops reading at
+        // `unconfirmed_bytes_max` first.
         let batches_max = self.conn.options.unconfirmed_bytes_max / COMMAND_BYTES * 2;
         let (sender, commands) = mpsc::channel(batches_max);
         while self.tasks.try_join_next().is_some() {}
@@ -154,7 +157,7 @@ impl Channels {
     async fn method(&mut self, channel: u16, method: AMQPClass, bytes: usize) {
         let is_last = matches!(method, AMQPClass::Channel(Method::Close(_) | Method::CloseOk(_)));
         let cancels = is_last || matches!(method, AMQPClass::Basic(Basic::Cancel(_)));
-        // The rejections of a transaction take effect at its commit.
+        // Include `tx.commit`, because rejects and nacks in a transaction take effect only then.
         if matches!(
             method,
             AMQPClass::Basic(Basic::Reject(_) | Basic::Nack(_)) | AMQPClass::Tx(Tx::Commit(_))
@@ -186,8 +189,8 @@ impl Channels {
         }
     }
 
-    /// Makes `channels` wait until earlier rejects and nacks on other channels are stored.
-    /// Otherwise they could delete a queue before its rejected messages are dead-lettered.
+    /// Makes `channels` wait until earlier rejects and nacks on other channels are stored, so that
+    /// no queue is deleted before its rejected messages are dead-lettered.
     fn await_rejections(&mut self, channels: &[u16]) {
         // A channel need not wait for itself, because it runs its commands in order.
         let others = self.slots.iter().filter_map(|(number, slot)| {
@@ -245,8 +248,8 @@ impl Channels {
         if let Some(share) = self.conn.memory.try_reserve(cost, Purpose::Write) {
             return Ok(share);
         }
-        // Waiting for memory could deadlock: partly received messages free theirs only if the
-        // connection keeps reading.
+        // Do not wait for memory while other messages are partly received. They hold memory until
+        // the connection reads the rest of them, so waiting could deadlock.
         if self.incomplete.used() > 0 {
             let share = self.conn.memory.try_reserve(cost, Purpose::Open);
             return share.ok_or_else(|| self.conn.memory.limit_error(cost, Purpose::Open).detail);
@@ -285,7 +288,8 @@ impl Channels {
     pub(super) async fn flush(&mut self) {
         for channel in self.dirty.drain(..) {
             let Some(slot) = self.slots.get_mut(&channel) else { continue };
-            // If the channel task has exited, it has already closed the connection.
+            // Ignore a send error: a channel task that has exited has already closed the
+            // connection.
             let _ =
                 tokio::task::unconstrained(slot.sender.send(std::mem::take(&mut slot.batch))).await;
         }

@@ -57,8 +57,8 @@ pub(crate) fn decode(payload: &[u8]) -> Result<AMQPClass, Fault> {
 
 /// Validates what the library does not: the nesting depth of tables, and `prefetch_size`.
 fn check(id: MethodId, mut cursor: Cursor<'_>) -> Result<(), AmqpError> {
-    // The fields that precede the method's argument table: the number of fixed bytes, of short
-    // strings, and of further fixed bytes.
+    // To find the method's argument table, skip `before` bytes, then `strings` short strings, then
+    // `after` bytes.
     let (before, strings, after) = match id {
         // connection.start, start-ok
         (10, 10) => (2, 0, 0),

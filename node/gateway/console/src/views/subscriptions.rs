@@ -20,7 +20,7 @@ pub(super) struct Row {
 
 const COLUMNS: [Column<SubscriptionActivity>; 3] = [
     ("behind", |one| sort_key(one.lag.map(|behind| behind.0 as f64))),
-    // Negated, so that an earlier timestamp sorts as a greater age.
+    // Sort by age: negate the timestamp, so that older records rank higher.
     ("oldest", |one| sort_key(one.lag.and_then(|behind| behind.1).map(|at| -(at as f64)))),
     ("attached", |one| sort_key(one.attached)),
 ];
@@ -33,7 +33,7 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     list.await
 }
 
-/// Builds a subscription's row, for this page and the overview.
+/// Builds a subscription's table row for the subscriptions page and the overview page.
 pub(super) fn row(one: &SubscriptionActivity, now_ms: i64) -> Row {
     let behind = one.lag.map(|behind| behind.0);
     let is_unconsumed = one.attached.is_none() && behind.is_some_and(|records| records > 0);

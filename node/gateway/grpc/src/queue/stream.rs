@@ -79,11 +79,12 @@ impl ReceiveStream {
             result = self.serve(queues, requests, &mut consumer) => result,
             error = ended => Err(error),
         };
-        // Unsettled messages count as failed attempts only if the client caused the stream to end.
+        // If the client ended the stream or sent an invalid request, each unsettled message counts
+        // as a failed delivery.
         let failed = result.as_ref().map_or_else(|error| error.kind == Kind::Invalid, |()| true);
         let report_error = async {
             if let Err(error) = result {
-                // The client may have disconnected or stopped reading.
+                // Ignore a send error: the client may have disconnected.
                 let _ = self.responses.send(Err(error::status(error, &self.addresses))).await;
             }
         };
@@ -135,7 +136,8 @@ impl ReceiveStream {
                 () = self.responses.closed() => break,
             }
         }
-        // Finish pending settlements before releasing the other messages, even after a disconnect.
+        // Complete the client's pending acks, releases and rejects, even if it has disconnected.
+        // Its remaining messages are requeued afterwards.
         while let Some(outcomes) = consumer.drain_settlement().await {
             self.send_results(outcomes).await;
         }

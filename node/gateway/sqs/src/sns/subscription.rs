@@ -92,7 +92,8 @@ impl Subscription {
         Ok(())
     }
 
-    /// Returns the last part of the subscription ARN, which is stable when the binding is replaced.
+    /// Returns the id at the end of the subscription's ARN. It depends only on the topic and the
+    /// queue.
     pub(super) fn id(&self) -> String {
         names::uuid(self.exchange.as_bytes(), self.queue.as_bytes()).to_string()
     }

@@ -8,7 +8,8 @@ pub(crate) fn is_xml_char(character: char) -> bool {
 /// Returns `bytes` as text if they are UTF-8 and contain only valid XML characters.
 pub(crate) fn as_xml_text(bytes: &[u8]) -> Option<&str> {
     let text = str::from_utf8(bytes).ok()?;
-    // Branch-free, so that the loop is vectorized. U+FFFE and U+FFFF start with 0xef.
+    // A quick scan for bytes of possibly invalid characters: control characters, and 0xef, which
+    // starts U+FFFE and U+FFFF. It avoids branches so that it is vectorized.
     let is_suspect = |byte: u8| (byte < b' ') & (byte != b'\n') | (byte == 0xef);
     let has_suspect = bytes.iter().fold(false, |found, byte| found | is_suspect(*byte));
     (!has_suspect || text.chars().all(is_xml_char)).then_some(text)

@@ -18,13 +18,13 @@ use crate::usage::Usage;
 pub(crate) struct Login {
     pub(crate) identity: Arc<Identity>,
     pub(crate) credential: Arc<Credential>,
-    /// Version of the access rules at which this login was last found valid, with unchanged
-    /// permissions.
+    /// The version of the access rules against which this login was last checked and found
+    /// unchanged.
     verified: AtomicU64,
 }
 
-/// The owner of a quota's [`Usage`]. Administrators defined in a file are separate, so that a user
-/// with the same name cannot use up their quota.
+/// The user whose [`Usage`] is counted against a quota. An administrator from the administrator
+/// file never shares a quota with a catalog user of the same name.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) enum Account {
     User(Arc<str>),
@@ -53,8 +53,8 @@ impl Authenticator {
         token_roles: &[String],
         credential: Arc<Credential>,
     ) -> Result<Arc<Login>, Error> {
-        // Read the version of the access rules first, so that a change during the lookup triggers
-        // revalidation.
+        // Read the version of the access rules before the lookup. If they change during it, the
+        // login is checked again later.
         let verified = AtomicU64::new(self.epoch());
         if let Some(reason) = credential.revocation(name, &self.secrets(), &self.access()) {
             return Err(not_authenticated(reason));
@@ -66,9 +66,8 @@ impl Authenticator {
         Ok(Arc::new(Login { identity, credential, verified }))
     }
 
-    /// Returns the client with its current permissions, for long-lived connections. The caller
-    /// checks expiry, because some protocols can replace a token: see
-    /// [`AuthenticatedClient::until`](super::AuthenticatedClient).
+    /// Re-evaluates the permissions of a client with a long-lived connection. The caller must check
+    /// [token expiry](super::AuthenticatedClient), because some protocols can replace a token.
     ///
     /// # Errors
     /// The user is disabled or deleted, or the credential was deleted or replaced.
@@ -123,7 +122,8 @@ impl Authenticator {
         }
     }
 
-    /// Resolves when [`Authenticator::renew`] starts to fail for a client, with the reason.
+    /// Waits until a client loses access, for example because its user is deleted. Returns the
+    /// reason.
     pub async fn revoked(&self, client: &Client) -> Error {
         let mut epoch = self.0.epoch.subscribe();
         let mut client = client.clone();
@@ -136,7 +136,8 @@ impl Authenticator {
         }
     }
 
-    /// Returns the time until a token expires, by the wall clocks of a majority of the nodes.
+    /// Returns the time until a token expires. The current time is the one that a majority of the
+    /// nodes' wall clocks agree on.
     pub(super) fn time_left(&self, credential: &Credential) -> Option<Duration> {
         let end = Duration::from_secs(credential.expires_s()?);
         let now_ms = u64::try_from(self.0.node.wall_ms()).unwrap_or_default();
@@ -163,8 +164,8 @@ impl Authenticator {
         let epoch = self.epoch();
         let cached =
             self.0.identities.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
-        // Ignore an entry cached under older access rules: tasks are notified of a change before
-        // the cache is cleared.
+        // Use a cached identity only if the access rules have not changed since. The cache is
+        // cleared shortly after a change, not at once.
         if let Some((_, identity)) = cached.filter(|(cached_in, _)| *cached_in == epoch) {
             return Ok(identity);
         }
@@ -210,8 +211,8 @@ impl Authenticator {
         }
     }
 
-    /// Returns the account's shared usage tracker, updated to `quota`. Creates none for an
-    /// unlimited quota.
+    /// Returns the usage counters that all connections of an account share, and applies `quota` to
+    /// them. `None` if there are none yet and the quota is unlimited.
     fn usage(&self, account: Account, quota: Quota) -> Option<Arc<Usage>> {
         let mut usages = self.0.usages.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(usage) = usages.get(&account).and_then(Weak::upgrade) {

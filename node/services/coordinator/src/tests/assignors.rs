@@ -54,9 +54,9 @@ fn range_assigns_the_same_contiguous_partitions_of_each_topic() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// For any subscriptions and previous assignments, each subscribed partition goes to exactly
-    /// one subscriber of its topic. With the uniform assignor, no partition could move to a member
-    /// that has two fewer.
+    /// Each subscribed partition is assigned to exactly one subscriber of its topic. With the
+    /// uniform assignor, its owner has at most one partition more than any other subscriber of that
+    /// topic.
     #[test]
     fn every_partition_has_one_owner_and_assignments_are_balanced(
         subscribed in prop::collection::vec(prop::collection::btree_set(0_u64..4, 0..4), 1..8),

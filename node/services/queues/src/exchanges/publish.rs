@@ -105,8 +105,8 @@ impl Publish {
 }
 
 impl Queues {
-    /// Publishes a request after the publisher's earlier ones. The next request may start once the
-    /// order of this one's messages is fixed in every queue.
+    /// Publishes one request, keeping the order of a publisher's requests. The next one may start
+    /// before this one's messages are durable.
     pub(super) async fn publish_ordered(
         self: &Arc<Self>,
         publish: Publish,
@@ -151,8 +151,8 @@ impl Queues {
         }
         let (at_once, share) = line.reserve(queues, &messages, deliveries.len(), deadline).await?;
         let share = Arc::new(share);
-        // The sends start lazily: the next queue's send begins only while fewer than `at_once` are
-        // in flight.
+        // Start each queue's send only when it is pulled from this iterator, so that at most
+        // `at_once` run concurrently.
         let started = std::iter::from_fn(|| {
             let (_, delivery) = deliveries.pop_first()?;
             let sent = queues.deliver(delivery, &messages, deadline, &share).boxed();
@@ -202,8 +202,8 @@ fn apply_delay(message: &mut NewMessage) {
     }
 }
 
-/// Whether a queue might reject this message individually, because of a limit, its delay or its
-/// time to live. Such a message is sent separately, so that it cannot fail a whole batch.
+/// Whether a queue might reject this message because of a limit, its delay or its time to live.
+/// Such a message is sent alone, so that it cannot fail a whole batch.
 fn needs_own_call(message: &NewMessage, settings: &QueueSettings) -> bool {
     let is_delayed = message.delay_ms.is_some() || message.deliver_at_ms.is_some();
     let may_be_invalid = |lives_ms| lives_ms > HORIZON_MS_MAX || settings.delay_ms > 0;
@@ -212,7 +212,7 @@ fn needs_own_call(message: &NewMessage, settings: &QueueSettings) -> bool {
         || message.time_to_live_ms.is_some_and(may_be_invalid)
 }
 
-/// The error for a queue that is in the catalog but not yet open on its shard.
+/// Returns the error for a queue whose creation is still in progress.
 fn being_created(queue: &str) -> Error {
     let detail = format!("queue {queue} is being created: retry");
     Error { retry_after_ms: 100, ..Error::new(Kind::Unavailable, Code::NOT_READY, detail) }
@@ -288,7 +288,8 @@ impl Queues {
         }
     }
 
-    /// Reserves memory for a publish. Returns how many queues it may send to concurrently.
+    /// Reserves memory for a publish. Returns the number of queues that may be written
+    /// concurrently, and the reservation.
     pub(super) fn reserve_publish(
         &self,
         messages: &[Publication],
@@ -307,7 +308,8 @@ impl Queues {
         }
     }
 
-    /// Sends a queue its messages. Their order in the queue is fixed when this function returns.
+    /// Sends one queue the messages that were routed to it. Their order is fixed when this function
+    /// returns, before the future completes.
     fn deliver(
         self: &Arc<Self>,
         delivery: Delivery,

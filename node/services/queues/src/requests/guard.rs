@@ -18,7 +18,7 @@ type SendFuture = BoxFuture<'static, Result<Vec<SendOutcome>, Error>>;
 pub(super) struct RequestGuard {
     queues: Arc<Queues>,
     location: PartitionLocation,
-    /// The future that stores the request's message, until it completes.
+    /// The send of the request message to its queue; `None` once it has completed.
     sending: Option<SendFuture>,
     sent: Vec<SendOutcome>,
     /// Delays node shutdown until the request's message is withdrawn from the queue.
@@ -35,7 +35,8 @@ impl RequestGuard {
         Self { queues: Arc::clone(queues), location, sending, sent: Vec::new(), shutdown }
     }
 
-    /// Waits until the request's message is stored in the queue. Later calls never resolve.
+    /// Waits until the request message is stored in its queue. If called again after that, it waits
+    /// forever.
     ///
     /// # Errors
     /// The send failed, or its outcome is unknown.
@@ -47,8 +48,8 @@ impl RequestGuard {
         Ok(())
     }
 
-    /// Drops the guard without withdrawing the request's message, which is left to be settled by a
-    /// worker or to expire.
+    /// Drops this guard but leaves the request message in its queue, until a worker settles it or
+    /// it expires.
     pub(super) fn disarm(mut self) {
         (self.sending, self.sent) = (None, Vec::new());
     }

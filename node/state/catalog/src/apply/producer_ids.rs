@@ -6,7 +6,7 @@ use crate::command::PRODUCER_IDS_MAX;
 use crate::rejection::Rejection;
 use crate::{Catalog, Reply};
 
-/// Kafka's producer ids are signed.
+/// The highest producer id. Kafka represents producer ids as `i64`.
 const ID_MAX: u64 = i64::MAX.cast_unsigned();
 
 pub(super) fn apply(

@@ -9,8 +9,8 @@ use crate::{
     Binding, BindingId, Catalog, Destination, FeatureLevel, Reply, Route, Topic, host, sns,
 };
 
-/// Name prefixes of queues whose SNS subscriptions do not outlive them: queues in virtual hosts
-/// have no ARN, and generated names are never reused.
+/// SNS subscriptions normally survive the deletion of their queue, unless its name has one of these
+/// prefixes. Queues in virtual hosts have no ARN, and generated names are never reused.
 const EXCLUDED_PREFIXES: [&str; 3] = [host::NATIVE_PREFIX, "amq.gen-", "kontiki.gen-"];
 
 /// Marks the SNS subscriptions of a deleted queue as inactive instead of removing them. Call before
@@ -32,8 +32,8 @@ pub(super) fn suspend_all(catalog: &mut Catalog, queue: &Topic, batch: &mut Writ
     redirect_all(catalog, &from, &to, is_subscription, batch);
 }
 
-/// Reactivates the SNS subscriptions of a recreated queue, except those that need a check against a
-/// queue policy.
+/// Reactivates the SNS subscriptions of a queue that was deleted and recreated. Skips those for
+/// which the queue's SQS policy must be checked first.
 pub(super) fn resume_all(catalog: &mut Catalog, queue: &Topic, batch: &mut WriteBatch) {
     if queue.queue.as_ref().is_none_or(|it| it.labels.contains_key(sns::POLICY_LABEL)) {
         return;
@@ -61,8 +61,8 @@ pub(super) fn resume(
     Ok(Reply::RoutingUpdated { changed, unbound: 0 })
 }
 
-/// Returns the same SNS subscription in the opposite state: suspended (its queue was deleted) if
-/// `route` is active, and vice versa. Clients see the two as one, so at most one exists.
+/// An SNS subscription is suspended while its queue is deleted. Given the route of an active one,
+/// finds the binding of its suspended form, and vice versa. At most one of the two exists.
 pub(super) fn counterpart(catalog: &Catalog, route: &Route) -> Option<BindingId> {
     let destination = match &route.destination {
         Destination::Queue(topic) => Destination::Suspended(catalog.topic(*topic)?.name.clone()),

@@ -22,7 +22,8 @@ use crate::settings::UNLIMITED;
 pub const SPAN_MS_MAX: i64 = 7 * 24 * 3_600_000;
 /// Maximum time to live: 10 years.
 pub const HORIZON_MS_MAX: i64 = 315_360_000_000;
-/// Upper bound of `in_flight_max`. Each such message uses about 200 bytes of memory.
+/// Highest allowed value of the setting `in_flight_max`. Each in-flight message uses about 200
+/// bytes of memory.
 const IN_FLIGHT_MAX: u32 = 1_000_000;
 /// Maximum deduplication window: one day.
 const WINDOW_MS_MAX: i64 = 24 * 3_600_000;
@@ -42,9 +43,8 @@ pub struct QueueSettings {
     #[n(1)]
     pub delay_ms: i64,
     /// The age at which a message expires, in milliseconds; up to 10 years, -1 = never. An expired
-    /// message is dead-lettered, or dropped if there is no dead-letter queue. The delay counts
-    /// toward the age and must be shorter. With 0, a message is delivered only to a consumer that
-    /// is already waiting.
+    /// message is dead-lettered, or dropped if there is no dead-letter queue. Must exceed the
+    /// delivery delay. With 0, only a consumer that is already waiting can receive the message.
     #[n(2)]
     pub time_to_live_ms: i64,
     /// Maximum number of unsettled messages, excluding those being transferred to another queue; -1
@@ -64,7 +64,7 @@ pub struct QueueSettings {
     /// Whether the messages of each group are delivered in order, one after the other.
     #[n(7)]
     pub fifo: bool,
-    /// The source of the ids that detect duplicate sends.
+    /// Whether duplicate sends are detected only by explicit ids, or also by the message body.
     #[n(8)]
     pub deduplication: Deduplication,
     /// Retention of deduplication ids, in milliseconds; 1 ms to 1 day.
@@ -105,8 +105,8 @@ pub struct QueueSettings {
     /// FIFO queues.
     #[cbor(n(17), with = "crate::codec::unset", has_nil)]
     pub fair_groups: bool,
-    /// Retry policies by the error category that a consumer reports with a failure; at most 16.
-    /// Other failures use `backoff`.
+    /// Retry policies, keyed by the error category that a consumer reports for a failed message; at
+    /// most 16. Other failures use `backoff`.
     #[cbor(n(18), with = "crate::codec::unset", has_nil)]
     pub backoff_classes: BTreeMap<String, Retry>,
     /// Whether only one consumer at a time receives messages, while the others stand by.
@@ -133,13 +133,13 @@ pub struct QueueSettings {
     /// Free-form key-value metadata set by clients. It does not affect the queue's behavior.
     #[cbor(n(30), with = "crate::codec::unset", has_nil)]
     pub labels: BTreeMap<String, String>,
-    /// The scope in which deduplication ids must be unique.
+    /// Whether deduplication ids apply to the whole queue or to each message group.
     #[cbor(n(31), with = "crate::codec::unset", has_nil)]
     pub deduplication_scope: Scope,
     /// Maximum messages per second that each node accepts for the queue; 0 = unlimited.
     #[cbor(n(32), with = "crate::codec::unset", has_nil)]
     pub send_rate_max: u32,
-    /// The scope that `send_rate_max` applies to.
+    /// Whether `send_rate_max` applies to the whole queue or to each message group.
     #[cbor(n(33), with = "crate::codec::unset", has_nil)]
     pub send_rate_scope: Scope,
     /// Minimum time between two purges, in milliseconds; up to 7 days.
@@ -148,10 +148,10 @@ pub struct QueueSettings {
     /// The messages that a purge removes.
     #[cbor(n(35), with = "crate::codec::unset", has_nil)]
     pub purge_scope: PurgeScope,
-    /// The messages that count toward `length_max`.
+    /// Whether leased messages count toward `length_max`.
     #[cbor(n(36), with = "crate::codec::unset", has_nil)]
     pub length_counted: LengthCounted,
-    /// Whether a message that a consumer rejected may be dead-lettered back to this queue.
+    /// Whether a rejected message may be dead-lettered into this same queue.
     #[cbor(n(37), with = "crate::codec::unset", has_nil)]
     pub rejected_may_return: bool,
     /// Priorities below this one count as 0; at most `priority_max`.
@@ -172,8 +172,7 @@ pub enum PriorityOrder {
     #[default]
     #[n(0)]
     Strict,
-    /// Among the priorities with available messages, priority p gets p + 1 shares of the
-    /// deliveries.
+    /// Each priority with available messages gets deliveries in proportion to its value plus 1.
     #[n(1)]
     Weighted,
 }
@@ -243,7 +242,7 @@ pub struct Backoff {
     /// The growth factor in thousandths, 1,000 to 100,000; 0 means 1,000.
     #[n(1)]
     pub factor_milli: u32,
-    /// The exponent for the first failure, up to 64.
+    /// The exponent of the growth factor in the delay after the first failure; at most 64.
     #[n(2)]
     pub first_exponent: u8,
     /// The maximum delay in milliseconds, up to 7 days; 0 = 7 days.
@@ -255,9 +254,9 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// The default backoff of new queues, from feature level
-    /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) on: 100 ms, doubling up to
-    /// one minute. It keeps a repeatedly failing message from starving the others.
+    /// The default backoff: 100 ms, doubling up to one minute, so that a failing message cannot
+    /// starve the others. Applies to queues created at feature level
+    /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) or later.
     pub const NEW_QUEUE_DEFAULT: Self = Self {
         base_ms: 100,
         factor_milli: 2_000,
@@ -370,8 +369,8 @@ impl QueueSettings {
         self.length_max != UNLIMITED || self.bytes_max != UNLIMITED
     }
 
-    /// Whether `length_max` and `bytes_max` ignore messages that waiting consumers can receive
-    /// immediately. Never in a FIFO queue, where that depends on the message group.
+    /// Whether messages that waiting consumers can take at once are exempt from `length_max` and
+    /// `bytes_max`. Always false for a FIFO queue.
     pub fn exempts_demand(&self) -> bool {
         self.limit_scope == LimitScope::Ready && self.is_limited() && !self.fifo
     }
@@ -406,7 +405,7 @@ impl QueueSettings {
         check_range("delay_ms", self.delay_ms, 0, SPAN_MS_MAX)?;
         check_range_or_unlimited("time_to_live_ms", self.time_to_live_ms, 0, HORIZON_MS_MAX)?;
         check_range_or_unlimited("length_max", self.length_max, 0, i64::MAX)?;
-        // `bytes_max` may be 0 only if it counts just message bodies, which can be empty.
+        // A limit of 0 is invalid if record overhead counts toward it.
         let bytes_min = i64::from(self.limit_scope == LimitScope::Stored);
         check_range_or_unlimited("bytes_max", self.bytes_max, bytes_min, i64::MAX)?;
         check_range("deduplication_window_ms", self.deduplication_window_ms, 1, WINDOW_MS_MAX)?;
@@ -485,8 +484,8 @@ impl QueueSettings {
         Self { backoff, ..Self::default() }
     }
 
-    /// Whether these settings satisfy a request for `requested`: they are equal, or differ only
-    /// because the queue was created before new queues had a default backoff.
+    /// Whether an existing queue's settings match `requested`. A queue without a backoff also
+    /// matches a request for the default backoff, which older queues lack.
     #[must_use]
     pub fn satisfies(&self, requested: &Self) -> bool {
         self == requested

@@ -6,9 +6,8 @@ use super::{ApplyError, Context};
 use crate::rejection::Rejection;
 use crate::{CommitPosition, POSITIONS_MAX, Partitions, Position, PositionKey, Reply, overlay};
 
-/// Commits the read positions of durable subscriptions. Only a reset moves a position backward, so
-/// repeated or late commits have no effect. Ignores commits from consumers that attached before the
-/// last reset.
+/// Commits the read positions of durable subscriptions. A position moves backward only by an
+/// explicit reset. Commits from consumers that connected before the last reset are ignored.
 pub(super) fn commit(
     machine: &Partitions,
     context: Context<'_>,
@@ -31,7 +30,8 @@ pub(super) fn commit(
         if commit.generation < generation {
             continue;
         }
-        // A retried reset must not undo what the same consumer has committed since.
+        // Treat a retried position reset as an ordinary commit, so that it cannot undo the
+        // consumer's later commits.
         let reset = commit.reset && (commit.generation > generation || generation == 0);
         let generation = if reset { commit.generation } else { generation };
         let moves = |previous: Position| match reset {

@@ -21,23 +21,23 @@ use crate::message::{LAST_CLASS, Location, MessageRow};
 use crate::partition::read::Batch;
 use crate::rejection::{QueueBytesExceeded, Rejection};
 
-/// Maximum number of batches that one command examines for dropping. The limit applies once to the
-/// oldest batches, and once more to those not yet delivered.
+/// Maximum number of batches examined per search for batches to drop. A command searches at most
+/// twice: from the oldest batch, then from the first undelivered one.
 const EXAMINED_MAX: usize = 1_024;
-/// Number of batches that are compared to choose which to drop, if the queue has priorities or
-/// delayed messages.
+/// Number of batches to compare when choosing which to drop from a queue with priorities or delayed
+/// messages.
 const COMPARED_MAX: usize = 256;
 /// Number of record batches read per storage scan.
 const BATCHES_PER_SCAN: usize = 32;
-/// Once a command has dropped this many messages, it drops no further batch. This bounds the cost
-/// of a send after `bytes_max` was lowered.
+/// A command stops dropping batches once it has dropped this many messages. This keeps a send fast
+/// after `bytes_max` was lowered.
 const DROPPED_MAX: u64 = 4_096;
 
 /// A batch that can be dropped, because none of its messages is leased.
 struct Candidate {
     offsets: Range<Offset>,
     bytes: u64,
-    /// The rank of the batch's highest-priority message; 255 is the lowest priority.
+    /// 255 minus the highest priority of the batch's messages.
     class: u8,
     scheduled: bool,
 }
@@ -59,7 +59,8 @@ pub(super) struct DropPlan {
     pub more: bool,
 }
 
-/// Selects batches to drop so that `more` additional bytes fit.
+/// Selects the oldest or lowest-priority batches to drop, so that `more` new bytes fit into the
+/// queue.
 ///
 /// # Errors
 /// The inner result is [`Rejection::QueueBytesExceeded`] if not enough can be dropped.
@@ -86,8 +87,8 @@ pub(super) fn plan(
     }
     let more = u64::from(more);
     let Candidates { mut found, leaving, all_leaving } = candidates(update, needed, more)?;
-    // Messages being moved to other queues do not count toward the limit. If the scan missed some,
-    // the true excess is unknown, so drop only as many bytes as are arriving.
+    // If the scan did not find all messages that are being moved to other queues, `needed` may be
+    // too high. In that case, drop at most as many bytes as the new batch adds.
     let needed = if all_leaving { needed } else { needed.min(leaving + more) };
     if more == 0 {
         // Keep the newest batch, even if it exceeds the limit by itself.
@@ -117,7 +118,7 @@ pub(super) fn plan(
 #[derive(Default)]
 struct Candidates {
     found: Vec<Candidate>,
-    /// Bytes that are freed once the messages being moved to other queues have arrived.
+    /// Bytes that will be freed when the pending moves to other queues complete.
     leaving: u64,
     /// Whether the scan saw every message that is being moved to another queue.
     all_leaving: bool,
@@ -130,8 +131,8 @@ fn candidates(update: &mut QueueUpdate<'_>, needed: u64, more: u64) -> Result<Ca
     let (cursor, moving) = (state.cursor, state.moving());
     let compare = update.settings.priority_max > 0 || state.scheduled + state.delayed > 0;
     let mut all = Candidates::default();
-    // `free` counts the bytes of all droppable batches found, `free_first` only of those that are
-    // first in drop order.
+    // `free`: the bytes that the batches found so far would free. `free_first`: the same, but only
+    // for batches that no other would be dropped before.
     let (mut free, mut free_first, mut seen_moving, mut examined) = (0, 0, 0, 0);
     while from < end {
         let rows = update.batches_from(from, BATCHES_PER_SCAN)?;
@@ -149,8 +150,8 @@ fn candidates(update: &mut QueueUpdate<'_>, needed: u64, more: u64) -> Result<Ca
                 if from >= cursor || !all.all_leaving && freed >= more && freed > 0 {
                     return Ok(all);
                 }
-                // None of the oldest batches may be droppable (leased or being moved), so continue
-                // with the batches not yet delivered.
+                // The oldest batches did not free enough bytes, for example because they are
+                // leased. Skip ahead to the batches that have never been delivered.
                 (from, examined) = (cursor, 0);
                 break;
             }
@@ -243,8 +244,8 @@ pub(super) fn execute(update: &mut QueueUpdate<'_>, plan: DropPlan) -> Result<()
             sweep(update, offsets, &mut left, RemovalCause::Overflow)?;
             continue;
         }
-        // Undelivered messages precede this batch. Remove its messages one by one, so that those
-        // are kept.
+        // Older undelivered messages must be kept, so the read position cannot just skip past this
+        // batch. Remove its messages individually.
         for offset in offsets.start.0..offsets.end.0 {
             if let Some(next) = divert::detach_unleased(update, Offset(offset))? {
                 update.evict(next)?;

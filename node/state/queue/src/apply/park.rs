@@ -17,8 +17,7 @@ pub(super) fn apply(
     park: &Park,
 ) -> Result<Reply, ApplyError> {
     let mut update = QueueUpdate::of_source(machine, context, park.queue)?;
-    // Each message that is set aside needs one row per target queue, so divide the row limit among
-    // them.
+    // Limit the rows that one command writes. Each message needs one row per target queue.
     let limit = LIST_MAX / park.targets.len();
     let messages = match park.from {
         None => park_from_outbox(&mut update, park, limit)?,
@@ -29,8 +28,8 @@ pub(super) fn apply(
     Ok(Reply::Diverted { messages })
 }
 
-/// Sets aside the oldest messages in transit to another queue. Does nothing if the command is
-/// stale, that is, if it expects a different first sequence number.
+/// Sets aside the oldest messages that wait to be moved to another queue. Does nothing if they no
+/// longer start at the sequence number `park.first`.
 fn park_from_outbox(update: &mut QueueUpdate<'_>, park: &Park, limit: usize) -> Result<u64, Error> {
     let mut messages = 0;
     while messages < limit as u64
@@ -88,8 +87,8 @@ fn park_message(
     Ok(())
 }
 
-/// Updates how many target queues, beyond the first, have yet to receive a message that was set
-/// aside. Returns the previous count.
+/// A set-aside message can have several target queues. Applies `change` to its number of remaining
+/// targets minus one, and returns the previous value.
 fn update_extra_targets(
     update: &mut QueueUpdate<'_>,
     offset: Offset,

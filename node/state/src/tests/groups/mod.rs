@@ -115,7 +115,8 @@ fn name_length_and_offset_count_are_limited() {
     assert!(matches!(outcome, Err(Rejection::InvalidArgument { .. })), "{outcome:?}");
 }
 
-/// Mapping a group name to a different shard would lose the group's committed offsets.
+/// The mapping from group names to shards must never change, or groups would lose their committed
+/// offsets.
 #[test]
 fn a_group_is_always_on_the_same_shard() {
     let shards: Vec<ShardId> =

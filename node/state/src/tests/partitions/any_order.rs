@@ -22,7 +22,8 @@ struct Step {
     stored: bool,
     elapsed_ms: i64,
     new_term: bool,
-    /// Whether the replica that defers its writes flushes them after this step.
+    /// Whether the test flushes buffered writes after this step, on the one replica that buffers
+    /// them.
     write: bool,
 }
 
@@ -145,8 +146,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     })
 }
 
-/// Returns the payloads of a test step. Those stored in a file get a different location on each
-/// replica.
+/// Returns the payloads of a test step's command. `segment` lets each replica store them at a
+/// different location.
 fn payloads(step: &Step, index: usize, segment: u64) -> Vec<PayloadRef> {
     let Command::Append(append) = &step.command else { return Vec::new() };
     let length = append.header.bytes;

@@ -12,8 +12,8 @@ pub(super) struct Model {
     limit: Limit,
     overhead_bytes: u64,
     queued: VecDeque<(RecordName, u64)>,
-    /// Sizes of messages whose send has an unknown outcome. They may be stored at any time, so the
-    /// model treats them as newer than all queued messages.
+    /// Sizes of messages that may or may not have been stored. They could arrive at any time, so
+    /// they count as newer than all queued messages.
     reserved: Vec<u64>,
 }
 
@@ -27,8 +27,8 @@ impl Model {
         self.trim();
     }
 
-    /// Permanently counts a message whose send has an unknown outcome against the queue's size
-    /// limit.
+    /// Reserves space under the queue's limit for a message that may or may not have been stored.
+    /// The space is never freed.
     pub(super) fn reserve(&mut self, bytes: u64) {
         self.reserved.push(bytes + self.overhead_bytes);
         self.trim();
